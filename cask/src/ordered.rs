@@ -11,6 +11,8 @@
 //!     similar hash has changed.
 //!
 //! Lock order: shard, tree, page, stripe of the keydir. The shard lock excludes other writers.
+//!
+//! A value that was evicted from its page returns to the page when it is read.
 
 use crate::cache::Cache;
 use crate::hash::KeyHash;

@@ -5,6 +5,16 @@
 //!
 //! So a reader finds its version in the first view that has the row, beginning with its own view. If none has it, the
 //! row did not change.
+//!
+//! | read at a snapshot | steps |
+//! | --- | --- |
+//! | get | reads the current row. If its sequence is after the snapshot, takes the shard lock and searches the views |
+//! | range | copies rows from the tree, and adds the keys that were removed since. A value from a page is used if its sequence is within the snapshot; other rows are read like a get |
+//! | iteration | reads fixed tables slot by slot, and cask tables from a list of all locations, made stripe by stripe |
+//!
+//! When a snapshot is closed, the versions that older snapshots can still see move to the next older view. Views exist
+//! only in memory. They hold the files of their records open: merges and checkpoints delete such files instead of reusing
+//! them, and the space is freed when the last reader ends.
 
 mod read;
 mod registry;

@@ -2,6 +2,9 @@
 //!
 //! One task does all three concurrently. It reads and runs further commands while earlier answers wait for a sync, for
 //! followers or for the client. `has_room` and `may_read` in `running` limit this.
+//!
+//! Answers wait in `outbox`. Commands that can block run on the threads of `lanes`. For a client with TLS, `handshake`
+//! completes the handshake before this task begins, and `stream` encrypts.
 
 mod running;
 mod waiting;
