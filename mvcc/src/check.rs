@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 use crate::wire::{DeleteRangeRequest, Op, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use std::collections::BTreeSet;
 
-/// Maximum bytes of a key. The keys of a store have up to 65,535, and leases put their id before the key.
+/// Maximum key length in bytes. A store allows 65,535, and the rows of a lease prefix the key with the lease id.
 pub const KEY_LEN_MAX: usize = 65_000;
 
 /// Maximum number of operations in all nested transactions together, as a multiple of the limit for one branch.
@@ -45,8 +45,8 @@ pub fn check_delete(request: &DeleteRangeRequest) -> Result<()> {
     require(!request.key.is_empty(), Error::EmptyKey)
 }
 
-/// Checks a transaction. Its comparisons and each of its branches have at most `ops_max` items; nested transactions have the
-/// rest of that number.
+/// Checks a transaction. Its comparisons and each of its branches have at most `ops_max` items. The limit for a nested
+/// transaction is `ops_max` minus the length of its parent's longest list.
 ///
 /// # Errors
 /// [`Error::TooManyOps`], [`Error::DuplicateKey`], and the errors of its operations.
@@ -104,7 +104,7 @@ impl<'a> Written<'a> {
     }
 
     fn put(&mut self, key: &'a [u8]) -> Result<()> {
-        // etcd takes the end literally here, so a delete to the end of all keys conflicts with no put.
+        // etcd compares the range end literally here, so an open-ended delete conflicts with no put.
         let covers = |delete: &&DeleteRangeRequest| match &*delete.range_end {
             [] => delete.key == key,
             end => *delete.key <= *key && key < end,

@@ -1,13 +1,15 @@
 //! Deadlines of leases. Only the leader has them, so a renewal writes nothing.
 //!
-//! The writes of a batch may be lost after it was evaluated. So a deadline stays until a later batch finds its lease gone.
+//! A batch may lose its writes after evaluation. A deadline is therefore kept until a later batch finds that the lease
+//! no longer exists.
 
 use crate::error::Result;
 use crate::view::View;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-/// After a pause of this length between batches, holders may have been unable to renew. Ticks are more frequent.
+/// A longer gap between batches counts as a stall, in which holders may have been unable to renew. The tick interval is
+/// shorter.
 const PAUSE_MAX: Duration = Duration::from_millis(1800);
 /// Time for holders to find a new leader, in addition to their time to live.
 const GRACE: Duration = Duration::from_secs(1);
@@ -23,7 +25,7 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// Begins a batch. A new leader gives all leases their whole time to live, as does one that was stalled.
+    /// Begins a batch. A new or stalled leader resets every lease to its full time to live.
     pub fn begin(&mut self, view: &View<'_>, term: u64, now: Duration) -> Result<()> {
         let is_same_leader = self.last.is_some_and(|(last, _)| last == term);
         let is_stalled = self.last.is_some_and(|(_, at)| now.saturating_sub(at) > PAUSE_MAX);

@@ -1,7 +1,7 @@
-//! Compaction. It takes effect at once; ticks then remove the rows, some in each batch.
+//! Compaction. It takes effect for readers at once; later ticks remove the rows in batches.
 //!
-//! Each change up to the compacted revision makes the one before it unreachable. A delete before that revision is not needed
-//! either. The events of the revision itself stay, because a watch may begin there.
+//! A change at or below the compacted revision makes the previous change of its key unreachable. Deletes below that
+//! revision are removed too. The events of the compacted revision itself stay, because a watch may begin there.
 
 use crate::error::{Error, Result};
 use crate::rows::{Position, Record};
@@ -9,7 +9,7 @@ use crate::tables::Table;
 use crate::view::View;
 use bytes::Bytes;
 
-/// Bytes that the removal of a change writes, beside its key.
+/// Bytes written to remove one change, excluding its key.
 const SWEEP_REST: usize = 256;
 
 impl View<'_> {
@@ -24,8 +24,8 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Removes some rows, or announces the next removal. A batch does only one of the two, and only once: readers must be able
-    /// to see the announcement before they miss a row.
+    /// Removes some compacted rows, or announces the next sweep by raising `removable`. A batch does only one of the
+    /// two, once, so that readers see the announcement before any row disappears.
     pub(crate) fn sweep(&mut self) -> Result<()> {
         let upto = self.state.removable;
         if self.state.sweep.is_empty() {

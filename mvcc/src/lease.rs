@@ -1,4 +1,4 @@
-//! Leases as the tables have them. Their deadlines are in the leader's memory: see `clocks`.
+//! Leases as stored in the tables. Their deadlines exist only in the leader's memory: see `clocks`.
 
 use crate::error::{Error, Result};
 use crate::rows::{ATTACHED, LEASE, META_KEY_LEN, Removal, meta_key};
@@ -8,7 +8,7 @@ use crate::view::View;
 use crate::wire::LeaseGrantRequest;
 use bytes::{Buf, BufMut, Bytes};
 
-/// Shorter times to live are raised to this number of seconds, as in an etcd with default settings.
+/// Minimum time to live in seconds. Shorter ones are raised to it, as in etcd with default settings.
 pub(crate) const TTL_MIN: i64 = 2;
 const TTL_MAX: i64 = 9_000_000_000;
 
@@ -70,7 +70,8 @@ impl View<'_> {
         Ok(ttl)
     }
 
-    /// Removes a lease, and its keys in one revision. Later batches delete the keys for which this one has no room.
+    /// Removes a lease and deletes its keys in one revision. Keys that do not fit into this batch are deleted by later
+    /// batches.
     pub(crate) fn revoke(&mut self, id: i64) -> Result<()> {
         self.lease(id)?.ok_or(Error::LeaseNotFound)?;
         let removal = Removal { key: Bytes::new(), range_end: Bytes::new(), lease: id, count: 0 };

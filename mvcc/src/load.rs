@@ -18,7 +18,8 @@ pub struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    /// Begins a copy as of `revision`. The caller applies the writes of [`Loader::take`] to `tables` before it continues.
+    /// Begins a copy as of `revision`. After each [`Loader::take`], the caller must apply the returned writes to
+    /// `tables` before adding more.
     #[must_use]
     pub fn new(tables: &'a dyn Tables, revision: i64) -> Self {
         let mut state = State::first();
@@ -35,7 +36,7 @@ impl<'a> Loader<'a> {
         self.view.grant(lease).map(drop)
     }
 
-    /// Adds a key. If its lease has ended since the revision, the key expires soon after the start.
+    /// Adds a key. If its lease ended after the copied revision, the key expires soon after the server starts.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`], and [`Error::Damaged`] for a key that cannot have existed at the revision.
@@ -61,7 +62,7 @@ impl<'a> Loader<'a> {
         self.view.writes.size()
     }
 
-    /// Takes the writes so far.
+    /// Takes the writes collected so far.
     pub fn take(&mut self) -> Writes {
         std::mem::take(&mut self.view.writes)
     }

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use prost::Message;
 use std::time::Duration;
 
-/// Maximum size of the state's row, which has a key and the end of a range while a large delete runs.
+/// Maximum size of the state row. During a large delete, the row includes a key and a range end.
 const STATE_ROOM: usize = 160 << 10;
-/// A batch ends at this number of bytes of replies.
+/// A batch ends once its replies reach this size in bytes.
 const REPLIES_LEN: usize = 4 << 20;
 /// Maximum number of leases that one tick revokes.
 const EXPIRIES_MAX: usize = 4096;
@@ -23,28 +23,28 @@ const ALARMS_MAX: usize = 64;
 
 const DONE: Reply = Reply::Done(Empty {});
 
-/// The circumstances of a batch.
+/// The term, time and size limit of a batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Circumstances {
     /// Changes whenever another leader may have evaluated batches.
     pub term: u64,
     /// Monotonic time.
     pub now: Duration,
-    /// Maximum [`Writes::size`].
+    /// Upper limit for [`Writes::size`] of the batch.
     pub room: usize,
-    /// Other writes have taken a part of the room.
+    /// True if other writes in the same batch already use part of the room.
     pub is_shared: bool,
 }
 
-/// Evaluates commands. Its own state is only the deadlines of leases.
+/// Evaluates commands. Its only in-memory state is the lease deadlines.
 #[derive(Debug, Default)]
 pub struct Machine {
     clocks: Clocks,
 }
 
 impl Machine {
-    /// Evaluates commands in order, and returns an outcome for each. `tables` must not change meanwhile. The outcomes hold
-    /// once the writes are applied. The caller may drop both instead.
+    /// Evaluates commands in order, and returns an outcome for each. `tables` must not change during the call. The
+    /// outcomes are valid once the writes are applied. The caller may instead discard both the outcomes and the writes.
     ///
     /// # Errors
     /// Errors of the tables that affect all commands.
@@ -108,7 +108,7 @@ struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    /// Returns whether another command may write. None may while the deletes of a revision are incomplete.
+    /// Returns whether the batch accepts another writing command. Always false while a large delete is incomplete.
     fn has_room(&self) -> bool {
         self.view.state.removal.is_none() && self.view.writes.size() <= self.view.batch_size()
     }
@@ -200,7 +200,7 @@ impl Batch<'_> {
         let id = request.id;
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() };
         let Some(granted) = self.view.lease(id)? else { return Ok(response) };
-        // Some time has passed, even if the grant is in this batch.
+        // Report less than the full time to live, even if the lease was granted in this batch.
         let remaining = self.clocks.remaining(id, self.now + Duration::from_nanos(1));
         response.ttl = remaining.map_or(granted, |time| time.as_secs().cast_signed());
         response.granted_ttl = granted;

@@ -27,7 +27,8 @@ impl View<'_> {
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
         let is_in_key_order = request.sort_target == RangeRequest::BY_KEY
             && request.sort_order != RangeRequest::DESCEND;
-        // As in etcd, a target without an order and without bounds sorts only the first keys.
+        // As in etcd, a request with a sort target but no sort order and no revision bounds applies the limit before
+        // sorting.
         let sorts_first = request.sort_order == RangeRequest::UNSORTED && !request.has_bounds();
         let wanted = match limit {
             _ if request.count_only => 0,
@@ -42,7 +43,7 @@ impl View<'_> {
                 let kv = if by_value {
                     self.key_value(&entry)?
                 } else {
-                    // The record of the value has the key as well.
+                    // The record that holds the value also holds the key.
                     let key = if request.keys_only { key } else { &[] };
                     self.collect(key.len())?;
                     entry.with(Bytes::copy_from_slice(key), Bytes::new())
@@ -63,7 +64,7 @@ impl View<'_> {
         Ok(RangeResponse { header: ResponseHeader::at(self.revision()), kvs, more, count })
     }
 
-    /// Returns the keys from `from` on as of `revision`, until they have `len` bytes. Empty after the last key.
+    /// Returns about `len` bytes of keys and values as of `revision`, starting at `from`. Empty after the last key.
     ///
     /// # Errors
     /// As [`View::range`].
@@ -89,7 +90,7 @@ impl RangeRequest {
             && within(entry.create_revision, self.min_create_revision, self.max_create_revision)
     }
 
-    /// Sorts keys that are in ascending order. Equal ones stay in that order.
+    /// Sorts entries that arrive in ascending key order. Ties keep that order.
     fn sort(&self, found: &mut [(Entry, KeyValue)]) {
         let descends = self.sort_order == Self::DESCEND;
         match self.sort_target {

@@ -135,15 +135,15 @@ impl Record {
     }
 }
 
-/// The deletes of one revision that several batches write. Readers see none of them before the last batch.
+/// A large delete that spans several batches but is one revision. Readers see none of it until the last batch.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Removal {
-    /// The next key to look at.
+    /// The key at which the delete continues.
     #[prost(bytes = "bytes", tag = 1)]
     pub key: Bytes,
     #[prost(bytes = "bytes", tag = 2)]
     pub range_end: Bytes,
-    /// Unless 0, the keys are those of this lease, which is removed with them.
+    /// If nonzero, the lease whose keys are being deleted. The lease is removed with them.
     #[prost(int64, tag = 3)]
     pub lease: i64,
     /// Number of deletes so far.
@@ -165,13 +165,13 @@ pub struct State {
     /// The oldest revision that can be read; -1 before the first compaction.
     #[prost(int64, tag = 4)]
     pub compacted: i64,
-    /// Later batches may remove rows that only revisions before this one need.
+    /// Rows that are needed only by revisions below this one may be removed by later batches.
     #[prost(int64, tag = 5)]
     pub removable: i64,
-    /// Position at which that removal continues; empty if it is complete.
+    /// Position at which the removal of compacted rows continues; empty if it is complete.
     #[prost(bytes = "bytes", tag = 6)]
     pub(crate) sweep: Bytes,
-    /// The revision of an import, whose events are unknown; 0 if there was none.
+    /// Revision of an import; 0 if there was none. Events up to this revision are unknown.
     #[prost(int64, tag = 7)]
     pub(crate) imported: i64,
     /// Number of leases.

@@ -7,12 +7,12 @@ use bytes::Bytes;
 pub enum Span {
     /// One key.
     Key(Bytes),
-    /// From the first key to before the second; without a second one, to the end.
+    /// Inclusive start and exclusive end. `None` means no upper bound.
     Range(Bytes, Option<Bytes>),
 }
 
 impl Span {
-    /// An empty `range_end` means one key, and a zero byte all keys from `key` on.
+    /// Creates a span. An empty `range_end` selects one key; a single zero byte selects all keys from `key` on.
     #[must_use]
     pub fn new(key: &Bytes, range_end: &Bytes) -> Self {
         match **range_end {
@@ -22,7 +22,7 @@ impl Span {
         }
     }
 
-    /// Returns whether `key` is one of the keys.
+    /// Returns whether the span contains `key`.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
@@ -31,7 +31,7 @@ impl Span {
         }
     }
 
-    /// The first key after all that begin with `prefix`; `None` if there is none.
+    /// The smallest key greater than all keys with this prefix; `None` if there is none.
     #[must_use]
     pub fn prefix_end(prefix: &[u8]) -> Option<Bytes> {
         let last = prefix.iter().rposition(|byte| *byte != u8::MAX)?;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Maximum bytes of a store's record beside its key and value.
+/// Maximum overhead of a store record in bytes, excluding key and value.
 const RECORD_REST: usize = 72;
 
 /// One of the tables.
@@ -45,7 +45,7 @@ pub trait Tables {
     /// Errors of the store.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Visits the rows from `from` to before `to` in order. `from` is less than `to`. `visit` may read the tables.
+    /// Visits the rows in `from..to` in key order. `from` is less than `to`. `visit` may read the tables.
     ///
     /// # Errors
     /// Errors of the store, and those of `visit`.
@@ -59,7 +59,7 @@ type Row = Option<Bytes>;
 #[derive(Debug, Default)]
 pub struct Writes {
     rows: [BTreeMap<Bytes, Row>; 3],
-    /// The writes of the current command, with the writes that they replaced.
+    /// Undo log of the current command: each written key with its previous pending write.
     journal: Vec<(Table, Bytes, Option<Row>)>,
     size: usize,
     /// Size before the current command.
@@ -67,7 +67,7 @@ pub struct Writes {
 }
 
 impl Writes {
-    /// All writes: table, key, and the value unless the key is deleted. Rows come before the rows that refer to them.
+    /// All writes as table, key and value (`None` for a delete). A row comes before any row that refers to it.
     pub fn iter(&self) -> impl Iterator<Item = (Table, &[u8], Option<&[u8]>)> {
         let tables = Table::ALL.into_iter().zip(&self.rows);
         tables.flat_map(|(table, rows)| {
@@ -81,7 +81,7 @@ impl Writes {
         self.size == 0
     }
 
-    /// Upper limit of their bytes as records of a store.
+    /// Upper bound on the size of the writes in bytes, as records of a store.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.size
@@ -99,7 +99,7 @@ impl Writes {
         self.size_kept = self.size;
     }
 
-    /// Ends the current command, and takes its writes back.
+    /// Ends the current command, and rolls back its writes.
     pub(crate) fn undo(&mut self) {
         for (table, key, replaced) in self.journal.drain(..).rev() {
             match replaced {
@@ -110,7 +110,7 @@ impl Writes {
         self.size = self.size_kept;
     }
 
-    /// As [`Tables::get`], after these writes.
+    /// As [`Tables::get`], with these writes overlaid on `base`.
     pub(crate) fn get(&self, base: &dyn Tables, table: Table, key: &[u8]) -> Result<Row> {
         match self.rows[table as usize].get(key) {
             Some(row) => Ok(row.clone()),
@@ -118,7 +118,7 @@ impl Writes {
         }
     }
 
-    /// As [`Tables::scan`], after these writes.
+    /// As [`Tables::scan`], with these writes overlaid on `base`.
     pub(crate) fn scan(
         &self,
         base: &dyn Tables,

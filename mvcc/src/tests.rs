@@ -76,7 +76,7 @@ impl Server {
         self.keys(self.state(), 0).unwrap().len()
     }
 
-    /// Lets seconds pass, with a tick in each.
+    /// Advances the time by `seconds`, with one tick per second.
     fn pass(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
@@ -126,7 +126,7 @@ fn every_kept_revision_reads_the_same_while_compactions_remove_the_rest() {
             (_, key) => Command::Put(pair(key, 0)),
         };
         let mut commands: Vec<Command> = (0..4).map(command).collect();
-        // A batch equals its commands one by one, on a server that never compacts.
+        // A batch must give the same result as its commands run one by one on a server that never compacts.
         for command in &commands {
             alone.run(command.clone());
             past.insert(alone.state().revision, alone.keys(alone.state(), 0).unwrap());

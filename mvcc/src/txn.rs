@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 /// The branch that the comparisons of a transaction have selected.
 struct Branch<'a> {
     succeeded: bool,
-    /// Operations, each nested transaction with its own branch.
+    /// The operations. A nested transaction is paired with its selected branch.
     steps: Vec<(&'a Op, Option<Branch<'a>>)>,
 }
 
@@ -36,7 +36,8 @@ impl View<'_> {
         // Errors of puts come before those of ranges, as in etcd.
         branch.each(&mut |op| if let Op::Put(put) = op { self.admit(put) } else { Ok(()) })?;
         branch.each(&mut |op| match op {
-            // Unlike a range of its own, this one takes a negative revision for an old one.
+            // Inside a transaction, a negative revision can count as compacted. A standalone range reads the current
+            // revision.
             Op::Range(range) if range.revision != 0 && range.revision < self.state.compacted => {
                 Err(Error::Compacted)
             }
@@ -85,7 +86,8 @@ impl View<'_> {
         Ok(TxnResponse { header: ResponseHeader::at(0), succeeded: branch.succeeded, responses })
     }
 
-    /// A comparison holds if it does for all keys of its range. Without keys all numbers are 0, and no value compares.
+    /// A comparison holds if it is true for every key in its range. In an empty range, all numbers count as 0 and value
+    /// comparisons fail.
     fn holds(&self, compare: &Compare) -> Result<bool> {
         let mut holds = None;
         let span = Span::new(&compare.key, &compare.range_end);
@@ -105,7 +107,7 @@ impl View<'_> {
 }
 
 impl Compare {
-    /// An operand of another kind than the target counts as 0.
+    /// Compares the target field with the operand. An operand whose kind differs from the target counts as 0.
     fn order_of_numbers(&self, entry: &Entry) -> Ordering {
         let found = match self.target {
             Self::VERSION => entry.version,

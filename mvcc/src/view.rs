@@ -1,7 +1,8 @@
 //! The keys as of a revision.
 //!
-//! The table of latest changes may be ahead of the revision. A read then follows each change to the one before it. So readers
-//! need no lock and no snapshot, unless a compaction overtakes them: see [`View::verify`].
+//! The table of latest changes may be ahead of the revision being read. A read then walks back through the previous
+//! changes of the key. Readers therefore need no lock and no snapshot. They only have to detect a concurrent
+//! compaction: see [`View::verify`].
 
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
@@ -15,7 +16,7 @@ use std::cell::Cell;
 
 /// Maximum bytes of keys and values that one request collects.
 const RESPONSE_MAX: usize = 1 << 30;
-/// Bytes of memory for a key of a response, beside the key and its value.
+/// Memory overhead of one key in a response, in bytes.
 const KEY_REST: usize = 128;
 
 /// The tables as of a [`State`], with the writes of a batch.
@@ -23,7 +24,7 @@ pub struct View<'a> {
     pub(crate) base: &'a dyn Tables,
     pub(crate) writes: Writes,
     pub(crate) state: State,
-    /// Number of changes of the revision after that of `state`.
+    /// Number of changes so far in the revision being written, `state.revision + 1`.
     pub(crate) changes: u32,
     /// Maximum size of `writes`.
     pub(crate) room: usize,
@@ -34,7 +35,8 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Creates a view for reads. `tables` have all batches up to that of `state`, and may get later ones meanwhile.
+    /// Creates a view for reads. `tables` must contain all batches up to `state`. Later batches may be applied while
+    /// the view is in use.
     #[must_use]
     pub fn new(tables: &'a dyn Tables, state: State) -> Self {
         let (oldest, writes) = (Cell::new(state.revision), Writes::default());
@@ -112,7 +114,7 @@ impl<'a> View<'a> {
         self.get(Table::Latest, key)?.map(|row| Entry::decode(&row)).transpose()
     }
 
-    /// Goes back from a change to the put that was current at `revision`.
+    /// Walks back from a change to the put that was current at `revision`.
     fn as_of(&self, mut entry: Entry, revision: i64) -> Result<Option<Entry>> {
         let mut known: Option<Record> = None;
         while entry.position.revision > revision {

@@ -11,7 +11,7 @@ use crate::wire::{
 };
 use bytes::Bytes;
 
-/// Maximum bytes that the delete of a key writes, beside three copies of the key.
+/// Maximum bytes written to delete a key, excluding three copies of the key.
 const DELETE_REST: usize = 320;
 
 impl View<'_> {
@@ -73,7 +73,7 @@ impl View<'_> {
         Ok(PutResponse { header: ResponseHeader::at(self.revision()), prev_kv })
     }
 
-    /// Deletes a range. If `may_pause`, later batches delete the keys for which this one has no room.
+    /// Deletes a range. If `may_pause` is set, keys that do not fit into this batch are left to later batches.
     pub(crate) fn delete(
         &mut self,
         request: &DeleteRangeRequest,
@@ -88,7 +88,7 @@ impl View<'_> {
             }
             Ok(true)
         })?;
-        // No key is longer, so the rest of the end makes no difference, and the state stays short.
+        // Truncate the range end to keep the state row small. The result is the same, because no key is that long.
         let range_end = range_end.slice(..range_end.len().min(KEY_LEN_MAX + 1));
         let mut rest = Some(Removal { key, range_end, lease: 0, count: self.changes });
         while let Some(removal) = rest.take().filter(|_| response.deleted > 0) {
@@ -106,7 +106,7 @@ impl View<'_> {
         (self.room / 4).min(2 << 20)
     }
 
-    /// Deletes the next keys of a removal, and returns the rest of it.
+    /// Deletes the next keys of a large delete. Returns the remaining work, if any.
     pub(crate) fn remove_some(&mut self, removal: Removal) -> Result<Option<Removal>> {
         self.changes = removal.count;
         let (mut keys, mut size, size_max) = (Vec::new(), 0, self.batch_size());

@@ -9,21 +9,21 @@ use bytes::Bytes;
 use prost::Message;
 use std::sync::Arc;
 
-/// Bytes of memory for a change beside its key and its event.
+/// Memory overhead of a change in bytes, excluding its key and its event.
 const CHANGE_REST: usize = 160;
 
 /// A put or a delete.
 #[derive(Debug)]
 pub struct Change {
-    /// Its revision.
+    /// Revision of the change.
     pub revision: i64,
-    /// Its key.
+    /// The changed key.
     pub key: Bytes,
     /// [`Event::PUT`] or [`Event::DELETE`].
     pub kind: i32,
     /// The encoded [`Event`], without the previous value.
     pub event: Bytes,
-    /// The put that it replaced.
+    /// Position of the put that this change replaced.
     replaced: Option<Position>,
 }
 
@@ -39,7 +39,7 @@ pub struct Revision {
 }
 
 impl Change {
-    /// The encoded event with the value of the revision before, unless a compaction has removed it.
+    /// Returns the encoded event with the key's previous value, unless a compaction has removed that value.
     pub(crate) fn with_previous(&self, tables: &dyn Tables) -> Result<Bytes> {
         let mut position = self.replaced;
         while let Some(at) = position
@@ -48,7 +48,7 @@ impl Change {
             let Record { previous, kv } = Record::decode(row)?;
             if at.revision < self.revision && kv.version > 0 {
                 let previous = Event { prev_kv: Some(kv), ..Event::default() };
-                // Two encoded messages in a row are one message with the fields of both.
+                // Concatenated protobuf messages decode as one message with the fields of both.
                 return Ok([&self.event[..], &previous.encode_to_vec()].concat().into());
             }
             // A transaction has changed the key twice.
@@ -59,8 +59,8 @@ impl Change {
 }
 
 impl View<'_> {
-    /// Reads whole revisions from `from` on, up to the current one or until they have `size_max` bytes. Check the result with
-    /// [`View::verify`].
+    /// Reads whole revisions starting at `from`. Stops at the current revision or after `size_max` bytes. Check the
+    /// result with [`View::verify`].
     ///
     /// # Errors
     /// Errors of the tables.

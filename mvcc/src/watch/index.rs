@@ -4,11 +4,11 @@ use crate::span::Span;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// Items by the keys that they watch. Single keys and prefixes are found by hash; other ranges are searched one by one.
+/// Maps watched keys to items. Single keys and prefixes are found by hash; other ranges by linear search.
 #[derive(Debug)]
 pub struct Index<T> {
     keys: HashMap<Bytes, BTreeSet<T>>,
-    /// By the length of the prefix.
+    /// Watched prefixes, grouped by length.
     prefixes: BTreeMap<usize, HashMap<Bytes, BTreeSet<T>>>,
     ranges: HashMap<Span, BTreeSet<T>>,
 }

@@ -9,28 +9,28 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-/// Id in responses that belong to no watcher, or to all.
+/// Watch id of a response that is addressed to no watcher or to all watchers.
 pub const NO_WATCHER: i64 = -1;
 
-/// A response takes no further revision from this number of bytes on.
+/// No further revision is added to a response that has reached this size in bytes.
 const RESPONSE_LEN: usize = 512 << 10;
-/// A round of deliveries takes no further revision from this number of events on.
+/// No further revision is added to a delivery round that has reached this number of events.
 const EVENTS_MAX: usize = 1 << 18;
 
 #[derive(Debug)]
 struct Watcher {
     span: Span,
     request: WatchCreateRequest,
-    /// It has had no event since the last progress notification was due.
+    /// True if the watcher has had no event since the last progress notification was due.
     is_quiet: bool,
 }
 
-/// The watchers of one stream. A watcher is either current, or behind from a revision on.
+/// The watchers of one stream. Each watcher is either up to date or lagging.
 #[derive(Debug, Default)]
 pub struct Watchers {
     all: BTreeMap<i64, Watcher>,
     index: Index<i64>,
-    /// The first revision that each of these watchers has not seen.
+    /// For each lagging watcher, the first revision that it has not seen.
     behind: HashMap<i64, i64>,
     /// Watchers that a compaction has ended. As in etcd, their ids stay taken until the client cancels them.
     ended: HashSet<i64>,
@@ -49,15 +49,16 @@ pub struct Delivery {
 }
 
 impl Watchers {
-    /// Adds a watcher that is current, and returns its id and its keys. Call [`Watchers::fall_behind`] if it begins in the past.
+    /// Adds an up-to-date watcher, and returns its id and its key span. Call [`Watchers::fall_behind`] if it starts at
+    /// a past revision.
     ///
     /// # Errors
-    /// The reason, in the words of etcd.
+    /// The reason for the refusal, worded as in etcd.
     pub fn create(
         &mut self,
         request: &WatchCreateRequest,
     ) -> std::result::Result<(i64, Span), &'static str> {
-        // Copies, because the fields share the buffer of the connection.
+        // Copy the keys, because the request's fields share the buffer of the connection.
         let key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
         let range_end = Bytes::copy_from_slice(&request.range_end);
         let span = Span::new(&key, &range_end);
@@ -101,7 +102,7 @@ impl Watchers {
         }
     }
 
-    /// The oldest revision from `floor` on that a watcher has not seen.
+    /// The oldest revision at or above `floor` that a lagging watcher needs next.
     #[must_use]
     pub fn oldest_from(&self, floor: i64) -> Option<i64> {
         self.behind.values().copied().filter(|from| *from >= floor).min()
@@ -113,8 +114,8 @@ impl Watchers {
         self.behind.iter().filter(|(_, from)| **from < floor).map(|(id, _)| *id).collect()
     }
 
-    /// Distributes `revisions`, which are all from `from` on, up to `current` or an earlier one. Watchers that need older
-    /// ones stay as they are. May stop before the last revision.
+    /// Distributes the events of `revisions` to the watchers. `revisions` are consecutive, start at `from`, and end at
+    /// or before `current`. Watchers that need older revisions are unaffected. May stop before the last revision.
     pub fn deliver(
         &mut self,
         from: i64,
@@ -157,8 +158,8 @@ impl Watchers {
         found.into_iter().filter_map(delivery).collect()
     }
 
-    /// Returns whether a response may tell all watchers that they have seen `revision`. A watcher that begins later would take
-    /// it for the place to resume.
+    /// Returns whether a progress response for `revision` may be sent to all watchers. False if a watcher starts at a
+    /// later revision, because its client would resume too early.
     #[must_use]
     pub fn have_reached(&self, revision: i64) -> bool {
         let has_begun = |watcher: &Watcher| watcher.request.start_revision <= revision + 1;
@@ -178,8 +179,8 @@ impl Watchers {
 }
 
 impl Delivery {
-    /// Returns the next response, with whole revisions. If the watcher accepts fragments, they end at `fragment_len` bytes.
-    /// Previous values from before `compacted` are left out.
+    /// Returns the next response, made of whole revisions. If the watcher accepts fragments, a response is split at
+    /// `fragment_len` bytes. Previous values older than `compacted` are left out.
     ///
     /// # Errors
     /// Errors of the tables. The delivery is then unchanged.

@@ -49,8 +49,8 @@ message! {
     Failure { 1 code: i32, 2 text: String, }
 }
 message! {
-    /// A reply, with the revision after its command and the [`crate::State::sequence`] after its batch. If `is_unfinished`,
-    /// later batches complete the revision, and the reply must wait for them.
+    /// A reply, with the revision after its command and the [`crate::State::sequence`] after its batch. If
+    /// `is_unfinished` is set, the reply must be held back until later batches complete the revision.
     Outcome {
         reply: {Reply "Reply" "1, 2, 3, 4, 5, 6, 7, 8, 9"}, 13 revision: i64, 14 sequence: u64, 15 is_unfinished: bool,
     }

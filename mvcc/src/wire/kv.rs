@@ -69,7 +69,7 @@ message! { WatchCancelRequest { 1 watch_id: i64, } }
 one_of! { WatchAction { 1 Create(WatchCreateRequest), 2 Cancel(WatchCancelRequest), 3 Progress(Empty), } }
 message! { WatchRequest { action: {WatchAction "WatchAction" "1, 2, 3"}, } }
 message! {
-    /// Its `events` are encoded [`Event`]s, so that all watchers share one encoding.
+    /// A watch response. `events` holds encoded [`Event`]s, so that all watchers share one encoding.
     WatchResponse {
         1 header: (ResponseHeader), 2 watch_id: i64, 3 created: bool, 4 canceled: bool, 5 compact_revision: i64,
         6 cancel_reason: String, 7 fragment: bool, 11 events: [Bytes],
@@ -124,7 +124,7 @@ impl Compare {
     pub const LEASE: i32 = 4;
 }
 
-/// A filter of a watch has the number of the kind that it leaves out.
+/// The event kinds. A watch filter uses the same number as the kind that it excludes.
 impl Event {
     pub const PUT: i32 = 0;
     pub const DELETE: i32 = 1;

@@ -3,8 +3,8 @@
 
 #![expect(missing_docs, reason = "etcd's API reference describes the fields")]
 
-/// Defines a message from `NUMBER name: type` for each field. `[T]` is repeated, `(T)` an optional message, and `{T "T" "1, 2"}`
-/// one of the variants of `T`, with their numbers.
+/// Defines a message. Each field is written as `NUMBER name: type`. `[T]` is a repeated field, `(T)` an optional
+/// message, and `{T "T" "1, 2"}` a `oneof` of type `T` with the listed field numbers.
 macro_rules! message {
     ($(#[$doc:meta])* $name:ident { $($fields:tt)* }) => {
         message!(@ [$(#[$doc])* $name] [] $($fields)*);
@@ -37,7 +37,7 @@ macro_rules! message {
     };
 }
 
-/// Defines alternative messages from `NUMBER Variant(Message)` for each.
+/// Defines a protobuf `oneof`. Each variant is written as `NUMBER Variant(Message)`.
 macro_rules! one_of {
     ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $tag:literal $variant:ident($type:ident),)* }) => {
         $(#[$doc])*

@@ -17,7 +17,7 @@ message! { AlarmResponse { 1 header: (ResponseHeader), 2 alarms: [AlarmMember], 
 
 message! { Member { 1 id: u64, 2 name: String, 3 peer_urls: [String], 4 client_urls: [String], 5 is_learner: bool, } }
 message! {
-    /// The request to remove or promote a member, or to hand it the lead.
+    /// The request to remove or promote a member, or to make it the leader.
     MemberId { 1 id: u64, }
 }
 message! { MemberAddRequest { 1 peer_urls: [String], 2 is_learner: bool, } }
@@ -26,7 +26,7 @@ message! { MemberListRequest { 1 linearizable: bool, } }
 message! { MembersResponse { 1 header: (ResponseHeader), 2 members: [Member], } }
 
 message! {
-    /// The request for a lock, which has no value, or to lead an election.
+    /// The request to acquire a lock or to win an election. A lock request has no value.
     CampaignRequest { 1 name: Bytes, 2 lease: i64, 3 value: Bytes, }
 }
 message! { LockResponse { 1 header: (ResponseHeader), 2 key: Bytes, } }
