@@ -82,7 +82,7 @@ impl Client {
         ))
     }
 
-    /// Makes a call with one request and one response. `path` is such as `/etcdserverpb.KV/Put`.
+    /// Makes a unary call. An example of `path` is `/etcdserverpb.KV/Put`.
     ///
     /// # Errors
     /// The error of the server, or of the connection.

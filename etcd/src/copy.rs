@@ -1,8 +1,9 @@
 //! Copies of all keys and leases as of one revision: from a running server, or from the file of `etcdctl snapshot save`.
 //!
-//! A snapshot has the 16 bytes `slotcask-etcd-1\n`, the revision (8 bytes, little-endian), and items: a kind (1: lease, 2: key), a
-//! length (4 bytes, little-endian) and the protocol's message. Zeros follow, at least one, up to a multiple of 512 bytes. The
-//! SHA-256 of all that ends the file, where `etcdctl` expects it.
+//! A snapshot has the 16 bytes `slotcask-etcd-1\n`, the revision (8 bytes, little-endian), and items. Each item has a
+//! kind (1: lease, 2: key), a length (4 bytes, little-endian) and the protobuf message. At least one zero byte follows,
+//! padding the file to a multiple of 512 bytes. The file ends with the SHA-256 of all preceding bytes, as `etcdctl`
+//! expects.
 
 use crate::client::Client;
 use crate::stored::Stored;
@@ -23,11 +24,11 @@ const MAGIC: &[u8; 16] = b"slotcask-etcd-1\n";
 const LEASE: u8 = 1;
 const KEY: u8 = 2;
 const BLOCK_LEN: u64 = 512;
-/// Longer than any key with its value.
+/// Maximum length of an item. It exceeds the length of any key with its value.
 const ITEM_LEN_MAX: usize = 17 << 20;
 /// Bytes of writes that are committed together.
 const BATCH_SIZE: usize = 2 << 20;
-/// Bytes that a page of an import should have, and its maximum number of keys.
+/// Target size in bytes and maximum number of keys of an import page.
 const PAGE: (usize, usize) = (8 << 20, 10_000);
 /// Timeout for each answer of the source.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
@@ -36,7 +37,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CopyError {
-    /// The server has refused a request, or was lost.
+    /// The source server refused a request, or the connection was lost.
     #[error("{}", .0.message())]
     Source(#[from] Status),
     /// The file could not be read.
@@ -45,7 +46,7 @@ pub enum CopyError {
     /// The file was not saved from slotcask.
     #[error("this is no snapshot of slotcask")]
     Foreign,
-    /// The file is incomplete, or has changed.
+    /// The file is truncated or corrupt.
     #[error("the snapshot is damaged")]
     Damaged,
     /// The store has revisions already.
@@ -56,11 +57,11 @@ pub enum CopyError {
     Target(#[from] Error),
 }
 
-/// The content of a copy.
+/// Summary of a completed copy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Copied {
-    /// Its revision.
+    /// Revision at which the copy was taken.
     pub revision: i64,
     /// Number of keys.
     pub keys: u64,
@@ -99,14 +100,14 @@ impl SnapshotWriter {
         self.bytes.extend(message);
     }
 
-    /// Takes the bytes so far.
+    /// Takes the bytes encoded so far.
     pub fn take(&mut self) -> Bytes {
         self.hasher.update(&self.bytes);
         self.taken += self.bytes.len() as u64;
         std::mem::take(&mut self.bytes).into()
     }
 
-    /// Returns the last bytes.
+    /// Returns the remaining bytes, with padding and checksum.
     pub fn finish(mut self) -> Bytes {
         let len = (self.taken + self.bytes.len() as u64 + 1).next_multiple_of(BLOCK_LEN);
         self.bytes.resize((len - self.taken) as usize, 0);

@@ -47,7 +47,8 @@ impl<T, E> Stream for Flow<T, E> {
     }
 }
 
-/// Takes the responses of a stream. It holds one group, so a client that does not read stops its sender.
+/// Sending side of a response stream. It buffers one group of responses, so a client that stops reading blocks the
+/// sender.
 pub(crate) struct Responses<T>(mpsc::Sender<Result<Vec<T>, Status>>);
 
 impl<T> Responses<T> {
@@ -60,12 +61,12 @@ impl<T> Responses<T> {
 pub(crate) struct Requests<T>(Streaming<T>);
 
 impl<T> Requests<T> {
-    /// Returns the next request; `None` if the client sends no more. Can be cancelled.
+    /// Returns the next request; `None` if the client sends no more. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<T>, Status> {
         self.0.message().await.map_err(|error| {
             let mut numbers = error.message().split(' ').filter(|it| it.parse::<u64>().is_ok());
             match (error.code(), numbers.next(), numbers.next()) {
-                // Clients know the words of gRPC for Go.
+                // Use the error text of grpc-go, which clients recognise.
                 (Code::OutOfRange, Some(found), Some(max)) => Status::resource_exhausted(format!(
                     "grpc: received message larger than max ({found} vs. {max})"
                 )),
@@ -83,7 +84,7 @@ impl<T> Requests<T> {
     }
 }
 
-/// A handler as the service of one call.
+/// Adapts a handler to a service that is called once.
 struct Once<F>(Option<F>);
 
 impl<A, B, F, R> StreamingService<A> for Once<F>
@@ -109,7 +110,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Returns whether the client prefers an error to a member without a leader.
+    /// Returns whether the client asked for an error if this member has no leader.
     fn needs_leader(&self) -> bool {
         self.request.headers().get("hasleader").is_some_and(|value| value == "true")
     }

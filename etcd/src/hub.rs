@@ -1,7 +1,8 @@
-//! Publishes durable states to readers, and tells streams which of their watchers have events.
+//! Publishes durable states to readers, and tells streams which of their watchers have events. For each such watcher
+//! the hub sets a mark: the first revision with an event.
 //!
-//! One lock covers the published state and the marks. So a stream that takes its marks has all of them up to that state, and
-//! no later one. Streams fetch the events themselves: recent ones from the hub, older ones from the table.
+//! One lock covers the published state and the marks, so the marks that a stream takes match the published state
+//! exactly. Streams fetch the events themselves: recent ones from the hub, older ones from the table.
 
 use crate::stored::Stored;
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use tokio::sync::{Notify, watch};
 /// Maximum bytes of recent revisions in memory.
 const RECENT_SIZE: usize = 32 << 20;
 
-/// A durable state, and tables that have at least its rows.
+/// A durable state, with tables that contain at least the rows of that state.
 #[derive(Debug)]
 pub(crate) struct Published {
     pub state: State,
@@ -22,7 +23,7 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    /// Runs reads as of the state. Fails with `Changed` if a compaction has overtaken them.
+    /// Runs reads as of the published state. Fails with `Changed` if a concurrent compaction may have removed rows.
     pub fn read<T>(
         &self,
         read: impl FnOnce(&mut View<'_>) -> slotcask_mvcc::Result<T>,
@@ -54,7 +55,7 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Inbox {
     watchers: HashMap<i64, Span>,
-    /// The first revision with an event for each of these watchers.
+    /// For each watcher with pending events, the revision of its first one.
     marks: HashMap<i64, i64>,
     bell: Arc<Notify>,
 }
@@ -71,9 +72,9 @@ impl Inbox {
 /// The result of [`Hub::take`].
 pub(crate) struct Taken {
     pub published: Arc<Published>,
-    /// The oldest revision that the hub has.
+    /// The oldest revision in the hub's memory.
     pub floor: i64,
-    /// The next revisions for the watchers that need none before `floor`.
+    /// The next revisions for the watchers that are at or above `floor`.
     pub recent: Vec<Arc<Revision>>,
 }
 
@@ -118,7 +119,7 @@ impl Hub {
         (inner.inboxes.len(), inner.watcher_count)
     }
 
-    /// Adds a stream. The bell rings when it has new marks.
+    /// Registers a stream. The returned `Notify` fires when the stream has new marks.
     pub fn open(&self) -> (u64, Arc<Notify>) {
         let mut inner = self.inner.lock();
         inner.last_stream += 1;
@@ -175,7 +176,7 @@ impl Hub {
 }
 
 impl Inner {
-    /// Marks the watchers of the next revisions.
+    /// Adds new revisions, and marks the watchers that have events in them.
     fn add(&mut self, revisions: Vec<Arc<Revision>>) {
         let mut marked = HashSet::new();
         for change in revisions.iter().flat_map(|revision| &revision.changes) {

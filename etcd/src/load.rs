@@ -1,4 +1,5 @@
-//! Workloads that measure any server of etcd's API. They write below `/slotcask-bench/`, and delete these keys at the end.
+//! Benchmark workloads for any server of etcd's API. They write keys under `/slotcask-bench/`, and delete them at the
+//! end.
 
 use crate::client::Client;
 use bytes::Bytes;
@@ -18,9 +19,9 @@ const VALUE: &[u8] = &[b'v'; 64];
 const RANGE_KEYS: u32 = 1000;
 /// Number of watchers on one stream.
 const STREAM_WATCHERS: u32 = 100;
-/// Number of puts whose events are under way at once.
+/// Number of puts in one burst of the watch workload.
 const BURST: u32 = 10;
-/// Time beyond the duration after which a workload fails.
+/// A workload fails if it overruns its duration by this time.
 const SLACK: Duration = Duration::from_secs(60);
 
 /// The result of a workload.
@@ -29,7 +30,7 @@ const SLACK: Duration = Duration::from_secs(60);
 pub struct Measured {
     /// Requests or events a second.
     pub per_second: f64,
-    /// 99th percentile of the time of a request, or of a burst of puts until all its events have arrived.
+    /// 99th percentile latency of a request. For events, the latency runs from a burst of puts to its last event.
     pub p99: Duration,
 }
 
@@ -67,7 +68,7 @@ async fn tidily(
     timeout(time.saturating_add(SLACK), whole).await.map_err(late)?
 }
 
-/// Repeats `request` on each of `clients`, which get their number and the number of the request.
+/// Runs `clients` tasks that call `request` in a loop, passing the client number and the request number.
 async fn repeat<R>(
     connections: &[Client],
     clients: u32,
@@ -93,7 +94,7 @@ where
     Ok(Measured::of(times?.concat(), 1, start.elapsed()))
 }
 
-/// Puts of 64 bytes under new keys. Each of `clients` has one request at a time; they share the `connections`.
+/// Measures puts of 64 bytes under new keys. Each client has one request in flight; the clients share `connections`.
 ///
 /// # Errors
 /// The first error of the server.
@@ -107,10 +108,10 @@ pub async fn puts(
     tidily(connections, time, repeat(connections, clients, time, request)).await
 }
 
-/// Linearizable reads of 1,000 keys with values of 64 bytes.
+/// Measures linearizable reads of 1,000 keys with values of 64 bytes.
 ///
 /// # Errors
-/// The first error of the server, and a range with another number of keys.
+/// The first error of the server, or a range that returns the wrong number of keys.
 pub async fn ranges(
     connections: &[Client],
     clients: u32,
@@ -136,11 +137,11 @@ pub async fn ranges(
     .await
 }
 
-/// Events that reach `watchers` of one key, 100 on each stream. Each burst of 10 puts begins when all events of the last one
-/// have arrived.
+/// Measures event delivery to `watchers` watchers of one key, 100 per stream. Each burst of 10 puts begins when all
+/// events of the previous burst have arrived.
 ///
 /// # Errors
-/// The first error of the server, and a watcher that ends.
+/// The first error of the server, or a watcher that ends early.
 pub async fn events(
     connections: &[Client],
     watchers: u32,

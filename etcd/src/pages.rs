@@ -1,4 +1,4 @@
-//! The pages for health, version and metrics.
+//! The HTTP endpoints for health, version and metrics.
 
 use crate::VERSION;
 use crate::service::{Identity, Service};

@@ -1,4 +1,4 @@
-//! Evaluates commands on the leader of a cluster, beside the requests of another application.
+//! Evaluates etcd commands on the leader of a cluster that also runs another application.
 
 use crate::stored::Stored;
 use bytes::Bytes;
@@ -13,9 +13,9 @@ use slotcask_raft::store::WriteSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// Requests with a command begin with these bytes.
+/// Prefix that marks a request as an etcd command.
 const TAG: &[u8] = b"\xe7etcd";
-/// Bytes of a write set for the names of the tables.
+/// Bytes reserved in a write set for the table names.
 const NAMES_LEN: usize = 256;
 
 pub(crate) fn encode(command: Command) -> Bytes {
@@ -30,8 +30,8 @@ fn is_command(request: &Bytes) -> bool {
     request.starts_with(TAG)
 }
 
-/// The application of a cluster that serves etcd's API. All members need it, also those without a port for that API. Requests
-/// that do not begin with the bytes `\xe7etcd` go to the other application, and share batches with the commands.
+/// The cluster application that serves etcd's API. Every member must run it, even without a port for that API. Requests
+/// that do not begin with the bytes `\xe7etcd` go to the wrapped application, and share batches with the etcd commands.
 pub struct Routed {
     other: Arc<dyn Application>,
     machine: Mutex<Machine>,
@@ -46,7 +46,8 @@ impl Routed {
         Arc::new(Self { other, machine: Mutex::default(), cluster: OnceLock::new(), clock })
     }
 
-    /// Names the member that was started with this application. Stop the member before its last reference is dropped.
+    /// Connects this application to the member that was started with it. Stop the member before its last reference is
+    /// dropped.
     pub fn attach(&self, cluster: &Arc<Cluster>) {
         self.cluster.get_or_init(|| Arc::downgrade(cluster));
     }
@@ -98,7 +99,7 @@ impl Application for Routed {
             true => Evaluated::default(),
             false => self.other.run(store, &others, room),
         };
-        // The batch ends before the first request that the other application has left.
+        // The batch ends before the first request that the other application did not answer.
         let mut places = requests.iter().enumerate().filter(|(_, it)| !is_command(it));
         let end = places.nth(evaluated.answers.len()).map_or(requests.len(), |(at, _)| at);
         let requests = &requests[..end];

@@ -22,11 +22,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
-/// Maximum number of calls at once on one connection. Each waiting lock and each watch stream is one.
+/// Maximum number of concurrent calls on one connection. Each waiting lock and each watch stream counts as a call.
 const STREAMS_MAX: u32 = 1 << 16;
-/// Interval of pings, which find clients that are gone.
+/// Interval of the pings that detect dead clients.
 const PING_EVERY: Duration = Duration::from_secs(120);
-/// Timeout for the answer to a ping, and for the head of a request by HTTP/1.
+/// Timeout for the answer to a ping, and for the headers of an HTTP/1 request.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A server of etcd's API. Cheap to clone. Call [`Etcd::stop`] before its store is closed.
@@ -101,7 +101,7 @@ impl Etcd {
         Ok(Self { service, thread: Arc::new(Mutex::new(Some(thread))) })
     }
 
-    /// Serves a connection until it ends: gRPC by HTTP/2, and the pages for health and metrics also by HTTP/1.
+    /// Serves a connection until it ends. gRPC needs HTTP/2; the health and metrics endpoints also accept HTTP/1.
     pub async fn serve(&self, connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
         let mut builder = Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(PEER_TIMEOUT);
@@ -129,7 +129,7 @@ impl Etcd {
         drop(served.await);
     }
 
-    /// Ends streams and waiting locks. Connections answer the calls that they have read, and then end.
+    /// Ends streams and waiting locks. Each connection answers the calls already read, and then closes.
     pub fn drain(&self) {
         self.service.health.send_modify(|health| health.is_stopping = true);
     }

@@ -1,4 +1,4 @@
-//! The state that all requests share, and their two paths: commands go to the evaluator, reads run here.
+//! State shared by all requests. Commands go to the evaluator; reads run on this member.
 
 use crate::hub::{Hub, Published};
 use crate::options::EtcdOptions;
@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(7);
 /// Maximum bytes of commands that wait for their outcomes.
 const WAITING_LEN_MAX: usize = 256 << 20;
-/// Bytes that count for a command beside its encoding.
+/// Overhead counted for each waiting command, in bytes.
 const COMMAND_REST: usize = 512;
 /// Maximum number of long reads at once.
 const READERS_MAX: usize = 16;
@@ -53,7 +53,7 @@ pub(crate) enum Backend {
     Cluster(Arc<Cluster>),
 }
 
-/// This member as the headers of responses name it.
+/// The cluster, member and term that response headers report, and the current leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Identity {
     pub cluster: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Identity {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Health {
     pub is_stopping: bool,
-    /// No call is answered any more.
+    /// True once the server answers no more calls.
     pub has_stopped: bool,
     /// This member has known no leader for longer than an election takes.
     pub is_leaderless: bool,
@@ -131,7 +131,7 @@ impl Service {
         *header = self.header(header.as_ref().map_or(0, |header| header.revision));
     }
 
-    /// A positive id. Each process begins at a random one.
+    /// Generates a positive lease id. Each process starts counting at a random value.
     pub fn lease_id(&self) -> i64 {
         ((self.next_lease.fetch_add(1, Ordering::Relaxed) << 1) >> 1).max(1).cast_signed()
     }
@@ -159,7 +159,8 @@ impl Service {
         };
         loop {
             let Outcome { reply, revision, is_unfinished, .. } = self.submit(&command).await?;
-            // Each batch continues a large delete. It is completed even after an error here.
+            // Each barrier advances a large delete by one batch. If a barrier fails, later batches still complete the
+            // delete.
             let next =
                 async || self.submit(&Command::Barrier(Empty {})).await.map_err(|_| timed_out());
             while is_unfinished && next().await?.revision < revision {}
@@ -204,7 +205,8 @@ impl Service {
         Ok(outcome)
     }
 
-    /// Returns a state with all writes that this member has answered; if `is_linearizable`, with those of all members.
+    /// Returns a state that includes all writes acknowledged by this member. With `is_linearizable`, it also includes
+    /// those acknowledged by other members.
     pub async fn state(&self, is_linearizable: bool) -> Result<Arc<Published>, Status> {
         if self.cluster().is_none() {
             return Ok(self.hub.current());
@@ -214,7 +216,7 @@ impl Service {
         }
         let answered = self.answered.load(Ordering::Relaxed);
         let has_it = |state: &State| state.sequence >= answered;
-        // A member that is cut off still answers reads that may be stale.
+        // A partitioned member still answers serializable reads, possibly with stale data.
         let patience = if is_linearizable { PATIENCE } else { Duration::from_secs(1) };
         match timeout(patience, self.hub.wait_for(has_it)).await {
             Ok(published) => Ok(published),
@@ -223,7 +225,7 @@ impl Service {
         }
     }
 
-    /// Runs work that may take long on another thread.
+    /// Runs slow work on a blocking thread.
     pub async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> slotcask_mvcc::Result<T> + Send + 'static,
@@ -232,7 +234,8 @@ impl Service {
         tokio::task::spawn_blocking(work).await.map_err(|error| Error::Store(error.to_string()))?
     }
 
-    /// Reads at `published`, or at a later state if a compaction or a new copy of the store has overtaken the read.
+    /// Reads at `published`. Retries at a later state if a compaction or a replacement of the store invalidated the
+    /// read.
     pub async fn read<T: Send + 'static>(
         &self,
         mut published: Arc<Published>,

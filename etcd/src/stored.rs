@@ -78,7 +78,7 @@ impl Stored {
         batch.commit_with(&WriteOptions::new().durability(Durability::Sync)).map_err(failed)
     }
 
-    /// Bytes of the store's log and data files, and those of them that are not known to be dead.
+    /// Returns the total size of the store's log and data files, and the size without known dead records, in bytes.
     pub fn sizes(&self) -> Result<(u64, u64)> {
         let shards = self.store.stats().map_err(failed)?.shards;
         let used: u64 = shards.iter().map(|shard| shard.cask_live_bytes + shard.log_bytes).sum();

@@ -1,4 +1,4 @@
-//! The watchers of one stream, as they are connected to the hub.
+//! Connects the watchers of one stream to the hub.
 
 use crate::hub::{Published, Taken};
 use crate::service::{Service, status};
@@ -22,7 +22,7 @@ pub(crate) struct Subscription {
     watchers: Watchers,
     /// The state of the last round.
     seen: Arc<Published>,
-    /// Responses without events. They leave before the deliveries.
+    /// Responses without events. They are sent before the deliveries.
     notices: VecDeque<WatchResponse>,
     deliveries: VecDeque<Delivery>,
     /// The client has asked for the progress of all watchers.
@@ -98,7 +98,7 @@ impl Subscription {
         self.notices.push_back(WatchResponse { canceled: true, compact_revision, ..notice(id, 0) });
     }
 
-    /// Waits until a round may find events. Can be cancelled.
+    /// Waits until a round may find events. Cancel safe.
     pub async fn rung(&self) {
         self.bell.notified().await;
     }
@@ -112,7 +112,7 @@ impl Subscription {
         if let Some(first) = recent.first() {
             self.deliveries.extend(self.watchers.deliver(first.number, &recent, current));
         }
-        // Watchers that need the table do not hold up the others.
+        // Watchers that must read old revisions from the table do not delay the others.
         for id in self.watchers.older_than(floor.min(watchable)) {
             self.compacted(id, watchable);
         }
@@ -150,7 +150,7 @@ impl Subscription {
         Ok(None)
     }
 
-    /// Adds the responses about progress that are owed. Call it after all responses of a round.
+    /// Queues the progress responses that are due. Call it after all responses of a round.
     pub fn report_progress(&mut self) {
         let revision = self.seen.state.revision;
         if std::mem::take(&mut self.owes_notifications) {

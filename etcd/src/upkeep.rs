@@ -1,4 +1,5 @@
-//! Background work: ticks, automatic compaction, and in a cluster the following of applied entries and of the leader.
+//! Background work: ticks and automatic compaction. In a cluster, it also tracks applied entries and the current
+//! leader.
 
 use crate::hub::Published;
 use crate::service::{Identity, Service};
@@ -11,9 +12,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Interval of the leader's ticks while there are leases.
 const TICK_EVERY: Duration = Duration::from_millis(200);
-/// Other members tick as well, because the leader may have no port for etcd's API.
+/// Tick interval of followers. They tick too, because the leader may have no port for etcd's API.
 const FOLLOWER_TICK_EVERY: Duration = Duration::from_millis(800);
-/// Interval of looking at the status of the cluster, and at its store.
+/// Interval at which the cluster's status and store are polled.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Requests that need a leader fail after this time without one.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(2);
@@ -68,7 +69,7 @@ impl Service {
         }
     }
 
-    /// Tells the other members the address of this one for clients.
+    /// Announces this member's client address to the other members.
     pub async fn announce(&self) {
         while self.run(Command::Announce(self.own_member())).await.is_err() {
             sleep(FOLLOWER_TICK_EVERY).await;
@@ -95,7 +96,7 @@ impl Service {
         let (current, store) = (self.hub.current(), cluster.store());
         let is_same_store = store.path() == current.tables.store.path();
         let mut tables = if is_same_store { current.tables.clone() } else { Stored::open(&store)? };
-        // A snapshot for each entry of another application would slow its writes.
+        // Skip entries of the other application: taking a snapshot for each would slow its writes.
         if is_same_store
             && current.state.sequence > 0
             && State::read(&tables)?.sequence == current.state.sequence

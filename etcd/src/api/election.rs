@@ -1,4 +1,5 @@
-//! The services Lock and Election. They use the same keys as the recipes of etcd's clients, so both can take part.
+//! The Lock and Election services. They use the same keys as the recipes in etcd's client libraries, so both kinds of
+//! client can compete for one lock.
 //!
 //! Each candidate creates the key `NAME/LEASE` with its lease. The oldest key holds the lock, or leads. Every other candidate
 //! waits for the delete of the key before its own.
@@ -19,14 +20,14 @@ use slotcask_mvcc::wire::{
 use std::sync::Arc;
 use tonic::{Code, Status};
 
-/// Time to live of the lease that a candidate without one gets, in seconds.
+/// Time to live in seconds of the lease granted to a candidate that brings none.
 const SESSION_TTL: i64 = 60;
 
 fn not_leader() -> Status {
     Status::unknown("election: not leader")
 }
 
-/// etcd reports the errors of these services without their codes. Codes that clients retry on are kept.
+/// Converts an error to `Unknown`, as etcd does for these services. `Unavailable` is kept, because clients retry on it.
 fn wrapped(error: Status) -> Status {
     if error.code() == Code::Unavailable { error } else { Status::unknown(error.message()) }
 }
@@ -43,7 +44,7 @@ fn oldest(name: &[u8]) -> RangeRequest {
     RangeRequest { key, range_end, limit: 1, sort_order, sort_target, ..RangeRequest::default() }
 }
 
-/// Runs `then` if `key` was created at `revision`, where 0 means that it is missing. Otherwise runs `or`.
+/// Runs `then` if `key` was created at `revision`, and `or` otherwise. Revision 0 matches a missing key.
 async fn if_created(
     service: &Arc<Service>,
     (key, revision): (&Bytes, i64),
@@ -73,13 +74,14 @@ struct Waiting(Option<(Arc<Service>, LeaderKey)>);
 impl Drop for Waiting {
     fn drop(&mut self) {
         if let Some((service, candidate)) = self.0.take() {
-            // After an error, the key ends with its lease.
+            // If the withdrawal fails, the key is deleted when its lease ends.
             tokio::spawn(async move { drop(withdraw(&service, &candidate).await) });
         }
     }
 }
 
-/// Creates the key of a candidate, or finds it and sets its `value`. Then waits until it is the oldest; `None` if its lease has ended meanwhile.
+/// Creates the candidate's key, or sets `value` on the existing key, and waits until that key is the oldest. Returns
+/// `None` if the lease ends first.
 async fn win(
     service: &Arc<Service>,
     (name, mut lease): (Bytes, i64),
@@ -113,7 +115,7 @@ async fn win(
     let turn = async {
         loop {
             match await_turn(service, &candidate).await {
-                // The candidate keeps its place during an election of the cluster.
+                // The candidate keeps its place while the cluster elects a leader.
                 Err(error) if error.code() == Code::Unavailable => Service::pause().await,
                 result => break result,
             }
@@ -123,7 +125,7 @@ async fn win(
         turn = turn => turn,
         error = service.ended(false) => Err(error),
     };
-    // After an error the client may ask again, and a late delete would take the lock from it.
+    // Do not withdraw after an error: the client may retry, and a late delete would take its lock away.
     waiting.0 = None;
     let header = turn?.map(|(revision, has_waited)| match has_waited {
         true => service.header(revision),
@@ -225,7 +227,7 @@ pub async fn leader(
     if found.kv.is_some() { Ok(found) } else { Err(Status::unknown("election: no leader")) }
 }
 
-/// Sends each leader, and each value that it proclaims.
+/// Streams each new leader and each value that it proclaims.
 pub async fn observe(
     service: Arc<Service>,
     requests: Requests<LeaderRequest>,

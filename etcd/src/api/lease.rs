@@ -71,7 +71,7 @@ pub async fn leases(service: Arc<Service>, _: Empty) -> Result<LeaseLeasesRespon
     let published = service.state(true).await?;
     let header = service.header(published.state.revision);
     let leases = service.read(published, true, |view| view.leases()).await?;
-    // The list may have changes that are not durable yet. They are after the next batch.
+    // The list may include changes that are not durable yet. The barrier waits until they are.
     service.run(Command::Barrier(Empty {})).await?;
     let leases = leases.into_iter().map(|lease| LeaseId { id: lease.id }).collect();
     Ok(LeaseLeasesResponse { header, leases })

@@ -18,7 +18,7 @@ use tonic::Status;
 
 /// Bytes of keys and values that are read at once.
 const PAGE_LEN: usize = 512 << 10;
-/// Maximum bytes in a response with a part of a snapshot.
+/// Maximum bytes of snapshot data in one response.
 const BLOB_LEN: usize = 1 << 20;
 
 pub async fn report(service: Arc<Service>, _: Empty) -> Result<StatusResponse, Status> {
@@ -83,7 +83,7 @@ impl Pages<'_> {
     }
 }
 
-/// Hashes the keys as of a revision. Members have the same hash, however far their compactions have come.
+/// Hashes the keys as of a revision. The hash does not depend on how far a member has compacted.
 pub async fn hash(service: Arc<Service>, request: HashRequest) -> Result<HashResponse, Status> {
     let state = service.state(false).await?.state.clone();
     let revision = if request.revision > 0 { request.revision } else { state.revision };
@@ -108,7 +108,7 @@ pub async fn snapshot(
     responses: Responses<SnapshotResponse>,
 ) -> Result<(), Status> {
     requests.only().await?;
-    // A survivor without a leader can still be saved.
+    // A member without a leader can still serve a snapshot.
     let is_led = service.identity.read().leader.is_some();
     let published = service.state(is_led).await?;
     let revision = published.state.revision;

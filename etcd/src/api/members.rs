@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Status;
 
-/// Maximum time for a change to reach this member, which then lists it.
+/// Maximum wait for a membership change to appear in this member's list.
 const SEEN_WITHIN: Duration = Duration::from_secs(1);
 
 impl Service {
@@ -42,7 +42,7 @@ impl Service {
         Ok(self.members(true).await?.into_iter().find(|member| member.id == id))
     }
 
-    /// Carries out a change. Returns the members once `is_seen` holds for them, or after a moment.
+    /// Applies a membership change. Returns the members once `is_seen` holds for them, or after `SEEN_WITHIN`.
     async fn change(
         &self,
         change: Change,

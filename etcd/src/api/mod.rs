@@ -1,4 +1,4 @@
-//! The calls of the API, by their paths.
+//! Routes the calls of the API by their gRPC paths.
 
 mod election;
 mod kv;

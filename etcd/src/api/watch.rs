@@ -11,7 +11,7 @@ use tonic::Status;
 
 /// Bytes of responses that are handed to the connection together.
 const GROUP_LEN: usize = 64 << 10;
-/// Bytes that count for a response beside its events.
+/// Overhead counted for each response in bytes, excluding its events.
 const RESPONSE_REST: usize = 64;
 
 pub async fn watch(
@@ -23,7 +23,7 @@ pub async fn watch(
     let every = service.options.progress_interval;
     let mut notifications = interval_at(Instant::now() + every, every);
     notifications.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // Watchers continue after the client's last request.
+    // Watchers stay active after the client has closed its side of the stream.
     let mut has_requests = true;
     loop {
         tokio::select! {
