@@ -66,7 +66,7 @@ pub enum Error {
         "no entry has index {index}: the log has entries from {first} up to, not including, {end}"
     )]
     IndexNotFound {
-        /// The index.
+        /// The requested index.
         index: u64,
         /// First index in the log.
         first: u64,
@@ -76,20 +76,20 @@ pub enum Error {
     /// The state contradicts the entries in the log.
     #[error("the state contradicts the entries of this log: {reason}")]
     StateMismatch {
-        /// The contradiction.
+        /// Description of the contradiction.
         reason: String,
     },
     /// The input exceeds its limit.
     #[error("{what} of {size} bytes is too large: the limit is {max}")]
     TooLarge {
-        /// Kind of the input.
+        /// The kind of input, such as "an entry".
         what: &'static str,
-        /// Its size in bytes.
+        /// Size of the input in bytes.
         size: usize,
         /// Limit in bytes.
         max: usize,
     },
-    /// The log has reached `size_max`, and its groups need all entries.
+    /// The log has reached `size_max`, and no entry can be freed until a group purges.
     #[error(
         "the log is full ({size} bytes): group {} holds the oldest entries, from index {from} on. Take a snapshot and purge them, or raise `size_max`",
         holder.0
@@ -105,7 +105,7 @@ pub enum Error {
     /// An earlier write or sync failed. The log accepts no writes until it is opened again.
     #[error("the log is poisoned by an earlier failure, open it again: {cause}")]
     Poisoned {
-        /// The failure.
+        /// Text of the earlier failure.
         cause: Arc<str>,
     },
     /// The log was closed.
@@ -119,13 +119,13 @@ pub enum Error {
     /// The log is open, in another process or in this one.
     #[error("{} is open in another process, or in this one", path.display())]
     Locked {
-        /// The directory.
+        /// Directory of the log.
         path: PathBuf,
     },
-    /// An entry was not applied in time.
+    /// The wait for an entry to be applied timed out.
     #[error("the entry at index {index} was not applied in time; the last one is {last:?}")]
     TimedOut {
-        /// The index.
+        /// The index that was waited for.
         index: u64,
         /// Last applied entry.
         last: Option<LogId>,
@@ -161,19 +161,19 @@ pub enum Error {
          `set_voters`, and leave node {id} out of the voters"
     )]
     LostLog {
-        /// The node.
+        /// Id of the node that lost its log.
         id: u64,
     },
-    /// The member cannot found or join a cluster like this.
+    /// The member cannot found or join a cluster with these options or this directory.
     #[error("this member cannot take part: {reason}")]
     Founding {
         /// The reason and the remedy.
         reason: String,
     },
-    /// The member did not get into a cluster with a leader in time.
+    /// The member did not join a cluster with a leader before the timeout.
     #[error("this member is not ready: {reason}")]
     NotReady {
-        /// The members for which it waits, and why.
+        /// The members that this member is waiting for, and why.
         reason: String,
     },
     /// The member was stopped.
@@ -184,23 +184,23 @@ pub enum Error {
         "the disk of the leader is nearly full, and the cluster takes no writes: free space there, or let another member lead"
     )]
     DiskLow,
-    /// The clock of this member differs from that of most members. The cluster uses their time.
+    /// This member's clock differs from the majority of members. The cluster uses the majority's time.
     #[error(
         "the clock of this member is {} s {} that of most members, whose time the cluster uses: set the clock",
         offset_ms.unsigned_abs() / 1000,
         if *offset_ms > 0 { "ahead of" } else { "behind" }
     )]
     ClockOff {
-        /// Milliseconds by which it is ahead.
+        /// Milliseconds by which the clock is ahead; negative if it is behind.
         offset_ms: i64,
     },
-    /// The position of a watch is not valid here.
+    /// The watch position is not valid on this cluster.
     #[error("this is no position of a watch on this cluster: {reason}")]
     Position {
         /// The reason and the remedy.
         reason: &'static str,
     },
-    /// An error as a plain store returns it.
+    /// An error of the underlying store.
     #[error(transparent)]
     Store(#[from] slotcask::Error),
     /// The consensus library failed. A write may have been applied, or may still be.
@@ -208,7 +208,7 @@ pub enum Error {
     Consensus {
         /// The failed call.
         action: &'static str,
-        /// Its error.
+        /// Text of the library's error.
         reason: String,
     },
     /// The state machine failed.
@@ -217,11 +217,11 @@ pub enum Error {
     /// The state machine cannot read this command. It was not proposed.
     #[error("the command cannot be applied, and was not proposed: {reason}")]
     InvalidCommand {
-        /// The first rule that it violates.
+        /// The first rule that the command violates.
         reason: String,
     },
-    /// The command's time is too far ahead of this node's clock. It was not proposed: the time of a replicated store
-    /// never goes back, so all values with a time to live would expire.
+    /// The command's time is too far ahead of this node's clock, so the command was not proposed. A replicated store's
+    /// time never goes back, so applying it would expire all values with a time to live.
     #[error(
         "the command is dated {given_ms} ms since 1970, and it is {now_ms} here: set the clock of the node that is wrong, and give times in milliseconds"
     )]
@@ -234,9 +234,9 @@ pub enum Error {
     /// The configuration is invalid.
     #[error("{what} cannot be {found}: {rule}")]
     Config {
-        /// The field.
+        /// Name of the invalid field.
         what: &'static str,
-        /// Its value.
+        /// The refused value.
         found: u64,
         /// The valid values.
         rule: &'static str,

@@ -33,11 +33,11 @@ impl fmt::Display for LogId {
 /// The newest term that a node knows, and its vote in that term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Vote {
-    /// The term.
+    /// The newest known term.
     pub term: u64,
     /// The node that got the vote; `None` if the node has not voted in this term.
     pub node: Option<u64>,
-    /// True if a majority is known to have voted for the node, so that it leads.
+    /// True if a majority is known to have voted for the node, which makes it the leader.
     pub committed: bool,
 }
 

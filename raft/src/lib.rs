@@ -1,6 +1,7 @@
 //! Durable storage for Raft nodes: a log of votes and entries for many groups, snapshots, and a replicated store.
 //!
-//! [`RaftLog`] is free of any consensus library's types. A library, or a test, drives it through the [`Group`]s that it hands out:
+//! [`RaftLog`] does not depend on the types of any consensus library. A library or a test drives the log through its
+//! [`Group`] handles:
 //!
 //! ```
 //! use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig, Vote};
@@ -43,7 +44,7 @@ pub use log::{
     RaftLogConfig, Stat, Written, inspect,
 };
 
-/// The programs of the manual run as well.
+/// Runs the examples of the manual as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/RAFT.md")]
 struct Manual;

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 
 const GROUP: GroupId = GroupId(1);
 
-/// A log after `kill -9` with 40 synced entries, ten per flush. The last flush is proven.
+/// A log after `kill -9` with 40 synced entries, ten per flush. An empty flush marks the last one as complete.
 fn killed() -> SimDisk {
     let disk = SimDisk::new(SimOptions::default());
     let log = open(&disk).unwrap();
@@ -74,7 +74,7 @@ fn a_flipped_first_record_of_a_segment_is_refused() {
     let segments = segments(&disk);
     assert!(segments.len() > 1);
     for path in segments {
-        // The header of the first flush, the header of the first record, its body.
+        // Flip a bit in the first flush header, in the first record header, and in that record's body.
         for at in [4096 + 8, 4096 + 96 + 16, 4096 + 96 + 50] {
             let image = disk.fork();
             image.flip_bit(&path, at * 8);
@@ -99,7 +99,7 @@ fn a_hole_in_what_was_not_acknowledged_is_cut_off() {
     disk.watch(move |disk| taken.lock().unwrap().push(disk));
     log.sync().unwrap();
     disk.unwatch();
-    // The power fails when the whole flush is written, but not synced.
+    // The power fails after the whole flush is written, but before it is synced.
     let cut = cuts.lock().unwrap().pop().unwrap();
     assert_eq!(cut.pending_summary().writes.len(), 1);
     let image = cut.crash(&mut CrashPlan::keep_all());
@@ -114,8 +114,8 @@ fn a_hole_in_what_was_not_acknowledged_is_cut_off() {
     log.sync().unwrap();
 }
 
-/// Flips 300 bits in the files of a log. It must open completely, or report the damage at the opening or at the read of
-/// the entry.
+/// Flips 300 bits in the files of a log. The log must either return all its data, or report the damage when it is
+/// opened or the entry is read.
 #[test]
 fn no_flipped_bit_changes_anything_silently() {
     let disk = killed();

@@ -84,7 +84,7 @@ impl<M: StateMachine> Cluster<M> {
 
     async fn leader(&self) -> Arc<Node<M>> {
         let node = self.node(1);
-        // A leader takes commands once an entry of its own is applied.
+        // A leader accepts commands once an entry of its own term is applied.
         let leads = |state: &NodeState| state.leader.is_some() && state.applied.is_some();
         self.node(node.wait_until(PATIENCE, leads).await.unwrap().leader.unwrap())
     }
@@ -123,7 +123,7 @@ fn put(time_ms: u64, key: &str, value: Bytes) -> Command {
     Command { time_ms, operations: vec![put] }
 }
 
-/// Before these commands were checked, each stopped the leader, and then its successor.
+/// Regression test: without validation, each of these commands stopped the leader, and then its successor.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn commands_that_no_member_can_take_are_not_proposed() {
     let cluster = Cluster::new(store).await;
@@ -148,7 +148,7 @@ async fn commands_that_no_member_can_take_are_not_proposed() {
     }
 }
 
-/// A member that lost its directory could vote for a candidate without acknowledged writes.
+/// If a member that lost its directory could vote, it could elect a candidate that lacks acknowledged writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_member_that_lost_its_directory_does_not_vote() {
     let mut cluster = Cluster::new(store).await;
@@ -226,7 +226,7 @@ async fn the_largest_command_reaches_all_members() {
     }
 }
 
-/// Applications that purge late need this part of the log.
+/// Applications that purge late need the last fifth of the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn followers_take_commands_into_the_last_fifth_of_their_logs() {
     const SEGMENT: u64 = 64 << 10;

@@ -1,4 +1,4 @@
-//! Invalid input to logs, handlers and stores, and flushes that a log proves by itself.
+//! Invalid input to logs, handlers and stores, and the empty flush that marks a log's last flush as complete.
 
 #![expect(
     clippy::disallowed_methods,
@@ -67,7 +67,7 @@ fn an_entry_above_the_limit_changes_nothing() {
     assert_eq!(log.group(GROUP).read(1..3).unwrap().len(), 2);
 }
 
-/// An entry of the largest size has two records, which an opening and a read join.
+/// An entry of the largest size spans two records, which recovery and reads must join.
 #[test]
 fn the_largest_entry_is_read_back() {
     let dir = tempfile::tempdir().unwrap();
@@ -81,7 +81,7 @@ fn the_largest_entry_is_read_back() {
     assert!(log.group(GROUP).read(1..4).unwrap() == entries, "before it is flushed");
     log.sync().unwrap();
     assert!(log.group(GROUP).read(1..4).unwrap() == entries, "from disk");
-    // The opening writes the unproven flush again.
+    // Recovery rewrites the last flush, which is not yet marked as complete.
     let killed = copy_of(dir.path());
     let again = RaftLog::open(killed.path(), config).unwrap();
     assert!(again.group(GROUP).read(1..4).unwrap() == entries, "after a kill");
@@ -112,8 +112,8 @@ fn reads_beside_a_writer_find_no_damage() {
     });
 }
 
-/// The last flush of `sync` must be proven. Otherwise a flipped bit in it passes for a torn write, and acknowledged
-/// entries are dropped.
+/// The last flush of `sync` must be marked as complete. Otherwise a flipped bit in it is mistaken for a torn write, and
+/// acknowledged entries are dropped.
 #[test]
 fn the_flush_of_a_sync_is_proven() {
     let dir = tempfile::tempdir().unwrap();
@@ -206,7 +206,7 @@ fn a_command_that_cannot_be_read_is_skipped_and_reported() {
     assert_eq!(handler.last_applied(), Some(LogId::new(1, 2)));
 }
 
-/// A command that exceeds the log of the stores must not stop the nodes.
+/// A command too large for the stores' logs must not stop the nodes.
 #[test]
 fn a_command_that_the_store_cannot_hold_is_refused() {
     let (_disk, handler) = fresh();

@@ -1,4 +1,4 @@
-//! Which address belongs to this member, and listening there.
+//! Finds this member's address and listens on it.
 
 use crate::error::{Error, Result};
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! Messages to all other members, outside of the log. Each member gets those of a sender in their order, and at most once.
+//! Broadcasts to all other members, bypassing the log. A sender's messages arrive in order and at most once.
 
 use crate::cluster::member::Member;
 use crate::cluster::message::Message;
@@ -9,14 +9,14 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-/// Maximum bytes of messages that wait for one member. It misses further ones.
+/// Maximum bytes of messages queued for one member. Further messages are dropped.
 const WAITING_MAX: usize = 64 << 20;
-/// A frame takes no more messages from this number of bytes on.
+/// No further message is added to a frame that has reached this size in bytes.
 const FRAME_LEN: usize = 1 << 20;
-/// Maximum time for a frame.
+/// Timeout for sending a frame.
 const SENT_WITHIN: Duration = Duration::from_secs(5);
 
-/// Takes the messages of other members.
+/// Callback for the broadcasts of other members.
 #[derive(Clone)]
 pub(crate) struct Listener(pub Arc<Hear>);
 
@@ -28,7 +28,7 @@ impl std::fmt::Debug for Listener {
     }
 }
 
-/// Messages for one member. While it exists, a task sends them.
+/// Messages queued for one member. A sender task runs as long as the outbox exists.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     messages: VecDeque<Bytes>,
@@ -45,7 +45,7 @@ impl Member {
         let own = members.remove(&self.node.id());
         let mut addresses: Vec<_> =
             members.into_values().filter(|at| Some(at) != own.as_ref()).collect();
-        // A member and its replacement share one.
+        // A member and its replacement have the same address.
         addresses.sort_unstable();
         addresses.dedup();
         let mut outboxes = self.outboxes.lock();
@@ -87,7 +87,7 @@ impl Member {
     async fn send_all(self: Arc<Self>, address: String) {
         while let Some(messages) = self.next_frame(&address) {
             let Some(cluster) = self.peers.cluster.get().copied() else { continue };
-            // A member that cannot be reached misses them.
+            // The messages are dropped if the member is unreachable.
             drop(
                 timeout(
                     SENT_WITHIN,

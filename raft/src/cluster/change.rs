@@ -1,4 +1,4 @@
-//! Changes of the members. The leader carries them out, one at a time.
+//! Membership changes. The leader applies them one at a time.
 
 use crate::cluster::member::Member;
 use crate::cluster::message::{Answer, Hello, Message};
@@ -9,30 +9,29 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Maximum time for another member to take over the lead.
+/// Timeout for a leadership transfer.
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
 
-/// A change of a cluster's members, which are named by their addresses for each other. A repeated change has no further
-/// effect.
+/// A membership change. Members are named by their peer addresses. Every change is idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
-    /// Adds a member, and waits until it has caught up. It runs already, with an empty directory and the address of another
-    /// member in its list.
+    /// Adds a member, and waits until it has caught up. The new member must already be running, with an empty directory
+    /// and the address of an existing member in its list.
     Add {
-        /// Its address.
+        /// Peer address of the new member.
         address: String,
-        /// It votes. Otherwise it only keeps a copy, and passes requests to the leader.
+        /// True for a voter. A non-voter only keeps a copy, and forwards requests to the leader.
         votes: bool,
     },
     /// Removes a member, which should then be stopped.
     Remove {
-        /// Its address.
+        /// Peer address of the member.
         address: String,
     },
-    /// Hands the lead to a member that votes.
+    /// Transfers leadership to a voter.
     Lead {
-        /// Its address.
+        /// Peer address of the new leader.
         address: String,
     },
 }
@@ -68,9 +67,9 @@ impl Member {
         }
     }
 
-    /// Changes the members as their leader.
+    /// Applies a membership change on the leader.
     pub(crate) async fn carry_out(&self, change: &Change) -> Result<()> {
-        // Members may change only after an entry of this leader's own term.
+        // A leader may change the membership only after committing an entry of its own term.
         self.node.confirm().await?;
         if let Change::Add { address, .. } = change {
             let state = self.node.state();
@@ -82,7 +81,7 @@ impl Member {
                 self.node.add_learner(id, address).await?;
             }
         }
-        // Not locked before, because a new member may never catch up.
+        // Take the lock only now, because the wait for a new member to catch up may never end.
         let _one = self.changing.lock().await;
         let state = self.node.state();
         match change {
@@ -134,7 +133,7 @@ impl Member {
         }
     }
 
-    /// Begins to put an empty member in the place of the one that had its address.
+    /// Starts replacing a member with the empty member that now has its address.
     pub(crate) fn begin_replacing(self: &Arc<Self>, id: u64, address: String) {
         let member = Arc::clone(self);
         tokio::spawn(async move {
@@ -146,7 +145,8 @@ impl Member {
         });
     }
 
-    /// Resumes replacements that an earlier leader began: a member without a vote has the address of a voter.
+    /// Resumes replacements that an earlier leader began. An unfinished replacement is a non-voter with the address of
+    /// a voter.
     pub(crate) fn resume_replacing(self: &Arc<Self>, state: &NodeState) {
         let is_voter = |(id, _): &(&u64, &String)| state.voters.contains(*id);
         for (id, address) in state.members.iter().filter(|member| !is_voter(member)) {
@@ -163,7 +163,7 @@ impl Member {
         let state = self.node.state();
         let had = |member: &(&u64, &String)| *member.0 != id && member.1 == address;
         let old: BTreeSet<u64> = state.members.iter().filter(had).map(|(id, _)| *id).collect();
-        // Another task has done this, or a later member has taken the place.
+        // Another task has finished the replacement, or a newer member has taken over the address.
         if old.is_empty() || !state.members.contains_key(&id) {
             return Ok(());
         }
@@ -189,7 +189,7 @@ impl Member {
         Ok(())
     }
 
-    /// Hands the lead to another voter, and waits until that one leads.
+    /// Transfers leadership to another voter, and waits until that voter leads.
     pub(crate) async fn hand_over(&self, to: u64) -> Result<()> {
         if to == self.node.id() {
             return Ok(());
@@ -201,7 +201,8 @@ impl Member {
             waited.map(drop).map_err(|_| refused("the other member lags, or does not answer"))
         };
         has_all().await?;
-        // Other members repeat refused requests. They would give up waiting ones when they learn of the election.
+        // Refuse requests during the transfer. Other members retry refused requests, but would abandon queued ones when
+        // they learn of the election.
         let _refusing = self.evaluator.queue.pause();
         // An entry in flight would have an unknown outcome, and the other member would lose the election without it.
         let turn = timeout(HAND_OVER_TIME, self.evaluator.turn.lock()).await;

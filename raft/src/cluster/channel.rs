@@ -1,6 +1,7 @@
 //! Encrypted and authenticated frames between members, over TCP.
 //!
-//! Both sides begin with the number of their format. A frame is its length and its bytes, in messages of up to 64 KiB. Each message has its own length in front.
+//! Each side first sends its format version. A frame (length, then bytes) is split into encrypted messages of up to 64
+//! KiB, each with its own length prefix.
 
 use crate::cluster::address;
 use crate::cluster::identity::FORMAT;
@@ -17,13 +18,13 @@ use tokio::time::timeout;
 
 /// Name of the protocol.
 const PROTOCOL: &[u8] = b"slotcask cluster";
-/// Maximum length of a frame in bytes. The answers to many requests share one.
+/// Maximum length of a frame in bytes. One frame carries the answers to many requests.
 const FRAME_LEN_MAX: usize = 1 << 30;
 /// Maximum length of an encrypted message in bytes.
 const MESSAGE_LEN_MAX: usize = 65_535;
 /// Length of the authentication tag in bytes.
 const TAG_LEN: usize = 16;
-/// Length of the number before a frame.
+/// Length of a frame's length prefix in bytes.
 const LEN_LEN: usize = 4;
 /// Maximum time for a connection and its key exchange.
 const GREETING_TIME: Duration = Duration::from_secs(2);
@@ -46,7 +47,7 @@ fn unknown() -> io::Error {
     failed("it has another cluster secret: give all members the same")
 }
 
-/// Refuses a member of another format.
+/// Reads the peer's format version, and fails if it differs from this member's.
 async fn receive_format(stream: &mut BufReader<TcpStream>) -> io::Result<()> {
     match stream.read_u8().await? {
         FORMAT => Ok(()),

@@ -1,11 +1,11 @@
-//! The time of a cluster: that of most voters. One wrong clock neither ends values early nor keeps them longer.
+//! Cluster time: the time on which a majority of voters agree. One wrong clock cannot make values expire early or late.
 
 use parking_lot::Mutex;
 use slotcask_io::Clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A clock that differs by at most this number of milliseconds from that of most voters counts as right.
+/// Maximum offset from cluster time, in milliseconds, at which a clock still counts as correct.
 const TOLERANCE_MS: u64 = 2000;
 
 /// The clocks of all members, as one of them knows them.
@@ -19,7 +19,7 @@ pub(crate) struct Clocks {
 #[derive(Debug, Default)]
 struct Known {
     voters: BTreeSet<u64>,
-    /// The time of each other member less the monotonic time here, which no step of the own clock changes.
+    /// Each peer's wall time minus the local monotonic time. Steps of the local wall clock do not affect it.
     bases: BTreeMap<u64, i64>,
 }
 
@@ -45,8 +45,8 @@ impl Clocks {
         self.known.lock().bases.contains_key(&id)
     }
 
-    /// The time of the cluster in milliseconds since 1970, and by how much the own clock is ahead, or 0 if it is right. `None`
-    /// until most voters have reported. `last_ms` is the time of the last entry.
+    /// Returns cluster time in milliseconds since 1970, and the offset of the local clock from it (0 within the
+    /// tolerance). `None` until a majority of voters have reported. `last_ms` is the time of the last entry.
     pub(crate) fn read(&self, last_ms: u64) -> Option<(u64, i64)> {
         let (own, monotonic) = (self.clock.wall_ms(), self.monotonic_ms());
         let known = self.known.lock();
@@ -59,7 +59,8 @@ impl Clocks {
             return None;
         }
         times.sort_unstable();
-        // Of two times in the middle, the earlier one loses no values. If it lies before the last entry, it is the wrong one.
+        // Of two median times, prefer the earlier one, which expires no value too soon. Take the later one if the
+        // earlier one lies before the last entry, and so must be wrong.
         let (early, late) = (times[(times.len() - 1) / 2], times[times.len() / 2]);
         let agreed = if early.saturating_add(TOLERANCE_MS) < last_ms { late } else { early };
         Some(match own.abs_diff(agreed) <= TOLERANCE_MS {

@@ -1,4 +1,4 @@
-//! Compares the rows of all members at one entry, while clients go on writing.
+//! Compares the rows of all members at one entry, while clients keep writing.
 
 use crate::cluster::embedded::request::Request;
 use crate::cluster::evaluator::{Kind, PATIENCE};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Interval of checking that a member that reads its rows can still be reached.
+/// Interval of reachability checks while a member computes its digest.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Result of [`Cluster::compare`](crate::Cluster::compare).

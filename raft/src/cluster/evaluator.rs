@@ -1,12 +1,12 @@
 //! Runs requests on the leader.
 //!
-//! All requests that have arrived run one after another on the state after the last batch, and see each other's writes.
-//! Their writes become one entry. Answers leave when the entry is applied. Only then does the next batch run, so no
-//! answer depends on writes that could be lost. If another entry came first, the batch is void on every member, and its
-//! requests run again.
+//! Queued requests form a batch. They run in order on the state after the previous batch, and see each other's writes.
+//! Their writes become one entry, and the answers are sent once that entry is applied. Only then does the next batch
+//! run, so no answer depends on writes that could be lost. If another entry was applied first, every member discards
+//! the batch, and its requests run again.
 //!
-//! A batch has one time. Its entry begins with the removal of the values that have expired by then, so no later leader
-//! returns a value that a read has missed.
+//! All requests of a batch see the same time. The entry first deletes the values that have expired by that time, so a
+//! later leader never returns a value that a read already found expired.
 
 use crate::cluster::clocks::Clocks;
 use crate::cluster::embedded::leader::Batch;
@@ -27,25 +27,25 @@ use tokio::time::{Instant, timeout};
 
 /// Maximum number of requests in a batch.
 const REQUESTS_MAX: usize = 4096;
-/// Maximum time of a request, after which its client gets an error.
+/// Request timeout.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
-/// Interval of looking for requests that have waited too long, for values and leases that have ended, and at the disk.
+/// Interval of checks for timed-out requests, expired values and leases, and free disk space.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// While there are values that expire, the time of the stores advances at least at this interval, in milliseconds.
+/// Maximum interval in milliseconds between entries that advance the stores' time, while any value has an expiry.
 const TICK_MS: u64 = 1000;
-/// A batch removes no more expired values from this size on.
+/// A batch stops deleting expired values once the deletes reach this size in bytes.
 const REMOVALS_SIZE: usize = 512 << 10;
-/// Bytes of an entry beside its writes.
+/// Bytes reserved for the header of an entry.
 const ROOM_FOR_HEAD: usize = 64;
 
 /// Runs the requests of a cluster's clients. Every member has one, but only that of the leader runs.
 pub trait Application: Send + Sync + 'static {
-    /// Runs requests one after another. Each sees the writes of those before it. The `store` itself must not be written
-    /// to: all changes go to [`Evaluated::writes`], whose size must not exceed `room`. On the calling thread, the store has
-    /// the time of the batch.
+    /// Runs requests in order. Each request sees the writes of the earlier ones. Do not write to `store`: put all
+    /// changes into [`Evaluated::writes`], whose size must not exceed `room`. On the calling thread, the store's clock
+    /// shows the time of the batch.
     ///
-    /// May return after some of the requests: the others are passed again when the writes are in the store. Without any
-    /// answer, the requests are repeated a little later. May be called again with the same requests, if the first result
+    /// The method may answer only the first requests; the rest are passed again once the writes are applied. If it
+    /// answers none, all are retried after a short pause. The same requests may also be passed again if the result
     /// could not be used.
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated;
 }
@@ -59,7 +59,7 @@ pub struct Evaluated {
     pub writes: WriteSet,
 }
 
-/// The code that runs a request. A batch has requests of one kind.
+/// Selects the code that runs a request. All requests of a batch have the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Application,
@@ -83,10 +83,10 @@ pub struct Evaluator {
     node: Arc<Node<TableMachine>>,
     application: Arc<dyn Application>,
     pub(crate) queue: Queue,
-    /// Locked while a batch runs, and while the lead is handed over.
+    /// Held while a batch runs, and during a leadership transfer.
     pub(crate) turn: tokio::sync::Mutex<()>,
     run: u64,
-    /// Without them, the own clock counts.
+    /// Source of cluster time; `None` to use the local clock.
     clocks: Option<Arc<Clocks>>,
     /// Free bytes of the disk below which writes are refused.
     disk_reserve: u64,
@@ -154,25 +154,26 @@ impl Evaluator {
             if !has_requests && !ends_leases && (is_disk_low || !self.is_due(time_ms)) {
                 continue;
             }
-            // The kinds take turns.
+            // Alternate between the two kinds of requests.
             let has_own = ends_leases || self.queue.has(Kind::Own);
             let is_others_turn =
                 self.queue.has(Kind::Application) && (last == Kind::Own || !has_own);
             last = if is_others_turn { Kind::Application } else { Kind::Own };
-            // Reads go on when writes are refused, unless they share a batch.
+            // On a low disk, run one request per batch, so that reads do not fail together with refused writes.
             let batch = self.queue.take(last, if is_disk_low { 1 } else { REQUESTS_MAX });
             number += 1;
             let stamp = Stamp { run: self.run, number };
             let time_ms = Some(time_ms).filter(|_| !is_disk_low);
             let fate = self.run((last, batch), state, stamp, time_ms).await;
-            // Otherwise the leases in memory may differ from those in the store.
+            // After a batch that was not applied, the leases in memory may differ from the store, so reload them.
             if fate != Fate::Applied {
                 leading = None;
             }
         }
     }
 
-    /// Waits until a leader has applied the entries of earlier ones, and gives all leases their whole time.
+    /// Waits until this leader has applied the entries of earlier terms, and resets all leases to their full time to
+    /// live.
     async fn begin(&self, term: Option<u64>) -> Option<Leading> {
         let term = term?;
         self.node.confirm().await.ok()?;
@@ -210,7 +211,7 @@ impl Evaluator {
         is_low
     }
 
-    /// Runs a batch at `time_ms`. Without a time, nothing may be written.
+    /// Runs a batch at `time_ms`. If `time_ms` is `None`, the batch must not write.
     async fn run(
         &self,
         (kind, mut batch): (Kind, Vec<Request>),
@@ -223,7 +224,7 @@ impl Evaluator {
         let time_ms = time_ms.unwrap_or_else(|| machine.time_ms());
         let head = Head { after, stamp, term: leading.term, time_ms };
         let mut writes = machine.removals(time_ms, if may_write { REMOVALS_SIZE } else { 0 });
-        // The same for each batch, so that the limit of a write set does not depend on expiry.
+        // The room is constant, so that the size limit of a write set does not depend on how many values expire.
         let room = machine.batch_size_max().min(self.node.command_len_max()) - ROOM_FOR_HEAD;
         let requests: Vec<Bytes> = batch.iter().map(|request| request.bytes.clone()).collect();
         let run = || match kind {
@@ -244,7 +245,8 @@ impl Evaluator {
         }
         self.queue.put_back(kind, batch.split_off(answers.len().min(batch.len())));
         let (size, removed) = (evaluated.writes.size(), writes.size());
-        // A large write set has no room beside the removals. They go first, and the requests run again.
+        // If the write set and the deletes of expired values do not fit together, propose only the deletes and rerun
+        // the requests.
         let is_put_off = size <= room && size + removed > room;
         if !is_put_off {
             writes.append(evaluated.writes);
@@ -283,7 +285,7 @@ impl Evaluator {
         fate
     }
 
-    /// Confirms that the state before a batch was still current when the requests had read it.
+    /// Confirms that the state read by a batch is still current, and that this member still leads.
     async fn confirm(&self, head: Head) -> Fate {
         let is_current = || {
             self.node.handler().machine().stamp() == head.after
@@ -296,7 +298,7 @@ impl Evaluator {
         }
     }
 
-    /// Proposes the writes of a batch. Without a majority this may take long: clients then get errors.
+    /// Proposes the writes of a batch. Without a majority this may take long, and the clients get errors meanwhile.
     async fn propose(&self, batch: &mut [Request], command: Bytes) -> Fate {
         let mut proposed = pin!(self.node.propose(command));
         let reply = loop {

@@ -1,11 +1,11 @@
-//! How an empty member gets into a cluster.
+//! Founding a cluster, and joining one as an empty member.
 //!
-//! A cluster is founded only when all members of the list answer, are empty, and have the same list. The member with the
-//! lowest address founds it, so that two never do. If one of them already belongs to a cluster, the empty member asks to
-//! join that one, and the list no longer matters.
+//! A cluster is founded only when all listed members answer, are empty, and have the same list. Only the member with
+//! the lowest address founds it, which rules out two foundings. If a listed member already belongs to a cluster, the
+//! empty member asks to join that cluster and ignores the list.
 //!
-//! One founder may bring a store. It begins as the only voter, and adds the others, which get a copy. No request runs
-//! until all of them vote.
+//! One founder may start with an existing store. That founder begins as the only voter and adds the others, which
+//! receive a copy. No request runs until all founders are voters.
 
 use crate::cluster::change::Change;
 use crate::cluster::identity::Identity;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Interval of asking the other members.
+/// Interval at which the other members are polled.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
 impl Member {
@@ -60,7 +60,7 @@ impl Member {
                     }
                 }
             }
-            // Only the member that has brought a store knows that it will add this one.
+            // Ask the founder with the existing store first: only it knows that this member will be added.
             hellos.sort_by_key(|(_, hello)| !hello.has_store);
             if let Some((address, _)) = hellos.iter().find(|(_, hello)| hello.cluster.is_some()) {
                 if identity.has_store {
@@ -85,7 +85,7 @@ impl Member {
         }
     }
 
-    /// Adds the other founders to the member that has brought a store.
+    /// Adds the other founders. Runs on the founder that started with an existing store.
     async fn gather(self: &Arc<Self>) -> Result<()> {
         let own = self.identity.lock().address.clone();
         for address in self.founders.iter().filter(|address| **address != own) {
@@ -109,7 +109,7 @@ impl Member {
             Ok(Answer::Joins(cluster)) => self.adopt(cluster)?,
             Ok(Answer::Refused(why)) => self.note(address, &why, true),
             Ok(Answer::Later(why)) => self.note(address, &why, false),
-            // It is asked again.
+            // The caller retries.
             Ok(_) | Err(_) => {}
         }
         Ok(())
@@ -138,19 +138,19 @@ impl Member {
         Ok(())
     }
 
-    /// Chooses the cluster's id and its first members, durably. `join` then begins it.
+    /// Chooses the cluster id and the first members, and stores them durably. `join` then initializes the cluster.
     fn found(&self, identity: Identity, hellos: &[(&String, Hello)]) -> Result<()> {
         let mut cluster = [0; 16];
         self.env.entropy.fill(&mut cluster);
         let mut founded = vec![(identity.id, identity.address.clone())];
         founded.extend(hellos.iter().map(|(address, hello)| (hello.id, (*address).clone())));
-        // The store has its member as the only voter.
+        // An existing store already lists its member as the only voter.
         founded.retain(|_| !identity.has_store);
         let founder = Identity { cluster: Some(cluster), founded, ..identity };
         let mut current = self.identity.lock();
         founder.save(&self.env, &self.dir)?;
         *current = founder;
-        // Nobody else sets it, under the lock of the identity.
+        // Cannot fail: the cluster id is set only under the identity lock.
         let _ = self.peers.cluster.set(cluster);
         tracing::info!(members = self.founders.join(","), "the cluster is founded");
         Ok(())

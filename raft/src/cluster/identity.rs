@@ -17,14 +17,15 @@ pub(crate) const FORMAT: u8 = 2;
 /// Content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Random, and never used again: a member that loses its directory returns with another id.
+    /// Random id that is never reused. A member that loses its directory returns with a new id.
     pub id: u64,
     /// Address for other members.
     pub address: String,
     pub cluster: Option<ClusterId>,
-    /// Ids and addresses of the first members, in the directory of the member that founded the cluster.
+    /// Ids and addresses of the first members. Set only on the member that founded the cluster.
     pub founded: Vec<(u64, String)>,
-    /// The member has brought a store, and is the only voter until it has added the other founders.
+    /// True if the member started with an existing store and has not yet added the other founders. Until then it is the
+    /// only voter.
     pub has_store: bool,
 }
 
@@ -66,7 +67,7 @@ impl Identity {
         files::replace_small(env, dir, FILE, &self.encode())
     }
 
-    /// Introduces the member, which was started with the addresses `founders`.
+    /// Builds this member's `Hello`. `founders` is the address list that it was started with.
     pub(crate) fn hello(&self, founders: &[String]) -> Hello {
         let (id, address, cluster) = (self.id, self.address.clone(), self.cluster);
         Hello { id, address, founders: founders.to_vec(), cluster, has_store: self.has_store }

@@ -1,4 +1,4 @@
-//! A member as its tasks share it, and its answers to others.
+//! The state shared by a member's tasks, and the handling of messages from other members.
 
 use crate::cluster::broadcast::{Listener, Outbox};
 use crate::cluster::channel::Channel;
@@ -41,9 +41,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Minimum time between two log lines about refused members.
 const REFUSED_EVERY: Duration = Duration::from_secs(10);
-/// Time for the others to learn of a new leader, by its heartbeats.
+/// Time that the other members need to learn of a new leader from its heartbeats.
 const LEADER_KNOWN_AFTER: Duration = Duration::from_millis(100);
-/// Maximum time for the last answers of a member that has led, and the interval of looking.
+/// Maximum wait for the last answers of a former leader, and the polling interval.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 const ANSWERED_EVERY: Duration = Duration::from_millis(5);
 
@@ -65,7 +65,7 @@ pub(crate) struct Member {
     pub listener: Listener,
     pub clocks: Arc<Clocks>,
     pub election: Mutex<Election>,
-    /// The other members, by id.
+    /// The latest probe result of each other member, by id.
     pub heard: Mutex<BTreeMap<u64, Heard>>,
     /// Current faults, by the address that they concern.
     pub warnings: Mutex<BTreeMap<String, String>>,
@@ -75,7 +75,7 @@ pub(crate) struct Member {
     pub is_stopping: AtomicBool,
     /// Number of messages that wait for their answers.
     pub answering: AtomicUsize,
-    /// Last log line about a refused member.
+    /// Time of the last log line about a refused member.
     pub refused_at: Mutex<Option<Instant>>,
     /// Reason why the member cannot take part.
     pub trouble: watch::Sender<Option<Error>>,
@@ -88,7 +88,7 @@ impl Member {
         self.identity.lock().hello(&self.founders)
     }
 
-    /// Returns whether this member has brought a store, and the other founders do not vote yet.
+    /// Returns whether this member started with an existing store and is still adding the other founders.
     pub(crate) fn is_gathering(&self) -> bool {
         self.identity.lock().has_store
     }
@@ -99,8 +99,8 @@ impl Member {
         self.clocks.read(last_ms).map_or(last_ms, |(time_ms, _)| time_ms)
     }
 
-    /// Notes why the member at `address` cannot be used. Logs it once, because it may last for hours: as a warning if an
-    /// operator must act.
+    /// Records why the member at `address` is unusable. The reason is logged only once, because it may last for hours.
+    /// It is logged as a warning if an operator must act.
     pub(crate) fn note(&self, address: &str, why: &str, is_mistake: bool) {
         let warning = format!("{address}: {why}");
         match self.warnings.lock().insert(address.to_owned(), warning.clone()) {
@@ -117,7 +117,7 @@ impl Member {
             let joined = Identity { cluster: Some(cluster), ..identity.clone() };
             joined.save(&self.env, &self.dir)?;
             *identity = joined;
-            // Nobody else sets it, under the lock of the identity.
+            // Cannot fail: the cluster id is set only under the identity lock.
             let _ = self.peers.cluster.set(cluster);
             tracing::info!(address = identity.address, "this member belongs to a cluster now");
         }
@@ -152,7 +152,7 @@ impl Member {
         }
     }
 
-    /// Returns false if another refusal was logged a moment ago. A refused member tries again at once.
+    /// Rate-limits log lines about refusals, because a refused member retries at once. Returns whether to log this one.
     pub(crate) fn may_tell_refusal(&self) -> bool {
         let mut last = self.refused_at.lock();
         let may = last.is_none_or(|last| last.elapsed() >= REFUSED_EVERY);
@@ -174,7 +174,7 @@ impl Member {
 
     async fn serve(self: Arc<Self>, stream: TcpStream) -> std::io::Result<()> {
         let mut channel = Channel::accept(&self.env, stream, &self.peers.secrets).await?;
-        // Afterwards, an end of the connection is no error.
+        // After the handshake, a closed connection is not an error.
         while let Ok(Ok(frame)) = timeout(IDLE_TIME, channel.receive()).await {
             self.answering.fetch_add(1, Ordering::Relaxed);
             let answer = match Message::decode(&frame) {
@@ -197,7 +197,7 @@ impl Member {
                 Ok(()) => Answer::Raft(self.node.handle(&request).await),
                 Err(why) => Answer::Refused(why),
             },
-            // A member that waits for its cluster may tell its time already.
+            // A member answers probes with its time even before it belongs to a cluster.
             Message::Probe { from, .. } if self.peers.cluster.get().is_none() => {
                 Answer::Probed(self.probed(from).await)
             }
@@ -239,8 +239,8 @@ impl Member {
         }
     }
 
-    /// Checks that a request of a cluster's node is for this member. An empty member joins the first cluster that calls it
-    /// by its id.
+    /// Checks that a Raft request is addressed to this member. An empty member joins the first cluster that addresses
+    /// it by its id.
     fn check(&self, cluster: ClusterId, target: u64) -> Result<(), String> {
         let (id, own) = {
             let identity = self.identity.lock();

@@ -11,27 +11,27 @@ use std::collections::BTreeMap;
 /// Id of a cluster, chosen when it is founded.
 pub(crate) type ClusterId = [u8; 16];
 
-/// A member, as it introduces itself.
+/// The message with which a member introduces itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub id: u64,
     pub address: String,
-    /// Addresses of the members that it was started with.
+    /// The founder addresses that the sender was started with.
     pub founders: Vec<String>,
-    /// Its cluster; `None` before it belongs to one.
+    /// The sender's cluster; `None` before it belongs to one.
     pub cluster: Option<ClusterId>,
-    /// It brings a store, and is not done with founding a cluster on it.
+    /// True if the sender started with an existing store and is still founding a cluster on it.
     pub has_store: bool,
 }
 
-/// A member of the same cluster, as it describes itself.
+/// A member's answer to a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Probed {
     pub id: u64,
-    /// Its time in milliseconds since 1970.
+    /// The member's wall time in milliseconds since 1970.
     pub wall_ms: u64,
     pub labels: BTreeMap<String, String>,
-    /// It leads, and the asking member is not among the members.
+    /// True if the answering member is the leader and the asking member is not in the membership.
     pub is_stranger: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Probed {
 pub(crate) enum Message {
     /// A request of [`crate::consensus::Transport`] to the node `target`.
     Raft { cluster: ClusterId, target: u64, request: Bytes },
-    /// The answer is [`Answer::Hello`].
+    /// Introduces the sender. The answer is [`Answer::Hello`].
     Hello(Hello),
     /// Requests for the leader. The answer is [`Answer::Ran`].
     Run { cluster: ClusterId, requests: Vec<(Kind, Bytes)> },
@@ -47,11 +47,11 @@ pub(crate) enum Message {
     Join(Hello),
     /// A change for the leader. The answer is [`Answer::Done`].
     Change { cluster: ClusterId, change: Change },
-    /// The answer is [`Answer::Probed`].
+    /// Asks for a member's time and labels. The answer is [`Answer::Probed`].
     Probe { cluster: ClusterId, from: u64 },
     /// Messages for the application. The answer is [`Answer::Done`].
     Tell { cluster: ClusterId, messages: Vec<Bytes> },
-    /// The answer is [`Answer::Digest`], of the rows at the entry `index`.
+    /// Asks for the digest of the rows at the entry `index`. The answer is [`Answer::Digest`].
     Digest { cluster: ClusterId, index: u64 },
 }
 
@@ -65,7 +65,7 @@ pub(crate) enum Answer {
     Joins(ClusterId),
     Done,
     Refused(String),
-    /// The member may ask again in a moment.
+    /// The request should be retried shortly.
     Later(String),
     Probed(Probed),
     Digest(Digest),
@@ -76,11 +76,11 @@ pub(crate) enum Answer {
 pub(crate) enum Outcome {
     /// The answer, and the index of an entry that has the effects of the request.
     Done(Bytes, u64),
-    /// It had no effect, because the disk of the leader is nearly full.
+    /// The request had no effect, because the leader's disk is nearly full.
     DiskLow,
-    /// It surely had no effect, and may be sent again.
+    /// The request definitely had no effect, and may be retried.
     NotDone,
-    /// It may have been applied, or may still be.
+    /// The request may have been applied, or may be applied later.
     Unknown,
 }
 

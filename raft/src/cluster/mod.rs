@@ -1,6 +1,6 @@
-//! A store that several machines keep, and that survives the loss of some of them.
+//! A store that is replicated on several machines and survives the loss of a minority of them.
 //!
-//! Each machine runs a [`Cluster`], its member. The members elect a leader. A write is answered when it is durable on a
+//! Each machine runs one member, a [`Cluster`]. The members elect a leader. A write is answered when it is durable on a
 //! majority. If the leader is lost, the others elect another one within seconds.
 //!
 //! ```
@@ -74,16 +74,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A leader counts as lost after this time without a sign of life, or after twice the longest wait for an election.
+/// A leader counts as lost after this much silence, or after twice the maximum election timeout if that is longer.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// Interval at which [`Cluster::wait_ready`] looks.
+/// Polling interval of [`Cluster::wait_ready`].
 const READY_EVERY: Duration = Duration::from_millis(5);
 
-/// Maximum time for the tasks of a member that stops.
+/// Maximum wait for a member's tasks to end during a stop.
 const TASKS_END_WITHIN: Duration = Duration::from_secs(1);
 
-/// The future answer to a request, or to a change. It works on any runtime.
+/// A future for the result of a request or a membership change. It can be awaited on any runtime.
 pub type Running<T = Bytes> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// One member of a cluster. It takes part until it is stopped or dropped. The [module](self) has an example.
@@ -95,7 +95,8 @@ pub struct Cluster {
     threads: Mutex<Option<Threads>>,
 }
 
-/// The application of [`Cluster::open`]. It leaves requests to a leader that has a real one.
+/// The placeholder application of [`Cluster::open`]. It answers nothing, leaving requests to a leader that runs a real
+/// application.
 struct NoApplication;
 
 impl Application for NoApplication {
@@ -104,7 +105,8 @@ impl Application for NoApplication {
     }
 }
 
-/// Runs `f`, which waits for a runtime. A thread of another runtime must not do that itself.
+/// Runs `f`, which blocks on a runtime. If the caller is inside a runtime, where blocking is forbidden, `f` runs on a
+/// new thread.
 fn outside_runtimes<T: Send>(f: impl FnOnce() -> T + Send) -> T {
     if tokio::runtime::Handle::try_current().is_err() {
         return f();
@@ -126,7 +128,8 @@ impl Cluster {
         Self::start(dir, options, Arc::new(NoApplication))
     }
 
-    /// As [`Cluster::open`]. If this member leads, `application` answers the requests of [`Cluster::run`] on all members.
+    /// As [`Cluster::open`], with an application. While this member leads, `application` answers the [`Cluster::run`]
+    /// requests of all members.
     ///
     /// # Errors
     /// As [`Cluster::open`].
@@ -145,7 +148,7 @@ impl Cluster {
     /// durable on a majority.
     ///
     /// # Errors
-    /// After [`Error::NotLeader`], the request surely had no effect: no leader was found for 5 seconds. The same
+    /// After [`Error::NotLeader`], the request definitely had no effect: no leader was found for 5 seconds. The same
     /// holds after [`Error::DiskLow`]. After [`Error::Consensus`], it may have been applied, or may still be.
     pub fn run(&self, request: impl Into<Bytes>) -> Running {
         let (router, request) = (Arc::clone(&self.link.member.router), request.into());
@@ -163,7 +166,8 @@ impl Cluster {
         self.spawn("change the members", Arc::clone(&self.link.member).change(change))
     }
 
-    /// Lets each member read all its rows as they were at one entry, and returns their digests. Clients may go on writing.
+    /// Makes each member compute a digest of all its rows as of the same entry, and returns the digests. Writes may
+    /// continue meanwhile.
     ///
     /// # Errors
     /// As [`Cluster::run`].
@@ -171,8 +175,8 @@ impl Cluster {
         self.spawn("compare the members", Arc::clone(&self.link.member).compare_members())
     }
 
-    /// Sends a message to [`ClusterOptions::on_broadcast`] of all other members, outside of the log. Returns at once. A member gets the
-    /// messages of each sender in their order; it misses them while it cannot be reached.
+    /// Sends a message to [`ClusterOptions::on_broadcast`] of all other members, bypassing the log. Returns at once. A
+    /// sender's messages arrive in order. An unreachable member misses them.
     pub fn broadcast(&self, message: impl Into<Bytes>) {
         self.link.member.broadcast(&self.link.runtime, &message.into());
     }
@@ -219,21 +223,22 @@ impl Cluster {
         }
     }
 
-    /// Current state of the cluster as this member sees it. Names no leader that has lost the majority, or was not heard of
-    /// for 3 seconds.
+    /// Returns the state of the cluster as this member sees it. A leader that has lost its majority, or has been silent
+    /// for 3 seconds, is not reported.
     #[must_use]
     pub fn status(&self) -> ClusterStatus {
         self.link.member.status(self.silence_max)
     }
 
-    /// The store of this member, which may lack the latest writes. Only read it. When the member has received a copy of the
-    /// leader's store, this one is closed, and another call returns the new one.
+    /// Returns this member's local store, which may lack the latest writes. Do not write to it. The store is closed
+    /// when a copy from the leader replaces it; call this method again to get the new one.
     #[must_use]
     pub fn store(&self) -> Store {
         self.link.member.node.handler().machine().store()
     }
 
-    /// Blocks until this member has applied the entry at `index`. Returns the index of its last entry; `None` after `within`.
+    /// Blocks until this member has applied the entry at `index`. Returns the index of the last applied entry, or
+    /// `None` if `within` passes first.
     #[must_use]
     pub fn wait_for_entry(&self, index: u64, within: Duration) -> Option<u64> {
         self.link.member.node.handler().wait_applied(index, within).ok().map(|last| last.index)
@@ -260,7 +265,7 @@ impl Cluster {
             if let Some((heir, _)) = heir.max_by_key(|(_, matched)| **matched)
                 && state.leader == Some(node.id())
             {
-                // After an error, the others elect a leader when they miss this one.
+                // If the transfer fails, the other members elect a leader after their timeout.
                 drop(self.link.member.hand_over(*heir).await);
                 self.link.member.answer_last().await;
             }

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for the sync of a follower, whose disk may be busy with a snapshot.
+/// Time allowed for a follower's sync. Its disk may be busy with a snapshot.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
 /// Options of a cluster's member.
@@ -31,8 +31,8 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// A cluster that these members found, each by the address where the others reach it, as host and port. All members
-    /// need the same `secret`.
+    /// Creates options for a cluster founded by `founders`. Each founder is given as the `host:port` at which the
+    /// others reach it. All members need the same `secret`.
     pub fn new(founders: impl IntoIterator<Item = impl Into<String>>, secret: Secret) -> Self {
         let mut founders: Vec<String> = founders.into_iter().map(Into::into).collect();
         founders.sort_unstable();
@@ -56,23 +56,23 @@ impl ClusterOptions {
         }
     }
 
-    /// Address of this member. By default, it takes the first address of the founders that belongs to this machine and is
-    /// free.
+    /// Sets the address at which other members reach this one. Default: the first founder address that belongs to this
+    /// machine and is free.
     #[must_use]
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.advertise = Some(address.into());
         self
     }
 
-    /// Listens here, and not at the address of [`ClusterOptions::advertise`], which a NAT or a proxy forwards. Connections to
-    /// other members then also begin at this IP address, if they can.
+    /// Sets the local listen address, for use behind a NAT or proxy that forwards the address of
+    /// [`ClusterOptions::advertise`]. Outgoing connections to other members also use this IP address if possible.
     #[must_use]
     pub const fn listen(mut self, address: SocketAddr) -> Self {
         self.listen = Some(address);
         self
     }
 
-    /// Accepts members with another secret as well, while the secret is changed one member after another.
+    /// Also accepts members that use `secret`. Use it to rotate the secret one member at a time.
     #[must_use]
     pub fn other_secret(mut self, secret: Secret) -> Self {
         self.secrets.push(secret);
@@ -108,7 +108,8 @@ impl ClusterOptions {
         self
     }
 
-    /// Free bytes of the disk below which this member refuses writes while it leads. Default: 128 MiB.
+    /// Sets the minimum free disk space in bytes. Below it, this member refuses writes while it leads. Default: 128
+    /// MiB.
     #[must_use]
     pub const fn disk_reserve(mut self, bytes: u64) -> Self {
         self.disk_reserve = bytes;

@@ -1,5 +1,5 @@
-//! Calls to other members. Each connection carries one call at a time, and is kept for later ones, so that a long
-//! transfer delays no heartbeat.
+//! Calls to other members. Each connection carries one call at a time, so a long transfer never delays a heartbeat.
+//! Idle connections are reused.
 
 use crate::cluster::channel::{Channel, Secrets};
 use crate::cluster::message::{Answer, ClusterId, Message};
@@ -21,7 +21,7 @@ const IDLE_MAX: usize = 8;
 /// Maximum number of attempts to connect to one member at the same time.
 const ATTEMPTS_MAX: usize = 4;
 
-/// Minimum time between two log lines with different reasons why a member cannot be reached.
+/// Minimum interval between log lines about an unreachable member when the reason changes.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
 /// Reason why a call has no answer.
@@ -45,14 +45,14 @@ impl From<Silence> for io::Error {
 pub(crate) struct Peers {
     env: Env,
     pub secrets: Secrets,
-    /// The own cluster, once there is one.
+    /// Id of this member's cluster, once it has one.
     pub cluster: OnceLock<ClusterId>,
-    /// Address of this machine at which connections begin.
+    /// Local address for outgoing connections.
     pub source: Option<IpAddr>,
     idle: Mutex<HashMap<String, Vec<Channel>>>,
     /// Permits to connect to each member.
     attempts: Mutex<HashMap<String, Arc<Semaphore>>>,
-    /// Why members cannot be reached now, and when that was logged.
+    /// For each unreachable member, the reason and the time at which it was logged.
     silent: Mutex<HashMap<String, (String, Instant)>>,
 }
 
@@ -83,7 +83,8 @@ impl Peers {
             .map_err(|reason| Silence::Lost(io::Error::other(reason.to_string())))
     }
 
-    /// Connects to a member. If the caller gives up, as heartbeats soon do, the attempt goes on for later calls.
+    /// Connects to a member. If the caller times out, as heartbeats do quickly, the attempt continues and later calls
+    /// use the connection.
     async fn connect(self: &Arc<Self>, address: &str) -> io::Result<Channel> {
         let attempts = {
             let mut attempts = self.attempts.lock();
@@ -121,7 +122,7 @@ impl Peers {
         let is_known = silent
             .get(address)
             .is_some_and(|(known, at)| *known == reason || at.elapsed() < TOLD_EVERY);
-        // Before, the founding tells for which members it waits.
+        // Until the cluster is founded, the founding code logs the missing members instead.
         if !is_known && self.cluster.get().is_some() {
             tracing::warn!(address, reason, "a member cannot be reached");
             silent.insert(address.to_owned(), (reason, Instant::now()));
@@ -148,7 +149,7 @@ impl Peers {
     }
 }
 
-/// Sends the requests of a node.
+/// The Raft transport over the peer connections.
 pub(crate) struct Wires(pub Arc<Peers>);
 
 impl Transport for Wires {
@@ -175,7 +176,7 @@ mod tests {
     use slotcask_replication::secret::Secret;
     use tokio::net::TcpListener;
 
-    /// Otherwise a distant member could never be reached by heartbeats.
+    /// Without this, heartbeats with their short timeout could never reach a distant member.
     #[tokio::test]
     async fn a_connection_is_completed_after_its_caller_gave_up() {
         let env = Env::system(OsOptions::default());

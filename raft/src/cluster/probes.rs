@@ -1,4 +1,5 @@
-//! Each member asks the others once a second for their time and their labels, and whether it still belongs to the cluster.
+//! Once a second, each member probes the others for their time and labels, and checks that it has not been removed from
+//! the cluster.
 
 use crate::cluster::member::Member;
 use crate::cluster::message::{Answer, ClusterId, Message, Probed};
@@ -10,22 +11,22 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Interval of looking for new members, and of asking those that have never answered.
+/// Interval of checks for new members, and of probes to members that have never answered.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Interval of asking a member, and the maximum time for its answer.
+/// Probe interval and probe timeout.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// Number of answers in a row that must call this member a stranger. A client that has asked for its removal through this
-/// member gets its answer meanwhile.
+/// Number of consecutive answers that must report this member as removed. The delay lets this member answer a client
+/// that requested the removal through it.
 const VERDICTS: u32 = 2;
 
-/// Name of the warning about the own clock.
+/// Key of the warning about the local clock.
 const CLOCK: &str = "clock";
 
 /// Another member, as of its last answer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Heard {
     pub labels: BTreeMap<String, String>,
-    /// It has answered the last question.
+    /// True if the member answered the last probe.
     pub is_reachable: bool,
     verdicts: u32,
 }
@@ -62,7 +63,7 @@ impl Member {
         }
     }
 
-    /// Returns whether requests wait for the time of a member.
+    /// Returns whether requests are blocked until the member `id` reports its time.
     fn is_awaited(&self, id: u64) -> bool {
         !self.clocks.knows(id) && self.clocks.read(0).is_none()
     }
@@ -91,7 +92,7 @@ impl Member {
         heard.is_reachable = false;
         let why = match answer {
             Ok(Ok(Answer::Probed(probed))) if probed.id == id => {
-                // After a pause of this process, the time is outdated.
+                // Ignore a late answer: if this process was paused, the reported time is stale.
                 if began.elapsed() <= ASK_EVERY {
                     self.clocks.note(id, probed.wall_ms);
                 }
@@ -103,7 +104,7 @@ impl Member {
                 self.warnings.lock().remove(&address);
                 return;
             }
-            // An empty member waits to take its place.
+            // A new, empty member answered at this address, and is waiting to replace the old one.
             Ok(Ok(Answer::Probed(_))) => return,
             Ok(Ok(Answer::Refused(why))) => return self.note(&address, &why, true),
             Ok(Ok(_)) => "it gives no sensible answer".to_owned(),
@@ -125,7 +126,7 @@ impl Member {
         }
     }
 
-    /// The answer to the question of the member `from`.
+    /// Builds the answer to a probe from the member `from`.
     pub(crate) async fn probed(&self, from: u64) -> Probed {
         let is_stranger = self.node.knows_as_stranger(from).await;
         let (wall_ms, labels) = (self.env.clock.wall_ms(), self.labels.clone());

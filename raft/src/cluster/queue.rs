@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
-/// A batch takes no more requests from this number of bytes on.
+/// No further request is added to a batch that has reached this size in bytes.
 const REQUESTS_LEN: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -36,9 +36,9 @@ pub(crate) struct Queue {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// By [`Kind`].
+    /// One queue for each [`Kind`].
     requests: [VecDeque<Request>; 2],
-    /// Number of reasons to refuse all requests.
+    /// Number of active `close` and `pause` calls. All requests are refused while it is nonzero.
     refusals: usize,
 }
 
@@ -91,7 +91,7 @@ impl Queue {
         self.refuse_all();
     }
 
-    /// As [`Queue::close`], for some time.
+    /// As [`Queue::close`], until the returned guard is dropped.
     pub(crate) fn pause(&self) -> Refusing<'_> {
         self.close();
         Refusing(self)

@@ -1,4 +1,4 @@
-//! Brings requests to the leader, wherever it is.
+//! Routes requests to the current leader.
 
 use crate::cluster::evaluator::{Evaluator, Kind, PATIENCE, unknown};
 use crate::cluster::message::{Answer, Message, Outcome};
@@ -15,13 +15,13 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Number of messages with requests that are under way to the leader at once. Later requests share the next message.
+/// Maximum number of request messages in flight to the leader. Further requests are batched into the next message.
 const MESSAGES: usize = 4;
-/// A message takes no more requests from this number of bytes on.
+/// No further request is added to a message that has reached this size in bytes.
 const MESSAGE_LEN: usize = 1 << 20;
 /// Pause before a request that had no effect is sent again.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Interval of checking that the asked member still leads.
+/// Interval of checks that the target of a request is still the leader.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 type Waiting = ((Kind, Bytes), oneshot::Sender<Outcome>);
@@ -52,8 +52,8 @@ impl Router {
         router
     }
 
-    /// Runs a request. Repeats it while it surely had no effect. Returns its answer, and the index of an entry that has its
-    /// effects.
+    /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
+    /// that includes its effects.
     pub(crate) async fn run(&self, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
         let until = Instant::now() + PATIENCE;
         loop {

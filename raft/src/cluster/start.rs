@@ -27,7 +27,7 @@ use std::thread::JoinHandle;
 use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
 
-/// Number of threads for the consensus, which must never wait for a request.
+/// Number of consensus threads. Application requests must never block them.
 const THREADS: usize = 4;
 
 pub(crate) struct Threads {

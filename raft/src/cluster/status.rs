@@ -19,7 +19,8 @@ pub struct ClusterStatus {
     pub term: u64,
     /// Id of the leader, if this member knows one that is not lost.
     pub leader: Option<u64>,
-    /// Time since this member learned of that leader, or lost the one before. `None` before the first one.
+    /// Time since this member learned of the current leader, or lost the previous one. `None` until it has seen a
+    /// leader.
     pub led_for: Option<Duration>,
     /// Last entry that this member has applied.
     pub applied: Option<LogId>,
@@ -27,13 +28,14 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
     /// Reason why this member does not take part.
     pub trouble: Option<String>,
-    /// Faults that it lives with: members that it cannot reach, and a wrong clock.
+    /// Problems that do not stop this member: unreachable members and a wrong clock.
     pub warnings: Vec<String>,
-    /// Milliseconds by which its clock is ahead of that of most voters; 0 if they differ by at most 2 seconds.
+    /// Milliseconds by which this member's clock is ahead of the majority of voters; 0 if the difference is at most 2
+    /// seconds.
     pub clock_offset_ms: i64,
-    /// Number of syncs of its log since the start.
+    /// Number of Raft log syncs since the member started.
     pub syncs: u64,
-    /// Time of these syncs together.
+    /// Total time of these syncs.
     pub sync_time: Duration,
     /// Number of values that have expired since the start.
     pub expired: u64,
@@ -45,15 +47,15 @@ pub struct ClusterStatus {
 pub struct MemberStatus {
     /// Id of the member.
     pub id: u64,
-    /// Its address.
+    /// Peer address of the member.
     pub address: String,
-    /// It votes.
+    /// True if the member is a voter.
     pub votes: bool,
-    /// Last entry that the leader knows it to have. Only the leader knows this.
+    /// Index of the last entry known to be replicated to the member. Reported only on the leader.
     pub matched: Option<u64>,
-    /// It has answered within the last seconds.
+    /// True if the member has answered within the last few seconds.
     pub is_reachable: bool,
-    /// Its [labels](crate::ClusterOptions::label), as of its last answer.
+    /// The member's [labels](crate::ClusterOptions::label), as of its last answer.
     pub labels: BTreeMap<String, String>,
 }
 

@@ -1,6 +1,7 @@
-//! Plain stores become the first member of a cluster, and a member's data becomes a plain store.
+//! Converts a plain store into the first member of a cluster, and a member's data into a plain store.
 //!
-//! Both copy the store: the source stays as it is, and an interrupted copy is not taken for a complete one.
+//! Both conversions copy the store and leave the source unchanged. An interrupted copy is never mistaken for a complete
+//! one.
 
 use crate::cluster::embedded::lessor;
 use crate::cluster::identity::{self, Identity};
@@ -15,9 +16,9 @@ use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, parse_shard_dir};
 use slotcask_io::{Env, OsOptions};
 use std::path::{Path, PathBuf};
 
-/// Directory below that of a member, with the plain store that was there before.
+/// Subdirectory of a member that keeps the original plain store.
 pub(crate) const ORIGINAL: &str = "before-cluster";
-/// Directory below that of a plain store, in which its member is made.
+/// Subdirectory of a plain store in which the member's files are prepared.
 const STAGED: &str = "member.new";
 /// Directories of a member.
 const PARTS: [&str; 2] = ["data", "log"];
@@ -73,9 +74,9 @@ pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
     store.close().map_err(Error::machine)
 }
 
-/// Creates a member in the new directory `dir`, with a copy of the store in `from`. It is a cluster of its own, to which
-/// members can be added. `from` is a plain store, or the directory of a member that has survived the others. `address` is
-/// that of the new member. Returns the index of the last entry that `from` has of an earlier cluster, or 0.
+/// Creates a single-member cluster in the new directory `dir`, from a copy of the store in `from`. More members can be
+/// added later. `from` is a plain store, or the directory of a surviving member. `address` is the address of the new
+/// member. Returns the index of the last entry that `from` applied in an earlier cluster, or 0.
 ///
 /// # Errors
 /// If `dir` is not empty, or `from` is in use; errors of the store.
@@ -178,7 +179,7 @@ pub(crate) fn finish_conversion(env: &Env, dir: &Path) -> Result<()> {
     Ok(env.disk.remove_dir_all(&staged)?)
 }
 
-/// Refuses a directory that [`reset`] has not completed, or that has lost the file of its member.
+/// Refuses a directory that has data but no `member` file: either [`reset`] was interrupted, or the file was lost.
 pub(crate) fn check_new(env: &Env, dir: &Path) -> Result<()> {
     if env.disk.stat(&dir.join("data"))?.is_none() {
         return Ok(());

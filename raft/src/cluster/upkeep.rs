@@ -1,8 +1,8 @@
-//! Work every second, and after each election: completes changes of the members, and keeps the Raft log short. It takes a
-//! snapshot when the log is half full, and removes old entries.
+//! Background work that runs every second and after each election. It completes membership changes and keeps the Raft
+//! log short: when the log is half full, it takes a snapshot and purges old entries.
 //!
-//! Entries are removed only far behind those that were applied, because openraft may still need the latest. Those of the
-//! last quarter of the log's size stay for members that return after a pause.
+//! Purging stays well behind the applied index, because openraft may still need recent entries. The newest entries, up
+//! to a quarter of the log's size limit, are kept for members that return after a pause.
 
 use crate::cluster::member::{Election, Member};
 use crate::consensus::NodeState;
@@ -15,17 +15,17 @@ use tokio::time::{Instant, sleep};
 
 /// Interval of checks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Number of applied entries that stay in any case.
+/// Minimum number of applied entries to keep.
 const KEPT: u64 = 64;
 /// Maximum time for a snapshot before another one is triggered.
 const SNAPSHOT_TIME: Duration = Duration::from_secs(600);
 
-/// Places in the log.
+/// Log positions that decide when and how far to purge.
 #[derive(Debug, Default)]
 struct Marks {
     /// Indexes of applied entries, with the position of the log's end at that time.
     applied: VecDeque<(u64, u64)>,
-    /// The log is not shortened again before its end has this position.
+    /// The next purge waits until the end of the log reaches this position.
     next: u64,
 }
 
@@ -101,7 +101,7 @@ impl Member {
         self.node.wait_until(SNAPSHOT_TIME, has_it).await?;
         let old = log.position.saturating_sub(size_max / 4);
         let count = marks.applied.partition_point(|(_, position)| *position <= old);
-        // Without a mark, most of the log is from before the start of this process.
+        // If no mark is old enough, most of the log was written before this process started.
         let upto =
             marks.applied.drain(..count).next_back().map_or(applied.index, |(index, _)| index);
         self.node.purge(upto.min(applied.index.saturating_sub(KEPT))).await

@@ -47,7 +47,7 @@ pub(crate) struct Peer<T> {
     target: u64,
     address: String,
     sync_time: Duration,
-    /// The logs of the members as last sent to the target.
+    /// The roster as last sent to the target.
     told: Option<Logs>,
 }
 
@@ -68,8 +68,8 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
 }
 
 impl<T: Transport> Peer<T> {
-    /// Sends a request and waits for the response. The timeout is that of openraft, which assumes small messages, plus
-    /// one second per megabyte, plus the time for a sync of entries. Heartbeats are sent separately.
+    /// Sends a request and waits for the response. openraft's timeout assumes small messages, so one second per
+    /// megabyte and the time for syncing entries are added. Heartbeats are sent separately.
     async fn ask(
         &self,
         request: &Request,
@@ -168,7 +168,8 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Peer<T> {
         let request = Request::Append(rpc);
         let mut answer = self.ask(&request, &option).await;
         if let Ok(Response::Append(AppendEntriesResponse::Conflict)) = answer {
-            // The target may have a new log since the last request. Then it refuses the next one.
+            // A conflict may mean that the target has lost its log since the last request. Exchange rosters, so that it
+            // then refuses the retry.
             self.introduce(&option).await?;
             answer = self.ask(&request, &option).await;
         }

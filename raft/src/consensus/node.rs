@@ -30,15 +30,15 @@ use std::time::Duration;
 /// Ids and addresses of a group's voters.
 pub type Members = BTreeMap<u64, String>;
 
-/// Maximum number of entries that a new node may lack when it has caught up.
+/// A new node counts as caught up when it lacks at most this number of entries.
 const LAG_MAX: u64 = 1000;
 
-/// Fill of the log, in thousandths, from which on the leader of a cluster proposes no more commands. The rest is for entries
-/// of openraft.
+/// Log usage in thousandths above which a cluster's leader proposes no more commands. The remaining space is for
+/// openraft's own entries.
 #[cfg(feature = "cluster")]
 const FILL_MAX: u32 = 800;
 
-/// Fill from which on a follower refuses commands, because a full log would stop it.
+/// Log usage in thousandths above which a follower refuses commands. A full log would stop the follower.
 const FILL_LAST: u32 = 950;
 
 /// Configuration of a node.
@@ -54,11 +54,11 @@ pub struct NodeConfig {
     pub snapshot_after: u64,
     /// Number of entries before a snapshot that stay in the log, for followers that lag slightly. Default: 10,000.
     pub keep_behind_snapshot: u64,
-    /// A node asks whether it would win before it stands for election, so that one that was cut off does not depose the
-    /// leader when it returns. Default: false.
+    /// Enables pre-vote: a node checks that it could win before it starts an election. A partitioned node then does not
+    /// depose the leader when it returns. Default: false.
     pub pre_vote: bool,
-    /// Time that a follower has for the sync of entries, in addition to one `heartbeat`. The leader then gives up the request,
-    /// pauses, and sends them again. Default: zero.
+    /// Time allowed for a follower to sync entries, in addition to one `heartbeat`. After it, the leader abandons the
+    /// request, pauses, and resends the entries. Default: zero.
     pub sync_time: Duration,
 }
 
@@ -114,19 +114,19 @@ pub struct NodeState {
     pub purged: Option<LogId>,
     /// The voters that the node knows.
     pub voters: BTreeSet<u64>,
-    /// Addresses of all members that the node knows, with those that do not vote.
+    /// Addresses of all members that the node knows, including learners.
     pub members: Members,
-    /// The voters are being changed.
+    /// True while a change of the voters is in progress.
     pub is_changing: bool,
-    /// Index of the last entry that each member is known to have. Only a leader knows it.
+    /// Index of the last entry known to be replicated to each member. Filled only on a leader.
     pub matched: BTreeMap<u64, u64>,
-    /// The reason why it stopped; `None` while it runs. Restart it after correcting the cause.
+    /// The reason why the node stopped; `None` while it runs. Restart the node after correcting the cause.
     pub stopped: Option<String>,
 }
 
 /// A member of a group: its log, its state machine, and the consensus between members.
 ///
-/// Call all methods within a tokio runtime with several threads, because log and machine may wait for the disk.
+/// Call all methods within a multi-threaded tokio runtime, because the log and the state machine may block on the disk.
 pub struct Node<M: StateMachine> {
     raft: Raft<TypeConfig, Machine<M>>,
     log: Group,
@@ -184,7 +184,8 @@ impl<M: StateMachine> Node<M> {
                 .snapshot_after
                 .max(config.keep_behind_snapshot)
                 .min(LAG_MAX),
-            // Followers receive entries before they are durable here. A restored leader that lost them would reuse their ids in the same term.
+            // Followers receive entries before they are durable on the leader. A leader that lost them in a crash and
+            // resumed its term would reuse their ids.
             enable_leader_restore: Some(false),
             ..Config::default()
         };
@@ -208,7 +209,7 @@ impl<M: StateMachine> Node<M> {
         Ok(Self { raft, log, roster, handler, heard: Mutex::default(), syncs })
     }
 
-    /// Creates a group with these members. Call it once, on one of them, when all are new.
+    /// Creates a group with these members. Call it once, on one of the members, while all of them are new.
     ///
     /// # Errors
     /// If the node is already a member.
@@ -246,7 +247,8 @@ impl<M: StateMachine> Node<M> {
                 self.raft.pre_vote(request).await.map_err(|error| failed(action, error))?,
             ),
             Request::Append(request) => {
-                // The leader's log has larger segments. Storing the entry would fail, and stop this node.
+                // Refuse an entry that is too large for this log, which happens if the leader uses larger segments.
+                // Storing it would fail and stop this node.
                 for entry in &request.entries {
                     if let EntryPayload::Normal(Proposal(command)) = &entry.payload {
                         self.check_len("an entry of the leader", command.len())?;
@@ -298,12 +300,12 @@ impl<M: StateMachine> Node<M> {
         if size > max { Err(Error::TooLarge { what, size, max }) } else { Ok(()) }
     }
 
-    /// Fill of the log in thousandths.
+    /// Usage of the log in thousandths of its size limit.
     fn fill(&self) -> u32 {
         self.log.log().core.log.fill_permille()
     }
 
-    /// Returns whether a leader should propose no more commands before the log is shorter.
+    /// Returns whether a leader should stop proposing commands until the log is purged.
     #[cfg(feature = "cluster")]
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.fill() > FILL_MAX
@@ -372,8 +374,8 @@ impl<M: StateMachine> Node<M> {
         Ok(())
     }
 
-    /// Hands the lead over to another voter. Returns before that voter leads; if it does not, an election follows. No-op on
-    /// a node that does not lead.
+    /// Transfers leadership to another voter. Returns before the transfer completes; if it fails, an election follows.
+    /// No-op on a node that does not lead.
     ///
     /// # Errors
     /// If the node has stopped.
@@ -391,7 +393,7 @@ impl<M: StateMachine> Node<M> {
         added.map(drop).map_err(|error| of_write("add a learner", &error))
     }
 
-    /// Makes these nodes, members or learners, the only voters.
+    /// Replaces the set of voters. Each new voter must already be a voter or a learner.
     ///
     /// # Errors
     /// As [`Node::propose`].
@@ -432,7 +434,7 @@ impl<M: StateMachine> Node<M> {
         self.raft.trigger().snapshot().await.map_err(|error| failed("make a snapshot", error))
     }
 
-    /// Removes entries up to `index` from the log, as far as a snapshot has them.
+    /// Purges log entries up to `index`, but only those that a snapshot covers.
     ///
     /// # Errors
     /// If the node has stopped.
@@ -474,7 +476,7 @@ impl<M: StateMachine> Node<M> {
         (metrics.current_leader == Some(self.id())).then_some(metrics.current_term)
     }
 
-    /// Returns whether this node leads, and neither the applied members nor the proposed ones include `id`.
+    /// Returns whether this node is the leader and `id` is in neither the applied nor the proposed membership.
     #[cfg(feature = "cluster")]
     pub(crate) async fn knows_as_stranger(&self, id: u64) -> bool {
         let is_stranger = || {
@@ -492,7 +494,7 @@ impl<M: StateMachine> Node<M> {
         &self.log
     }
 
-    /// Number of syncs of appended entries, and their time together.
+    /// Number and total time of the syncs of appended entries.
     #[must_use]
     pub fn syncs(&self) -> (u64, Duration) {
         *self.syncs.lock()

@@ -1,7 +1,8 @@
-//! The log that each member started with.
+//! The roster: the id of the log that each member first started with.
 //!
-//! A member that returns with another log has lost its votes and entries. Under its old id it could elect a leader that lacks acknowledged writes. Members exchange their rosters
-//! before every vote, so the first candidate tells such a member about its loss. From then on it refuses all requests.
+//! A member that returns with a different log has lost its votes and entries. Under its old id it could help elect a
+//! leader that lacks acknowledged writes. Members exchange rosters before every vote, so such a member learns of its
+//! loss from the first candidate. From then on it refuses all requests.
 
 use crate::error::{Error, Result};
 use crate::machine::files;
@@ -31,7 +32,7 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// Opens the roster in `dir` of the member `id` with the log `own`.
+    /// Opens the roster in `dir` for the member `id`, whose current log has the id `own`.
     ///
     /// # Errors
     /// [`Error::LostLog`] if the member had another log before.
@@ -61,8 +62,8 @@ impl Roster {
         self.known.lock().clone()
     }
 
-    /// Merges the roster of another member. The first known log of a member counts. About this member itself, the other
-    /// roster takes precedence, because this member may have lost its own.
+    /// Merges the roster of another member. For each member, the first known log id is kept. For this member's own
+    /// entry, the other roster wins, because the local roster may have been lost with the log.
     pub(crate) fn learn(&self, told: &Logs) -> Result<()> {
         let mut known = self.known.lock();
         let before = known.clone();

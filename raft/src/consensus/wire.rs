@@ -29,13 +29,13 @@ pub(crate) enum Request {
         meta: SnapshotMeta,
     },
     Chunk(Chunk),
-    /// Installs the snapshot, which was sent completely.
+    /// Installs the snapshot after all chunks were sent.
     Install {
         vote: VoteOf<TypeConfig>,
     },
     /// The sender's roster. The response is [`Response::Logs`].
     Logs(Logs),
-    /// The leader hands over.
+    /// Transfers leadership.
     Transfer(TransferLeaderRequest<TypeConfig>),
 }
 

@@ -1,4 +1,4 @@
-//! The key of a record, which holds a command to its group.
+//! The key of a log record. It encodes a command for the record's group.
 
 use crate::ids::{LogId, Vote};
 use slotcask_format::Reason;
@@ -37,9 +37,9 @@ pub enum Kind {
     Commit = 5,
     /// Saves the user data in the record's value.
     UserData = 6,
-    /// Replaces the state of the group without its entries: [`super::StateBody`] and user data.
+    /// Replaces the group's state but not its entries. The value is a [`super::StateBody`] followed by user data.
     State = 7,
-    /// Stores an existing entry again. The older record is no longer needed.
+    /// Rewrites an existing entry, so that its older record can be freed.
     Moved = 8,
 }
 
@@ -101,7 +101,7 @@ impl Command {
     /// Decodes a key.
     ///
     /// # Errors
-    /// The first rule that it violates.
+    /// The first rule that the key violates.
     pub fn decode(key: &[u8]) -> Result<Self, Reason> {
         let (expected, found) = (CommandHeader::SIZE as u64, key.len() as u64);
         let Ok(header) = CommandHeader::read_from_bytes(key) else {

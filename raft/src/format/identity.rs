@@ -1,5 +1,5 @@
-//! The file that marks a directory as a Raft log. It holds two copies of its content. A creation writes it last, and
-//! renames it into place.
+//! The file that marks a directory as a Raft log. It holds two copies of its content. When a log is created, this file
+//! is written last and renamed into place.
 
 use slotcask_format::{BLOCK_SIZE, FORMAT_VERSION, Reason, Seed, StoreId};
 use zerocopy::little_endian::{U16, U32, U64};

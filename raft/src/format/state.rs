@@ -70,7 +70,7 @@ pub fn encode_state(state: &LogState, first: u64) -> Vec<u8> {
 /// Decodes the value of a state record: the state, and the index of the first entry.
 ///
 /// # Errors
-/// The first rule that it violates.
+/// The first rule that the value violates.
 pub fn decode_state(value: &[u8]) -> Result<(LogState, u64), Reason> {
     let Ok((body, data)) = StateBody::read_from_prefix(value) else {
         let (expected, found) = (StateBody::SIZE as u64, value.len() as u64);

@@ -1,4 +1,4 @@
-//! Payloads in memory, newest last, within a limit that all groups share.
+//! Cache of the newest entry payloads. All groups share its limits.
 
 use crate::ids::GroupId;
 use bytes::Bytes;
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
     groups: BTreeMap<GroupId, Cached>,
-    /// Eviction order: groups, each with a number of payloads. It still counts payloads that a truncation or purge has
-    /// removed; the eviction skips them.
+    /// Eviction order, as runs of a group and a number of its payloads. The counts still include truncated and purged
+    /// payloads, which eviction skips.
     order: VecDeque<(GroupId, u64)>,
     items: usize,
     bytes: usize,
@@ -67,14 +67,14 @@ impl Cache {
         }
         self.shrink_to(self.items_max, self.bytes_max);
         if self.order.len() > 2 * self.items + 64 {
-            // Most of the queue counts removed payloads.
+            // Rebuild the eviction order, because most of it refers to removed payloads.
             let kept =
                 self.groups.iter().map(|(group, cached)| (*group, cached.payloads.len() as u64));
             self.order = kept.filter(|(_, count)| *count > 0).collect();
         }
     }
 
-    /// Evicts the oldest payloads until the cache is within both limits. The log has all of them.
+    /// Evicts the oldest payloads until the cache is within both limits. They can still be read from the log.
     pub(crate) fn shrink_to(&mut self, items: usize, bytes: usize) {
         while self.items > items || self.bytes > bytes {
             let Some((group, count)) = self.order.front_mut() else { break };

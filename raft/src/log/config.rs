@@ -7,7 +7,8 @@ use slotcask_format::superblock::{SEGMENT_COUNT_MIN, SEGMENT_SIZE_MAX, SEGMENT_S
 use slotcask_log::LogConfig;
 use std::time::Duration;
 
-/// Bytes that the next flush collects while one is being written. A large value saves syncs when thousands of entries are in flight.
+/// Bytes that may accumulate for the next flush while the current one is being written. A large value saves syncs when
+/// thousands of entries are in flight.
 const GATHER_SIZE: u64 = 2 << 20;
 
 /// Configuration of a [`crate::RaftLog`]. Begin with `default()`.
@@ -23,8 +24,8 @@ pub struct RaftLogConfig {
     pub cache_items_max: usize,
     /// Maximum bytes of payloads in memory. Default: 64 MiB.
     pub cache_size_max: usize,
-    /// Interval after which writes are flushed without a request, and after which the last flush is proven. Default: 20
-    /// ms.
+    /// Maximum delay before writes are flushed without a request. After the same idle time, an empty flush is appended,
+    /// so that recovery can tell corruption of the last flush from a torn write. Default: 20 ms.
     pub flush_interval: Duration,
     /// Start threads that flush, prepare segments and free space. Without them, the application calls
     /// [`crate::RaftLog::poll`]. Default: true.

@@ -35,7 +35,7 @@ pub(crate) struct Core {
     pub flushes: flushes::Shared,
     /// Locked while space is freed.
     pub upkeep: Mutex<()>,
-    /// Entries were purged since space was last freed.
+    /// True if entries were purged since space was last freed.
     pub purged: AtomicBool,
     pub accesses: AccessCounters,
     pub flush_bell: Arc<Bell>,
@@ -142,9 +142,11 @@ impl RaftLog {
 
     /// Calls `callback` when all earlier writes are durable, or with the error that prevents it. Returns at once. Callbacks run once each, in the order of the calls.
     ///
-    /// With `sync`, the flush starts now. Without, it may wait for [`RaftLogConfig::flush_interval`]: for writes that may be lost, such as commits.
+    /// If `sync` is true, the flush starts now. Otherwise it may wait for [`RaftLogConfig::flush_interval`], which
+    /// suits writes that may be lost, such as commits.
     ///
-    /// A callback delays the next flush, so it should return soon. Methods that may wait for a flush return [`Error::InCallback`] there.
+    /// A callback delays the next flush, so it should return quickly. Inside a callback, methods that may wait for a
+    /// flush return [`Error::InCallback`].
     pub fn flush(&self, sync: bool, callback: impl FnOnce(Result<()>) + Send + 'static) {
         let core = &self.core;
         if mutants::active("raft_tells_early") {
@@ -162,9 +164,10 @@ impl RaftLog {
         core.flush_bell.ring(sync);
     }
 
-    /// Waits until all earlier writes are durable. The calling thread flushes, unless another one does; with a single
-    /// writer, this is faster than [`RaftLog::flush`]. The log proves the flush within two
-    /// [`RaftLogConfig::flush_interval`]s, or in [`RaftLog::poll`] if it has no threads.
+    /// Waits until all earlier writes are durable. The calling thread flushes, unless another thread is already
+    /// flushing; with a single writer, this is faster than [`RaftLog::flush`]. An empty flush that marks this one as
+    /// complete for recovery follows within two [`RaftLogConfig::flush_interval`]s, or in [`RaftLog::poll`] if the log
+    /// has no threads.
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::InCallback`].
@@ -183,7 +186,8 @@ impl RaftLog {
         self.core.upkeep()
     }
 
-    /// Does the work of the log's threads: flushes and proves the flush, runs callbacks, prepares segments and frees space. For logs without threads.
+    /// Does the background work of a log without threads: flushes, marks the flush as complete, runs callbacks,
+    /// prepares segments and frees space.
     ///
     /// # Errors
     /// As [`RaftLog::sync`], and if the disk fails or is full.
@@ -223,7 +227,7 @@ impl Group {
         self.log.core.log.ident().store.0
     }
 
-    /// State of the group without its entries, with all accepted writes.
+    /// State of the group without its entries. It includes accepted writes that are not yet durable.
     #[must_use]
     pub fn state(&self) -> LogState {
         let guard = self.log.core.log.lock();

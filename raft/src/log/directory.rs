@@ -52,7 +52,8 @@ pub(crate) fn identity(env: &Env, dir: &Path) -> Result<Option<Identity>> {
     }
 }
 
-/// True for files of another log or store. A new log beside them could replace one whose votes and entries still count.
+/// Returns true for a file of another log or store. Creating an empty log beside such files could silently discard
+/// votes and entries that are still needed.
 fn is_foreign(name: &str) -> bool {
     let parsed = ShardFile::parse(name);
     let is_ours =

@@ -1,4 +1,4 @@
-//! Complete content of a log, as data and as text.
+//! A dump of a log's groups and entries, as data and as text.
 
 use crate::ids::{GroupId, LogId};
 use crate::log::core::RaftLog;
@@ -7,10 +7,10 @@ use crate::log::write::Written;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The groups of a log at one moment. Its text has a line for each group and each entry.
+/// The groups of a log at one moment. Its text form has one line for each group and each entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Dump {
-    /// The groups.
+    /// Each group, by id.
     pub groups: BTreeMap<GroupId, DumpedGroup>,
 }
 
@@ -19,7 +19,7 @@ pub struct Dump {
 pub struct DumpedGroup {
     /// State without the entries.
     pub state: LogState,
-    /// The entries and their places. The sequences are unknown.
+    /// The entry ids and their locations in the log. The `sequence` fields are not filled in.
     pub entries: Vec<(LogId, Written)>,
 }
 

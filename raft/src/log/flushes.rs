@@ -59,8 +59,8 @@ impl Flushes {
         self.call();
     }
 
-    /// Runs all callbacks that are due. No-op if another thread is running callbacks, because it checks again before it
-    /// stops.
+    /// Runs all callbacks that are due. No-op if another thread is running callbacks: that thread checks for new ones
+    /// before it stops.
     pub(crate) fn call(&self) {
         let mut waiting = self.waiting.lock();
         if waiting.calling {

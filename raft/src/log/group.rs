@@ -21,7 +21,7 @@ pub struct LogState {
     pub user_data: Option<Bytes>,
 }
 
-/// State of a group, and the places of its entries.
+/// State of a group, and the locations of its entries.
 #[derive(Debug, Default)]
 pub(crate) struct GroupState {
     pub state: LogState,
@@ -60,8 +60,8 @@ impl GroupState {
         Ok(())
     }
 
-    /// Returns the entry that remains last after a truncation from index `from` on. `None` if there is nothing to
-    /// remove.
+    /// Checks a truncation from index `from` on, and returns the id of the last remaining entry. The outer `None` means
+    /// that there is nothing to remove.
     pub(crate) fn check_truncate(&self, from: u64) -> Result<Option<Option<LogId>>> {
         if let Some(committed) = self.state.committed
             && from <= committed.index
@@ -97,7 +97,7 @@ impl GroupState {
         }
     }
 
-    /// Returns true if `given` is committed after the last known commit.
+    /// Checks a commit. Returns true if `given` advances the last known commit.
     pub(crate) fn check_commit(&self, given: LogId) -> Result<bool> {
         let last = self.state.last;
         if last.is_none_or(|last| given.index > last.index) {

@@ -1,13 +1,13 @@
-//! Places of a group's entries in the log: 8 bytes per entry, and a run for consecutive entries of one term in one
-//! segment.
+//! Locations of a group's entries in the log. Each entry takes 8 bytes; consecutive entries of one term in one segment
+//! share a run.
 
 use crate::ids::LogId;
 use std::collections::VecDeque;
 
-/// Entries in a chunk. Limits the memory that growth copies; a purge frees whole chunks.
+/// Number of entries in a chunk. Chunks bound the memory copied on growth, and a purge frees them whole.
 const CHUNK: usize = 4096;
 
-/// Place of an entry's record.
+/// Location of an entry's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     pub generation: u64,
@@ -78,7 +78,7 @@ impl Index {
         self.contains(index).then(|| LogId::new(self.runs[self.run_at(index)].term, index))
     }
 
-    /// Place of the entry at `index`.
+    /// Location of the entry at `index`.
     pub(crate) fn place(&self, index: u64) -> Option<Place> {
         if !self.contains(index) {
             return None;
@@ -110,7 +110,7 @@ impl Index {
         self.len += 1;
     }
 
-    /// Changes the place of the entry at `index`.
+    /// Changes the location of the entry at `index`.
     pub(crate) fn set_place(&mut self, index: u64, place: Place) {
         debug_assert!(self.contains(index));
         let (chunk, at) = self.spot_at(index);

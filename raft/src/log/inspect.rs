@@ -19,11 +19,11 @@ use std::path::Path;
 pub struct Finding {
     /// Number of the record in the log.
     pub sequence: u64,
-    /// The group.
+    /// The group that the record belongs to.
     pub group: GroupId,
-    /// Its command.
+    /// The command in the record's key.
     pub command: Command,
-    /// Bytes of its value.
+    /// Length of the record's value in bytes.
     pub value_len: usize,
     /// Segment with the record.
     pub segment: u64,
@@ -58,11 +58,11 @@ impl LogVisitor for Inspector<'_> {
     }
 }
 
-/// Reads the closed log in `dir` and verifies all checksums. Returns the groups as an opening would find them, and a
-/// line about the end of the log. Passes every record to `found`; an entry above 16 MiB has two.
+/// Reads the closed log in `dir` and verifies all checksums. Returns the groups as recovery would find them, and a
+/// one-line description of the log's end. Passes every record to `found`; an entry above 16 MiB has two records.
 ///
 /// # Errors
-/// The errors of an opening.
+/// The same errors as opening the log.
 pub fn inspect(env: &Env, dir: &Path, mut found: impl FnMut(Finding)) -> Result<(Dump, String)> {
     let Some(identity) = directory::identity(env, dir)? else {
         let reason =

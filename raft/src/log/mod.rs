@@ -1,9 +1,11 @@
 //! The Raft log: many groups in one log of `slotcask-log`, in a directory of its own.
 //!
-//! Entries, votes, truncations, purges and commits are records. The current state of each group is in memory, behind the lock of the log, with 8 bytes for each entry and the newest
-//! payloads. An opening rebuilds it from the records (`replay`). Segments that no group needs leave the log (`reclaim`).
+//! Entries, votes, truncations, purges and commits are stored as records. The current state of each group is in memory
+//! behind the log's lock, with 8 bytes for each entry and a cache of the newest payloads. Opening the log rebuilds this
+//! state from the records (`replay`). Segments that no group needs are freed (`reclaim`).
 //!
-//! Lock order: upkeep, then the locks of the log, then those of callbacks and bells.
+//! Lock order: the upkeep lock, then the locks of the log, then those of the callbacks and of the threads' wakeups
+//! (`Bell`).
 
 mod cache;
 mod config;

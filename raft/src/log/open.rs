@@ -102,7 +102,7 @@ impl RaftLog {
     }
 }
 
-/// Updates the place of a record from the last flush, which the opening writes again.
+/// Updates the location of a record of the last flush, which recovery rewrites.
 fn moved(logs: &mut Logs, record: &Record<'_>, place: Place) {
     let group = logs.of(GroupId(record.table));
     match Command::decode(record.key) {

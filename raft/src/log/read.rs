@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 /// Bytes per read of consecutive entries.
 const READ_LEN: usize = 1 << 20;
 
-/// An entry in memory, or its place in the log.
+/// The payload of a cached entry, or the location of an uncached one.
 enum Found {
     Cached(Bytes),
     At(Place),
@@ -126,7 +126,7 @@ impl Core {
         Ok(found)
     }
 
-    /// Reads the payload of the first of `places`. The caller needs the others next.
+    /// Reads the payload at `places[0]`. The other locations are the caller's next reads, and are used for read-ahead.
     fn read_entry(
         &self,
         group: GroupId,
@@ -154,8 +154,8 @@ impl Core {
         }
     }
 
-    /// Reads the entry at `place`, together with following ones that are nearby and on disk. Skips flushes in progress,
-    /// of which only a part may be visible. Returns false if the segment was removed.
+    /// Reads the entry at `place` into `piece`, together with following entries that are nearby and on disk. Skips
+    /// flushes in progress, which may be only partly visible. Returns false if the segment was removed.
     fn fill(&self, piece: &mut Piece, place: Place, places: &[Option<Place>]) -> Result<bool> {
         let Some(file) = self.log.files().get(place.generation) else { return Ok(false) };
         let block = BLOCK_SIZE as u64;

@@ -1,7 +1,7 @@
 //! Frees segments, oldest first.
 //!
-//! Records that are still needed are first written again: the state of each group, and a few entries of groups that lag
-//! behind. Once they are durable, a manifest record removes the segments (a checkpoint).
+//! Records that are still needed are rewritten first: the state of each group, and a few entries of lagging groups.
+//! Once the copies are durable, a manifest record removes the segments (a checkpoint).
 
 use crate::error::Result;
 use crate::format::{Command, StateBody};
@@ -19,7 +19,7 @@ const MOVED_AT_ONCE: u64 = 256;
 /// Number of spare segments kept for reuse.
 const SPARES: usize = 2;
 
-/// Fill of the log, in thousandths, from which on entries are moved.
+/// Log usage in thousandths above which entries are rewritten to free segments.
 const FULL_PERMILLE: u32 = 500;
 
 /// The next step of freeing segments.
@@ -34,7 +34,8 @@ struct Plan {
 }
 
 impl Core {
-    /// Frees segments that no group needs. When the log is full (`forced`) or half full, it first rewrites entries that hold the oldest segment. Returns true if it freed one.
+    /// Frees segments that no group needs. When the log is full (`forced`) or half full, entries that pin the oldest
+    /// segment are rewritten first. Returns true if a segment was freed.
     pub(crate) fn reclaim(&self, forced: bool) -> Result<bool> {
         let _one = self.upkeep.lock();
         let segment_size = self.log.config().segment_size as usize;
@@ -186,7 +187,7 @@ impl Logs {
         let mut floor = holds.map(|(generation, _)| generation).min().unwrap_or(current);
         let mut moves = Vec::new();
         if segments[0] >= floor {
-            // Entries need the oldest segment. Moving them is worthwhile if they are small enough.
+            // The oldest segment still has live entries. Rewrite them if they are small enough.
             floor = *segments.get(1)?;
             let mut bytes = 0;
             for (id, group) in &self.groups {

@@ -1,7 +1,8 @@
-//! Rebuilds the groups from the records of the log at an opening.
+//! Rebuilds the groups from the log's records when the log is opened.
 //!
-//! The oldest segments may be gone. A state record replaces the records before it, and entries that were still needed
-//! were written again. So entries appear in any order, and a group is checked for gaps only at the end.
+//! The oldest segments may have been freed. A state record supersedes the earlier records, and live entries from freed
+//! segments were rewritten later in the log. Entries can therefore appear in any order, and a group is checked for gaps
+//! only at the end.
 
 use crate::error::{Error, Result};
 use crate::format::{Command, decode_state};
@@ -34,7 +35,7 @@ struct Replayed {
     entries: Index,
     /// Entries that were written again.
     moved: BTreeMap<u64, (LogId, Place)>,
-    /// Place of an entry with several records whose last one is still missing.
+    /// Location of a multi-record entry whose last record has not been read yet.
     open: Option<Place>,
 }
 

@@ -35,7 +35,7 @@ pub struct Stat {
     pub entries: u64,
     /// Number of payloads in memory.
     pub cache_items: usize,
-    /// Their size in bytes.
+    /// Total size of the cached payloads in bytes.
     pub cache_bytes: usize,
     /// Number of callbacks that wait for a flush.
     pub callbacks: usize,

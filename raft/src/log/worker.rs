@@ -57,7 +57,7 @@ impl Bell {
                 return Call::Stop;
             }
             if state.now {
-                // Wake again after the interval, to prove this flush.
+                // Wake again after the interval, to append the empty flush that marks this one as complete (`prove`).
                 *state = Rung { soon: true, ..Rung::default() };
                 return Call::Now;
             }
@@ -147,7 +147,7 @@ fn flush_on_call(core: &Core) {
         // Waiting callbacks get the error of a failed flush.
         drop(core.sync());
         if call == Call::TimeOver {
-            // Under load, each flush proves the one before it.
+            // Under load, no empty flush is needed: each flush shows that the previous one was complete.
             if is_quiet { core.prove() } else { core.flush_bell.ring(false) }
         }
     }
@@ -165,8 +165,8 @@ fn keep_up(core: &Core) {
 }
 
 impl Core {
-    /// Proves the last flush by appending an empty one. Otherwise the next opening would take a flipped bit in the last
-    /// flush for a torn write, and drop the flush.
+    /// Appends an empty flush to show that the previous one was complete. Without it, recovery would mistake a flipped
+    /// bit in the last flush for a torn write, and drop that flush.
     pub(crate) fn prove(&self) {
         let append = || self.log.lock().append_idle_flush(FLUSH_IDLE);
         // The segment may have to grow first.

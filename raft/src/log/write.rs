@@ -16,19 +16,19 @@ use slotcask_format::record::{
 use slotcask_log::{Append, Guard, Preparation, Refusal, Urgency};
 use std::sync::atomic::Ordering;
 
-/// Maximum payload of an entry in bytes. It can carry a put with the longest key and value of a store. Logs with
+/// Maximum payload of an entry in bytes. It is large enough for a put with a store's longest key and value. Logs with
 /// segments below 32 MiB have a lower limit: see [`Group::entry_len_max`].
 pub const ENTRY_LEN_MAX: usize = 24 << 20;
 
 /// Maximum bytes of user data. The limit is low because user data is rewritten whenever space is freed.
 const USER_DATA_LEN_MAX: usize = 1 << 20;
 
-/// Place of a write in the log. The write is durable when a later flush has succeeded.
+/// Location of a write in the log. The write is durable when a later flush has succeeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Written {
     /// Number of the last record, counted over all groups.
     pub sequence: u64,
-    /// Number in the name of the segment.
+    /// Number of the segment, as in its file name.
     pub segment: u64,
     /// Offset of the first record in bytes.
     pub offset: u64,
@@ -52,8 +52,8 @@ pub(crate) const fn size_of_entry(len: usize) -> usize {
     }
 }
 
-/// Appends a command to reserved room. A value that is too long for one record continues in the next ones, as an atomic
-/// batch.
+/// Appends a command to space that was already reserved. A value too long for one record is split over several, which
+/// form an atomic batch.
 pub(crate) fn append(
     guard: &mut Guard<'_, Logs>,
     group: GroupId,
@@ -84,8 +84,8 @@ pub(crate) const fn continues(record: &Record<'_>) -> bool {
     record.flags & FLAG_BATCH != 0 && record.flags & FLAG_BATCH_LAST == 0
 }
 
-/// Joins the records of an entry. Returns the place of the whole entry at its last record; until then, `open` holds the
-/// place so far.
+/// Joins the records of an entry. At the last record, returns the location of the whole entry; until then, `open`
+/// accumulates it.
 pub(crate) fn join(open: &mut Option<Place>, record: &Record<'_>, place: Place) -> Option<Place> {
     let joined = match open.take() {
         Some(first) => Place { size: first.size + place.size, ..first },
@@ -117,8 +117,8 @@ pub(crate) fn append_state(guard: &mut Guard<'_, Logs>, id: GroupId) {
 }
 
 impl Core {
-    /// Locks the log after `check` has allowed a change, and reserves the bytes that `check` returned. A new group
-    /// first gets a state record.
+    /// Locks the log, runs `check`, and reserves the number of bytes that `check` returns. A new group first gets a
+    /// state record.
     pub(crate) fn reserve<T>(
         &self,
         id: GroupId,
@@ -134,7 +134,7 @@ impl Core {
             let (size, checked) = check(guard.state_ref().groups.get(&id).unwrap_or(&empty))?;
             match guard.reserve(size + size_of_record(StateBody::SIZE), urgency) {
                 Ok(()) => {
-                    // The log flushes and proves the write within `flush_interval`, even without a request.
+                    // Make the flush thread flush this write within `flush_interval`, even without a request.
                     self.flush_bell.ring(false);
                     if !guard.state_ref().groups.contains_key(&id) {
                         append_state(&mut guard, id);
@@ -375,7 +375,8 @@ impl Group {
         }
     }
 
-    /// Replaces the state of the group without comparing it with earlier votes and commits, to restore a group.
+    /// Replaces the state of the group without checking it against earlier votes and commits. Use it to restore a
+    /// group.
     ///
     /// # Errors
     /// [`Error::StateMismatch`] if the state contradicts the entries in the log. Otherwise as [`Group::append`].

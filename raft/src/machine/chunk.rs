@@ -27,7 +27,7 @@ pub struct Chunk {
 /// The receiver's answer to a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ack {
-    /// Offset of the next chunk. After a damaged chunk, this is its own offset again.
+    /// Offset of the next chunk to send. After a damaged chunk, it is the offset of that chunk.
     pub next: u64,
     /// True if the receiver has the complete snapshot.
     pub complete: bool,
@@ -53,7 +53,7 @@ impl Chunk {
         Seed::store(StoreId(self.snapshot)).at(head).checksum_32(&self.data)
     }
 
-    /// True if the checksum is right.
+    /// Returns true if the checksum and the length are valid.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         let len = self.len as usize;

@@ -33,7 +33,7 @@ pub(crate) fn read_small(env: &Env, dir: &Path, name: &str) -> Result<Option<Ali
     Ok(Some(bytes))
 }
 
-/// Replaces a small file durably, by renaming another one.
+/// Replaces a small file atomically and durably, by renaming a temporary file over it.
 pub(crate) fn replace_small(env: &Env, dir: &Path, name: &str, bytes: &[u8]) -> Result<()> {
     let temporary = dir.join(format!("{name}{TEMPORARY}"));
     if env.disk.stat(&temporary)?.is_some() {
@@ -105,8 +105,8 @@ pub(crate) fn describe(env: &Env, dir: &Path) -> Result<Vec<ImageFile>> {
     files_below(env, dir)?.into_iter().map(describe).collect()
 }
 
-/// Reads `len` bytes from `offset`, a multiple of the block size. The disk reads whole blocks, although the file may
-/// end within one.
+/// Reads `len` bytes from `offset`, which must be a multiple of the block size. Reads whole blocks, and tolerates a
+/// file that ends within the last one.
 pub(crate) fn read(file: &dyn File, offset: u64, len: usize, buf: &mut AlignedBuf) -> Result<()> {
     buf.set_len(round_up(len));
     match file.read_at(offset, buf) {

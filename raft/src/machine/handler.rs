@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-/// Drives a [`StateMachine`]. All methods may be called from any thread; one at a time applies entries.
+/// Drives a [`StateMachine`]. All methods may be called from any thread; only one thread at a time applies entries.
 #[derive(Debug)]
 pub struct Handler<M> {
     env: Env,
@@ -109,7 +109,7 @@ impl<M: StateMachine> Handler<M> {
         self.progress.lock().last
     }
 
-    /// Allows the application of entries up to index `committed`. A lower index than before has no effect.
+    /// Allows entries up to index `committed` to be applied. An index lower than an earlier one has no effect.
     pub fn update_pending(&self, committed: u64) {
         let mut progress = self.progress.lock();
         progress.pending_end = progress.pending_end.max(committed + 1);
@@ -265,8 +265,8 @@ impl<M: StateMachine> Handler<M> {
         }
     }
 
-    /// Accepts the offer of a snapshot from a leader of `term`. The answer names the first missing chunk, even if
-    /// another leader sent the ones before.
+    /// Accepts a snapshot offered by a leader of `term`. The answer names the first missing chunk, so a transfer
+    /// resumes even if another leader sent the earlier chunks.
     ///
     /// # Errors
     /// [`Error::StaleTerm`] if a later leader is known, [`Error::OldSnapshot`] if the machine has already applied these

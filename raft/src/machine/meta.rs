@@ -68,7 +68,7 @@ impl SnapshotMeta {
     /// Decodes a description. Zeros may follow it.
     ///
     /// # Errors
-    /// The first rule that it violates.
+    /// The first rule that the bytes violate.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader::new(bytes);
         let (magic, version) = (reader.u32()?, reader.u16()?);
@@ -107,7 +107,7 @@ impl SnapshotMeta {
     }
 }
 
-/// True for a path below the image. Prevents a peer from naming files elsewhere.
+/// Returns true for a relative path that stays inside the image. Prevents a peer from naming files elsewhere.
 pub(crate) fn is_name(name: &str) -> bool {
     let is_part = |part: &str| {
         let is_plain =

@@ -35,7 +35,7 @@ pub struct Applied {
 
 /// Applies committed entries. Must be deterministic: independent of clocks, random numbers and threads.
 pub trait StateMachine: Send + Sync + 'static {
-    /// An image that is ready to replace the state.
+    /// An image (a copy of the state as files) that is ready to replace the state.
     type Ready: Send;
 
     /// Returns the position of the machine.
@@ -44,7 +44,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// If it cannot be read.
     fn applied(&self) -> Result<Applied>;
 
-    /// Checks a command before it is proposed. After an error, the command reaches no log.
+    /// Checks a command before it is proposed. A refused command is never written to a log.
     ///
     /// # Errors
     /// [`crate::Error::InvalidCommand`] if [`StateMachine::apply`] could not read it. The default accepts all commands.

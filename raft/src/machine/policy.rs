@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-/// Conditions for a snapshot. The first one that holds makes it due, if entries were applied since the last one.
+/// Conditions that trigger a snapshot. A snapshot is due when any condition holds and entries were applied since the
+/// last snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotPolicy {
     /// Entries applied since the last snapshot. Default: 100,000.
     pub entries: Option<u64>,
-    /// Bytes of their payloads. Default: 256 MiB.
+    /// Payload bytes applied since the last snapshot. Default: 256 MiB.
     pub bytes: Option<u64>,
     /// Time since the last snapshot. Default: off.
     pub interval: Option<Duration>,

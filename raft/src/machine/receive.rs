@@ -49,7 +49,7 @@ impl Incoming {
         Ack { next: self.next, complete: self.file == self.meta.files.len() }
     }
 
-    /// Takes a chunk. Repeated, early and damaged chunks have no effect. The answer names the next chunk.
+    /// Stores a chunk. Duplicate, out-of-order and damaged chunks have no effect. The answer names the next chunk.
     pub(crate) fn take(&mut self, env: &Env, chunk: &Chunk) -> Result<Ack> {
         self.skip_empty(env)?;
         let Some(file) = self.meta.files.get(self.file) else { return Ok(self.ack()) };

@@ -18,7 +18,7 @@ const META: &str = "snapshot";
 /// Directory of the image.
 const DATA: &str = "data";
 
-/// All snapshots.
+/// The snapshots of a node.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     env: Env,
@@ -27,7 +27,7 @@ pub(crate) struct Snapshots {
     held: Mutex<BTreeMap<u32, Weak<Slot>>>,
 }
 
-/// A directory in use, reserved while this exists.
+/// A snapshot directory. It is reserved as long as this value exists.
 #[derive(Debug)]
 pub(crate) struct Slot {
     dir: PathBuf,
@@ -124,7 +124,7 @@ impl Snapshots {
         files::replace_small(&self.env, &slot.dir, META, &bytes)
     }
 
-    /// Removes all snapshots but the newest `keep` and those in use. Returns their number.
+    /// Removes all snapshots except the newest `keep` and those in use. Returns the number removed.
     pub(crate) fn clean_up(&self, keep: usize) -> Result<usize> {
         let found = self.list()?;
         let old = found.len().saturating_sub(keep.max(1));

@@ -41,7 +41,7 @@ impl Payload {
     /// Decodes a payload.
     ///
     /// # Errors
-    /// For an unknown kind. The node then stops, because a newer build may have written the entry.
+    /// If the kind is unknown. The node then stops, because a newer build may have written the entry.
     pub fn decode(bytes: &Bytes) -> Result<Self> {
         Ok(match bytes.first() {
             Some(1) if bytes.len() == 1 => Self::Nothing,
@@ -70,11 +70,11 @@ pub enum Expected {
 pub enum Operation {
     /// Stores a value.
     Put {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// Key.
+        /// The key to write.
         key: Bytes,
-        /// Value.
+        /// The value to store.
         value: Bytes,
         /// Expiry time in milliseconds since 1970, compared with the time of later commands. `None`: the value does not
         /// expire.
@@ -82,34 +82,34 @@ pub enum Operation {
     },
     /// Removes a key.
     Delete {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// Key.
+        /// The key to remove.
         key: Bytes,
     },
     /// Stores a value, or removes the key, if the key has the expected value. Otherwise the whole command has no effect.
     CompareAndSwap {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// Key.
+        /// The key to compare and write.
         key: Bytes,
-        /// Expected value.
+        /// The condition that the current value must meet.
         expected: Expected,
         /// New value; `None` removes the key.
         value: Option<Bytes>,
     },
     /// Removes the keys from `start` up to, not including, `end`. Must be the only operation of its command.
     DeleteRange {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// First key.
+        /// First key of the range.
         start: Bytes,
         /// First key after the range; `None` for no limit.
         end: Option<Bytes>,
     },
     /// Removes the expired values of a table. Must be the only operation of its command, and reads the whole table.
     DeleteExpired {
-        /// Table.
+        /// Name of the table.
         table: String,
     },
 }
@@ -117,9 +117,10 @@ pub enum Operation {
 /// An atomic group of operations, with the time of the proposer's clock.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Command {
-    /// Milliseconds since 1970. The time of a store never goes back: an earlier time counts as the latest one so far.
+    /// Time of the command in milliseconds since 1970. A store's time never goes back: an earlier time is raised to the
+    /// latest one so far.
     pub time_ms: u64,
-    /// The operations. Later ones see earlier ones.
+    /// The operations, in order. Each sees the effects of the earlier ones.
     pub operations: Vec<Operation>,
 }
 
@@ -148,9 +149,9 @@ pub enum Reply {
 /// A query to a replicated store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
-    /// Table.
+    /// Name of the table.
     pub table: String,
-    /// Key.
+    /// The key to read.
     pub key: Bytes,
 }
 
@@ -209,8 +210,8 @@ impl Command {
         out.finish().into()
     }
 
-    /// Decodes a command. All builds must accept the same bytes, because nodes skip unreadable commands. So a new
-    /// operation needs a new kind of [`Payload`], at which older builds stop.
+    /// Decodes a command. All builds must accept exactly the same bytes, because nodes skip unreadable commands and
+    /// would diverge. A new operation therefore needs a new kind of [`Payload`], which stops older builds.
     ///
     /// # Errors
     /// The first rule that the bytes violate.

@@ -1,5 +1,5 @@
-//! The keys of a replicated store that expire, in the order of their expiry times. The leader finds the due ones here, and
-//! proposes their removal. Each member keeps the list in memory, because each may lead next.
+//! The expiring keys of a replicated store, ordered by expiry time. The leader proposes the removal of the expired
+//! ones. Every member keeps this list in memory, because any member may become the leader.
 
 use crate::error::Result;
 use slotcask::{Store, TableKind};

@@ -6,7 +6,7 @@ use slotcask::{CaskTable, Snapshot, Store, TableKind};
 use std::fmt;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Summary of all rows of a replicated store at one entry. Members with the same rows have the same.
+/// Summary of all rows of a replicated store at one entry. Members with equal rows have equal digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Digest {
     /// Number of rows.

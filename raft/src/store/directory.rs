@@ -58,7 +58,7 @@ impl<L: LiveStore> Directory<L> {
         self.live.read().1.clone()
     }
 
-    /// A handle of the current store, which does not keep its files when a snapshot replaces it.
+    /// A handle to the current store. It does not keep the store's files alive when a snapshot replaces them.
     pub(crate) fn store(&self) -> Store {
         self.live.read().1.store().clone()
     }
@@ -91,7 +91,7 @@ impl<L: LiveStore> Directory<L> {
     pub(crate) fn prepare(&self, image: &Path) -> Result<Ready<L>> {
         let current = self.live.read().0;
         let number = current + 1;
-        // Readers may have kept the files of the store before the current one.
+        // Remove the files of the previous store, which remain if readers held it when it was replaced.
         if let Some(before) = current.checked_sub(1) {
             files::empty(&self.env, &dir_of(&self.dir, before))?;
         }
@@ -133,7 +133,7 @@ fn dir_of(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("store-{number}"))
 }
 
-/// Directory of the current store below `dir`, where a machine was.
+/// Directory of the current store of the machine in `dir`.
 #[cfg(feature = "cluster")]
 pub(crate) fn current_dir(env: &Env, dir: &Path) -> Result<PathBuf> {
     Ok(dir_of(dir, read_current(env, dir)?.unwrap_or(0)))

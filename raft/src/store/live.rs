@@ -20,7 +20,7 @@ const REMOVED_AT_ONCE: usize = 4096;
 /// Maximum bytes of a record in addition to its key and value, with an expiry time.
 const RECORD_REST: usize = 72;
 
-/// The row, with the latest time of a command.
+/// The state row. Its one number is the latest command time.
 type Row = row::Row<1>;
 
 /// A store with the tables of commands.
@@ -165,8 +165,9 @@ impl Live {
         Ok((batch, done))
     }
 
-    /// Removes the keys of a range, or only its expired ones if a time is given. Returns the last keys as a batch, to
-    /// be written with the position of the entry. After an interruption, a repetition removes the rest.
+    /// Removes the keys of a range, or only the expired ones if `expired` gives a time. The last deletes are returned
+    /// as a batch, to be committed together with the entry's position. After a crash, applying the entry again removes
+    /// the rest.
     fn remove(
         &self,
         table: &str,

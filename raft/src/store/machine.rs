@@ -11,7 +11,7 @@ use slotcask::Options;
 use slotcask_io::Env;
 use std::path::Path;
 
-/// Maximum time of a command ahead of the clock of the proposing node.
+/// Maximum milliseconds by which a command's time may be ahead of the proposing node's clock.
 const AHEAD_MAX_MS: u64 = 60_000;
 
 /// A replicated store. Entries are [`Payload`]s, replies are [`Reply`]s, queries are [`Query`]s.

@@ -1,4 +1,4 @@
-//! The progress of a machine, for watchers. They read the changes themselves from the Raft log.
+//! Tells watchers how far a machine has applied entries. Watchers read the changes themselves from the Raft log.
 
 use parking_lot::Mutex;
 use slotcask::watch::Previous;

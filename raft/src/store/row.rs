@@ -1,4 +1,4 @@
-//! The row with the last applied entry. Each entry updates it in the same batch as its other writes.
+//! The state row, which records the last applied entry. Each entry updates it in the same batch as its other writes.
 
 use crate::error::{Error, Result};
 use crate::ids::LogId;
@@ -8,24 +8,24 @@ use slotcask::{Batch, CaskOptions, CaskTable, Store};
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 
-/// Table of the row. It also has an empty row for each void entry, by its index.
+/// Table of the state row. It also has an empty row for each entry that had no effect, keyed by the entry's index.
 pub(crate) const TABLE: &str = "raft-state";
 const KEY: &[u8] = b"applied";
 
-/// Removes the row, so that the store belongs to no group.
+/// Removes the state row, so that the store belongs to no group.
 #[cfg(feature = "cluster")]
 pub(crate) fn forget_entries(store: &Store) -> Result<()> {
     store.drop_table(TABLE).map_err(Error::machine)
 }
 
-/// The row, with numbers of the machine.
+/// The state row, with `N` numbers whose meaning the machine defines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row<const N: usize> {
     pub applied: Applied,
     pub numbers: [u64; N],
 }
 
-/// The table of the row; `None` in a store that is only read.
+/// The table of the state row; `None` in a read-only store.
 #[derive(Debug)]
 pub(crate) struct RowTable(Option<CaskTable>);
 
@@ -57,7 +57,7 @@ impl RowTable {
         batch.put(table, KEY, row.encode()).map(drop).map_err(Error::machine)
     }
 
-    /// Adds to a batch that an entry had no effect.
+    /// Adds a row to the batch that marks the entry at `index` as having had no effect.
     pub(crate) fn put_void(&self, batch: &mut Batch, index: u64) -> Result<()> {
         let table = self.0.as_ref().expect("a store that is written to has the table");
         batch.put(table, index.to_le_bytes(), []).map(drop).map_err(Error::machine)

@@ -1,4 +1,4 @@
-//! A store whose cask tables change by the writes of batches.
+//! A state machine that applies the leader's write sets to cask tables.
 
 use crate::error::{Error, Result};
 use crate::ids::Entry;
@@ -21,19 +21,19 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes of a batch for the row of the last entry, with its members.
+/// Bytes reserved in a batch for the state row, including the membership.
 const ROW_ROOM: usize = 64 << 10;
 
 /// Time in milliseconds for which a state is kept for its digest.
 const FROZEN_MS: u64 = 60_000;
 
-/// The row, with the stamp and the time of the last batch.
+/// The state row. Its numbers are the stamp and the time of the last batch.
 type Row = row::Row<3>;
 
 /// A replicated store with native tables. Its commands are [`crate::store::WriteSet`]s, its queries [`Query`]s. A reply is
 /// [`TableMachine::APPLIED`], or [`TableMachine::VOID`] if another batch came before.
 ///
-/// The time of the store is that of the last batch: no clock of a member lets values expire.
+/// The store's time is that of the last applied batch, so expiry never depends on a member's own clock.
 ///
 /// Writes are not synced: after a power failure, the Raft log restores them. So purge the Raft log only up to the last
 /// entry of a snapshot.
@@ -43,7 +43,7 @@ pub struct TableMachine {
     pub(crate) progress: Progress,
     /// Number of values that have expired since the opening.
     expired: AtomicU64,
-    /// Index of the last batch, or of a later entry before the opening or the last image.
+    /// Index of the last applied batch. After opening or installing an image, the index of the last applied entry.
     last_batch: AtomicU64,
 }
 
@@ -89,20 +89,22 @@ impl TableMachine {
         Ok(Self { directory, progress, expired: AtomicU64::new(0), last_batch })
     }
 
-    /// The current store. Only read it: it changes by entries alone. A snapshot of the leader replaces and closes it.
+    /// The current store. Do not write to it: only entries may change it. Installing a snapshot from the leader
+    /// replaces and closes it.
     #[must_use]
     pub fn store(&self) -> Store {
         self.directory.store()
     }
 
-    /// The last applied batch. A state that was read between two calls with the same result is consistent.
+    /// Stamp of the last applied batch. Reads are consistent if the stamp is the same before and after them.
     #[must_use]
     pub fn stamp(&self) -> Stamp {
         let [run, number, _] = self.directory.live().row.lock().numbers;
         Stamp { run, number }
     }
 
-    /// Index of an entry that has all applied batches. After the application of a batch, it is the entry of that batch.
+    /// An entry index that covers all applied batches. Right after a batch is applied, it is the index of that batch's
+    /// entry.
     #[must_use]
     pub fn last_batch(&self) -> u64 {
         self.last_batch.load(Ordering::Acquire)
@@ -120,7 +122,7 @@ impl TableMachine {
         self.directory.live().deadlines.lock().next()
     }
 
-    /// The removals of values that have expired by `now_ms`. Ends when their size has reached `size`.
+    /// Builds the deletes of values that have expired by `now_ms`. Stops once they reach `size` bytes.
     #[must_use]
     pub fn removals(&self, now_ms: u64, size: usize) -> WriteSet {
         let (live, mut writes) = (self.directory.live(), WriteSet::new());
@@ -149,7 +151,7 @@ impl TableMachine {
         Ok((live.store.clone(), live.store.snapshot()?))
     }
 
-    /// Returns whether an applied entry was void.
+    /// Returns whether an applied entry was void, that is, skipped by every member.
     ///
     /// # Errors
     /// Errors of the store.
@@ -157,8 +159,8 @@ impl TableMachine {
         self.directory.live().state.is_void(index)
     }
 
-    /// Reads all rows as they were after the entry at `index`, which has [`Write::Digest`]. `None` if that state is no longer
-    /// kept, or was part of an image.
+    /// Computes the digest of all rows as of the entry at `index`, which must contain [`Write::Digest`]. `None` if that
+    /// state is no longer kept, or if the entry arrived as part of an image.
     ///
     /// # Errors
     /// Errors of the store.
@@ -175,8 +177,8 @@ impl TableMachine {
         self.directory.live().store.batch_len_max().saturating_sub(ROW_ROOM)
     }
 
-    /// Makes a store the state of a new cluster with these members. Returns the id of its last entry, which follows the last
-    /// one that the store had before.
+    /// Makes a store the initial state of a new cluster with these members. Returns the store's new last entry id,
+    /// whose term and index are one higher than before.
     #[cfg(feature = "cluster")]
     pub(crate) fn begin_anew(store: &Store, members: Bytes) -> Result<LogId> {
         let (state, mut row): (_, Row) = RowTable::open(store, true)?;
@@ -275,7 +277,8 @@ impl Tables {
         self.state.put(&mut batch, &row)?;
         batch.commit()?;
         let time_ms = row.numbers[2];
-        // Not before the commit: the store removes expired values by itself, and a crash would keep that alone.
+        // Advance the time only after the commit. The store removes expired values by itself, and a crash could
+        // otherwise persist those removals without the entry.
         driven::advance(&self.store, time_ms);
         *current = row;
         self.frozen.lock().retain(|(_, since, _)| time_ms < since.saturating_add(FROZEN_MS));
@@ -326,14 +329,15 @@ impl Tables {
                 });
             }
             match (key, value) {
-                // Durable before the row. An interrupted entry is applied again, and clears the table again.
+                // The clear becomes durable before the state row. After a crash the entry is applied again, and clears
+                // the table again.
                 (None, _) => self.store.clear_table(table.name()),
                 (Some(key), None) => batch.delete(table, key).map(drop),
                 (Some(key), Some((value, None))) => batch.put(table, key, value).map(drop),
                 (Some(key), Some((value, Some(at)))) => {
                     let until = WriteOptions::new().deadline_ms(at);
                     match batch.put_with(table, key, value, &until).map(drop) {
-                        // It had expired by the time of the entry before.
+                        // The value had already expired at the time of the previous entry.
                         Err(slotcask::Error::Deadline { .. }) => batch.delete(table, key).map(drop),
                         staged => staged,
                     }

@@ -1,7 +1,7 @@
 //! The writes of a batch of commands, as the command of one entry.
 //!
-//! The leader runs commands and proposes what they write. An entry names the batch on whose state its commands ran, and
-//! is void on every member if another batch was applied since.
+//! The leader runs commands and proposes their writes. Each entry names the previous batch, whose state the commands
+//! read. If another batch was applied in between, the entry is void: every member skips it.
 
 use bytes::Bytes;
 use slotcask_format::Reason;
@@ -33,18 +33,18 @@ pub struct Stamp {
 /// The conditions and the time of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Head {
-    /// The batch on whose state the commands ran.
+    /// Stamp of the previous batch, whose state the commands read.
     pub after: Stamp,
-    /// This batch.
+    /// Stamp of this batch.
     pub stamp: Stamp,
-    /// The term in which the commands ran. An entry of another term is void: the leader in between may have renewed
-    /// leases that this batch ends.
+    /// The term in which the commands ran. The entry is void if it is logged in another term, because an intermediate
+    /// leader may have renewed leases that this batch revokes.
     pub term: u64,
     /// Time at which the commands ran, in milliseconds since 1970. It becomes the time of each member's store.
     pub time_ms: u64,
 }
 
-/// A write to the table that a [`Write::Table`] before it names.
+/// A write to the table named by the preceding [`Write::Table`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Write<'a> {
     /// The following writes belong to this cask table, which is created if it is missing.
@@ -53,26 +53,26 @@ pub enum Write<'a> {
     Ordered(&'a str),
     /// Stores a value.
     Put {
-        /// Key.
+        /// The key to write.
         key: &'a [u8],
-        /// Value.
+        /// The value to store.
         value: &'a [u8],
         /// Expiry time in milliseconds since 1970.
         expires_ms: Option<u64>,
     },
     /// Removes a key.
     Delete {
-        /// Key.
+        /// The key to remove.
         key: &'a [u8],
     },
     /// Removes a key whose value has expired.
     Expire {
-        /// Key.
+        /// The expired key.
         key: &'a [u8],
     },
     /// Removes all keys of the table.
     Clear,
-    /// Each member keeps its state after this entry, for a comparison.
+    /// Makes each member retain its state after this entry, for a comparison.
     Digest,
 }
 
@@ -167,7 +167,7 @@ impl WriteSet {
         self.count == 0
     }
 
-    /// Upper limit of the bytes that the set takes as an entry, and as records of a store.
+    /// Upper bound on the size of the set in bytes, both as an entry and as records of a store.
     #[must_use]
     pub fn size(&self) -> usize {
         self.len.max(self.records)

@@ -1,4 +1,4 @@
-//! Mistakes of operators: each gets a named error, and loses no data.
+//! Operator mistakes. Each gets a clear error and loses no data.
 
 use crate::trio::{
     PATIENCE, RUNTIME, Trio, addresses, ask, counter, options, options_with, settled, start,
@@ -52,13 +52,13 @@ fn a_newer_format_is_named() {
     newer.set_nonblocking(true).unwrap();
     wait_for("the format of the other member", || {
         if let Ok((mut stream, _)) = newer.accept() {
-            // The member may have given up.
+            // The member may have closed the connection already.
             drop(stream.write_all(&[99]).and_then(|()| stream.read_to_end(&mut Vec::new())));
         }
         member.status().warnings.concat().contains("it uses the cluster format 99").then_some(())
     });
     member.stop().unwrap();
-    // The format follows the magic of the file.
+    // The format version follows the magic of the file.
     let path = dir.path().join("member");
     let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, &[99], 4).unwrap();
@@ -82,7 +82,7 @@ fn a_second_cluster_on_the_same_address_is_named() {
     });
     settled(|| ask(trio.member(leader), "first")).unwrap();
     assert_eq!(settled(|| ask(&second, "first")).unwrap(), "1");
-    // A founder of a third one, whose list has an address of the first.
+    // A founder of a third cluster lists an address of the first cluster.
     let list = [addresses(1).remove(0), trio.addresses[leader].clone()];
     let third = start(&trio.dir.path().join("third"), &list, &list[0]).unwrap();
     waits_with(&third, "give a second cluster addresses of its own");

@@ -44,7 +44,7 @@ fn transactions_of_all_members_are_serializable() {
             });
         }
     });
-    // A read on any member has the write that was answered last.
+    // A read on any member sees the last acknowledged write.
     let maps = [open(0), open(1), open(2)];
     for value in 0..12 {
         settled(|| maps[value as usize % 3].put(&9, &value)).unwrap();
@@ -102,7 +102,7 @@ fn a_map_has_the_methods_of_a_store() {
         (Some(("d".to_owned(), 6)), Some(1))
     );
     assert_eq!(map.len(), 1);
-    // An error of the closure cancels its writes, and a thread of a runtime may wait.
+    // An error of the closure cancels its writes. Blocking calls also work on a runtime's thread.
     let canceled = member.transact(|tx| tx.put(&map, "e", &1).and(Err::<(), _>(Error::Stopped)));
     assert!(canceled.is_err());
     assert_eq!(RUNTIME.block_on(async { map.get("e") }).unwrap(), None);
@@ -207,7 +207,7 @@ fn values_end_with_their_lease() {
             "{error}"
         );
     }
-    // A lock that is not renewed goes to the next one.
+    // A lock that is not renewed passes to the next candidate.
     let lock = |ttl| Lock::new(&hosts, "lock", ttl);
     let first = lock(Duration::from_millis(100)).try_acquire("first").unwrap().unwrap();
     let second = lock(HOUR).acquire("second", PATIENCE).unwrap();

@@ -19,10 +19,10 @@ const HOUR_MS: i64 = 3_600_000;
 fn a_write_whose_answer_is_lost_is_not_repeated() {
     let trio = Trio::relayed();
     let [_, follower, _] = trio.roles();
-    // The leader closes the connections of this member when it runs the request.
+    // The leader closes the follower's connections while it runs this request.
     let name = follower.to_string();
     let outcome = ask(trio.member(follower), name.clone());
-    // It may have become the leader meanwhile.
+    // The request succeeds if the follower has become the leader meanwhile.
     assert!(matches!(outcome, Err(Error::Consensus { .. }) | Ok(_)), "{outcome:?}");
     settled(|| ask(trio.member(follower), "later")).unwrap();
     assert_eq!(trio.values(&name), [1; 3]);
@@ -85,7 +85,7 @@ fn an_empty_disk_does_not_vote_while_the_others_are_down() {
     trio.stop(wiped);
     trio.stop(leader);
     std::fs::remove_dir_all(trio.dir_of(wiped)).unwrap();
-    // With the vote of the empty disk, the member that lacks the write would lead.
+    // If the wiped member could vote, the member that lacks the write would become the leader.
     trio.start(behind);
     trio.start(wiped);
     assert!(trio.member(behind).wait_ready(Duration::from_millis(1500)).is_err());
@@ -112,7 +112,7 @@ fn a_clock_that_is_an_hour_off_is_named_and_ends_no_value() {
         [(HOUR_MS, "s ahead of that of most"), (-HOUR_MS, "s behind that of most")]
     {
         trio.clocks[wrong].1.store(offset_ms, Ordering::Relaxed);
-        // An opening reads the clock, too.
+        // Restart the member, because opening the store also reads the clock.
         trio.stop(wrong);
         trio.start(wrong);
         trio.lead(wrong);
@@ -158,7 +158,7 @@ fn a_cut_off_leader_ends_no_lease_that_was_renewed() {
     settled(|| locks.put_with("short", "", &WriteOptions::new().lease(short))).unwrap();
     trio.relays().isolate(old);
     trio.leader_but(old);
-    // When this one has ended, the time of the first has passed on the old leader.
+    // Once this lease has expired, `short` has expired on the old leader too.
     let timer = settled(|| leases.grant(ttl / 2)).unwrap();
     let renew = || settled(|| leases.keep_alive(short)).unwrap();
     wait_for("the old leader to give up", || {
@@ -206,7 +206,7 @@ fn leases_and_locks_have_their_whole_time_after_a_failover() {
     let clock = &trio.clocks[0].clone();
     let stopped = slotcask_io::Clock::monotonic(&**clock);
     trio.stop(leader);
-    // The time has begun again after the stop, however long that took.
+    // The new leader has restarted the time to live, however long the election took.
     let after = left();
     assert!(
         after + (slotcask_io::Clock::monotonic(&**clock) - stopped)
@@ -233,7 +233,7 @@ fn a_watcher_that_moves_to_a_lagging_member_gets_no_old_events() {
     settled(|| table.put_many(&[("a", ""), ("b", "")])).unwrap();
     settled(|| table.put_many(&[("c", ""), ("d", ""), ("e", "")])).unwrap();
     let all = changes(&mut first, 5);
-    // In the middle of an entry that this member lacks.
+    // Resume in the middle of an entry that this member lacks.
     let position = all[2].position.to_string().parse().unwrap();
     let mut second = trio.member(behind).watch("table").from(position).start().unwrap();
     assert_eq!(second.try_next().unwrap().kind, EventKind::Created);
@@ -252,7 +252,7 @@ fn purges_and_an_image_under_load_stop_no_member_and_compact_watches() {
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            // At most 60 MB, if the test fails.
+            // The bound limits the data to 60 MB if the test fails.
             for number in (0..4000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
                 settled(|| table.put(&(number % 20), &vec![number as u8; 15_000])).unwrap();
             }

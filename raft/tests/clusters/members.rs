@@ -53,7 +53,7 @@ fn counters_survive_a_change_of_the_leader() {
 fn a_member_without_its_directory_is_replaced() {
     let mut trio = Trio::new();
     ask(trio.member(0), "kept").unwrap();
-    // The empty member asks the first address of the list, which does not lead.
+    // The empty member asks the first address in its list, which is not the leader.
     let mut order = [0, 1, 2];
     order.sort_unstable_by_key(|at| &trio.addresses[*at]);
     let [_, lost, leader] = order;
@@ -106,7 +106,7 @@ fn members_are_added_and_removed() {
         trio.stop(at);
     }
     assert_eq!(ask(trio.member(2), "kept").unwrap(), "2");
-    // The leader itself goes.
+    // Remove the leader itself.
     change(&new, Change::Remove { address }).unwrap();
     assert_eq!(wait_for("the last member", || ask(trio.member(2), "kept").ok()), "3");
     assert!(trio.member(2).status().is_leader());
@@ -118,7 +118,7 @@ fn members_are_added_and_removed() {
 #[test]
 fn the_store_of_one_founder_becomes_the_first_state() {
     let trio = Trio::unstarted();
-    // Not the member that would found the cluster otherwise.
+    // Give the store to the member with the highest address, which would not otherwise found the cluster.
     let at = (0..3).max_by_key(|at| &trio.addresses[*at]).unwrap();
     let store = Options::new().shards(2).log_size(8 << 20).open(trio.dir_of(at)).unwrap();
     let pairs: Vec<_> = (0..50).map(|number| (format!("name {number}"), number)).collect();

@@ -1,6 +1,7 @@
 //! TCP relays between the members of a cluster, which cut and delay their links.
 //!
-//! Member `n` listens at `127.0.0.(n + 2)`, and begins its connections there, so a relay knows both ends of each.
+//! Member `n` listens on `127.0.0.(n + 2)` and connects from that address, so a relay can identify both ends of a
+//! connection.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -11,15 +12,15 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Link {
     Open,
-    /// Each piece of data waits this long.
+    /// Each chunk of data is delayed by this duration.
     Slow(Duration),
-    /// Data waits until the link is open again, as TCP repeats lost packets.
+    /// Data is held until the link is open again, like lost packets that TCP retransmits.
     Cut,
 }
 
 #[derive(Default)]
 struct State {
-    /// By the member that connects, and the one that listens.
+    /// Indexed by the connecting member, then by the listening member.
     links: Vec<Vec<Link>>,
     /// Both ends of each connection, with the member that began it.
     streams: Vec<(usize, Weak<[TcpStream; 2]>)>,
@@ -34,7 +35,7 @@ struct Shared {
 
 pub struct Relays {
     shared: Arc<Shared>,
-    /// For each member: the address of its relay, and its own.
+    /// For each member, the address of its relay and the address on which it listens.
     pub addresses: Vec<(SocketAddr, SocketAddr)>,
 }
 
@@ -43,7 +44,7 @@ fn spawn(work: impl FnOnce() + Send + 'static) {
 }
 
 fn close(streams: &[TcpStream; 2]) {
-    // One of them may be closed already.
+    // A stream may be closed already.
     streams.iter().for_each(|stream| drop(stream.shutdown(Shutdown::Both)));
 }
 
@@ -83,7 +84,7 @@ impl Relays {
         self.set(Link::Open, |_, _| true);
     }
 
-    /// Closes the connections that a member has begun.
+    /// Closes the connections that a member has opened.
     pub fn reset(&self, member: usize) {
         let state = self.shared.state.lock().unwrap();
         let own = state.streams.iter().filter(|(from, _)| *from == member);
@@ -95,7 +96,7 @@ impl Drop for Relays {
     fn drop(&mut self) {
         self.shared.state.lock().unwrap().is_over = true;
         self.heal();
-        // Wakes the threads that accept.
+        // Wake the threads that wait in `accept`.
         self.addresses.iter().for_each(|(relay, _)| drop(TcpStream::connect(relay)));
     }
 }

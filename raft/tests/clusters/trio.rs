@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 pub const PATIENCE: Duration = Duration::from_secs(120);
-/// Bytes of a segment of the Raft log, which limit a write set.
+/// Segment size of the Raft log in bytes. It limits the size of a write set.
 pub const SEGMENT: u64 = 256 << 10;
 
 static SECRET: LazyLock<Secret> =
@@ -23,8 +23,8 @@ static SECRET: LazyLock<Secret> =
 pub static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Runtime::new().expect("there are threads"));
 
-/// Adds one to the counter that a request names, and answers with its value. For a name that is a digit, it first closes the
-/// connections of that member.
+/// Increments the counter that a request names, and answers with its value. If the name is a digit, the connections of
+/// the member with that number are closed first.
 #[derive(Default)]
 struct Counters(Option<Arc<Relays>>);
 
@@ -198,12 +198,13 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
             return found;
         }
         assert!(clock.monotonic() < PATIENCE, "waited too long for {what}");
-        // The members need the processor.
+        // Yield the processor to the members.
         std::thread::sleep(Duration::from_millis(2));
     }
 }
 
-/// Repeats a call that failed because a loaded machine made the members elect another leader. For calls that may run twice.
+/// Retries a call that failed because of an unplanned election, which a loaded machine can cause. The call must be
+/// idempotent.
 #[track_caller]
 pub fn settled<T>(mut call: impl FnMut() -> Result<T>) -> Result<T> {
     use slotcask_raft::Error::{Consensus, NotLeader, TimedOut};

@@ -10,7 +10,7 @@ use slotcask_raft::{Error, GroupId, RaftLog};
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 
-/// One of this many crashes is followed by crashes during its recovery.
+/// One crash in this number is followed by further crashes during its recovery.
 const SECOND: u64 = 24;
 
 /// Counts of an exploration.
@@ -21,7 +21,7 @@ pub struct Tally {
     pub lives: u64,
 }
 
-/// Runs workloads from `seed` on until this many distinct states were recovered.
+/// Runs workloads, starting at `seed`, until `states` distinct crash states have been recovered.
 ///
 /// # Errors
 /// The first violation, with instructions to reproduce it.
@@ -175,7 +175,7 @@ pub fn same(found: &Model, expected: &Model) -> Result<(), String> {
     Err(what)
 }
 
-/// Returns a crash at the very end of a workload, for tests that damage the files.
+/// Runs a workload, and returns the disk at its end with the open log. For tests that damage the files.
 pub fn end_of(seed: u64, steps: u64) -> (Cut, RaftLog) {
     let lived = live(seed, steps).unwrap();
     (lived.end, lived.log)

@@ -26,7 +26,7 @@ pub struct History {
     pub durable: usize,
 }
 
-/// The disk before one of its calls, and the states of the log so far.
+/// A copy of the disk before one of its calls, and the states of the log up to then.
 #[derive(Debug, Clone)]
 pub struct Cut {
     pub disk: SimDisk,

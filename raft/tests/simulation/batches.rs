@@ -1,5 +1,5 @@
-//! Counters that the leader's evaluator adds to, while members are killed, lose power and are cut off. An addition must
-//! never be lost or done twice, and all members must have the same counters at the end.
+//! The leader's evaluator increments counters while members are killed, lose power and are partitioned. No increment
+//! may be lost or applied twice, and all members must have the same counters at the end.
 
 use crate::network::{Network, Port};
 use crate::number;
@@ -56,7 +56,7 @@ impl Application for Counters {
 
 struct Running {
     node: Arc<Node<TableMachine>>,
-    /// Runs requests, and flushes the log.
+    /// The tasks that run requests and flush the log.
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -136,7 +136,7 @@ impl World {
         };
         self.network.wires().nodes.remove(&machine.id);
         self.evaluators.lock().unwrap().remove(&machine.id);
-        // Their results do not matter any more.
+        // Errors of a killed node do not matter.
         drop(tokio::time::timeout(Duration::from_secs(1), node.stop()).await);
         tasks.iter().for_each(JoinHandle::abort);
     }
@@ -177,7 +177,7 @@ async fn add(evaluators: Arc<Evaluators>, sums: Arc<Vec<Sum>>, mut random: Rando
         let Some(evaluator) = evaluators.lock().unwrap().get(&member).cloned() else { continue };
         let name: Name = [random.below(COUNTERS) as u8];
         let sum = &sums[usize::from(name[0])];
-        // Unknown until it is answered, because this task may end meanwhile.
+        // Count the outcome as unknown until the answer arrives, because this task may be aborted first.
         sum.unknown.fetch_add(1, Ordering::Relaxed);
         match evaluator.ask(Bytes::copy_from_slice(&name)).await {
             Ok(_) => {
@@ -210,7 +210,7 @@ async fn live(seed: u64) -> Result<u64, String> {
     let members: Members = (1..=MEMBERS).map(|id| (id, format!("node-{id}"))).collect();
     let first = world.network.wires().nodes[&1].clone();
     first.initialize(&members).await.map_err(failed)?;
-    // A member that is killed before the founding is durable repeats it. These nodes would wait for ever.
+    // Wait until the founding is durable. A real member repeats an interrupted founding, but these nodes do not.
     first.wait_until(HEALED_WITHIN, |state| state.applied.is_some()).await.map_err(failed)?;
     drop(first);
     let sums: Arc<Vec<Sum>> = Arc::new((0..COUNTERS).map(|_| Sum::default()).collect());

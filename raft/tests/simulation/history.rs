@@ -37,7 +37,7 @@ impl Action {
     }
 }
 
-/// Leaves out writes without an answer whose value no read returned. They can always be placed at the end.
+/// Filters out unanswered writes whose value no read returned. They can always be linearized at the end.
 fn seen(events: &[Event]) -> Vec<Event> {
     let saw = |event: &Event| match event.action {
         Action::Read(value) | Action::Swap(value, _) | Action::MaybeSwap(value, _) => value,
@@ -55,11 +55,11 @@ fn seen(events: &[Event]) -> Vec<Event> {
     events
 }
 
-/// Searches an order of all requests that explains every answer, and that keeps requests in order if they did not
+/// Searches for an order of all requests that explains every answer and preserves the order of requests that did not
 /// overlap.
 pub fn is_linearizable(events: &[Event]) -> bool {
     let events = seen(events);
-    // Each state: all requests before `from` and those in the set have taken effect.
+    // In each search state, all requests before `from` and those in the set have taken effect.
     let mut open = vec![(0, BTreeSet::<usize>::new(), None)];
     let mut tried = HashSet::new();
     while let Some((from, done, value)) = open.pop() {

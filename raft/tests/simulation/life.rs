@@ -79,7 +79,7 @@ impl Cluster {
         self.story.push(format!("{:?} {what}:{stands}", self.since.elapsed()));
     }
 
-    /// The node that considers itself the leader, in the highest term. Nodes that were cut off may claim earlier terms.
+    /// The node that claims leadership in the highest term. Partitioned nodes may still claim earlier terms.
     pub fn leader(&self) -> Option<Arc<Member>> {
         let wires = self.network.wires();
         let leads = wires.nodes.iter().filter(|(id, node)| node.state().leader == Some(**id));
@@ -117,7 +117,7 @@ impl Cluster {
     }
 }
 
-/// Runs the cluster of a seed.
+/// Runs the simulation for one seed.
 pub async fn live(seed: u64) -> Result<Tally, String> {
     let (network, ledger) = (Network::new(seed), Arc::default());
     let random = Random(seed << 8 | 1);

@@ -79,7 +79,7 @@ impl Machine {
         };
         self.disk = left;
         self.network.wires().nodes.remove(&self.id);
-        // Stop its tasks. Their results do not matter any more.
+        // Stop the node's tasks. Their errors do not matter.
         drop(tokio::time::timeout(Duration::from_secs(1), node.stop()).await);
     }
 }

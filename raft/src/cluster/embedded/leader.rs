@@ -11,15 +11,15 @@ use slotcask::{LeaseId, Store};
 use slotcask_format::bytes::{Reader, Writer};
 use std::time::Duration;
 
-/// Key of the row with the last fencing token.
+/// Key of the row that stores the last fencing token.
 const TOKEN: &[u8] = b"f";
-/// Later expiry times would name leases in the store.
+/// Latest possible expiry time. The store interprets larger values as lease ids.
 const DEADLINE_MAX_MS: u64 = (1 << 63) - 1;
-/// Bytes of an entry for the creation of tables.
+/// Bytes reserved in an entry for creating tables.
 const ROOM_FOR_TABLES: usize = 32 << 10;
 /// A batch creates at most this number of tables.
 const CREATED_MAX: usize = 100;
-/// A batch ends no more leases from this size on.
+/// A batch stops revoking expired leases once it reaches this size in bytes.
 const ENDED_SIZE: usize = 1 << 20;
 
 /// A batch in evaluation.
@@ -44,7 +44,8 @@ impl<'a> Batch<'a> {
         Self { rows, lessor, term, time_ms, room, wants_digest: false }
     }
 
-    /// Runs requests while there is room. Then ends leases, unless `keeps_leases`: a renewal that has waited still counts.
+    /// Runs requests until the batch is full, then revokes expired leases unless `keeps_leases` is set. This order lets
+    /// a queued renewal save its lease.
     pub(crate) fn run(mut self, requests: &[Bytes], keeps_leases: bool) -> Evaluated {
         let mut answers = Vec::new();
         for request in requests {
@@ -54,7 +55,7 @@ impl<'a> Batch<'a> {
             if answer.is_err() {
                 self.rows.undo(mark);
             }
-            // It may fit into an empty batch.
+            // Retry the request in the next batch, where it may fit.
             if mark > 0 && matches!(answer, Err(Refusal::TooLarge { .. })) {
                 break;
             }
@@ -84,7 +85,7 @@ impl<'a> Batch<'a> {
         Evaluated { answers, writes }
     }
 
-    /// Runs a request. Only its last step changes anything outside of the rows.
+    /// Runs a request. State other than the rows changes only in the last step.
     fn answer(&mut self, request: Request) -> Answer {
         let mut body = Writer::new();
         match request {

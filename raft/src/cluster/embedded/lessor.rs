@@ -1,5 +1,5 @@
-//! Leases on the leader. Grants, attached keys and ends are rows, which all members have. Renewals are only in the memory of
-//! the leader, so each term gives all leases their whole time again.
+//! Leases on the leader. Grants, attached keys and revocations are stored as replicated rows. Renewals exist only in
+//! the leader's memory, so each new term resets every lease to its full time to live.
 //!
 //! | key in the cluster's own table | value |
 //! | --- | --- |
@@ -17,22 +17,22 @@ use std::ops::Bound;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Maximum size of the writes that remove the keys of a lease, which all share one entry.
+/// Maximum size of the writes that delete the keys of one lease. They must fit into a single entry.
 const ATTACHED_SIZE_MAX: u64 = 16 << 20;
 
 type Result<T> = std::result::Result<T, Refusal>;
 
-/// The times of all leases in one term.
+/// The deadlines of all leases in one term.
 #[derive(Debug)]
 pub(crate) struct Lessor {
     began: Instant,
-    /// Time to live, and the end as time since `began`.
+    /// Time to live and deadline of each lease. Deadlines are relative to `began`.
     leases: BTreeMap<LeaseId, (Duration, Duration)>,
     ends: BTreeSet<(Duration, LeaseId)>,
 }
 
 impl Lessor {
-    /// Reads the leases of a store, and gives each its whole time.
+    /// Loads the leases of a store, each with its full time to live.
     pub(crate) fn of(store: &Store) -> Result<Self> {
         let (leases, ends) = Default::default();
         let mut lessor = Self { began: Instant::now(), leases, ends };
@@ -42,7 +42,7 @@ impl Lessor {
         Ok(lessor)
     }
 
-    /// Gives a lease the time `ttl` from now on.
+    /// Sets a lease to expire `ttl` from now.
     pub(crate) fn start(&mut self, id: LeaseId, ttl: Duration) {
         self.forget(id);
         let end = self.began.elapsed().saturating_add(ttl);
@@ -56,14 +56,14 @@ impl Lessor {
         }
     }
 
-    /// Time to live and remaining time of one lease, or of each.
+    /// Returns time to live and remaining time of the lease `id`, or of all leases if `id` is `None`.
     pub(crate) fn list(&self, id: Option<LeaseId>) -> Vec<(LeaseId, Duration, Duration)> {
         let (now, bound) = (self.began.elapsed(), id.map_or(Bound::Unbounded, Bound::Included));
         let leases = self.leases.range((bound, bound));
         leases.map(|(id, (ttl, end))| (*id, *ttl, end.saturating_sub(now))).collect()
     }
 
-    /// The first lease whose time has passed.
+    /// The expired lease with the earliest deadline.
     pub(crate) fn due(&self) -> Option<LeaseId> {
         self.ends.first().filter(|(end, _)| *end <= self.began.elapsed()).map(|(_, id)| *id)
     }
@@ -87,7 +87,7 @@ fn size_of_removal(table: &str, key: &[u8]) -> u64 {
 }
 
 impl Overlay<'_> {
-    /// Keys and values of the cluster's own rows with a prefix.
+    /// Returns the rows of the cluster's internal table whose keys begin with `prefix`.
     fn own_rows(&self, prefix: Vec<u8>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let last = [&prefix[..], &[u8::MAX; 24]].concat();
         let (span, mut rows) = ((Bound::Included(prefix), Bound::Included(last)), Vec::new());

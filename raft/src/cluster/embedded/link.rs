@@ -1,4 +1,4 @@
-//! The way from a program's thread to the leader.
+//! Sends blocking requests from an application thread to the leader.
 
 use crate::cluster::embedded::request::{Answer, Request, decode_answer};
 use crate::cluster::evaluator::{Kind, PATIENCE, unknown};
@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 /// Number of attempts for a request that may be repeated after the loss of a leader.
 const ATTEMPTS: usize = 3;
 
-/// A member and its threads. It does not keep the member running.
+/// A handle to a member and its runtime. It does not keep the member running.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub member: Arc<Member>,
@@ -36,7 +36,7 @@ impl Link {
             if self.member.is_stopping.load(Ordering::Relaxed) {
                 return Err(Error::Stopped);
             }
-            // A channel and not `block_on`, because the caller may be a thread of another runtime.
+            // Use a channel instead of `block_on`, because the caller may be a thread of another runtime.
             let (answer, answered) = std::sync::mpsc::sync_channel(1);
             let (router, frame) = (Arc::clone(&self.member.router), frame.clone());
             self.runtime
@@ -67,7 +67,7 @@ impl Link {
         self.wait_for(self.ask(&Request::Barrier)?.1)
     }
 
-    /// The store at one moment, with all writes that were answered before the call.
+    /// Returns a snapshot that includes all writes acknowledged before the call.
     pub(crate) fn snapshot(&self) -> Result<(Store, Snapshot)> {
         self.catch_up()?;
         self.member.node.handler().machine().snapshot()

@@ -6,10 +6,10 @@ use slotcask_typed::Span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 
-/// Ordered table with the rows of the cluster itself: types of maps, leases and the last fencing token.
+/// Name of the cluster's internal ordered table. It holds map types, leases and the last fencing token.
 pub(crate) const OWN: &str = "raft-rows";
 
-/// Upper limit of the bytes of a write in addition to the name of its table, its key and its value.
+/// Maximum overhead of a write in bytes, excluding table name, key and value.
 pub(crate) const WRITE_REST: usize = 80;
 
 /// A value and its expiry time.
@@ -19,14 +19,14 @@ struct Staged {
     table: String,
     key: Vec<u8>,
     value: Option<Value>,
-    /// Number of the write to this key before it.
+    /// Index of the previous write to this key.
     before: Option<usize>,
 }
 
 pub(crate) struct Overlay<'a> {
     pub store: &'a Store,
     staged: Vec<Staged>,
-    /// Number of the newest write to each key, by table.
+    /// Index of the newest write to each key, by table.
     newest: BTreeMap<String, BTreeMap<Vec<u8>, usize>>,
     /// Ordered tables that the batch creates.
     pub created: BTreeSet<String>,
@@ -87,7 +87,7 @@ impl<'a> Overlay<'a> {
             |one: &[u8], other: &[u8]| if descending { one > other } else { one < other };
         let own = self.newest.get(table).into_iter().flatten();
         let mut own: Vec<_> = own.filter(|(key, _)| span.contains(*key)).collect();
-        // The next one comes last.
+        // Order the writes so that `pop` returns the next one.
         if !descending {
             own.reverse();
         }

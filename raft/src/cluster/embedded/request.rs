@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::Xxh3;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Does nothing. Its outcome names the last entry, for which a linearizable read waits.
+    /// No-op. Its outcome names the last entry, which a linearizable read must wait for.
     Barrier,
-    /// Each member keeps its state at one entry, for a comparison.
+    /// Makes each member retain its state at this entry, for a comparison.
     Digest,
     /// Creates a table if it is missing. `types` are those of a map, or empty.
     Open {
@@ -29,12 +29,12 @@ pub(crate) enum Request {
         lease: LeaseId,
         ttl_ms: u64,
     },
-    /// The answer is the time to live.
+    /// Renews a lease. The answer is its time to live.
     Renew(LeaseId),
     Revoke(LeaseId),
-    /// The answer has id, time to live and remaining time of this lease, or of each.
+    /// Lists one lease, or all leases for `None`. The answer has id, time to live and remaining time.
     Leases(Option<LeaseId>),
-    /// The answer has table and key of each attached value.
+    /// Lists the table and key of each value attached to a lease.
     Keys(LeaseId),
     /// If the key is absent, grants the lease and attaches the value. The answer is then the fencing token.
     Lock {
@@ -77,7 +77,7 @@ pub(crate) struct Change {
 /// Expiry of a new value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Life {
-    /// The value ends like the previous one, if there is one.
+    /// Keep the expiry of the previous value, if there is one.
     pub keeps: bool,
     pub end: End,
 }
@@ -109,7 +109,7 @@ pub(crate) enum Refusal {
         size: u64,
         max: u64,
     },
-    /// The map has these other types.
+    /// The map exists with different types, named here.
     Types(String),
     /// An error of the leader's store.
     Failed(String),

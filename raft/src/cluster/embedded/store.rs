@@ -48,15 +48,15 @@ impl Cluster {
         Ok(ClusterTable { link: self.link.clone(), name: name.into() })
     }
 
-    /// Runs `f` as an atomic transaction, on this member. Its reads show one moment, with all writes that were answered
-    /// before. If a row or a range that it read has changed when its writes reach the leader, `f` runs again. The writes are
-    /// durable on a majority when this returns. If `f` returns an error, nothing is written.
+    /// Runs `f` on this member as an atomic transaction. Reads see a snapshot that includes all writes acknowledged
+    /// earlier. If a row or range that `f` read has changed by the time its writes reach the leader, `f` runs again.
+    /// The writes are durable on a majority when this returns. If `f` returns an error, nothing is written.
     ///
     /// # Errors
-    /// Errors of `f`. After [`Error::Consensus`], the writes may have been applied, or may still be. After all others they
-    /// were not: [`Error::NotLeader`] after 5 seconds without a leader, [`Error::TimedOut`] if this member lags for 5 seconds,
-    /// [`Error::TooLarge`], [`Error::DiskLow`], [`Error::Stopped`], and in [`Error::Store`] those of a plain store, such as
-    /// [`slotcask::Error::TimedOut`] after 30 seconds of conflicts.
+    /// Errors of `f`. After [`Error::Consensus`], the writes may have been applied, or may still be. After any other
+    /// error nothing was written: [`Error::NotLeader`] after 5 seconds without a leader, [`Error::TimedOut`] if this
+    /// member lags for 5 seconds, [`Error::TooLarge`], [`Error::DiskLow`], [`Error::Stopped`], and in [`Error::Store`]
+    /// those of a plain store, such as [`slotcask::Error::TimedOut`] after 30 seconds of conflicts.
     pub fn transact<T>(&self, f: impl FnMut(&Transaction) -> Result<T>) -> Result<T> {
         self.link.transact(&WriteOptions::new(), f)
     }
@@ -72,8 +72,9 @@ impl Cluster {
         self.link.transact(&WriteOptions::new(), f)
     }
 
-    /// As [`Cluster::transact`], with options. A time to live, an expiry time or a lease applies to all values that were put
-    /// without options of their own. A timeout limits the runs after conflicts. A durability is ignored.
+    /// As [`Cluster::transact`], with options. A time to live, an expiry time or a lease applies to all values that
+    /// were put without options of their own. The timeout limits retries after conflicts. The durability option is
+    /// ignored.
     ///
     /// # Errors
     /// As [`Cluster::transact`].

@@ -1,4 +1,4 @@
-//! The table of bytes under a map of a cluster. Each method is a transaction.
+//! The byte table that backs a cluster's map. Each method runs as a transaction.
 
 use crate::cluster::embedded::link::Link;
 use crate::cluster::embedded::transaction::{Backend, Transaction};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// An ordered map of a cluster, whose keys and values are Rust types; see [`Cluster::map`](crate::Cluster::map).
 ///
-/// It has the methods of [`slotcask::Map`], with these differences:
+/// The map has the methods of [`slotcask::Map`], with these differences:
 ///
 /// | method | on a cluster |
 /// | --- | --- |

@@ -13,9 +13,9 @@ use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, TransactionBa
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time for which a transaction runs again after conflicts, unless its options have a timeout.
+/// Default timeout for retrying a transaction after conflicts.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum pause after a conflict, in microseconds. It begins lower, and doubles.
+/// Maximum backoff after a conflict, in microseconds. The backoff doubles with each retry.
 const PAUSE_MAX_US: u64 = 16_000;
 
 /// The handle for the reads and writes of a transaction; see [`Cluster::transact`](crate::Cluster::transact).
@@ -27,17 +27,17 @@ type Value = Option<(Vec<u8>, Life)>;
 #[derive(Debug)]
 pub struct Backend {
     link: Link,
-    /// Taken at the first read.
+    /// The snapshot, taken at the first read.
     snapshot: Option<(Store, Snapshot)>,
     reads: Vec<Read>,
-    /// By table and key.
+    /// Buffered writes, by table and key.
     writes: BTreeMap<String, BTreeMap<Vec<u8>, Value>>,
     size: usize,
     /// Expiry of values without options of their own.
     life: Life,
-    /// Value of the key at which a range stands. The digest of the range covers it.
+    /// Value at the current position of a range iterator. The digest of the range covers it.
     current: Option<Vec<u8>>,
-    /// A read went past the snapshot, so the leader must compare the reads even without writes.
+    /// True if a read bypassed the snapshot. The leader must then validate the reads even if there are no writes.
     must_compare: bool,
     /// The snapshot has ended: the closure must run again, regardless of its result.
     is_outdated: bool,
@@ -77,7 +77,7 @@ impl Link {
             if self.now() >= until {
                 return Err(Error::Store(slotcask::Error::TimedOut { accepted: false }).into());
             }
-            // Otherwise the threads of the leader, whose reads are the freshest, would always win.
+            // Back off randomly. Otherwise threads on the leader, whose reads are the freshest, would always win.
             std::thread::sleep(Duration::from_micros(self.random() % pause_us));
             pause_us = (pause_us * 2).min(PAUSE_MAX_US);
         }
@@ -139,7 +139,8 @@ impl Backend {
         self.note(read)
     }
 
-    /// Notes whether the snapshot has ended, as when the member has received a copy of the leader's store.
+    /// Marks the transaction as outdated if `read` failed because the snapshot has ended, for example after the store
+    /// was replaced by a copy from the leader.
     fn note<T>(&mut self, read: slotcask::Result<T>) -> Result<T> {
         use slotcask::Error::{Closed, SnapshotOver};
         self.is_outdated |= matches!(read, Err(Closed | SnapshotOver { .. }));
@@ -161,7 +162,7 @@ impl TransactionBackend for Backend {
     type Options = WriteOptions;
     type Expiry = Expiry;
 
-    /// The reads of a snapshot agree with each other.
+    /// No-op: reads from one snapshot are always consistent.
     fn compare(&mut self, _: &[()]) -> Result<()> {
         Ok(())
     }
@@ -265,7 +266,7 @@ impl BackendTable<Backend> for ClusterTable {
         options: Option<&WriteOptions>,
     ) -> Result<()> {
         backend.check(self)?;
-        // If the store is being replaced, the leader checks the lengths alone.
+        // While the store is being replaced, only the leader checks the lengths.
         if let Ok(table) = self.local() {
             table.check_pair(key, value.unwrap_or_default())?;
         }

@@ -65,8 +65,8 @@ impl Watch {
         Self { is_exact: true, ..self.prefix(key) }
     }
 
-    /// Begins at a position that any member gave. If this member lags behind it, the watch waits. By default, it begins after
-    /// the last entry that this member has applied.
+    /// Starts at a position obtained from any member. If this member has not reached it yet, the watch waits. By
+    /// default, the watch starts after the last entry that this member has applied.
     pub fn from(self, position: Position) -> Self {
         Self { from: Start::At(position), ..self }
     }
@@ -204,7 +204,7 @@ impl Watcher {
         self.has_ended
     }
 
-    /// Position from which another watch continues this one.
+    /// Position from which a new watch can resume this one.
     #[must_use]
     pub fn position(&self) -> Position {
         if self.events.is_empty() { self.read } else { self.position }
@@ -223,7 +223,7 @@ impl Watcher {
                 self.watch.member.node.log().read_up_to(self.read.index..end, READ_AT_ONCE);
             match entries.and_then(|all| all.iter().try_for_each(|entry| self.add(entry))) {
                 Ok(()) => return,
-                // An image has replaced the store and the log; the log follows in a moment.
+                // A snapshot from the leader has replaced the store; the log is about to be reset too.
                 Err(Error::IndexNotFound { .. }) => {}
                 Err(error) if is_there(self) => {
                     return self.end(EventKind::Canceled { reason: error.to_string() });

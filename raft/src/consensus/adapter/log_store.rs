@@ -27,7 +27,7 @@ const READ_LEN: usize = 1 << 20;
 #[derive(Debug, Clone)]
 pub struct LogStore(Group, Option<Syncs>);
 
-/// Number of syncs of appended entries, and their time together.
+/// Number and total time of the syncs of appended entries.
 pub(crate) type Syncs = Arc<Mutex<(u64, Duration)>>;
 
 impl LogStore {
@@ -162,7 +162,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let present = self.present(&(..));
         let from = last.map_or(0, |last| last.index() + 1).clamp(present.start, present.end);
         self.0.truncate(from).map_err(to_io)?;
-        // A snapshot may be installed next, and is durable at once: removed entries that contradict it must not return.
+        // Sync the truncation now. A snapshot installed next is durable at once, and conflicting entries must not
+        // reappear after a crash.
         self.flushed().await
     }
 

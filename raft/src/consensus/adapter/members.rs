@@ -1,4 +1,4 @@
-//! The members of a group as bytes.
+//! Encoding of a group's membership.
 
 use crate::error::{Error, Result};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub(crate) fn encode_members(members: &Members) -> Bytes {
     out.finish().into()
 }
 
-/// The members of a group with a single one.
+/// Encodes the membership of a group with a single voter.
 #[cfg(feature = "cluster")]
 pub(crate) fn sole_member(id: u64, address: &str) -> Result<Bytes> {
     let nodes = BTreeMap::from([(id, BasicNode::new(address))]);
