@@ -82,7 +82,7 @@ pub fn fill_in(help: &str, arguments: &[OsString]) -> String {
         "TABLE" => table.map(|table| shell_word(table)),
         _ => None,
     };
-    // Every second part stands between backticks.
+    // Odd-numbered parts are between backticks.
     let parts = help.split('`').enumerate().map(|(at, part)| {
         if at % 2 == 0 || !part.starts_with("slotcask ") {
             return part.to_owned();
@@ -102,7 +102,7 @@ pub struct Global {
     /// Read and print keys and values as hex digits
     #[arg(long, global = true, help_heading = "Common options")]
     pub hex: bool,
-    /// Wait this long for a locked store; the kernel keeps the lock of a killed process until its last writes are done
+    /// Time to wait for a locked store. A killed process keeps its lock until its last writes are done
     #[arg(
         long,
         global = true,
@@ -159,7 +159,7 @@ pub enum Command {
     RaftDump(raft_dump::RaftDumpArgs),
     /// Verify all checksums of a Raft log
     RaftCheck(raft_check::RaftCheckArgs),
-    /// List or remove records that a follower kept because its leader lacks them
+    /// List or remove records that a follower set aside because its leader lacks them
     Aside(aside::AsideArgs),
     /// Repair a damaged store, or take over a copied one
     Repair(repair::RepairArgs),
@@ -179,7 +179,7 @@ pub enum Command {
     Switchover(switchover::SwitchoverArgs),
     /// Show the members of a cluster
     Cluster(cluster::ClusterArgs),
-    /// Move the keys of an etcd into a store, or measure a server of etcd's API
+    /// Import the keys of an etcd server, or benchmark a server of etcd's API
     Etcd(etcd::EtcdVerbArgs),
     /// Print the changes of a table
     Watch(watch::WatchArgs),

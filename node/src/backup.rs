@@ -1,4 +1,4 @@
-//! Backups. A directory gets its final name when its contents are complete.
+//! Backups. The backup directory gets its final name only when it is complete.
 
 use crate::errors::{Exit, Failure};
 use slotcask::{BackupReport, Error, Store, TableKind};

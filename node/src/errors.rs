@@ -10,7 +10,7 @@ use std::process::ExitCode;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// Done.
+    /// The command succeeded.
     Done = 0,
     /// The answer is no, for example if a key does not exist.
     No = 1,
@@ -29,7 +29,7 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// The number.
+    /// The numeric exit code.
     pub const fn code(self) -> u8 {
         self as u8
     }
@@ -46,9 +46,9 @@ impl From<Exit> for ExitCode {
 pub struct Failure {
     /// Exit code of the process.
     pub exit: Exit,
-    /// Message.
+    /// Message that describes the failure.
     pub what: String,
-    /// Advice.
+    /// Advice on the next step.
     pub help: String,
     /// The reader of standard output closed it. Such a failure is not reported.
     pub reader_went_away: bool,
@@ -73,13 +73,13 @@ impl Failure {
         Self::new(Exit::Usage, what, help)
     }
 
-    /// Creates a failure for the directory of a follower that was ended during its first copy.
+    /// Creates a failure for a follower's directory whose first copy was interrupted.
     pub fn unfinished(dir: &Path) -> Self {
         let what = format!("{} holds a first copy that is not complete", dir.display());
         Self::usage(what, "`slotcask serve DIR --leader-addr HOST:PORT` continues it")
     }
 
-    /// Creates a failure for a stream or file of the user, as opposed to the store.
+    /// Creates a failure for an I/O error on a user's file or stream, as opposed to a file of the store.
     pub fn stream(name: &str, error: &std::io::Error) -> Self {
         use std::io::ErrorKind;
         match error.kind() {
@@ -125,8 +125,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// Removes the advice for programmers, which follows the last semicolon of most library errors. The command line has
-/// its own.
+/// Strips the advice for programmers that follows the last semicolon of most library errors. The command line adds its
+/// own advice.
 fn without_advice(error: &Error) -> String {
     let text = error.to_string();
     match error {

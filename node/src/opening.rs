@@ -168,8 +168,8 @@ impl AnyTable {
         Lengths { key: info.key_len, value: info.value_len, exact }
     }
 
-    /// Maximum lengths of a key and a value in this store: those of the table, and for a cask table also those that fit
-    /// into a log segment.
+    /// Maximum lengths of a key and a value in this store. These are the table's limits; for a cask table, they are
+    /// lowered to fit into a log segment.
     pub fn limits(&self) -> Lengths {
         let mut limits = self.lengths();
         if let Self::Cask(_) = self {
@@ -210,7 +210,7 @@ impl AnyTable {
     /// Errors of the table.
     pub fn check_pair(&self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         match self {
-            // The creation of the table has checked this.
+            // This was checked when the table was created.
             Self::Fixed(_) => Ok(()),
             Self::Cask(table) => table.check_pair(key, value),
         }

@@ -97,8 +97,8 @@ impl Output {
         self.flush().map_err(|error| Failure::stdout(&error))
     }
 
-    /// Prints a failure as JSON, unless other output precedes it. Then the output remains incomplete, and exit code and
-    /// standard error tell the reason.
+    /// Prints a failure as JSON, unless output has already begun. In that case the output stays incomplete, and only
+    /// the exit code and standard error report the failure.
     pub fn failure(&mut self, failure: &Failure) {
         let object = json!({
             "error": {

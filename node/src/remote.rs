@@ -66,7 +66,8 @@ pub struct SecretArgs {
     pub tls: TlsArgs,
 }
 
-/// Time after which a server that refuses connections has ended. A server that changes its role continues to listen.
+/// A server that refuses connections for this long counts as stopped. A server that only changes its role keeps
+/// listening.
 const REFUSES_FOR: Duration = Duration::from_secs(2);
 
 /// Measures how long a server has refused connections.
@@ -88,8 +89,8 @@ impl Absence {
     }
 }
 
-/// Asks the server at `address` something that changes nothing. It is asked once more when the connection fails: a leader closes its connections when it
-/// begins to follow. `within` is the timeout for an answer.
+/// Sends a read-only request to the server at `address`. Retries once if the connection fails, because a leader closes
+/// its connections when it becomes a follower. `within` is the timeout for an answer.
 ///
 /// # Errors
 /// As [`Remote::connect`] and `question`.
@@ -170,9 +171,9 @@ impl Remote {
         Err(unreachable(last))
     }
 
-    /// From now on, waits for answers as long as the connection lasts.
+    /// Removes the timeout for answers.
     pub fn be_patient(&self) {
-        // Without it, the answer is lost after a while.
+        // If this fails, the old timeout still applies.
         let _ = self.stream.set_read_timeout(None);
     }
 

@@ -51,7 +51,8 @@ pub struct RowFormat {
     pub style: Style,
     /// Omit zeros at the end of keys and values.
     pub unpad: bool,
-    /// The output is for `load`: mark escapes, and rows that resemble another kind of file.
+    /// The output will be read by `load`. Adds a line that announces escapes, and marks a first row that looks like
+    /// another kind of file.
     pub for_load: bool,
 }
 
@@ -159,7 +160,8 @@ impl<W: Write> RowWriter<W> {
             self.line.insert(0, b'"');
         }
         let line = &self.line;
-        // After a byte order mark, a first row with the signature of another kind of file is read as text.
+        // If the first row looks like the signature of another file type, prepend a byte order mark so that `load`
+        // reads it as text.
         if is_first && (start_of(line) != Start::Text || line.iter().take(2).any(|byte| *byte == 0))
         {
             self.out.write_all(UTF8_MARK)?;

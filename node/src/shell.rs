@@ -95,7 +95,7 @@ fn explain(failure: &Failure, output: &mut Output) -> ExitCode {
     failure.exit.into()
 }
 
-/// True if invalid arguments ask for JSON output.
+/// Returns true if arguments that failed to parse contain `--json`.
 fn asks_for_json(arguments: &[OsString]) -> bool {
     arguments.iter().take_while(|argument| *argument != "--").any(|argument| argument == "--json")
 }

@@ -39,12 +39,12 @@ enum Remedy {
     Print(&'static str),
     /// Export as CSV from a spreadsheet program.
     Spreadsheet,
-    /// Other advice.
+    /// Advice as free text.
     Say(&'static str),
 }
 
-/// Signatures with names and remedies. Signatures that consist of letters are long enough not to be the beginning of a
-/// key by accident.
+/// File signatures with names and remedies. Signatures made of letters are long enough that a key will not start with
+/// one by accident.
 const KNOWN: [(&[u8], &str, Remedy); 19] = [
     (b"\x1f\x8b", "gzip", Remedy::Print("zcat")),
     (b"\x1f\x9d", "compress (.Z)", Remedy::Print("zcat")),

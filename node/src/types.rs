@@ -46,7 +46,7 @@ impl MapTypes {
     }
 }
 
-/// Advice.
+/// Advice for a row that does not fit the types of its map.
 pub const HELP: &str = "give the bytes of both as hex digits, with --hex; GUIDE.md, \"Maps on the command line\", shows those of numbers";
 
 fn misfit(what: &str, name: &str, bytes: &[u8]) -> Option<String> {

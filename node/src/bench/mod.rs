@@ -1,4 +1,4 @@
-//! Measures a machine and directory.
+//! Benchmarks a machine and a directory.
 
 mod directory;
 mod keys;

@@ -44,7 +44,7 @@ pub struct Plan {
     pub threads: usize,
     /// Condition under which an operation counts as done.
     pub durability: &'static str,
-    /// Duration.
+    /// How long the phase runs.
     pub duration: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! `aside`: records that a follower kept because its leader lacks them.
+//! `aside`: lists or removes records that a follower set aside because its leader lacks them.
 
 use crate::errors::{Exit, Failure};
 use crate::opening;
@@ -42,7 +42,7 @@ pub struct AsideArgs {
     secret: SecretArgs,
 }
 
-/// Lists the kept records, or removes some of them.
+/// Lists the records that were set aside, or removes some of them.
 pub fn run(args: &AsideArgs, output: &mut Output) -> Result<Exit, Failure> {
     let dir = match Place::of(&args.of) {
         Place::Dir(dir) => dir,

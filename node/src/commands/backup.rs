@@ -91,7 +91,7 @@ fn here(dir: &Path, to: &Path, wait: Duration) -> Result<(u64, Vec<u64>), Failur
 /// Directory, bytes and sequences of a server's backup, and the status of the server when it began.
 type Made = (PathBuf, u64, Vec<u64>, Option<Status>);
 
-/// Lets a server create the backup, and waits until it is complete.
+/// Asks a server to create the backup, and waits until it is complete.
 fn there(remote: &mut Remote, to: &Path) -> Result<Made, Failure> {
     let name = to.to_str().ok_or_else(|| {
         Failure::usage("the name of the backup is not UTF-8", "use a name in UTF-8")
@@ -109,7 +109,7 @@ fn there(remote: &mut Remote, to: &Path) -> Result<Made, Failure> {
         if let Some(error) = backup.error {
             let mut exits = [Exit::Usage, Exit::Corrupt, Exit::Full, Exit::Busy].into_iter();
             let exit = exits.find(|exit| Some(exit.code()) == backup.exit_code);
-            // Servers of older versions give neither.
+            // Older servers report neither an exit code nor advice.
             let help = backup.help.unwrap_or_else(|| "see the log of the server".to_owned());
             return Err(Failure::new(exit.unwrap_or(Exit::Io), error, help));
         }

@@ -46,18 +46,18 @@ enum Action {
         #[command(flatten)]
         asked: Asked,
     },
-    /// Compare the rows of all members by their digests, while clients go on writing. Exit code 1 unless all are equal
+    /// Compare the rows of all members by their digests; clients may keep writing. Exit code 1 unless all are equal
     Check {
         #[command(flatten)]
         asked: Asked,
     },
-    /// Add a member that runs with an empty directory, and wait until it has caught up
+    /// Add a member, and wait until it has caught up. It must already be running with an empty directory
     Add {
         #[command(flatten)]
         asked: Asked,
         /// Address of the new member
         member: String,
-        /// It keeps a copy, and has no vote
+        /// Add the member without a vote: it only keeps a copy
         #[arg(long)]
         learner: bool,
     },
@@ -68,10 +68,10 @@ enum Action {
         /// Address of the member
         member: String,
     },
-    /// Create the first member of a new cluster from a store that no server has open: a plain one, or that of a member which
-    /// has survived the others
+    /// Create the first member of a new cluster from a plain store, or from the directory of a surviving member. No
+    /// server may have the source open
     Reset {
-        /// Directory of the store or member. It stays as it is
+        /// Directory of the store or member. It is not changed
         from: PathBuf,
         /// Directory of the new member
         dir: PathBuf,
@@ -80,12 +80,12 @@ enum Action {
     },
     /// Copy the data of a stopped member to a plain store
     Leave {
-        /// Directory of the member. It stays as it is
+        /// Directory of the member. It is not changed
         from: PathBuf,
         /// Directory of the new store
         dir: PathBuf,
     },
-    /// Write the rows of a store, which no server has open, into the cluster
+    /// Write the rows of a store into the cluster. No server may have the store open
     Import {
         #[command(flatten)]
         asked: Asked,
@@ -96,7 +96,7 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct Asked {
-    /// Address of any member for clients
+    /// Client address of any member
     #[arg(value_name = "ADDR")]
     address: String,
     /// Authentication at the server
@@ -196,7 +196,7 @@ fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, 
     remote.ask(&words.collect::<Vec<_>>())
 }
 
-/// Writes the rows of a table. They keep their times to live. Returns their number.
+/// Writes the rows of a table into the cluster with their times to live. Returns the number of rows.
 fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64, Failure> {
     let store = opening::for_reading(&from.dir, output.wait())?;
     let table = AnyTable::open(&store, &from.table)?;

@@ -20,7 +20,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct CompletionsArgs {
-    /// The shell
+    /// The shell to print completions for
     #[arg(value_enum, value_name = "SHELL")]
     shell: Shell,
 }

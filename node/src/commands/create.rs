@@ -57,7 +57,7 @@ struct StoreArgs {
     /// Disk space for the logs of all shards together, such as 64M or 1G [default: 256M]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     log_size: Option<u64>,
-    /// Write pages twice, for devices that tear a 4 KiB page at power loss
+    /// Write pages twice, for devices that can tear a 4 KiB page at power loss
     #[arg(long)]
     torn_page_protection: bool,
 }
@@ -91,7 +91,7 @@ pub struct ShapeArgs {
     compression: Option<Packing>,
 }
 
-/// Compressions.
+/// Compression algorithms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Packing {
     /// No compression
@@ -103,7 +103,7 @@ pub enum Packing {
 /// Kinds of tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
-    /// Keys of one length and values of one length, in memory
+    /// Keys and values of fixed length, in memory
     Fixed,
     /// Keys and values of any length up to --key-len and --value-len, on disk
     Cask,
@@ -119,8 +119,8 @@ impl ShapeArgs {
         self.is_cask() || self.lengths().is_some()
     }
 
-    /// Refuses conflicting options, values above the limits, and options of a table without its lengths. Creates
-    /// nothing.
+    /// Refuses conflicting options, values above the limits, and table options given without key and value lengths.
+    /// Creates nothing.
     ///
     /// # Errors
     /// A usage error.
@@ -192,7 +192,7 @@ impl ShapeArgs {
             Placement::Pinned(shard) => Some(shard),
             Placement::Hashed => None,
         };
-        // As the store does when it creates a table.
+        // Fall back to shard 0, as the store does when it creates a table.
         let wanted =
             self.pinned.map(|shard| if u32::from(shard) < shard_count { shard } else { 0 });
         let differs = [
@@ -330,7 +330,8 @@ pub fn run(args: &CreateArgs, output: &mut Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Explains why the table was not created. A new store remains, and its options must not be repeated.
+/// Explains why the table was not created. If the store was just created, tells the user to omit the store options on a
+/// retry.
 fn without_table(args: &CreateArgs, is_new: bool, error: Error) -> Failure {
     let mut failure = Failure::from(error);
     if is_new {

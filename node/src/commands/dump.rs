@@ -91,7 +91,8 @@ pub fn run(args: &DumpArgs, output: &mut Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Prints lines until the first failure, which it keeps, because the tools that produce the lines cannot be stopped.
+/// Prints lines until a write fails, then keeps that failure and discards further lines. The tools that produce the
+/// lines cannot be stopped.
 struct Lines<'a> {
     output: &'a mut Output,
     count: u64,

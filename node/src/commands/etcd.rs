@@ -1,4 +1,4 @@
-//! `etcd`: moves the keys of an etcd into a store, and measures servers of etcd's API.
+//! `etcd`: imports the keys of an etcd server, and benchmarks servers of etcd's API.
 
 use crate::backup::into_place;
 use crate::errors::{Exit, Failure};
@@ -47,27 +47,27 @@ enum Action {
     Import {
         #[command(flatten)]
         server: Server,
-        /// Directory of the new store: not there yet, or empty
+        /// New or empty directory for the store
         dir: PathBuf,
     },
     /// Create a store from a file that `etcdctl snapshot save` has saved from slotcask
     Restore {
-        /// The snapshot
+        /// The snapshot file
         file: PathBuf,
-        /// Directory of the new store: not there yet, or empty
+        /// New or empty directory for the store
         dir: PathBuf,
     },
     /// Measure etcd or slotcask. Writes keys below /slotcask-bench/, and deletes them
     Bench {
         #[command(flatten)]
         server: Server,
-        /// The requests
+        /// The workload to run
         #[arg(value_enum)]
         workload: Workload,
-        /// Number of clients, each with one request at a time; for `watch`, of watchers
+        /// Number of clients, each with one request in flight; for `watch`, the number of watchers
         #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=100_000))]
         clients: u32,
-        /// Duration
+        /// Duration of the benchmark
         #[arg(long, value_name = "TIME", default_value = "3s", value_parser = parse_duration)]
         time: Duration,
     },
@@ -79,13 +79,13 @@ enum Workload {
     Put,
     /// Linearizable reads of 1,000 keys
     Range,
-    /// Events that all watchers of one key receive, each put after the last one has arrived
+    /// Events delivered to all watchers of one key, in bursts of 10 puts
     Watch,
 }
 
 #[derive(Debug, clap::Args)]
 struct Server {
-    /// Address for clients, as HOST:PORT or as a URL
+    /// Client address of the server, as HOST:PORT or as a URL
     address: String,
     #[command(flatten)]
     tls: TlsArgs,

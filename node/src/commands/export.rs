@@ -115,7 +115,7 @@ fn format(args: &ExportArgs, output: &Output) -> Result<RowFormat, Failure> {
     Ok(RowFormat { layout, header, style, unpad: args.unpad, for_load: layout != Layout::Array })
 }
 
-/// The rows of a table without those that are damaged.
+/// Iterates over the rows of a table, skipping and counting damaged ones.
 struct WholeRows {
     rows: Rows,
     /// Number of damaged rows, and the error of the first.
@@ -129,7 +129,7 @@ impl WholeRows {
     }
 
     /// # Errors
-    /// If rows were damaged.
+    /// Returns an error if any row was damaged.
     fn check(self) -> Result<(), Failure> {
         let Some(first) = self.first else { return Ok(()) };
         let failure = Failure::from(first);
@@ -213,7 +213,7 @@ fn to_file(
     Ok(written)
 }
 
-/// Renames the file, unless another one has its name by now.
+/// Renames the file to `path`, unless that name has been taken meanwhile.
 fn name_it(file: NamedTempFile, path: &Path) -> Result<(), Error> {
     let Err(refused) = file.persist_noclobber(path) else { return Ok(()) };
     // exFAT and some network file systems only support renames that replace files.

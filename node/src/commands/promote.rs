@@ -39,7 +39,7 @@ Examples:
 /// Timeout for a server to close its connections and open its store again.
 const TURN_WITHIN: Duration = Duration::from_secs(60);
 
-/// Interval at which its state is checked.
+/// Interval at which the server's state is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Arguments of `promote`.
@@ -55,7 +55,7 @@ pub struct PromoteArgs {
     /// Another follower, or the former leader, for comparison
     #[arg(long, value_name = "ADDR|DIR", requires = "dry_run")]
     compare: Option<OsString>,
-    /// First take missing records from this follower, given by its address for followers (--replicate). Can be repeated
+    /// First fetch missing records from the follower at this replication address (its --replicate). Can be repeated
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "dry_run")]
     from: Vec<String>,
     /// Promote even if the leader has, or may have, records that this copy lacks
@@ -128,7 +128,7 @@ fn promote_server(address: &str, args: &PromoteArgs, output: &mut Output) -> Res
     Ok(Exit::Done)
 }
 
-/// Address of the leader of a follower, if it answers and has not announced its end.
+/// Address of a follower's leader, if that leader is connected and has not announced its shutdown.
 fn running_leader(follower: &Status) -> Option<&String> {
     let mut links = follower.shards.iter().filter_map(|shard| shard.link.as_ref());
     let is_running = links.any(|link| link.connected && !link.leader_ended);
@@ -138,7 +138,7 @@ fn running_leader(follower: &Status) -> Option<&String> {
 /// Waits until a promoted server leads.
 ///
 /// # Errors
-/// The reason if it does not.
+/// The reason why the server did not become the leader.
 pub fn wait_until_it_leads(
     address: &str,
     secret: &SecretArgs,
@@ -185,10 +185,10 @@ fn refuse_a_leader(status: &Status) -> Result<(), Failure> {
     Err(Failure::usage("this store does not follow a leader; it is writable already", help))
 }
 
-/// A follower that makes its first copy has nothing to lead with.
+/// Refuses to promote a follower whose first copy is incomplete.
 ///
 /// # Errors
-/// Says so.
+/// If the follower has no complete copy.
 pub fn refuse_unfinished(name: &str, status: &Status) -> Result<(), Failure> {
     if status.store.is_some() {
         return Ok(());
@@ -197,7 +197,7 @@ pub fn refuse_unfinished(name: &str, status: &Status) -> Result<(), Failure> {
     Err(Failure::new(Exit::No, format!("{name} makes its first copy, and cannot lead yet"), help))
 }
 
-/// Reports the state of the copy alone.
+/// Reports the state of the copy without comparing it to another server.
 fn tell(here: &Status, output: &mut Output) -> Result<Exit, Failure> {
     refuse_a_leader(here)?;
     // The end of the leader's log is known while the leader answers, or if it reported its last position when it

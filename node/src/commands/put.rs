@@ -69,7 +69,7 @@ pub fn bytes(text: &OsString, output: &Output, what: &str) -> Result<Vec<u8>, Fa
     })
 }
 
-/// Brings a key to the length that the table accepts.
+/// Checks the length of a key against the table, and pads the key if `pad` is set.
 pub fn fitted_key(bytes: Vec<u8>, lengths: Lengths, pad: bool) -> Result<Vec<u8>, Failure> {
     fitted(bytes, lengths.key, lengths.exact, pad, "key")
 }

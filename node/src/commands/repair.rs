@@ -39,7 +39,7 @@ pub struct RepairArgs {
     /// Make a copied directory a separate store; no process may have it open
     #[arg(long)]
     adopt: bool,
-    /// Use the current time of the clock, if an earlier wrong one was far ahead
+    /// Reset the store's time to the clock, after a wrong clock had moved it far ahead
     #[arg(long)]
     reset_time: bool,
 }
@@ -82,7 +82,7 @@ fn text(actions: &[String], beyond: &[String], yes: bool) -> String {
     lines.join("\n")
 }
 
-/// Performs the repairs that need an opening of the store.
+/// Performs the repairs that require opening the store.
 fn reopen(args: &RepairArgs, wait: Duration) -> Result<Vec<String>, Failure> {
     if args.yes {
         let options = Options::new().create(false).lock_timeout(wait);

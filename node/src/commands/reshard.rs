@@ -24,7 +24,7 @@ pub struct ReshardArgs {
     /// Directory of the store
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Directory for the copy: not there yet, or empty
+    /// New or empty directory for the copy
     #[arg(value_name = "TO")]
     to: PathBuf,
     /// Number of shards of the copy, 1 to 255

@@ -41,7 +41,7 @@ pub struct RestoreArgs {
     dir: PathBuf,
 }
 
-/// Restores.
+/// Restores a backup into a new store.
 pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
     refuse_what_is_there(&args.dir)?;
     verify(&args.backup, output)?;

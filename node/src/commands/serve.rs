@@ -38,14 +38,14 @@ pub struct ServeArgs {
     pub dir: PathBuf,
     /// Address and port for clients, or a port of 127.0.0.1; port 0 selects a free one. Addresses other than loopback
     /// need a secret. With `none`, all clients use TLS
-    // The path keeps clap from taking `Option` for an option without a default.
+    // The full path of `Option` stops clap from treating this as an optional argument.
     #[arg(long, visible_alias = "port", env = "SLOTCASK_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:6379", value_parser = parse_listen)]
     pub listen: std::option::Option<SocketAddr>,
     /// Address and port for clients with TLS, as for --listen
     #[arg(long, visible_alias = "tls-port", env = "SLOTCASK_TLS_LISTEN", value_name = "ADDRESS", value_parser = parse_address)]
     pub tls_listen: Option<SocketAddr>,
-    /// PEM file with the server's certificate, followed by those of intermediate authorities. SIGHUP reads this file and
-    /// the next two again
+    /// PEM file with the server's certificate, followed by intermediate certificates. SIGHUP reloads the certificate,
+    /// key and CA files
     #[arg(long, env = "SLOTCASK_TLS_CERT_FILE", value_name = "FILE")]
     pub tls_cert_file: Option<PathBuf>,
     /// PEM file with the private key of the certificate
@@ -72,7 +72,7 @@ pub struct ServeArgs {
     /// Address and port for followers. Addresses other than loopback need a secret, which followers must have too
     #[arg(long, env = "SLOTCASK_REPLICATE", value_name = "ADDRESS", value_parser = parse_address)]
     pub replicate: Option<SocketAddr>,
-    /// Follow the leader at this address, which is that of its --replicate option. The store is then a read-only copy
+    /// Follow the leader at this address (the leader's --replicate). The store is then a read-only copy
     #[arg(long, env = "SLOTCASK_LEADER_ADDR", value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub leader_addr: Option<String>,
     /// Remove an outdated copy before the leader sends a new one, so that the disk needs room for only one. Until the
@@ -82,17 +82,18 @@ pub struct ServeArgs {
     /// Number of followers on which a write must be durable before it is answered
     #[arg(long, env = "SLOTCASK_SYNC_REPLICAS", value_name = "N", default_value = "0")]
     pub sync_replicas: usize,
-    /// Timeout for these followers, after which a write is answered with NOREPLICAS; the leader keeps the write
+    /// Timeout for the followers of --sync-replicas. After it, the write is answered with NOREPLICAS, but stays on the
+    /// leader
     #[arg(long, env = "SLOTCASK_REPLICA_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub replica_timeout: Duration,
-    /// Be a member of a cluster with these founding members, by their addresses for each other. The directory holds the
-    /// member's files. That of one founding member may hold a store, with which the cluster then begins
+    /// Run as a member of a cluster with these founding members, given by their peer addresses. DIR holds the member's
+    /// files. One founding member may start with an existing store, which becomes the cluster's initial data
     #[arg(long, env = "SLOTCASK_CLUSTER", value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = parse_host_port)]
     pub cluster: Vec<String>,
     /// Address of this member in the list; default: the first one that belongs to this machine and is free
     #[arg(long, env = "SLOTCASK_ADVERTISE", value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub advertise: Option<String>,
-    /// Address and port at which this member listens for the others, if a NAT or a proxy forwards that of --advertise
+    /// Local address and port to listen on for other members, if a NAT or a proxy forwards the address of --advertise
     #[arg(long, env = "SLOTCASK_CLUSTER_LISTEN", value_name = "ADDRESS", value_parser = parse_address)]
     pub cluster_listen: Option<SocketAddr>,
     /// File with the secret that the members of the cluster share
@@ -101,17 +102,16 @@ pub struct ServeArgs {
     /// Maximum size of a member's log. When it is half full, the member copies its store and removes old entries
     #[arg(long, env = "SLOTCASK_CLUSTER_LOG_SIZE", value_name = "SIZE", default_value = "2G", value_parser = parse_log_size)]
     pub cluster_log_size: u64,
-    /// Address and port at which a member tells clients with support for Redis Sentinel which member leads; no secret
-    /// protects it
+    /// Address and port for Redis Sentinel clients, which ask there for the current leader; no secret protects it
     #[arg(long, env = "SLOTCASK_SENTINEL", value_name = "ADDRESS", value_parser = parse_address)]
     pub sentinel: Option<SocketAddr>,
-    /// Name by which these clients ask for the cluster
+    /// Name under which Sentinel clients look up the cluster
     #[arg(long, env = "SLOTCASK_SENTINEL_NAME", value_name = "NAME", default_value = "slotcask", value_parser = parse_word)]
     pub sentinel_name: String,
     /// Directory for the backups of BGSAVE
     #[arg(long, env = "SLOTCASK_BACKUPS", value_name = "DIR")]
     pub backups: Option<PathBuf>,
-    /// Threads that run commands; default: one a core
+    /// Threads that run commands; default: one per core
     #[arg(long, env = "SLOTCASK_THREADS", value_name = "N", value_parser = parse_count)]
     pub threads: Option<NonZeroUsize>,
     /// Memory for recently read values
@@ -120,29 +120,29 @@ pub struct ServeArgs {
     /// Maximum size of all keys and values, such as 1G; 0: no limit; see docs/CACHE.md
     #[arg(long, env = "SLOTCASK_MAXMEMORY", value_name = "SIZE", default_value = "0", value_parser = parse_size)]
     pub maxmemory: u64,
-    /// Keys that leave beyond --maxmemory: allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu,
+    /// Eviction policy at --maxmemory: allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu,
     /// volatile-random or volatile-ttl. With noeviction, writes are refused
     #[arg(long, env = "SLOTCASK_MAXMEMORY_POLICY", value_name = "NAME", default_value_t = Policy::default())]
     pub maxmemory_policy: Policy,
-    /// Most connections
+    /// Maximum number of connections
     #[arg(long, env = "SLOTCASK_CLIENTS_MAX", value_name = "N", default_value = "10000", value_parser = parse_count)]
     pub clients_max: NonZeroUsize,
     /// Maximum size of a command
     #[arg(long, env = "SLOTCASK_REQUEST_MAX", value_name = "SIZE", default_value = "64M", value_parser = parse_limit)]
     pub request_max: usize,
-    /// Most arguments of one command
+    /// Maximum number of arguments of one command
     #[arg(long, env = "SLOTCASK_ARGUMENTS_MAX", value_name = "N", default_value = "1048576", value_parser = parse_count)]
     pub arguments_max: NonZeroUsize,
     /// Maximum size of an answer
     #[arg(long, env = "SLOTCASK_ANSWER_MAX", value_name = "SIZE", default_value = "64M", value_parser = parse_limit)]
     pub answer_max: usize,
-    /// Maximum size of the answers that wait for a client; until it reads some, its further commands wait
+    /// Maximum size of a client's unread answers. At this limit, its further commands wait until it reads some
     #[arg(long, env = "SLOTCASK_ANSWERS_MAX", value_name = "SIZE", default_value = "1G", value_parser = parse_limit)]
     pub answers_max: usize,
     /// Maximum memory for commands and answers of all clients, in addition to 64 KiB for each
     #[arg(long, env = "SLOTCASK_BUFFERS_MAX", value_name = "SIZE", default_value = "1G", value_parser = parse_limit)]
     pub buffers_max: usize,
-    /// Timeout for the rest of a command after its first byte, and for the secret; 0s: no limit
+    /// Timeout for receiving a whole command after its first byte, and for authenticating; 0s: no limit
     #[arg(long, env = "SLOTCASK_REQUEST_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     pub request_timeout: Duration,
     /// Timeout for a client that reads none of its answers; 0s: no limit
@@ -175,8 +175,8 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
-    /// Address for clients that other servers and their users are told. Of two addresses it is the one without TLS, unless
-    /// only the other can be reached from other machines.
+    /// The client address to advertise to other servers and their users. Prefers the address without TLS, unless only
+    /// the TLS address is reachable from other machines.
     pub fn address_for_others(&self) -> SocketAddr {
         let is_local = |address: SocketAddr| address.ip().is_loopback();
         let tls = self.tls_listen.filter(|tls| !is_local(*tls));
@@ -190,7 +190,7 @@ fn parse_listen(text: &str) -> Result<Option<SocketAddr>, String> {
     if text == "none" { Ok(None) } else { parse_address(text).map(Some) }
 }
 
-/// Parses an address and port to listen on. A port alone is one of 127.0.0.1.
+/// Parses an address and port to listen on. A bare port means 127.0.0.1.
 pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let port = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>();
     port.map(|port| SocketAddr::from(([127, 0, 0, 1], port)))
@@ -207,7 +207,7 @@ fn parse_host_port(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses a name that stands between spaces in messages.
+/// Parses a name without spaces, because messages use spaces as separators.
 fn parse_word(text: &str) -> Result<String, String> {
     let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     if is_word {
@@ -217,7 +217,7 @@ fn parse_word(text: &str) -> Result<String, String> {
     }
 }
 
-/// A number of things that there has to be one of.
+/// Parses a count of at least 1.
 pub fn parse_count(text: &str) -> Result<NonZeroUsize, String> {
     text.parse().map_err(|_| "a whole number, at least 1".to_owned())
 }
@@ -238,7 +238,8 @@ fn parse_log_size(text: &str) -> Result<u64, String> {
 /// Runs the server.
 pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     signals::ignore_hangups();
-    // Otherwise the memory of large answers would exceed --buffers-max many times.
+    // Return large freed blocks to the system. Otherwise large answers would make memory use exceed --buffers-max many
+    // times over.
     slotcask_io::return_large_blocks();
     let merged = serve::with_file(args, std::env::args_os());
     let logged = merged.as_ref().unwrap_or(args);

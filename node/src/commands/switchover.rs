@@ -27,7 +27,7 @@ Examples:
 /// Timeout for the old leader to close its connections and open its store again.
 const TURN_WITHIN: Duration = Duration::from_secs(60);
 
-/// The new leader leads within this time from when the old one follows. One of an older version has to be told.
+/// Timeout for the new leader to take over once the old one follows it. An older version must be promoted explicitly.
 const LEADS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Timeout for followers to reconnect after an interruption of their leader.
@@ -40,10 +40,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SwitchoverArgs {
-    /// Address for clients of the follower that becomes the leader
+    /// Client address of the follower that becomes the leader
     #[arg(value_name = "ADDR", value_parser = parse_address)]
     to: String,
-    /// Address for clients of the current leader [default: as known to the follower]
+    /// Client address of the current leader [default: as known to the follower]
     #[arg(long, value_name = "ADDR", value_parser = parse_address)]
     leader: Option<String>,
     /// Timeout for the follower to receive all records, and for each answer of a server. If it passes, the old leader
@@ -55,7 +55,7 @@ pub struct SwitchoverArgs {
     secret: SecretArgs,
 }
 
-/// Parses the address of a server. A port alone is one of this machine, as in `--listen`.
+/// Parses the address of a server. A bare port means 127.0.0.1, as in `--listen`.
 fn parse_address(text: &str) -> Result<String, &'static str> {
     match text.rsplit_once(':') {
         None if text.parse::<u16>().is_ok() => Ok(format!("127.0.0.1:{text}")),
@@ -71,7 +71,7 @@ impl SwitchoverArgs {
         ask_again(address, &self.secret, self.timeout, of_server)
     }
 
-    /// The status of a server that may be changing its part: it does not answer for a moment.
+    /// Gets the status of a server, with retries: a server does not answer while it changes its role.
     fn settled(&self, address: &str) -> Result<Status, Failure> {
         let (start, mut absence) = (Instant::now(), Absence::default());
         loop {
@@ -89,8 +89,8 @@ impl SwitchoverArgs {
         }
     }
 
-    /// Status of the server that is to lead. If it has begun to follow its leader just now, this waits until the leader has
-    /// told it where clients connect.
+    /// Status of the future leader. If it has only just started following, waits until it has learned its leader's
+    /// client address.
     fn candidate(&self) -> Result<Status, Failure> {
         let start = Instant::now();
         loop {
@@ -107,7 +107,7 @@ impl SwitchoverArgs {
         }
     }
 
-    /// The follower of `new` that led before it.
+    /// Client address of the former leader among the followers of `new`.
     fn former(&self, new: &Status) -> Option<String> {
         let mut addresses = new.followers.iter().filter_map(|one| Some(one.clients?.to_string()));
         addresses.find(|address| self.status(address).is_ok_and(|status| status.has_led))
@@ -125,7 +125,7 @@ impl SwitchoverArgs {
         if status.leader.is_none() {
             return Ok(None);
         }
-        // Servers of older versions, and restarted ones, do not remember them.
+        // Older servers and restarted servers do not remember their former followers.
         status.former_followers.map_or_else(|| self.followers_of(former), Ok).map(Some)
     }
 
@@ -148,7 +148,8 @@ impl SwitchoverArgs {
         Remote::connect_within(address, &self.secret, self.timeout)?.ask(words).map(drop)
     }
 
-    /// Makes the server at `address` follow the new leader, which has its followers at `listens`. Returns whether it does.
+    /// Makes the server at `address` follow the new leader, whose replication address is `listens`. Returns whether
+    /// that succeeded.
     fn follow(&self, address: &str, listens: SocketAddr) -> bool {
         let (host, port) = (host_of(listens, &self.to), listens.port().to_string());
         let (start, words) =
@@ -167,7 +168,7 @@ impl SwitchoverArgs {
     }
 }
 
-/// Changes the leader. Servers that are changing their part already take no order for a moment.
+/// Changes the leader. Servers that are already changing their role refuse commands for a moment.
 pub fn run(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
     // While it starts, a member of a cluster looks like any other server.
     args.settled(&args.to)?;
@@ -185,16 +186,16 @@ pub fn run(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> 
     }
 }
 
-/// Does the steps that are not done yet.
+/// Runs the remaining steps of the switchover, which an earlier run may have begun.
 fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
     let new = args.candidate()?;
     let leader = args.leader.clone().or_else(|| new.leader_clients.clone());
     if new.role == Role::Leader {
-        // An earlier run came this far. The other followers are known to the former leader alone.
+        // An earlier run has already promoted the follower. Only the former leader knows the other followers.
         let former = args.leader.clone().or_else(|| new.former_leader.clone());
         let former = former.or_else(|| args.former(&new));
         let others = match former.as_ref().map(|former| args.others(former)) {
-            // After a failover, it is usually gone.
+            // After a failover, the former leader is usually unreachable.
             Some(Err(failure)) if args.leader.is_none() && failure.exit == Exit::Io => None,
             Some(others) => others?,
             None => Some(Vec::new()),
@@ -240,7 +241,7 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
         Failure { help, ..failure }
     })?;
     let others = if others.is_empty() { args.others(&leader)? } else { Some(others) };
-    // The former leader has listed it by the id that it had as a follower.
+    // The former leader lists the new one under the id that it had as a follower.
     let promoted = Status { id: new.id, ..promoted };
     finish(args, &promoted, Some(&leader), others.as_deref(), output)
 }
@@ -253,7 +254,7 @@ fn is_at(address: Option<&str>, listens: SocketAddr) -> bool {
     })
 }
 
-/// The server that `new` follows, or that was named, does not lead.
+/// Builds the failure for a supposed leader that is itself a follower.
 fn does_not_lead(args: &SwitchoverArgs, leader: &str, old: &Status, new: &Status) -> Failure {
     let follows = old.leader.as_deref().unwrap_or("no leader");
     let what = format!("{leader} does not lead: it follows {follows}");
@@ -276,13 +277,13 @@ fn does_not_lead(args: &SwitchoverArgs, leader: &str, old: &Status, new: &Status
     }
 }
 
-/// The command that makes a server follow the one at `address`.
+/// Advice with the `REPLICAOF` command that makes a server follow `address`.
 fn replica_of(address: &str) -> String {
     let port = address.rsplit_once(':').map_or("", |(_, port)| port);
     format!("send it `REPLICAOF {} {port}`", host(address))
 }
 
-/// Makes the old leader follow the new one, which is still its own follower.
+/// Makes the old leader follow the new one, which at this point still follows the old one.
 fn hand_over(
     args: &SwitchoverArgs,
     leader: &str,
@@ -328,7 +329,7 @@ fn hand_over(
                 );
                 return Err(Failure { help, ..failure });
             }
-            // It was started again, and has forgotten the order.
+            // The old leader was restarted, and has forgotten the hand-over.
             Ok(Status { state: State::Leading, .. })
                 if start.elapsed() > args.timeout + LEADS_WITHIN =>
             {
@@ -346,8 +347,8 @@ fn hand_over(
     }
 }
 
-/// Address at which the old leader reaches the new one. If the new one listens on all addresses, use the one from which
-/// it is connected.
+/// Address at which the old leader can reach the new one. If the new leader listens on all interfaces, the source
+/// address of its replication connection is used.
 fn reachable(listens: SocketAddr, follower: &Replica, name: &str) -> Result<SocketAddr, Failure> {
     let Some(from) = follower.address.map(|address| address.ip().to_canonical()) else {
         return Ok(listens);
@@ -399,7 +400,7 @@ fn finish(
         let follows = follows.is_some_and(|(at, listens)| args.follow(&at.to_string(), listens));
         if follows { &mut moved } else { &mut left }.push(name);
     }
-    // The former leader may follow yet another server: in a chain, it was no leader itself.
+    // In a chain, the supposed former leader was never a leader, and may follow a different server.
     let is_former_there = others.is_some()
         && former.zip(listens).is_some_and(|(former, listens)| {
             let follows = |status: Status| is_at(status.leader.as_deref(), listens);
@@ -426,7 +427,7 @@ fn finish(
     Ok(Exit::Done)
 }
 
-/// Host at which followers reach a server that listens at `listens`, and serves clients at `clients`.
+/// Host at which followers reach a server whose replication address is `listens` and whose client address is `clients`.
 fn host_of(listens: SocketAddr, clients: &str) -> String {
     if listens.ip().is_unspecified() { host(clients) } else { listens.ip().to_string() }
 }

@@ -7,7 +7,7 @@ use std::io::Result;
 /// Result of [`Array::next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// An element.
+    /// An element was read.
     Element,
     /// An element above the limit. Its rest is not read.
     TooLong,

@@ -1,7 +1,7 @@
 //! Columns of a file: their names from the header, and a check that all rows have the same number of them.
 //!
-//! If a row has a missing or an additional field, the ones after it are in the wrong column. Since this cannot be
-//! corrected, the row is refused.
+//! A missing or extra field shifts the later fields into the wrong columns. This cannot be corrected, so the row is
+//! refused.
 
 use super::delimiter;
 use super::header::Header;
@@ -12,8 +12,7 @@ use crate::text::count;
 /// Number of rows that are examined to detect a header.
 const SAMPLE: usize = 32;
 
-/// Common column names. If the first row consists of them, it is probably a header, even if later rows have words as
-/// well.
+/// Common column names. A first row made only of these is probably a header, even if later rows contain words too.
 const NAMES: [&[u8]; 36] = [
     b"address",
     b"age",
@@ -107,8 +106,8 @@ impl Columns {
         self.header.as_ref().map(|header| header.key_and_value(value))
     }
 
-    /// Checks the fields of a row. Returns the number of columns with data, because spreadsheets add empty fields after
-    /// the last name of the header.
+    /// Checks the fields of a row. Returns the number of data columns, which excludes the empty fields that
+    /// spreadsheets add after the last named column.
     ///
     /// # Errors
     /// The reason if fields cannot be assigned to columns.

@@ -42,15 +42,17 @@ pub fn declared(head: &[u8]) -> Option<(u8, usize)> {
     }
 }
 
-/// Another delimiter that occurs equally often in each of the first lines, and before the first expected one.
+/// A candidate delimiter other than the expected one. It occurs equally often in each of the first lines, and before
+/// the first expected delimiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Other {
-    /// It is the delimiter: no other one fits, and the expected one occurs in varying numbers or not at all.
+    /// The candidate is the delimiter: no other candidate fits, and the expected delimiter occurs irregularly or not at
+    /// all.
     Divides(u8),
-    /// It is probably the delimiter. All expected ones are between digits, as in `3,50`, or a third delimiter fits as
-    /// well.
+    /// The candidate is probably the delimiter: the expected delimiter occurs only between digits, as in `3,50`, or a
+    /// third delimiter fits as well.
     Likely(u8),
-    /// Either may be the delimiter.
+    /// The candidate and the expected delimiter are both plausible.
     Possible(u8),
 }
 

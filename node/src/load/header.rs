@@ -25,7 +25,7 @@ impl Header {
         (key.map(text), values.map(|column| text(&names[column])).collect())
     }
 
-    /// Warning if another column than the key is named `key` or `id`.
+    /// Warns if a column other than the key column is named `key` or `id`.
     pub fn other_key(&self) -> Option<Note> {
         let Self { names, key, is_key_guessed: true, .. } = self else {
             return None;
@@ -55,7 +55,7 @@ impl Header {
     }
 }
 
-/// Returns the column named `key`, if there is one, and another one named `value`.
+/// Returns the column named `key`, provided that exactly one column is named `key` and exactly one `value`.
 pub fn key_column(names: &[&[u8]]) -> Option<usize> {
     let only = |wanted: &[u8]| {
         let mut called =
@@ -65,8 +65,9 @@ pub fn key_column(names: &[&[u8]]) -> Option<usize> {
     only(b"value").and(only(b"key"))
 }
 
-/// True if a file begins with column names, with the value before the key. `export` can write a row that resembles such
-/// a header. It marks the row: in CSV only the key has quotes, and in TSV the line about escapes precedes it.
+/// Returns true if a file begins with a header that names the value column before the key column. A data row written by
+/// `export` can look like such a header, so `export` marks it: in CSV by quoting only the key, and in TSV by writing
+/// the escapes line before it.
 pub fn names_value_first(head: &[u8], delimiter: u8) -> bool {
     let line = head.split(|byte| matches!(byte, b'\r' | b'\n')).find(|line| !line.is_empty());
     let fields: Vec<&[u8]> =

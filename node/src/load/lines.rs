@@ -7,7 +7,7 @@ use std::io::Result;
 /// Result of [`Lines::next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// A line.
+    /// A line was read.
     Line,
     /// A line above the limit. Its rest is not read.
     TooLong,
@@ -45,7 +45,7 @@ pub struct Lines {
     ends: LineEnds,
     number: u64,
     line: Vec<u8>,
-    /// A part of the next line was read.
+    /// True if the next line has been partly read.
     is_open: bool,
     /// The last line ended with a carriage return, so a newline that follows is part of its end.
     after_return: bool,
@@ -130,7 +130,7 @@ impl Lines {
         &self.input
     }
 
-    /// The input, to change before the first read.
+    /// Mutable access to the input, for changes before the first read.
     pub const fn input_mut(&mut self) -> &mut Input {
         &mut self.input
     }

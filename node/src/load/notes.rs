@@ -17,9 +17,9 @@ pub struct Notes {
 /// A warning and its advice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// Message.
+    /// Message that describes the problem.
     pub what: String,
-    /// Advice.
+    /// Advice on the next step.
     pub help: &'static str,
 }
 

@@ -21,7 +21,7 @@ enum Place {
     Closed,
 }
 
-/// Follows the bytes of a file, and counts lines.
+/// Tracks the quoting state while scanning a file, and counts lines.
 #[derive(Debug, Clone, Copy)]
 pub struct Quotes {
     delimiter: u8,

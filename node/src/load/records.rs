@@ -14,7 +14,7 @@ use std::io::Result;
 /// Result of [`Records::next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// A record.
+    /// A record was read.
     Record,
     /// A record above the limit. Its rest is not read.
     TooLong,
@@ -36,7 +36,7 @@ pub struct Records {
     filled: usize,
     ends: Vec<usize>,
     field_count: usize,
-    /// A part of the next record was read.
+    /// True if the next record has been partly read.
     is_open: bool,
     number: u64,
 }
@@ -65,8 +65,8 @@ impl Records {
         self.quotes = Quotes::new(delimiter);
     }
 
-    /// Reads the next record, and skips empty lines. `limit` is the maximum size of its fields in bytes; it may have at
-    /// most one field more than this number.
+    /// Reads the next record, skipping empty lines. Its fields may total at most `limit` bytes, and there may be at
+    /// most `limit + 1` of them.
     ///
     /// # Errors
     /// Errors of the source. After `WouldBlock`, call it again when more data is available.
@@ -94,7 +94,8 @@ impl Records {
             make_room(&mut self.ends, self.field_count, limit + 2);
             let peeked = self.input.peek()?;
             let at_end = peeked.is_empty();
-            // The last record may lack a newline. Within quotes, this newline does not end it.
+            // Supply a newline, because the last record may lack one. Inside quotes, this newline does not end the
+            // record.
             let bytes = if at_end { b"\n" } else { peeked };
             let (result, read, written, ended) = self.parser.read_record(
                 bytes,
@@ -151,7 +152,7 @@ impl Records {
         &self.input
     }
 
-    /// The input, to change before the first read.
+    /// Mutable access to the input, for changes before the first read.
     pub const fn input_mut(&mut self) -> &mut Input {
         &mut self.input
     }
@@ -206,8 +207,8 @@ impl<'a> Record<'a> {
         Err(format!("it has {count} {columns}, the {what} is column {}", column + 1))
     }
 
-    /// Returns the fields of these columns, counted from 0. Without a column for the value, all fields except the key
-    /// form it: a single one as it is, several as CSV.
+    /// Returns the fields in the `key` and `value` columns, counted from 0. If `value` is `None`, the value is all
+    /// fields except the key: a single field unchanged, or several fields encoded as CSV.
     ///
     /// # Errors
     /// A reason if a column is missing, or only the key is there.

@@ -9,7 +9,7 @@ use std::time::Duration;
 pub struct Stopped {
     /// Number of the first line that was not loaded, from 1.
     pub line: u64,
-    /// The reason.
+    /// Reason why the load ended.
     pub reason: String,
 }
 
@@ -34,7 +34,7 @@ pub struct Report {
     pub key_column: Option<String>,
     /// Names of the columns that form the value.
     pub value_columns: Vec<String>,
-    /// Warnings.
+    /// Warnings about rows that look like mistakes.
     pub notes: Vec<String>,
     /// Set if the load ended before the end of its input.
     pub stopped: Option<Stopped>,

@@ -103,7 +103,7 @@ impl RowParser {
         self.row(key, &value)
     }
 
-    /// Brings key and value to the lengths that the table accepts.
+    /// Checks the lengths of key and value against the table, and pads them if requested.
     ///
     /// # Errors
     /// A reason if the table does not accept them.

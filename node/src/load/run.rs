@@ -349,7 +349,7 @@ impl Loader<'_> {
         }
         self.table.put_many(&self.batch[run.rows.clone()], &options).map_err(|error| {
             let failure = Failure::from(error);
-            // The lengths were checked before, so the time to live is invalid.
+            // The lengths were already checked, so the cause must be an invalid time to live.
             if failure.exit == Exit::Usage && run.ttl_ms.is_some() {
                 self.refused = Some(run.place);
                 return self.source.bad_row(run.place, &failure.what);

@@ -251,7 +251,8 @@ impl Source {
             {
                 Ok(None)
             }
-            // Spreadsheets write empty rows like this. Rows of `export` have two columns.
+            // Skip rows of empty fields, which spreadsheets write. Rows from `export` have only two columns, and are
+            // kept.
             Parts::Records(records)
                 if self.parser.has_columns()
                     && records.record().fields().count() > 2
@@ -413,8 +414,8 @@ fn find(layout: &Layout, header: &[&[u8]], parser: &mut RowParser) -> Result<(),
     layout.names.find(header, parser)
 }
 
-/// Detects semicolons, tabs or bars as the delimiter of CSV. Refuses a file that probably has another delimiter than
-/// the expected one, and warns if both are possible.
+/// Detects semicolons, tabs or bars as the delimiter of CSV. Refuses a file that probably uses a different delimiter
+/// than expected, and warns if both are plausible.
 fn question(
     file: &str,
     head: &[u8],

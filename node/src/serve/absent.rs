@@ -1,7 +1,7 @@
-//! Watched keys without a value.
+//! Tracks keys that were missing when a client ran `WATCH` on them.
 //!
-//! `EXEC` compares the versions of watched keys. A key that appears and vanishes again has none, so commits count the
-//! puts of such keys. There are few of them, mostly none.
+//! `EXEC` compares the versions of watched keys. A missing key has no version, so a put followed by a delete would go
+//! unnoticed. Commits therefore count the puts of these keys. Usually there are few such keys, or none.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -57,8 +57,8 @@ impl AbsentKeys {
 }
 
 impl AbsentKey {
-    /// Returns whether the key may have been put since the watch began. `all` has the keys of the current store: the
-    /// server may have another one since.
+    /// Returns whether the key may have been put since the watch began. `all` is the set of the current store; the
+    /// result is true if the store has been replaced since.
     pub fn was_put(&self, all: &Arc<AbsentKeys>) -> bool {
         let is_known = Arc::ptr_eq(&self.all, all);
         !is_known || self.all.keys.lock().get(&self.key).is_none_or(|puts| puts.count != self.count)

@@ -6,7 +6,7 @@ use crate::serve::figures::Class;
 use crate::serve::lanes::may_block;
 use crate::serve::request::Arguments;
 
-/// Memory for a value while it is read from disk, until this is dropped.
+/// Memory reserved for a value while it is read from disk. Dropping the guard releases it.
 #[derive(Debug)]
 pub struct Reading {
     buffers: Buffers,
@@ -20,7 +20,7 @@ impl Drop for Reading {
     }
 }
 
-/// Takes the memory that a command needs before its answer, and limits its answer.
+/// Reserves memory for the values that a command will read, and makes its answer subject to the buffer limit.
 ///
 /// # Errors
 /// [`CommandError::AnswerMemory`].

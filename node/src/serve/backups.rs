@@ -1,4 +1,4 @@
-//! Backups requested by clients. Each is a store in a new directory below that of `--backups`.
+//! Backups requested by clients. Each is a store in a new subdirectory of `--backups`.
 
 use crate::backup;
 use crate::errors::Failure;
@@ -108,7 +108,7 @@ impl Backups {
         self.last.lock().good_s
     }
 
-    /// As [`Backups::last`], but before the first backup the start of the server, like Redis.
+    /// As [`Backups::last`], but returns the server's start time before the first backup, as Redis does.
     pub fn last_or_start(&self) -> u64 {
         Some(self.last()).filter(|last| *last > 0).unwrap_or(self.began_s)
     }
@@ -135,7 +135,7 @@ impl Backups {
     }
 }
 
-/// True for all that exists, except an empty directory.
+/// Returns true if `to` exists and is not an empty directory.
 fn is_taken(to: &Path) -> bool {
     std::fs::read_dir(to).map_or_else(|_| to.exists(), |mut entries| entries.next().is_some())
 }

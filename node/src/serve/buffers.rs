@@ -1,5 +1,5 @@
-//! Limits the memory for commands and answers of all connections. When it is full, connections that need more wait, and
-//! one at a time may exceed the limit.
+//! Limits the memory for the commands and answers of all connections. At the limit, connections that need more memory
+//! wait; only one at a time may exceed the limit.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -63,8 +63,8 @@ impl Buffers {
         self.size().saturating_add(size) <= self.max
     }
 
-    /// Returns whether connections may prepare answers before their client reads earlier ones. They may use half of the
-    /// memory; the rest is for commands and for answers that clients read.
+    /// Returns whether connections may buffer more answers before their clients read earlier ones. Such answers may
+    /// fill half of the memory; the rest is kept for commands and for answers that clients are reading.
     pub fn has_room_for_answers(&self) -> bool {
         self.size() < self.max / 2
     }
@@ -86,8 +86,8 @@ impl Buffers {
         }
     }
 
-    /// As [`Buffers::count`], before the memory is taken. Returns false and changes nothing if it would exceed the
-    /// limit.
+    /// As [`Buffers::count`], but called before allocating. Returns false and changes nothing if the limit would be
+    /// exceeded.
     pub fn try_count(&self, counted: &mut usize, size: usize) -> bool {
         let more = if size > KEPT { size.saturating_sub(*counted) } else { 0 };
         let add = |used: usize| used.checked_add(more).filter(|used| *used <= self.max);
@@ -99,7 +99,8 @@ impl Buffers {
         is_taken
     }
 
-    /// Waits until `needed` bytes are free, which returns `None`, or until this connection may exceed the limit.
+    /// Waits until `needed` bytes are free, and returns `None`. Returns an overdraft instead if one becomes available
+    /// first.
     pub async fn wait(self, needed: usize) -> Option<Overdraft> {
         let mut place = self.join(needed);
         let overdraft = if self.has_room_for(needed) {
@@ -123,8 +124,8 @@ impl Buffers {
         Place { buffers: self.clone(), number: *last, bell, is_served: false }
     }
 
-    /// Wakes the first connections that can share the free memory. Smaller needs may overtake larger ones, which the
-    /// overdraft serves in time.
+    /// Wakes the longest-waiting connections whose requests fit into the free memory together. Small requests may
+    /// overtake large ones; the overdraft keeps the large ones from starving.
     fn wake(&self) {
         if !self.is_awaited() {
             return;
@@ -142,12 +143,12 @@ impl Buffers {
     }
 }
 
-/// Place in the queue, until it is dropped.
+/// A connection's position in the queue. Dropping it leaves the queue.
 struct Place {
     buffers: Buffers,
     number: u64,
     bell: Arc<Notify>,
-    /// The connection takes the memory that was free.
+    /// True if the connection will use the memory that it was woken for.
     is_served: bool,
 }
 
@@ -159,7 +160,7 @@ impl Drop for Place {
         queue.len.store(waiting.1.len(), Ordering::SeqCst);
         drop(waiting);
         if !self.is_served {
-            // The memory may have been meant for this connection.
+            // This connection may have been woken for free memory. Pass the wakeup on.
             self.buffers.wake();
         }
     }

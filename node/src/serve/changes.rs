@@ -9,18 +9,18 @@ use std::task::{Context, Poll};
 /// A running watch.
 #[derive(Debug)]
 pub enum Changes {
-    /// Its positions are valid for the copies of the store.
+    /// A watch on a store. Its positions are also valid on the store's copies.
     Store(Watcher),
-    /// Its positions are valid on all members.
+    /// A watch on a cluster. Its positions are valid on all members.
     Cluster(Box<cluster::Watcher>),
 }
 
 /// An event of a watch.
 #[derive(Debug)]
 pub enum Change {
-    /// Of a store.
+    /// An event from a store's log.
     Store(Event),
-    /// Of a cluster.
+    /// An event from a cluster's log.
     Cluster(cluster::Event),
 }
 

@@ -1,8 +1,8 @@
 //! The channels of `PUBLISH`, and their subscribers.
 //!
-//! Publishing costs a look-up of the channel, a comparison with each pattern, and a push for each receiver. A message
-//! is kept once, however many subscribers have not read it yet. Subscribers get the messages of a publisher in the
-//! order in which it sent them, because each is in all mailboxes before the next one begins.
+//! Publishing costs one look-up of the channel, one comparison per pattern, and one push per receiver. All subscribers
+//! share one copy of a message. They receive a publisher's messages in order, because each message is in all mailboxes
+//! before the next is published.
 
 use crate::serve::commands::Pattern;
 use crate::serve::mailbox::{Letter, Mailbox, Message};
@@ -14,18 +14,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Type of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// To a channel, by `SUBSCRIBE`.
+    /// A subscription to a channel, by `SUBSCRIBE`.
     Channel,
-    /// To all channels that match a pattern, by `PSUBSCRIBE`.
+    /// A subscription to all channels that match a pattern, by `PSUBSCRIBE`.
     Pattern,
-    /// To a channel of `SPUBLISH`, by `SSUBSCRIBE`. These channels have their own names.
+    /// A subscription to a shard channel, by `SSUBSCRIBE`. Shard channels have a separate namespace.
     Shard,
 }
 
 /// Subscribers of a channel or a pattern, by the id of the client.
 #[derive(Debug)]
 struct Subscribers {
-    /// Compiled, for patterns.
+    /// The compiled pattern; `None` for a channel.
     pattern: Option<Pattern>,
     mailboxes: BTreeMap<u64, Arc<Mailbox>>,
 }
@@ -36,7 +36,7 @@ type Names = HashMap<Arc<[u8]>, Subscribers>;
 /// All channels and patterns that have subscribers.
 #[derive(Debug)]
 pub struct Channels {
-    /// In the order of [`Kind`].
+    /// One map for each [`Kind`].
     names: RwLock<[Names; 3]>,
     /// Bytes of messages that some subscriber has not read.
     unread: Arc<AtomicUsize>,
@@ -45,7 +45,7 @@ pub struct Channels {
 }
 
 impl Channels {
-    /// Begins without subscribers.
+    /// Creates the registry without subscribers.
     pub fn new(unread_max: usize) -> Self {
         Self { names: RwLock::default(), unread: Arc::default(), unread_max }
     }
@@ -100,7 +100,7 @@ impl Channels {
         count
     }
 
-    /// Returns how often a message to a channel would be sent now.
+    /// Returns the number of deliveries that a message to this channel would have now.
     pub fn audience(&self, kind: Kind, channel: &[u8]) -> u64 {
         let names = self.names.read();
         let patterns = names[Kind::Pattern as usize].values();

@@ -8,10 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-/// The system's timeout is this much longer than the server's, which can log the reason.
+/// Margin by which the kernel's send timeout exceeds the server's. The server's timeout fires first, so the reason can
+/// be logged.
 const BEYOND: Duration = Duration::from_secs(10);
 
-/// As [`Patience::pressed_answer`], without a timeout for answers.
+/// Value of [`Patience::pressed_answer`] when answers have no timeout.
 const PRESSED: Duration = Duration::from_secs(10);
 
 /// Number of bits of `Client::phase` for the phase.
@@ -21,17 +22,17 @@ const PHASE_BITS: u32 = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Phase {
-    /// Waits for a command.
+    /// The connection waits for a command.
     Idle = 0,
-    /// Has received a part of a command.
+    /// The connection has received a part of a command.
     Receiving = 1,
-    /// Runs commands, or waits until writes are durable.
+    /// The connection runs commands, or waits until writes are durable.
     Working = 2,
-    /// Sends answers.
+    /// The connection is sending answers.
     Sending = 3,
-    /// Waits for followers, or for a thread.
+    /// The connection waits for followers, or for a thread.
     Blocked = 4,
-    /// Was idle when the server stopped. Its task does nothing more, and the end of the process closes the connection.
+    /// The connection was idle when the server stopped. Its task never runs again, and the process exit closes it.
     Parked = 5,
 }
 
@@ -49,7 +50,7 @@ pub enum Ended {
     Secret = 3,
     /// The server stops or changes its role.
     Drain = 4,
-    /// The client does not read its answers in time, or the time to stop is over.
+    /// The client did not read its answers in time, or the shutdown grace period is over.
     Answer = 5,
 }
 
@@ -68,24 +69,24 @@ impl Ended {
     }
 }
 
-/// Timeouts of a connection; zero: none.
+/// Timeouts of a connection. Zero disables a timeout.
 #[derive(Debug, Clone, Copy)]
 pub struct Patience {
-    /// For receiving a whole command, and for the secret.
+    /// Timeout for receiving a whole command, and for authenticating.
     pub request: Duration,
-    /// For the client to read answers.
+    /// Timeout for the client to read answers.
     pub answer: Duration,
-    /// Between two commands.
+    /// Timeout between two commands.
     pub idle: Duration,
 }
 
 impl Patience {
-    /// Time for the client to read answers that occupy memory for which others wait.
+    /// Shorter timeout for reading answers, which applies while other connections wait for memory.
     fn pressed_answer(&self) -> Duration {
         if self.answer.is_zero() { PRESSED } else { self.answer / 6 }
     }
 
-    /// Timeout of the system for sending. Longer than the server's own one, which ends clients that read nothing.
+    /// The kernel's send timeout. It is longer than the server's own timeout for clients that read nothing.
     pub const fn unsent(&self) -> Duration {
         if self.answer.is_zero() { Duration::ZERO } else { self.answer.saturating_add(BEYOND) }
     }
@@ -100,7 +101,7 @@ pub struct Memory {
     pub room: AtomicUsize,
     /// Answers that the client has not read.
     pub output: AtomicUsize,
-    /// Published messages that were not written as answers yet. Always current.
+    /// Published messages that are not yet encoded as answers. Unlike the other fields, this one is always up to date.
     pub messages: AtomicUsize,
 }
 
@@ -117,14 +118,15 @@ pub struct Client {
     pub has_tls: bool,
     /// Time of the connection, in milliseconds since the server started.
     pub since_ms: u64,
-    /// The phase in the lowest bits, and above them its beginning in milliseconds since the server started.
+    /// The phase in the lowest bits. The other bits hold the phase's start time in milliseconds since the server
+    /// started.
     phase: AtomicU64,
     ended: AtomicU8,
     /// Wakes the task of the connection.
     waker: Mutex<Option<Waker>>,
     /// The client may send commands, because it gave the secret or none is needed.
     pub trusted: AtomicBool,
-    /// Time from which the secret is due: that of the connection, or of its last `RESET`.
+    /// Start of the authentication timeout: the time of connecting, or of the last `RESET`.
     pub secret_due_ms: AtomicU64,
     /// The client uses version 3 of the protocol.
     pub resp3: AtomicBool,
@@ -134,13 +136,13 @@ pub struct Client {
     pub patterns: AtomicUsize,
     /// Number of subscribed shard channels.
     pub shard_channels: AtomicUsize,
-    /// `CLIENT NO-EVICT`: it stays connected if others wait for the memory of its answers.
+    /// `CLIENT NO-EVICT`: the client is not disconnected when other connections wait for the memory of its answers.
     pub is_never_evicted: AtomicBool,
-    /// `CLIENT NO-TOUCH`: its reads are not to keep values in memory.
+    /// `CLIENT NO-TOUCH`: the client's reads should not keep values in memory.
     pub touches_nothing: AtomicBool,
-    /// Number of its last command, for [`last_command`](crate::serve::commands::last_command).
+    /// Number of the client's last command, for [`last_command`](crate::serve::commands::last_command).
     pub command: AtomicUsize,
-    /// Name and version of its library.
+    /// Name and version of the client's library.
     pub library: Mutex<[String; 2]>,
     /// Sizes of the buffers.
     pub memory: Memory,
@@ -149,7 +151,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates the state of a new connection between these addresses: that of the client, and that of the server.
+    /// Creates the state of a new connection. `address` is the client's address, `local_address` the server's.
     pub fn new(
         id: u64,
         (address, local_address): (SocketAddr, Option<SocketAddr>),
@@ -207,11 +209,11 @@ impl Client {
     /// Keeps the connection open after a change of role.
     pub fn resume(&self) {
         let (drain, not) = (Ended::Drain as u8, Ended::Not as u8);
-        // All other reasons remain.
+        // Only `Drain` is cleared; any other reason to close stays in effect.
         let _ = self.ended.compare_exchange(drain, not, Ordering::AcqRel, Ordering::Acquire);
     }
 
-    /// Registers the current task as that of the connection.
+    /// Registers the current task's waker, so that other tasks can wake the connection.
     pub async fn register_waker(&self) {
         poll_fn(|context| {
             *self.waker.lock() = Some(context.waker().clone());
@@ -245,12 +247,12 @@ impl Client {
         self.patterns.store(patterns, Ordering::Relaxed);
     }
 
-    /// Sets its phase, and when that began.
+    /// Sets the phase and its start time.
     pub fn mark(&self, phase: Phase, since_ms: u64) {
         self.phase.store(since_ms << PHASE_BITS | phase as u64, Ordering::Relaxed);
     }
 
-    /// Its phase, and when that began.
+    /// Returns the phase and its start time.
     pub fn phase(&self) -> (Phase, u64) {
         let phase = self.phase.load(Ordering::Relaxed);
         let all = [
@@ -265,7 +267,7 @@ impl Client {
         (all[at], phase >> PHASE_BITS)
     }
 
-    /// Replaces the phase `Idle`. Returns false if the client has another one.
+    /// Switches from `Idle` to `phase`. Returns false if the client is not idle.
     fn leave_idle(&self, phase: Phase) -> bool {
         let change = |now: u64| {
             let (since, now) = (now >> PHASE_BITS << PHASE_BITS, now & ((1 << PHASE_BITS) - 1));
@@ -279,14 +281,14 @@ impl Client {
         self.leave_idle(Phase::Parked)
     }
 
-    /// Ends the phase `Idle`, and never completes for a parked client.
+    /// Switches from `Idle` to `Working`. Never completes for a parked client.
     pub async fn wake_up(&self) {
         if !self.leave_idle(Phase::Working) && self.phase().0 == Phase::Parked {
             std::future::pending().await
         }
     }
 
-    /// Returns whether the client has read nothing for too long while others wait for the memory of its answers.
+    /// Returns whether the client holds many unread answers and has exceeded [`Patience::pressed_answer`].
     pub fn holds_memory(&self, now_ms: u64, patience: &Patience) -> bool {
         let (phase, since) = self.phase();
         phase == Phase::Sending

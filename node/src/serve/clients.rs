@@ -1,7 +1,7 @@
 //! All connections of the process. They persist over changes of the server's role.
 //!
-//! A single thread checks the timeouts of all connections several times a second. A command therefore costs a store to
-//! memory instead of a timer.
+//! A single thread checks the timeouts of all connections several times a second. A command therefore only writes a
+//! timestamp, and needs no timer.
 
 use crate::serve::buffers::Buffers;
 use crate::serve::channels::Channels;
@@ -39,7 +39,7 @@ pub const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Pause after the system has refused a connection, for example because it has no descriptors left.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// Maximum number of log lines a second about clients that cannot connect. They may try again at once, for ever.
+/// Maximum number of log lines per second about refused clients, which may retry in a tight loop.
 const LINES_A_SECOND: u64 = 10;
 
 /// A new connection, or one that moves to the next role of the server.
@@ -73,7 +73,7 @@ pub struct Clients {
     pub settings: Settings,
     /// Maximum number of connections.
     max: AtomicUsize,
-    /// Descriptor for refusing connections when there is no other.
+    /// A spare descriptor. It is closed to accept and refuse a connection when the process has run out of descriptors.
     spare: Mutex<Option<OwnedFd>>,
     /// Clients need no secret.
     pub is_open: bool,
@@ -101,7 +101,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Begins without connections.
+    /// Creates the state without connections.
     pub fn new(settings: Settings, is_open: bool, figures: Arc<Figures>) -> Self {
         Self {
             began: Instant::now(),
@@ -126,7 +126,7 @@ impl Clients {
         }
     }
 
-    /// Lowers the maximum number of connections to what the descriptors allow that the open store has left.
+    /// Lowers the maximum number of connections to fit the descriptors left after opening the store.
     pub fn fit_descriptors(&self) {
         let max = socket::clients_max(self.settings.clients_max, self.len());
         self.max.store(max, Ordering::Relaxed);
@@ -183,7 +183,7 @@ impl Clients {
         }
     }
 
-    /// Refuses the next connection when there is no descriptor to serve it. Returns false if there is none at all.
+    /// Uses the spare descriptor to accept and refuse the next connection. Returns false if there is no spare one.
     async fn refuse_next(&self, listener: &Accepting) -> bool {
         if self.spare.lock().take().is_none() {
             return false;
@@ -204,7 +204,7 @@ impl Clients {
         }
     }
 
-    /// Admits a connection. With TLS, it comes back as a transfer after its handshake.
+    /// Admits a connection. A TLS connection is not returned here, but queued as a transfer after its handshake.
     fn admit(
         self: &Arc<Self>,
         stream: TcpStream,
@@ -242,7 +242,7 @@ impl Clients {
         }
     }
 
-    /// Returns whether the log has room for another line about a client that cannot connect.
+    /// Rate-limits log lines about refused clients. Returns whether to log this one.
     pub fn may_log(&self) -> bool {
         let (now, mut logged) = (self.now_ms() / 1000, self.logged.lock());
         if logged.0 != now {
@@ -252,7 +252,7 @@ impl Clients {
         logged.1 <= LINES_A_SECOND
     }
 
-    /// Logs that a client speaks TLS where it is not expected. Such a client cannot show the error.
+    /// Logs that a client used TLS on the plain port. Such a client cannot display the error answer.
     pub fn note(&self, client: &Client, error: &ProtocolError) {
         if *error == ProtocolError::Tls && self.may_log() {
             tracing::warn!(client = %client.address, "connection refused: the client uses TLS, and --listen is for connections without it; --tls-listen takes TLS");
@@ -317,11 +317,11 @@ impl Clients {
         }
     }
 
-    /// Parks all idle clients, which is faster than waking thousands, and ends the input of the others. Returns the number
-    /// of parked clients.
+    /// Parks all idle clients, which is faster than waking thousands of them, and stops reading from the others.
+    /// Returns the number of parked clients.
     pub fn park_or_drain(&self) -> usize {
         if !self.transfers.lock().is_empty() {
-            // These have no task that counts them yet.
+            // Connections in transfer are not counted by any task yet, so drain all instead of parking.
             self.end(Ended::Drain);
             return 0;
         }

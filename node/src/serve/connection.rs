@@ -35,7 +35,7 @@ const SEND_AT: usize = 64 << 10;
 /// Maximum bytes of answers to prepare for a client that reads them.
 const AHEAD: usize = 1 << 20;
 
-/// After this time without reading, the client may be sending all its commands first.
+/// A client that reads nothing for this time counts as stalled: it may be sending all its commands before it reads.
 const STALLED_AFTER: Duration = Duration::from_millis(2);
 
 /// Error for a command that still waits for a thread when the server stops or changes its role.
@@ -50,7 +50,7 @@ struct Gone;
 enum Flow {
     /// Run commands as soon as there is room for their answers.
     Run,
-    /// Read on: the next command is incomplete, and lacks at least this number of bytes.
+    /// Read more: the next command is incomplete, and lacks at least this number of bytes.
     Read(usize),
     /// Wait for a thread of this lane, because the next command may block.
     Enter(Lane),
@@ -85,7 +85,7 @@ struct Connection {
     client: Arc<Client>,
     stream: Stream,
     input: BytesMut,
-    /// Memory of `input`.
+    /// Bytes allocated for `input`.
     input_size: usize,
     /// No more input: the client has closed its side, or the server reads no more.
     input_ended: bool,
@@ -95,24 +95,24 @@ struct Connection {
     ended: Ended,
     reader: Reader,
     flow: Flow,
-    /// Waits for a thread, for `Flow::Enter`.
+    /// The pending wait for a thread, in `Flow::Enter`.
     permit: Option<Pin<Box<dyn Future<Output = Option<Permit>> + Send>>>,
     replies: Replies,
     outbox: Outbox,
     /// Spare buffer for answers.
     spare: BytesMut,
     session: Session,
-    /// Beginning of the incomplete command.
+    /// Time at which the incomplete command began to arrive.
     begun_ms: Option<u64>,
     /// Time since which the socket has no room for answers.
     blocked_ms: Option<u64>,
     stall: Option<Pin<Box<Sleep>>>,
     is_stalled: bool,
-    /// Counted bytes of buffers.
+    /// Bytes of this connection's buffers that count towards the shared limit.
     counted: usize,
     /// Bytes that the next answer needs, if there was no memory for it.
     large_answer: usize,
-    /// Waits for memory.
+    /// The pending wait for memory.
     room: Option<Pin<Box<dyn Future<Output = Option<Overdraft>> + Send>>>,
     /// Permit to exceed the memory limit.
     overdraft: Option<Overdraft>,
@@ -150,7 +150,7 @@ pub async fn serve(server: Arc<Server>, transfer: Transfer) {
         overdraft: None,
     };
     connection.outbox.push(unsent);
-    // The client has already received the reason, if it could be sent.
+    // After an error, the client has already been sent the reason if that was possible.
     let is_there = connection.run().await.is_ok();
     connection.leave(is_there).await;
 }
@@ -262,13 +262,13 @@ impl Connection {
         Ok(())
     }
 
-    /// The state after the last command that is run here.
+    /// Decides whether the connection closes or moves to the next role after its last command in this role.
     fn flow_after_input(&self) -> Flow {
         let is_transferred = matches!(self.server.connections.ending(), Ending::Exit | Ending::Renew)
             && !self.is_half_closed
             // Subscribers must notice that they may have missed events, so their connection closes.
             && self.session.feed.is_none()
-            // The next role would answer later commands before those for the leader.
+            // Otherwise the next role would answer later commands before the ones forwarded to the leader.
             && !self.session.asked.has_commands();
         if is_transferred { Flow::Leave } else { Flow::Close }
     }

@@ -3,16 +3,17 @@
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
-/// How connections end when the role ends. All pass to the next role, even if that only closes them: exiting the
-/// process is faster than closing thousands of sockets.
+/// How connections end when the role ends. Every connection is passed to the next role, even if only to be closed
+/// there, because exiting the process is faster than closing thousands of sockets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Ending {
     /// The role continues.
     Not = 0,
-    /// The server stops. Connections pass on once their client has read its answers.
+    /// The server stops. Each connection is passed on once its client has read its answers.
     Exit = 1,
-    /// The server becomes a follower. Connections pass on once their answers may be sent, and close after them.
+    /// The server becomes a follower. Each connection is passed on once its answers are ready, and closes after sending
+    /// them.
     Demote = 2,
     /// As `Demote`, but the connections stay open in the next role.
     Renew = 3,

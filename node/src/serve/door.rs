@@ -1,5 +1,5 @@
-//! Serves clients while there is no store: a thread opens it, or a follower gets its first copy. Signals and some
-//! commands work.
+//! Serves clients while there is no store, because it is being opened or a follower is receiving its first copy.
+//! Signals and some commands work.
 
 use crate::errors::{Exit, Failure};
 use crate::serve::clients;

@@ -1,5 +1,5 @@
-//! Signals that stop the server. They are handled before the server reports that it is ready, and also between two
-//! roles.
+//! Signals that stop the server. The handlers are installed before the server reports that it is ready, and stay active
+//! between roles.
 
 use crate::errors::Failure;
 use tokio::runtime::Runtime;

@@ -26,11 +26,11 @@ use tokio_rustls::TlsAcceptor;
 pub const NO_FOLLOWER: &str =
     "ERR a server with --etcd follows no leader: restart it without --etcd";
 
-/// Timeout for the first bytes of a client, with the handshake of TLS.
+/// Timeout for a client's first bytes, including the TLS handshake.
 const BEGIN_WITHIN: Duration = Duration::from_secs(10);
-/// Maximum shutdown grace period. A client that reads nothing keeps its stream open.
+/// Maximum shutdown grace period. Without it, a client that reads nothing would keep its stream open.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
-/// Pause after a connection could not be accepted, as without free descriptors.
+/// Pause after a failed accept, for example for lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Options of `serve` for etcd's API.
@@ -44,7 +44,8 @@ pub struct EtcdArgs {
     /// URL of this port in the list of members; default: its address
     #[arg(long, env = "SLOTCASK_ETCD_ADVERTISE", value_name = "URL", value_parser = parse_url)]
     etcd_advertise: Option<String>,
-    /// PEM file with the certificate of this port, which then needs TLS. SIGHUP reads this file and the next two again
+    /// PEM file with the certificate of this port, which then requires TLS. SIGHUP reloads the certificate, key and CA
+    /// files
     #[arg(long, env = "SLOTCASK_ETCD_CERT_FILE", value_name = "FILE")]
     etcd_cert_file: Option<PathBuf>,
     /// PEM file with the private key of that certificate
@@ -62,7 +63,7 @@ pub struct EtcdArgs {
     /// Maximum size of a request, up to 10M
     #[arg(long, env = "SLOTCASK_ETCD_REQUEST_MAX", value_name = "SIZE", default_value = "1536K", value_parser = parse_request_max)]
     etcd_request_max: usize,
-    /// Most comparisons of a transaction, and most operations in each branch
+    /// Maximum number of comparisons in a transaction, and of operations in each branch
     #[arg(long, env = "SLOTCASK_ETCD_TXN_OPS_MAX", value_name = "N", default_value = "128", value_parser = parse_count)]
     etcd_txn_ops_max: NonZeroUsize,
     /// Interval of progress notifications for idle watchers that ask for them
@@ -119,9 +120,9 @@ impl EtcdArgs {
     }
 }
 
-/// The port. It serves from [`Port::serve`] on, until it is dropped.
+/// The port for etcd's API. It serves from the call of [`Port::serve`] until it is dropped.
 pub struct Port<'a> {
-    /// Its address.
+    /// Address of the port.
     pub address: SocketAddr,
     runtime: &'a Runtime,
     listener: TcpListener,
@@ -132,7 +133,7 @@ pub struct Port<'a> {
 struct Serving {
     etcd: Etcd,
     acceptor: JoinHandle<()>,
-    /// One permit for each connection, and their number.
+    /// A semaphore with one permit per connection, and the total number of permits.
     slots: (Arc<Semaphore>, u32),
     drain: Duration,
 }
@@ -141,7 +142,8 @@ impl<'a> Port<'a> {
     /// Listens, if the options ask for it.
     ///
     /// # Errors
-    /// If options contradict each other, or would leave the port open to other machines unasked.
+    /// If options contradict each other, or would open the port to other machines without authentication and without
+    /// `--etcd-no-auth`.
     pub fn open(
         args: &ServeArgs,
         runtime: &'a Runtime,
@@ -178,7 +180,7 @@ impl<'a> Port<'a> {
         Ok(Some(Self { address, runtime, listener, tls, serving: None }))
     }
 
-    /// Begins to serve the member, or else the store of `role`. No-op if it serves already.
+    /// Starts serving the cluster member, or without one the store of `role`. No-op if already serving.
     ///
     /// # Errors
     /// If the store is a copy, and errors of the store.
@@ -216,7 +218,8 @@ impl<'a> Port<'a> {
         Ok(())
     }
 
-    /// `member` is the address of this member for the others. Its host stands in for an address such as 0.0.0.0.
+    /// Builds the server's options. `member` is this member's peer address; its host replaces a wildcard address such
+    /// as 0.0.0.0.
     fn options(&self, args: &ServeArgs, member: Option<String>) -> EtcdOptions {
         let (args, port) = (&args.etcd, self.address.port());
         let host = member.as_ref().and_then(|member| member.rsplit_once(':'));

@@ -1,8 +1,8 @@
 //! Events for subscribed clients: published messages with keyspace notifications of Redis, or all events of a watch.
 //!
-//! A client that does not read notifications costs only the bounded queue of its watch, which later reads further
-//! events from the log. If they have left the log, notifications continue with the next available event, without an
-//! error: like those of Redis, they are delivered at most once.
+//! A client that does not read notifications costs only the bounded queue of its watch; the watch later catches up from
+//! the log. Events that have left the log by then are skipped without an error. As in Redis, notifications are
+//! delivered at most once.
 
 use crate::serve::changes::{Change, Changes};
 use crate::serve::channels::{Channels, Kind};
@@ -41,9 +41,9 @@ pub enum Feed {
 pub struct Subscriptions {
     channels: Arc<Channels>,
     mailbox: Arc<Mailbox>,
-    /// By [`Kind`]: names, with the compiled form of patterns.
+    /// Subscribed names for each [`Kind`]. Patterns are stored with their compiled form.
     names: [BTreeMap<Vec<u8>, Option<Pattern>>; 3],
-    /// Number of names that may match channels of notifications.
+    /// Number of subscriptions that may match keyspace notifications.
     notified: usize,
     /// Watches the keys while `notified` is not zero.
     watcher: Option<Changes>,
@@ -83,7 +83,7 @@ impl Feed {
 }
 
 impl Subscriptions {
-    /// Begins without subscriptions.
+    /// Creates the state without subscriptions.
     pub fn new(
         channels: &Arc<Channels>,
         client: &Arc<Client>,
@@ -99,7 +99,8 @@ impl Subscriptions {
         }
     }
 
-    /// Number of subscriptions that the client is told: those to shard channels are counted by themselves.
+    /// The subscription count to report to the client. Shard channels are counted separately from channels and
+    /// patterns.
     pub fn count(&self, kind: Kind) -> usize {
         match kind {
             Kind::Shard => self.names[Kind::Shard as usize].len(),
@@ -154,7 +155,7 @@ impl Subscriptions {
         self.mailbox.client.listens_to(channels.len(), patterns.len(), shards.len());
     }
 
-    /// Starts to watch the keys, if this is needed and has not happened yet.
+    /// Starts watching the keys if a subscription needs notifications and no watch is running.
     fn listen(&mut self, keyspace: &Keyspace) {
         if self.watcher.is_none() && self.notified > 0 {
             let table = keyspace.table();
@@ -229,17 +230,17 @@ impl Drop for Subscriptions {
         }
         let client = &self.mailbox.client;
         client.listens_to(0, 0, 0);
-        // Messages that are left end with the mailbox.
+        // Unread messages are dropped with the mailbox.
         client.memory.messages.store(0, Ordering::Relaxed);
     }
 }
 
-/// Returns whether a subscription may match channels of notifications.
+/// Returns whether a subscription may match the channels of keyspace notifications.
 fn may_notify(kind: Kind, name: &[u8]) -> bool {
     let is_plain = |byte: &&u8| !b"*?[\\".contains(byte);
     [KEYSPACE, KEYEVENT].into_iter().any(|prefix| match kind {
         Kind::Channel => name.starts_with(prefix),
-        // Up to its first wildcard.
+        // Compare the pattern up to its first wildcard.
         Kind::Pattern => {
             name.iter().take_while(is_plain).zip(prefix).all(|(one, other)| one == other)
         }
@@ -247,7 +248,7 @@ fn may_notify(kind: Kind, name: &[u8]) -> bool {
     })
 }
 
-/// Omits a message that exceeds the maximum length of answers.
+/// Writes a message, unless it exceeds the maximum length of answers.
 fn write_words(words: &[&[u8]], replies: &mut Replies) {
     replies.begin();
     replies.push(words.len());

@@ -50,11 +50,11 @@ pub type Counts = [u64; 10];
 pub enum Class {
     /// Reads of named keys.
     Read,
-    /// Writes.
+    /// Commands that write.
     Write,
     /// Reads of all keys.
     Scan,
-    /// Everything else.
+    /// All other commands.
     Other,
 }
 
@@ -111,17 +111,17 @@ impl Refusal {
     }
 }
 
-/// Counters for a group of commands, which are added to the shared ones together. Created when the first command
+/// Local counters for a group of commands, added to the shared counters in one step. Created when the first command
 /// begins.
 #[derive(Debug, Clone, Copy)]
 pub struct Tally {
-    /// As in [`Figures`].
+    /// Number of commands.
     pub commands: u64,
-    /// As in [`Figures`].
+    /// Number of errors sent to the client.
     pub errors: u64,
-    /// As in [`Figures`].
+    /// Reads that found a value.
     pub hits: u64,
-    /// As in [`Figures`].
+    /// Reads of missing keys.
     pub misses: u64,
     /// End of the last command and beginning of the next.
     ended: Instant,
@@ -155,8 +155,8 @@ impl Tally {
 }
 
 impl Figures {
-    /// Commands, errors, hits, misses, connections, rejected ones, bytes received and sent, and the values that have
-    /// expired and were evicted.
+    /// Returns the counts in this order: commands, errors, hits, misses, connections, rejected connections, bytes
+    /// received, bytes sent, expired values, evicted values.
     fn counts(&self, [expired, evicted]: [u64; 2]) -> Counts {
         let read = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
         [

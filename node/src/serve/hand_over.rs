@@ -1,5 +1,5 @@
-//! A leader that stops, or hands over to a follower, first waits until followers have all its records. Connections of
-//! clients are closed then, so nothing is written.
+//! Before a leader stops or hands over, it waits until its followers have all records. Client connections are closed by
+//! then, so there are no new writes.
 
 use crate::errors::Failure;
 use crate::serve::door::{Door, admit};
@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Maximum time until a follower leads after it was told to.
+/// Maximum wait for a follower to become the leader after it was told to.
 const LEADS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Interval between two checks of the followers.
@@ -72,7 +72,7 @@ impl Role {
         matches!(self, Self::Follows { follower, .. } if follower.is_to_lead())
     }
 
-    /// Records for `slotcask switchover` that the leader continues to lead.
+    /// Records a failed hand-over for `slotcask switchover`. The server remains the leader.
     pub(super) fn stay(self, why: &str) -> Self {
         tracing::warn!("{NOT_HANDED_OVER}: {why}; the server leads on");
         if let Self::Leads { trouble, .. } = &self {
@@ -82,8 +82,9 @@ impl Role {
     }
 }
 
-/// Waits until the server at `address` leads, after the store in `dir` was handed over to it. At the timeout, the store
-/// follows it anyway: if the message was lost, that server asks again and then gets it.
+/// Waits until the server at `address` has become the leader after a hand-over from the store in `dir`. After the
+/// timeout, the store follows that server anyway: if the hand-over message was lost, the new leader asks again and
+/// receives it then.
 pub(super) fn await_leader(
     dir: &Path,
     address: &str,

@@ -1,5 +1,5 @@
-//! TLS handshakes. Each is a task without a thread, and ends at the timeout for the secret, or when its place is needed
-//! for another client.
+//! TLS handshakes. Each runs as an async task. It is aborted at the authentication timeout, or when another client
+//! needs its connection slot.
 
 use crate::serve::client::{Client, Ended};
 use crate::serve::clients::{Clients, Transfer};
@@ -21,13 +21,13 @@ pub const TLS_ONLY: &str = "this port is for connections with TLS (--tls-listen)
 
 /// Reason why a connection was closed before its first command.
 enum Refusal {
-    /// The client closed it without a word, as a test of the port does.
+    /// The client disconnected without sending anything, as a port check does.
     Left,
     /// The client speaks no TLS.
     Plain,
     /// The handshake failed.
     Failed(std::io::Error),
-    /// The handshake took too long, or other clients needed the place.
+    /// The handshake took too long, or another client needed the connection slot.
     Unfinished,
 }
 
@@ -100,7 +100,7 @@ async fn handshake(stream: TcpStream, tls: &Tls) -> Result<Stream, Refusal> {
     }
 }
 
-/// Runs the handshake until it ends, or until the client has to leave.
+/// Runs the handshake until it completes, or until the server ends the connection.
 async fn within_its_time(
     client: &Client,
     handshake: impl Future<Output = Result<Stream, Refusal>>,

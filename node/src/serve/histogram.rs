@@ -24,7 +24,7 @@ const BOUNDS: [(u64, &str); 16] = [
     (10_000_000_000, "10"),
 ];
 
-/// Copies of the counts. Threads with different copies do not share cache lines.
+/// Number of copies of the counts. Threads that use different copies share no cache lines.
 const STRIPES: usize = 8;
 
 /// Counts of durations by bucket, and their sum.

@@ -37,7 +37,7 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 /// Interval for compacting the histograms of the recorder, which grow with each sample.
 const UPKEEP_EVERY: Duration = Duration::from_secs(5);
 
-/// Removes gauges that were not updated for this time.
+/// Gauges that were not updated for this time are removed.
 const GAUGE_GOES: Duration = Duration::from_secs(5);
 
 /// Bounds for histograms of seconds: from a fast sync to a long merge.
@@ -48,7 +48,7 @@ const SECONDS: [f64; 12] =
 const BYTES: [f64; 7] =
     [4096.0, 16384.0, 65536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0];
 
-/// The pages, with the current server once it runs.
+/// State of the HTTP endpoints, with the current server once it runs.
 #[derive(Debug, Clone)]
 pub struct Page {
     /// Address of the pages.
@@ -184,7 +184,7 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
         let page = page.clone();
         tokio::spawn(async move {
             let service = service_fn(|request: Request<Incoming>| {
-                // Figures of the store take locks.
+                // Reading the store's statistics takes locks.
                 let (status, text) = tokio::task::block_in_place(|| {
                     page.answer(request.method(), request.uri().path())
                 });

@@ -3,8 +3,8 @@
 //! Writes are buffered, so calls return once a write is accepted. [`Touched`] has the shards that must be synced before
 //! the answer is sent.
 //!
-//! Writers do not exclude each other: a commit compares what a command has read. Commands that cannot run like this,
-//! because they meet conflicts again and again or read all keys, exclude all other writers.
+//! Writers run optimistically: a commit validates the keys that its command has read. A command locks out all other
+//! writers only if it conflicts repeatedly or reads all keys.
 
 use crate::serve::absent::AbsentKeys;
 use crate::serve::lanes::may_block;
@@ -20,7 +20,7 @@ pub struct Keyspace {
     store: Store,
     table: CaskTable,
     pages: KeyPages,
-    /// The shard of all keys, if they have the same.
+    /// The shard that holds all keys; `None` if they are spread over several.
     pub only_shard: Option<u32>,
     /// Shared during each commit, exclusive during the evaluations that exclude other writers.
     writers: RwLock<()>,
@@ -32,7 +32,8 @@ pub struct Keyspace {
     spreading: AtomicUsize,
 }
 
-/// A commit to several shards, whose writes appear one after another. Dropping it ends it.
+/// Guard for a commit to several shards, whose writes become visible one shard at a time. Dropping it marks the commit
+/// as finished.
 #[derive(Debug)]
 pub struct Spread<'a>(&'a AtomicUsize);
 
@@ -45,11 +46,11 @@ impl Drop for Spread<'_> {
 /// Expiry of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Until {
-    /// Never.
+    /// The value does not expire.
     Forever,
-    /// After this duration.
+    /// The value expires after this duration.
     After(Duration),
-    /// At this time in milliseconds since 1970, which may have passed.
+    /// The value expires at this time in milliseconds since 1970, which may have passed.
     At(u64),
 }
 
@@ -63,7 +64,7 @@ impl Until {
         }
     }
 
-    /// Returns whether this is later than `expiry`. No expiry is later than any time.
+    /// Returns whether this is later than `expiry`. "Never" counts as later than any time.
     pub fn is_after(self, expiry: Expiry) -> bool {
         match (self, expiry) {
             (_, Expiry::Never) => false,
@@ -180,7 +181,7 @@ impl Keyspace {
     /// Nothing is written before the commit, so the command can run again on another thread.
     ///
     /// # Errors
-    /// The same, and errors of the table.
+    /// [`Error::WouldBlock`], and errors of the table.
     pub fn check_cached(&self, key: &[u8]) -> Result<(), Error> {
         if may_block() || self.table.get_cached_with(key, |_| ())?.is_some() {
             return Ok(());
@@ -193,7 +194,7 @@ impl Keyspace {
         self.only_shard.unwrap_or_else(|| self.store.shard_of(key))
     }
 
-    /// Enters a commit. Waits for an evaluation that excludes other writers.
+    /// Takes the writers' lock in shared mode for a commit. Waits while a command holds it exclusively.
     ///
     /// # Errors
     /// [`Error::WouldBlock`] if this thread must not wait.
@@ -215,8 +216,8 @@ impl Keyspace {
         }
     }
 
-    /// Excludes other commits that publish messages, so that subscribers get them in the order of the writes. Taken after
-    /// the lock of the writers.
+    /// Serializes commits that publish messages, so that subscribers receive the messages in the order of the writes.
+    /// Take this lock after the writers' lock.
     ///
     /// # Errors
     /// [`Error::WouldBlock`] if this thread must not wait.

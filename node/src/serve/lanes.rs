@@ -1,5 +1,5 @@
-//! Threads for commands that may block. Each lane has a fixed number. Further commands wait in a queue without a
-//! thread, so a full lane delays no other commands.
+//! Threads for commands that may block. Each lane has a fixed number of threads. Further commands queue without holding
+//! a thread, so a full lane does not delay other commands.
 
 use crate::serve::drain::Drain;
 use crate::serve::pause::Pause;
@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Reason why commands may block.
+/// A pool of threads for commands that may block for the same reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
     /// Writes that wait for room in a nearly full log.
@@ -20,9 +20,9 @@ pub enum Lane {
     Reads,
     /// Commands that take locks of the store.
     Figures,
-    /// Scripts that run for longer than a moment, or read the disk.
+    /// Scripts that are slow or read the disk.
     Scripts,
-    /// Commands that wait for the end of `CLIENT PAUSE`. They take no thread for long.
+    /// Commands that wait for the end of `CLIENT PAUSE`. They hold no thread while they wait.
     Pause,
 }
 

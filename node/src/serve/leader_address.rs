@@ -10,13 +10,14 @@ use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::time::Duration;
 
-/// Precedes the port for followers at the end of a [`refusal`].
+/// Text that precedes the replication port at the end of a [`refusal`].
 const NAMED_PORT: &str = ", port ";
 
 /// Timeout for the connection to a port for clients, and for its answer.
 const NAMED_WITHIN: Duration = Duration::from_millis(1500);
 
-/// Checks the address of a leader. On `replicate` this server's own followers connect, on `clients` its clients.
+/// Checks the address of a leader. `replicate` and `clients` are this server's own addresses for followers and for
+/// clients.
 ///
 /// # Errors
 /// A message for the operator.
@@ -42,8 +43,8 @@ pub fn check(
     Ok(())
 }
 
-/// As [`check`], and asks the server at `address` whether it follows the store in `dir`, directly or through others. If
-/// it did, none of them would lead. Returns its address for followers, also if `address` is the one for clients.
+/// As [`check`], and also refuses a cycle: asks the server at `address` whether it follows the store in `dir`, directly
+/// or indirectly. Returns that server's replication address, even if `address` is its client address.
 ///
 /// # Errors
 /// A message for the operator.
@@ -75,13 +76,13 @@ pub fn check_and_ask(
     ask(&named).map(|_| named)
 }
 
-/// Returns the address for followers of the server whose clients connect to `address`. That port names it when it refuses
-/// a follower, so that the secret is not sent.
+/// Returns the replication address of the server whose client address is `address`. A client port names the replication
+/// port when it refuses a follower, so the secret need not be sent.
 pub fn for_followers(address: &str) -> Option<String> {
     let connect = |at| TcpStream::connect_timeout(&at, NAMED_WITHIN).ok();
     let mut stream = address.to_socket_addrs().ok()?.find_map(connect)?;
     stream.set_read_timeout(Some(NAMED_WITHIN)).ok()?;
-    // As long as the header of a frame, so that a port for followers refuses it at once, too.
+    // Send as many bytes as a frame header has, so that a replication port also refuses the probe at once.
     stream.write_all(&[FOLLOWER, &[0; 12]].concat()).ok()?;
     let mut line = String::new();
     BufReader::new(stream.take(1024)).read_line(&mut line).ok()?;
@@ -89,7 +90,7 @@ pub fn for_followers(address: &str) -> Option<String> {
     Some(format!("{}:{port}", address.rsplit_once(':')?.0))
 }
 
-/// The answer to a protocol error. A follower also learns the port `replicate`, where it can connect.
+/// The answer to a protocol error. For a follower that connected to the client port, it names the `replicate` port.
 pub fn refusal(error: &ProtocolError, replicate: Option<u16>) -> String {
     match replicate.filter(|_| *error == ProtocolError::Follower) {
         Some(port) => format!("ERR Protocol error: {error}{NAMED_PORT}{port}"),
@@ -97,8 +98,8 @@ pub fn refusal(error: &ProtocolError, replicate: Option<u16>) -> String {
     }
 }
 
-/// Returns whether `host` is known to mean this machine, without name resolution. For other names, the first session
-/// detects it.
+/// Returns whether `host` refers to this machine, as far as that is known without name resolution. For other names, the
+/// first replication session detects it.
 fn is_own(host: &str, own: IpAddr) -> bool {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let is_local = |ip: IpAddr| ip == own || ip.is_loopback() && own.is_unspecified();

@@ -19,7 +19,7 @@ pub struct Listeners {
     tls: Option<(TcpListener, Arc<Tls>)>,
 }
 
-/// [`Listeners`] in the current runtime.
+/// [`Listeners`] registered with the current runtime.
 #[derive(Debug)]
 pub struct Accepting {
     plain: Option<tokio::net::TcpListener>,
@@ -96,7 +96,7 @@ impl Accepting {
         }
     }
 
-    /// Keeps a descriptor, to be closed when a connection can only be refused with one more.
+    /// Duplicates a descriptor as a reserve. Closing it later makes room to accept and refuse a connection.
     pub fn spare(&self) -> Option<OwnedFd> {
         let listener = self.plain.as_ref().or(self.tls.as_ref().map(|(listener, _)| listener));
         listener?.as_fd().try_clone_to_owned().ok()

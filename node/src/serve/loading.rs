@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::{Notify, Semaphore};
 
-/// Maximum number of threads that wait for figures of the store.
+/// Maximum number of threads that wait for the store's statistics.
 const FIGURES: usize = 8;
 
 /// State that these connections share.
@@ -33,7 +33,7 @@ pub struct Loading {
     order: Arc<Order>,
     /// Leader to follow once the store is open.
     leader: Arc<Mutex<Option<String>>>,
-    /// Passes the connections on when there is a store.
+    /// Signals that the store is ready, so that the connections are passed on.
     over: Drain,
 }
 
@@ -55,7 +55,7 @@ struct Order {
 }
 
 impl Loading {
-    /// For clients that authenticate with `secret`.
+    /// Creates the state for clients that authenticate with `secret`.
     pub fn new(secret: Option<Arc<Secret>>, clients: Arc<Clients>) -> Self {
         Self {
             part: None,
@@ -154,7 +154,7 @@ impl Loading {
             _ if (is(name, "REPLICAOF") || is(name, "SLAVEOF")) && arguments.len() == 3 => {
                 self.follow(arguments, replies);
             }
-            // Clients name themselves when they connect.
+            // Clients send this when they connect, so accept it without a store.
             _ if is(name, "CLIENT") && is(word, "SETNAME") && arguments.len() == 3 => {
                 match client_name(arguments.get(2)) {
                     Ok(name) => {
@@ -286,7 +286,7 @@ struct Session<'a> {
     replies: Replies,
     /// The connection closes after its answers.
     is_closing: bool,
-    /// Counted bytes of buffers.
+    /// Bytes of this connection's buffers that count towards the shared limit.
     counted: usize,
 }
 

@@ -16,14 +16,14 @@ const UNREAD_MAX: usize = 32 << 20;
 /// A published message.
 #[derive(Debug)]
 pub struct Message {
-    /// Channel and text as they are sent.
+    /// Channel and text, encoded for the wire.
     bytes: Vec<u8>,
     /// Size of all unread messages.
     unread: Arc<AtomicUsize>,
 }
 
 impl Message {
-    /// Creates a message, and adds its size to `unread` until no subscriber has to read it.
+    /// Creates a message. Its size counts towards `unread` until the last subscriber drops it.
     pub fn new(channel: &[u8], text: &[u8], unread: &Arc<AtomicUsize>) -> Self {
         let mut replies = Replies::new(usize::MAX);
         replies.bulk(channel);
@@ -43,15 +43,15 @@ impl Drop for Message {
 /// A message for a subscriber.
 #[derive(Debug)]
 pub struct Letter {
-    /// Channel or shard channel.
+    /// Kind of the subscription: channel or shard channel.
     pub kind: Kind,
-    /// The matching pattern, for a subscription to one.
+    /// The matching pattern, if the subscription is to a pattern.
     pub pattern: Option<Arc<[u8]>>,
     pub message: Arc<Message>,
 }
 
 impl Letter {
-    /// Estimated memory.
+    /// Estimated memory use in bytes.
     fn size(&self) -> usize {
         size_of::<Self>() + self.message.bytes.len()
     }
@@ -94,8 +94,8 @@ impl Mailbox {
         Self { client, queue: Mutex::default() }
     }
 
-    /// Adds a message. Disconnects the client instead if it has too many unread ones, or if it has some while memory
-    /// for those of all clients `is_full`.
+    /// Adds a message, or disconnects the client if it lags too far. The limit is `UNREAD_MAX` bytes, or only `KEPT`
+    /// bytes while the shared memory for messages `is_full`.
     pub fn push(&self, letter: Letter, is_full: bool) {
         let mut queue = self.queue.lock();
         if queue.is_closed {
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
     use crate::serve::channels::Channels;
 
-    /// A connection that nothing reads from.
+    /// Creates a mailbox for a client without a connection.
     fn mailbox(id: u64) -> Arc<Mailbox> {
         let address = ([127, 0, 0, 1], 0).into();
         let client = Client::new(id, (address, None), false, 0, true);

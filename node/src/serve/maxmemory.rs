@@ -1,7 +1,7 @@
-//! `maxmemory` and `maxmemory-policy`: the limit on the size of the served keys, and the keys that leave beyond it.
+//! `maxmemory` and `maxmemory-policy`: the size limit of the served keys, and the eviction policy.
 //!
-//! The table evicts keys by itself. The policy `noeviction`, and those for which no key may be evicted, refuse commands
-//! that need memory.
+//! The table evicts keys by itself. Commands that need memory are refused under `noeviction`, or when the policy finds
+//! no key to evict.
 
 use parking_lot::Mutex;
 use slotcask::{CaskTable, Eviction};
@@ -99,14 +99,14 @@ impl MaxMemory {
     }
 
     /// Applies the settings to the table of a new role. A table that was created as a cache keeps its own limits unless
-    /// there is another one.
+    /// `maxmemory` is set.
     pub fn begin(&self, table: &CaskTable) {
         if self.size() > 0 {
             self.apply(table, None);
         }
     }
 
-    /// `own` is the maximum size of the table without `maxmemory`.
+    /// Sets the table's limits. `own` is the maximum size to use if `maxmemory` is not set.
     fn apply(&self, table: &CaskTable, own: Option<u64>) {
         let (Policy(eviction), before) = (self.policy(), table.limits());
         let mut limits = before;

@@ -168,7 +168,7 @@ pub fn describe() {
     }
 }
 
-/// Counters by shard that keep growing when their source restarts at zero, as after a change of role.
+/// Per-shard counters that stay monotonic when their source restarts at zero, for example after a change of role.
 #[derive(Debug, Default)]
 pub struct Restarting(Mutex<HashMap<(&'static str, String), u64>>);
 

@@ -1,8 +1,8 @@
 //! `slotcask serve`: a store behind the Redis protocol.
 //!
-//! `listen` starts and stops the server. `connection` reads commands (`request`), runs them (`commands`) on the keys
-//! (`view`), and sends their answers (`reply`) in order (`outbox`). It sends the answer to a write when the write
-//! is durable (`commit`) and followers have it (`replicas`). Commands that may block run on the threads of `lanes`.
+//! `run` starts and stops the server. `connection` reads commands (`request`), runs them (`commands`) on the keys
+//! (`view`), and sends their answers (`reply`) in order (`outbox`). It sends the answer to a write when the write is
+//! durable (`sync_queue`) and followers have it (`replicas`). Commands that may block run on the threads of `lanes`.
 
 mod absent;
 mod answer_memory;

@@ -37,7 +37,7 @@ impl Notifications {
     /// Changes the setting.
     ///
     /// # Errors
-    /// If a class is unknown, or its events do not exist here, so that a client would wait for them in vain.
+    /// If a class is unknown, or this server never sends its events. A client would otherwise wait for them in vain.
     pub fn set(&self, events: &[u8]) -> Result<(), &'static str> {
         let mut all = 0;
         for letter in events {

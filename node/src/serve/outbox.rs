@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
-/// Joins small answers up to this size, to send them with one call.
+/// Small answers are joined up to this size, to be sent with one system call.
 const TOGETHER: usize = 16 << 10;
 
-/// The answer to a write, by its position in its batch.
+/// The byte range of a write's answer within its batch.
 #[derive(Debug)]
 pub struct Claim {
     pub begin: usize,
@@ -46,7 +46,7 @@ enum Entry {
 }
 
 impl Entry {
-    /// Estimated memory.
+    /// Estimated memory use in bytes.
     fn size(&self) -> usize {
         let own = size_of::<Self>();
         own + match self {
@@ -79,7 +79,7 @@ impl Outbox {
         self.sending.len() + self.queued
     }
 
-    /// Memory of the answers in `sending`, those included that were sent.
+    /// Memory of `sending`, including the part that was already sent.
     pub const fn sent_size(&self) -> usize {
         self.sending_size
     }
@@ -96,7 +96,7 @@ impl Outbox {
             self.sending = bytes;
             return;
         }
-        // They must wait for earlier answers anyway, so join them.
+        // These answers must wait for the earlier ones anyway, so append them to the last entry.
         if let Some(Entry::Ready(last) | Entry::Waits(Batch { bytes: last, .. })) =
             self.queue.back_mut()
             && last.len() + bytes.len() <= TOGETHER

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 /// A pause of the commands of all clients.
 #[derive(Debug)]
 pub struct Pause {
-    /// False if there is none, which is looked up for each command.
+    /// False if there is definitely no pause. Each command checks this flag first.
     may_be_on: AtomicBool,
     current: watch::Sender<Option<Current>>,
 }
@@ -17,7 +17,7 @@ pub struct Pause {
 #[derive(Debug, Clone, Copy)]
 struct Current {
     end: Instant,
-    /// Only commands that write or send messages have to wait, and scripts that may do so.
+    /// True if the pause applies only to commands that write or publish, and to scripts that may do so.
     is_for_writes: bool,
 }
 
@@ -28,7 +28,8 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// Begins a pause. If there is one, the later end counts, and so does a pause of all commands.
+    /// Begins a pause. If one is active, the two are merged: the later end wins, and a pause of all commands wins over
+    /// one of writes.
     pub fn begin(&self, end: Instant, is_for_writes: bool) {
         let new = Current { end, is_for_writes };
         self.current.send_modify(|current| {
@@ -56,7 +57,7 @@ impl Pause {
         let now = Instant::now();
         let current = self.current.borrow().filter(|current| current.end > now);
         if current.is_none() {
-            // Later commands need not look at the clock.
+            // Clear the expired pause, so that later commands need not read the clock.
             self.current.send_if_modified(|current| {
                 *current = current.filter(|current| current.end > now);
                 self.may_be_on.store(current.is_some(), Ordering::SeqCst);
@@ -66,7 +67,7 @@ impl Pause {
         current
     }
 
-    /// Returns whether a command has to wait. Those for administration never do, so that they can end the pause.
+    /// Returns whether a command has to wait. Administrative commands never do, so that they can end the pause.
     pub fn stops(&self, command: &Command) -> bool {
         self.current().is_some_and(|current| match current.is_for_writes {
             true => command.has_effects(),
@@ -86,7 +87,7 @@ impl Pause {
             let Some(current) = *changes.borrow_and_update() else { return };
             tokio::select! {
                 () = sleep_until(current.end) => return,
-                // The sender lives as long as this.
+                // Cannot fail: the sender lives as long as `self`.
                 _ = changes.changed() => {}
             }
         }

@@ -5,9 +5,9 @@ use std::path::Path;
 /// Bytes of memory.
 #[derive(Debug, Clone, Copy)]
 pub struct Memory {
-    /// Current size.
+    /// Current resident size.
     pub resident: u64,
-    /// Highest size so far.
+    /// Highest resident size so far.
     pub peak: u64,
 }
 
@@ -42,7 +42,7 @@ impl Space {
     }
 }
 
-/// Unit of times in `/proc`, on every processor that Rust runs Linux on.
+/// Clock ticks per second in `/proc`. The value is the same on all Linux targets of Rust.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Processor time of this process in seconds.

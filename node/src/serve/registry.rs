@@ -1,4 +1,4 @@
-//! The open connections, and which of them may be closed when a new client needs a place.
+//! The open connections, and which of them may be closed to admit a new client.
 
 use crate::serve::client::{Client, Ended};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 #[derive(Debug, Default)]
 pub struct Registry {
     clients: BTreeMap<u64, Arc<Client>>,
-    /// Ids of connections that began without trust: their TLS handshake or the secret was missing. Some may have it by
-    /// now.
+    /// Ids of connections that still had to complete a TLS handshake or authenticate when they were added. Some may
+    /// have done so since.
     strangers: BTreeSet<u64>,
 }
 
@@ -39,8 +39,8 @@ impl Registry {
         self.strangers.remove(&id);
     }
 
-    /// Closes the oldest connection that has not completed its TLS handshake or given the secret. Thousands of these
-    /// would otherwise keep others out until their timeout. Returns false if there is none.
+    /// Closes the oldest connection that has not completed its TLS handshake or authenticated. Otherwise thousands of
+    /// such connections could lock out other clients until they time out. Returns false if there is none.
     pub fn make_room(&mut self) -> bool {
         while let Some(id) = self.strangers.pop_first() {
             if let Some(client) = self.clients.get(&id)

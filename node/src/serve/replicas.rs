@@ -85,8 +85,8 @@ impl Pending {
         Self { replicas: replicas.clone(), writes, wait }
     }
 
-    /// Completes when enough followers have all writes, at the timeout, or when the server stops and too few followers
-    /// are connected. Returns the answers whose writes too few followers have, each with its error.
+    /// Completes when enough followers have confirmed all writes, at the timeout, or when the server stops with too few
+    /// followers connected. Returns the index and the error of each answer whose write lacks confirmations.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Vec<(usize, Error)>> {
         self.wait.as_mut().poll(context).map(|confirmed| {
             let writes = if confirmed { &[][..] } else { &self.writes };
@@ -157,7 +157,7 @@ impl Count {
     pub fn hurry(&mut self) {
         let wait = std::mem::replace(&mut self.wait, Box::pin(std::future::ready(())));
         self.wait = Box::pin(async {
-            // Count the followers in both cases.
+            // The followers are counted whether or not the wait times out.
             let _ = tokio::time::timeout(HALF_CLOSED, wait).await;
         });
     }

@@ -13,7 +13,7 @@ pub fn gather(part: &Role, counters: &Restarting) {
     let is_leading = matches!(part, Role::Leads { .. });
     gauge!("slotcask_replication_leading").set(f64::from(u8::from(is_leading)));
     if is_leading {
-        // The highest lag, for alarms. `slotcask status` has that of each follower.
+        // Export only the highest lag, for alerts. `slotcask status` shows the lag of each follower.
         let lag = status.followers.iter().map(|follower| follower.lag_records).max().unwrap_or(0);
         gauge!("slotcask_replication_followers_lag_records").set(lag as f64);
         return;

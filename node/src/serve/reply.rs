@@ -18,7 +18,7 @@ pub struct Replies {
     pub resp3: bool,
     /// Memory that these answers share with others, if it is limited.
     buffers: Option<Buffers>,
-    /// Bytes of `buffers` that are taken.
+    /// Bytes that these answers have reserved in `buffers`.
     counted: usize,
     /// The current answer may not exceed the limit of `buffers`.
     is_limited: bool,
@@ -29,10 +29,10 @@ pub struct Replies {
 /// Maximum bytes of a line with a number.
 const LINE: usize = 32;
 
-/// Own encoder, because that of `redis-protocol` 6.0.0 reserves room by a floating-point logarithm, and adds a NUL byte
-/// to integers such as 999,999,999,999,999.
+/// A custom encoder is used because `redis-protocol` 6.0.0 sizes integers with a floating-point logarithm, and so adds
+/// a NUL byte to numbers such as 999,999,999,999,999.
 impl Replies {
-    /// Begins without answers. `max` is the maximum length of an answer.
+    /// Creates an empty buffer. `max` is the maximum length of an answer.
     pub fn new(max: usize) -> Self {
         Self {
             bytes: BytesMut::new(),
@@ -61,7 +61,8 @@ impl Replies {
         self.lacking = 0;
     }
 
-    /// Omits parts of the current answer for which there is no memory.
+    /// Makes the current answer subject to the memory limit. Parts that do not fit are omitted, and reported by
+    /// `needed`.
     pub const fn limit(&mut self) {
         self.is_limited = true;
     }
@@ -71,7 +72,7 @@ impl Replies {
         (self.lacking > 0).then(|| self.answer_len() + self.lacking)
     }
 
-    /// Removes all bytes from `len` on: a part of the current answer.
+    /// Truncates the buffer to `len` bytes, which removes the end of the current answer.
     pub fn truncate(&mut self, len: usize) {
         self.bytes.truncate(len);
     }
@@ -81,7 +82,7 @@ impl Replies {
         if self.counted > 0 { self.free() } else { self.bytes.truncate(self.begin) }
     }
 
-    /// The same, and frees the memory that it took.
+    /// Removes the current answer, and frees its memory.
     pub fn free(&mut self) {
         self.bytes = BytesMut::from(&self.bytes[..self.begin]);
         if let Some(buffers) = &self.buffers {
@@ -110,32 +111,32 @@ impl Replies {
         self.is_too_long
     }
 
-    /// `OK`.
+    /// Writes `OK`.
     pub fn ok(&mut self) {
         self.bytes.extend_from_slice(b"+OK\r\n");
     }
 
-    /// A simple string.
+    /// Writes a simple string.
     pub fn simple(&mut self, text: &str) {
         self.line(b'+', text);
     }
 
-    /// An error. Replaces control characters, because a line end would end the answer.
+    /// Writes an error. Control characters are replaced, because a line end would end the answer.
     pub fn error(&mut self, text: &str) {
         self.line(b'-', &text.replace(|c: char| c.is_control(), " "));
     }
 
-    /// A number.
+    /// Writes an integer.
     pub fn integer(&mut self, number: i64) {
         self.number(':', number);
     }
 
-    /// A count.
+    /// Writes a count as an integer.
     pub fn count(&mut self, number: u64) {
         self.integer(i64::try_from(number).unwrap_or(i64::MAX));
     }
 
-    /// Bytes.
+    /// Writes a bulk string.
     pub fn bulk(&mut self, bytes: &[u8]) {
         if self.answer_len() + self.lacking + bytes.len() > self.max {
             self.is_too_long = true;
@@ -149,7 +150,7 @@ impl Replies {
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    /// Verbatim text; a bulk string in version 2.
+    /// Writes a verbatim string, or a bulk string in RESP2.
     pub fn text(&mut self, text: &str) {
         if self.resp3 {
             self.number('=', text.len() + 4);
@@ -161,17 +162,17 @@ impl Replies {
         }
     }
 
-    /// A null value.
+    /// Writes a null value.
     pub fn null(&mut self) {
         self.bytes.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"$-1\r\n" });
     }
 
-    /// A null value in place of an array.
+    /// Writes a null array.
     pub fn null_array(&mut self) {
         self.bytes.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
-    /// Bytes, or a null value.
+    /// Writes a bulk string, or a null value for `None`.
     pub fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
         match bytes {
             Some(bytes) => self.bulk(bytes),
@@ -179,22 +180,22 @@ impl Replies {
         }
     }
 
-    /// The head of an array. `len` elements must follow.
+    /// Writes the header of an array. `len` elements must follow.
     pub fn array(&mut self, len: usize) {
         self.number('*', len);
     }
 
-    /// The head of a map. `len` keys must follow, each with its value. In version 2 an array.
+    /// Writes the header of a map, or of an array in RESP2. `len` keys must follow, each with its value.
     pub fn map(&mut self, len: usize) {
         if self.resp3 { self.number('%', len) } else { self.number('*', 2 * len) }
     }
 
-    /// The head of a set. In version 2 an array.
+    /// Writes the header of a set, or of an array in RESP2.
     pub fn set(&mut self, len: usize) {
         self.number(if self.resp3 { '~' } else { '*' }, len);
     }
 
-    /// The head of a push, for events of subscriptions. In version 2 an array.
+    /// Writes the header of a push message for subscribers, or of an array in RESP2.
     pub fn push(&mut self, len: usize) {
         self.number(if self.resp3 { '>' } else { '*' }, len);
     }
@@ -214,7 +215,7 @@ impl Replies {
         self.bytes.extend_from_slice(&line[..LINE - left]);
     }
 
-    /// Takes memory for a part of the answer. Returns false if there is none.
+    /// Reserves memory for a part of the answer. Returns false if none is available.
     fn reserve(&mut self, size: usize) -> bool {
         let all = self.bytes.len() + size;
         let has_room = self.lacking == 0
@@ -241,7 +242,7 @@ impl Replies {
         self.bytes.len()
     }
 
-    /// Adds the memory of the written answers to that of a connection, which takes them.
+    /// Transfers the memory accounting of the written answers to the connection that takes them.
     pub fn pass_count(&mut self, counted: &mut usize) {
         *counted += std::mem::take(&mut self.counted);
     }

@@ -1,8 +1,8 @@
 //! Parser for the commands of a client.
 //!
 //! A command is an array of bulk strings, or a line of words. The decoder of `redis-protocol` is unsuitable, because it
-//! accepts any value: it recurses into arrays, starts again after each read, and has no limits. This parser continues
-//! after each read, and refuses an excessive length before it allocates memory.
+//! accepts any value: it recurses into arrays, restarts from the beginning after each read, and has no limits. This
+//! parser continues after each read, and refuses an excessive length before it allocates memory.
 
 use crate::serve::words::split_words;
 use thiserror::Error;
@@ -38,7 +38,7 @@ pub enum ProtocolError {
     /// The number of arguments is over the limit.
     #[error("invalid multibulk length: a command has at most {max} arguments (--arguments-max)")]
     Arguments {
-        /// The limit.
+        /// Maximum number of arguments.
         max: usize,
     },
     /// The number of arguments is too high before authentication.
@@ -56,7 +56,7 @@ pub enum ProtocolError {
     /// The arguments are too long, alone or together.
     #[error("invalid bulk length: a command has at most {max} bytes (--request-max)")]
     Size {
-        /// The limit.
+        /// Maximum bytes of a command.
         max: usize,
     },
     /// A line is too long.
@@ -101,7 +101,7 @@ pub struct Arguments<'a> {
 }
 
 impl<'a> Arguments<'a> {
-    /// The arguments at these places of `bytes`.
+    /// Creates arguments from ranges of `bytes`.
     pub const fn new(bytes: &'a [u8], places: &'a [(usize, usize)]) -> Self {
         Self { bytes, places }
     }
@@ -234,7 +234,7 @@ impl Reader {
 }
 
 /// Parses the number from `at` to the end of its line. Returns it with the position of the next line, `Some(None)` if
-/// the line is incomplete, and `None` if it is no number.
+/// the line is incomplete, and `None` if the line is not a number.
 fn number(bytes: &[u8], at: usize) -> Option<Option<(i64, usize)>> {
     let (negative, mut place) = match bytes.get(at) {
         Some(b'-') => (true, at + 1),

@@ -1,5 +1,5 @@
-//! The role of the server: leader or follower. Connections end when it changes, or when a follower's copy is replaced,
-//! and most of them continue in the next role.
+//! The role of the server: leader or follower. A role ends when the server changes it, or when a follower's copy is
+//! replaced. Most connections then continue in the next role.
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
@@ -42,7 +42,7 @@ pub enum Role {
     Leads {
         store: Store,
         leader: Option<Arc<Leader>>,
-        /// Address for clients of the server that it followed before it was promoted.
+        /// Client address of the leader that this server followed before its promotion.
         former: Option<String>,
         /// Reason why the last request to hand over failed.
         trouble: Arc<Mutex<Option<String>>>,
@@ -52,9 +52,10 @@ pub enum Role {
         follower: Arc<Follower>,
         address: String,
         leader: Option<Arc<Leader>>,
-        /// Address for followers of the copy.
+        /// Address on which this copy accepts its own followers.
         replicate: Option<SocketAddr>,
-        /// Its other followers when it was handed over to its current leader; `None` if it did not lead.
+        /// The other followers that this server had when it handed over to its current leader; `None` if it did not
+        /// lead.
         left: Option<Vec<Replica>>,
         /// Reason why the last promotion failed.
         trouble: Option<String>,
@@ -72,7 +73,7 @@ struct Means<'a> {
     wait: Duration,
 }
 
-/// Before a promotion, a sibling that sends nothing for this time counts as unreachable.
+/// Before a promotion, another follower that sends nothing for this time counts as unreachable.
 const SIBLING_WITHIN: Duration = Duration::from_secs(5);
 
 /// Maximum time for followers to reconnect after a restart of their leader, including the longest pause between two
@@ -93,7 +94,7 @@ impl Role {
         Means { args, replicate: args.replicate, secret, wait }.begin(follow)
     }
 
-    /// Lets followers follow the copy in `store`.
+    /// Starts accepting followers for the copy in `store`.
     ///
     /// # Errors
     /// If the address cannot be used.
@@ -225,7 +226,7 @@ impl Role {
 impl Means<'_> {
     fn options(&self) -> Options {
         let options = Options::new().durability(Durability::Buffered).lock_timeout(self.wait);
-        // Keep old log while followers reconnect, so that interrupted copies can continue.
+        // Keep log history long enough for followers to reconnect, so that interrupted copies can resume.
         let history = if self.replicate.is_some() { HISTORY_TIME } else { Duration::ZERO };
         options.value_cache(self.args.value_cache).history_time(history)
     }
@@ -268,7 +269,7 @@ impl Means<'_> {
     }
 
     fn lead(&self, store: Store, former: Option<String>) -> Result<Role, Failure> {
-        // Otherwise values would expire from the first write on.
+        // Begin the epoch now. Otherwise expired values would be removed only after the first write.
         if let Err(error) = store.begin_epoch() {
             tracing::warn!(%error, "expired values are removed after the first write");
         }
@@ -315,7 +316,7 @@ impl Means<'_> {
 /// Promotes the closed copy in `dir`. First fetches missing records from `siblings`.
 ///
 /// # Errors
-/// Errors of the store; also an error if a sibling does not send its records.
+/// Errors of the store, or a sibling that does not send its records.
 pub fn promote_directory(
     dir: &Path,
     options: Options,

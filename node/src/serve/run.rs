@@ -44,7 +44,7 @@ use tokio::runtime::Runtime;
 pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let secret = Secret::find(args.secret_file.as_deref())?;
     let tls = Tls::find(args)?;
-    // Certificates of clients do as well as a secret.
+    // Client certificates count as authentication, like a secret.
     let tls_listen =
         args.tls_listen.filter(|_| !tls.as_ref().is_some_and(|tls| tls.knows_clients()));
     let open = [args.listen, tls_listen, args.replicate];
@@ -87,7 +87,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     Box::leak(Box::new(Arc::clone(&clients)));
     let loading = Loading::new(secret.clone(), Arc::clone(&clients));
     let mut door = Door { runtime, listener: &listeners, loading, signals: &mut signals };
-    // A member that starts knows no leader yet, and must not look like one to clients.
+    // A starting member knows no leader yet. Report an unknown one, so that clients do not take this member for the
+    // leader.
     let unknown = member.as_ref().map(|_| "?:0");
     door.loading.will_follow(args.leader_addr.as_deref().or(unknown));
     let begin = || match &member {
@@ -131,7 +132,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     }
                 }
                 if let Some(page) = &page {
-                    // With the followers of a copy.
+                    // Update the role, which now includes the listener for the copy's own followers.
                     page.play(&part);
                 }
                 lasting.clients.maxmemory.begin(&table);
@@ -180,13 +181,13 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     ended.map(|()| Exit::Done)
 }
 
-/// Returns `address` with its port. The server listens there for followers once it has a store. Checked now to report
+/// Resolves the port of the replication address. The server listens there only once it has a store; binding now reports
 /// errors early.
 fn port_for_followers(address: SocketAddr, wait: Duration) -> Result<SocketAddr, Failure> {
     let bound = bind(address, "--replicate", wait)?.local_addr();
     let reserved = bound.and_then(|bound| {
         if address.port() == 0 {
-            // A socket that does not listen keeps the system from giving the port to others.
+            // A bound socket that does not listen reserves the port.
             let socket = Socket::new(Domain::for_address(bound), Type::STREAM, None)?;
             socket.set_reuse_address(true)?;
             socket.bind(&bound.into())?;
@@ -215,7 +216,7 @@ struct Lasting {
     backups: Backups,
     clients: Arc<Clients>,
     figures: Arc<Figures>,
-    /// The member of a cluster that the server is.
+    /// Set if the server is a member of a cluster.
     member: Option<Arc<Member>>,
 }
 
@@ -307,7 +308,7 @@ fn open_page(
     Ok(page)
 }
 
-/// Prints the address for clients in the first line, so that a caller of port 0 can read the port.
+/// Prints the client address in the first line, so that a caller that asked for port 0 can read the actual port.
 fn say_where(
     args: &ServeArgs,
     part: &Role,
@@ -381,9 +382,9 @@ async fn serve(
     drop(listener);
     server.end_connections(match turn {
         NextRole::End | NextRole::EndNow => Ending::Exit,
-        // Clients must look for the new leader.
+        // Close the connections, so that clients look for the new leader.
         NextRole::Follow(_) | NextRole::HandOver { .. } => Ending::Demote,
-        // The copy can still be read, and after a promotion also written to.
+        // Keep the connections: the copy stays readable, and a promotion makes it writable.
         NextRole::Renew | NextRole::Lead(_) => Ending::Renew,
     });
     tokio::select! {

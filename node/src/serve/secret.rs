@@ -13,7 +13,7 @@ pub const VARIABLE: &str = "SLOTCASK_SECRET";
 /// Maximum bytes of a secret.
 const LEN_MAX: usize = 512;
 
-/// Padded with zeros, so that the time of a comparison does not depend on the length.
+/// The secret. It is padded with zeros, so that the time of a comparison does not depend on its length.
 pub struct Secret {
     bytes: [u8; LEN_MAX],
     len: usize,
@@ -75,7 +75,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Returns the secret for replication, which is the same.
+/// Converts the clients' secret for use in replication, which shares it.
 ///
 /// # Errors
 /// If the secret is too short for replication.

@@ -23,10 +23,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// Percentage of the log above which writes may have to wait for room.
+/// Log usage in percent above which writes may have to wait for room.
 const BACKPRESSURE_FROM: u64 = 75;
 
-/// A disk counts as full in the log until it has had room for this time.
+/// A full disk is logged as recovered only after it has had room for this time.
 const ROOM_FOR: Duration = Duration::from_secs(10);
 
 /// A running server.
@@ -40,9 +40,9 @@ pub struct Server {
     pub secret: Option<Arc<Secret>>,
     /// The served keys.
     pub keyspace: Keyspace,
-    /// Role of the server. A member of a cluster has a role without followers.
+    /// Role of the server. A cluster member always has the leader role, without followers.
     pub part: Role,
-    /// The member of a cluster that the server is.
+    /// Set if the server is a member of a cluster.
     pub cluster: Option<Arc<Member>>,
     /// Backups requested by clients.
     pub backups: Backups,
@@ -58,11 +58,11 @@ pub struct Server {
     pub clients: Arc<Clients>,
     /// Connections in this role.
     pub connections: Connections,
-    /// Counters.
+    /// Counters for `INFO` and metrics.
     pub figures: Arc<Figures>,
     /// Random id of this run.
     pub run_id: String,
-    /// Number of received bytes from which on writes may have to wait for room in the log.
+    /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
     pub backpressure_from: AtomicU64,
     /// The next role.
     pub turn: Mutex<NextRole>,
@@ -85,7 +85,8 @@ impl Server {
         self.keyspace.store().accepted(shard).ok().map(|ticket| (shard, ticket.sequence()))
     }
 
-    /// Returns whether the keys exceed `maxmemory` and none may be evicted. Followers do as their leader does.
+    /// Returns whether the keys exceed `maxmemory` and none may be evicted. Always false on followers, which apply
+    /// their leader's writes.
     pub fn is_out_of_memory(&self) -> bool {
         matches!(self.part, Role::Leads { .. })
             && self.clients.maxmemory.is_exceeded(self.keyspace.table())
@@ -95,7 +96,7 @@ impl Server {
     pub fn removed(&self) -> [u64; 2] {
         let shards = self.keyspace.store().stats().map_or(Vec::new(), |stats| stats.shards);
         let sum = |count: fn(&ShardStats) -> u64| shards.iter().map(count).sum();
-        // In a cluster, entries of the leader remove them.
+        // In a cluster, expired values are removed by the leader's entries, and counted there.
         let by_entries = self.cluster.as_ref().and_then(|member| member.status());
         [
             by_entries.map_or_else(|| sum(|shard| shard.expired), |status| status.expired),
@@ -134,7 +135,8 @@ impl Server {
         }
     }
 
-    /// Returns whether the disk has no room for writes to a shard. A follower that lacks only spare room keeps up.
+    /// Returns whether the disk has no room for writes to a shard. A follower that only lacks its reserve still keeps
+    /// up, and does not count as full.
     pub fn is_full(&self, shard: &ShardStats) -> bool {
         match &self.part {
             Role::Follows { follower, .. } => follower.status().is_full,
@@ -144,7 +146,7 @@ impl Server {
 
     /// Logs when the disk becomes full, and when it has room again. `seen` is the last time at which it was full.
     fn log_full_disk(&self, shards: &[ShardStats], seen: &mut Option<Instant>) {
-        // A follower logs the records that it cannot write.
+        // A follower already logs the records that it cannot write.
         if matches!(self.part, Role::Follows { .. }) {
             return;
         }
@@ -198,8 +200,8 @@ impl Server {
                         .saturating_sub(shard.log_bytes),
                     _ => 0,
                 });
-                // Until the next check, clients may fill half of the room, because records are larger than their
-                // commands.
+                // Until the next check, allow clients to send only half of the free room, because records are larger
+                // than their commands.
                 let received = self.figures.received_bytes.load(Ordering::Relaxed);
                 let from = received + room.min().unwrap_or(0) / 2;
                 self.backpressure_from

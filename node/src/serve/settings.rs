@@ -12,11 +12,11 @@ use std::time::Duration;
 pub struct Settings {
     /// Maximum size of the keys at the start; 0 for no limit.
     pub maxmemory: u64,
-    /// The policy beyond it.
+    /// Eviction policy at the start.
     pub maxmemory_policy: Policy,
     /// Maximum number of connections.
     pub clients_max: usize,
-    /// Ports for connections without TLS and with it; 0: none.
+    /// The plain port and the TLS port; 0 if disabled.
     pub ports: [u16; 2],
     /// The server has a port for etcd's API.
     pub has_etcd: bool,
@@ -28,7 +28,7 @@ pub struct Settings {
     pub answer_max: usize,
     /// Maximum bytes of unread answers for a client.
     pub answers_max: usize,
-    /// Maximum bytes of all buffers, without the memory that each connection has in any case.
+    /// Maximum bytes of all buffers, excluding the base allowance of each connection.
     pub buffers_max: usize,
     /// Maximum time of a script.
     pub script_time: Duration,
@@ -70,7 +70,7 @@ impl Settings {
         }
     }
 
-    /// Lists the settings that cannot change under the names of Redis.
+    /// Lists the read-only settings under their Redis names.
     pub fn as_redis_names(&self, address: SocketAddr) -> Vec<(&'static str, String)> {
         vec![
             ("appendfsync", "always".to_owned()),

@@ -10,10 +10,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// Names of the settings.
 pub const SETTINGS: [&str; 2] = ["slowlog-log-slower-than", "slowlog-max-len"];
 
-/// Maximum number of arguments of an entry, including a note about the others.
+/// Maximum number of arguments in an entry, including the note about omitted ones.
 const ARGUMENTS_MAX: usize = 32;
 
-/// Maximum bytes of an argument, without the note about the others.
+/// Maximum bytes of an argument, excluding the note about omitted bytes.
 const ARGUMENT_MAX: usize = 128;
 
 /// A slow command.
@@ -59,7 +59,7 @@ fn cut(word: &[u8]) -> Vec<u8> {
 /// Slow commands, and the settings for them.
 #[derive(Debug)]
 pub struct SlowLog {
-    /// Number of microseconds from which on a command is slow. Negative: no command is.
+    /// Threshold in microseconds at which a command counts as slow. A negative value disables the log.
     slow_us: AtomicI64,
     /// Maximum number of entries.
     len_max: AtomicUsize,
@@ -111,7 +111,7 @@ impl SlowLog {
         self.len_max.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a command is slow that took this time.
+    /// Returns whether a command with this duration counts as slow.
     pub fn is_slow(&self, took: Duration) -> bool {
         let slow_us = self.slow_us.load(Ordering::Relaxed);
         slow_us >= 0 && took >= Duration::from_micros(slow_us.cast_unsigned())

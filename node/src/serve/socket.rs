@@ -10,22 +10,22 @@ use std::time::{Duration, Instant};
 /// Maximum number of connections that wait to be accepted. `net.core.somaxconn` may lower it.
 const BACKLOG: i32 = 4096;
 
-/// Maximum bytes that the system buffers before it sends them.
+/// Maximum unsent bytes in the kernel's buffer of a socket.
 const UNSENT_MAX: u32 = 256 << 10;
 
-/// The system probes a silent client after this time.
+/// Idle time before TCP keepalive probes begin.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_RETRIES: u32 = 3;
 
-/// Maximum time for a client that still sends to read its last answers.
+/// Maximum wait on close for a client that is still sending, so that it can read its last answers.
 pub const LINGER: Duration = Duration::from_millis(500);
 
 /// Interval between two attempts to listen.
 const BIND_AGAIN: Duration = Duration::from_millis(10);
 
-/// Listens on `address`. `option` is the name of its option, for errors. Waits up to `wait` for a server that is ending
-/// to free the address, as for its store.
+/// Listens on `address`. `option` names the command-line option, for errors. If a stopping server still has the
+/// address, waits up to `wait` for it.
 ///
 /// # Errors
 /// If the address cannot be used.
@@ -64,8 +64,8 @@ pub fn bind(address: SocketAddr, option: &str, wait: Duration) -> Result<TcpList
     })
 }
 
-/// Limits the answers that the system buffers. It reports progress only when much of its buffer is free, so with a
-/// large one a slow client would look like one that reads nothing.
+/// Limits the unsent bytes that the kernel buffers. The kernel reports a socket as writable only when much of its
+/// buffer is free, so with a large buffer a slow client would look like one that reads nothing.
 ///
 /// # Errors
 /// If the system does not support this limit.
@@ -73,8 +73,8 @@ pub fn limit_unsent(socket: &SockRef<'_>) -> std::io::Result<()> {
     socket.set_tcp_notsent_lowat(UNSENT_MAX)
 }
 
-/// Lets the system close the connection when the client has disappeared. `unsent` is the maximum time without an
-/// acknowledgement or without room at the client; zero uses the system's default.
+/// Makes the kernel close the connection when the client has disappeared. `unsent` is the maximum time that data may
+/// stay unacknowledged or blocked by the client; zero uses the kernel's default.
 pub fn notice_loss(socket: &SockRef<'_>, unsent: Duration) {
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER);
     let keepalive = keepalive.with_interval(KEEPALIVE_INTERVAL).with_retries(KEEPALIVE_RETRIES);
@@ -88,8 +88,8 @@ pub fn notice_loss(socket: &SockRef<'_>, unsent: Duration) {
 /// Descriptors that the store may open later, in addition to a quarter of the limit for data files.
 const STORE_MORE: usize = 16;
 
-/// Returns `wanted`, or a lower number if the limit on descriptors requires it. At least half of the descriptors are for
-/// the store. `connected` is the number of connections that are open already.
+/// Returns `wanted`, or less if the descriptor limit requires it. At least half of the descriptors are reserved for the
+/// store. `connected` is the number of connections that are already open.
 pub fn clients_max(wanted: usize, connected: usize) -> usize {
     let Some(limit) = getrlimit(Resource::Nofile).current else { return wanted };
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);

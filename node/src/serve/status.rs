@@ -95,7 +95,7 @@ fn leaderless(status: &FollowerStatus) -> Option<String> {
     })
 }
 
-/// Progress of the copies that followers are getting.
+/// Progress of the full copies that are being sent to followers.
 fn sent(leader: &Leader) -> Option<Progress> {
     let images = leader.images();
     let elapsed = images.iter().map(|image| image.elapsed).max()?;
@@ -205,7 +205,8 @@ const fn state(state: FollowerState) -> State {
     }
 }
 
-/// Number of missing records, and whether it is a lower bound. `None` if nothing was missing in an old report.
+/// Returns the number of missing records, and whether it is only a lower bound. The number is `None` if it would be
+/// zero but the leader's last report is stale.
 fn missing(shards: &[FollowerShard]) -> (Option<u64>, bool) {
     let is_exact = |shard: &FollowerShard| shard.is_end_known && shard.is_end_exact;
     let is_new = |shard: &FollowerShard| {

@@ -1,4 +1,4 @@
-//! The connection to a client, with TLS or without. Without it, each call goes to the socket.
+//! The connection to a client, with or without TLS. Without TLS, each call goes directly to the socket.
 
 use crate::serve::socket::LINGER;
 use socket2::SockRef;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-/// A connection.
+/// A plain or TLS connection.
 #[derive(Debug)]
 pub enum Stream {
     Plain(TcpStream),
@@ -30,7 +30,7 @@ impl Stream {
         self.socket().poll_write_ready(context)
     }
 
-    /// Sends a part of `bytes`, and returns its length. Without `bytes`, sends those that TLS has kept.
+    /// Sends a part of `bytes`, and returns its length. If `bytes` is empty, flushes the TLS buffer instead.
     ///
     /// # Errors
     /// `WouldBlock` if the socket has no room, and errors of the socket.
@@ -44,7 +44,7 @@ impl Stream {
         }
     }
 
-    /// Returns whether the socket has all written bytes. TLS keeps encrypted ones for which it had no room.
+    /// Returns whether all written bytes have reached the socket. TLS buffers encrypted bytes while the socket is full.
     pub fn is_flushed(&self) -> bool {
         match self {
             Self::Plain(_) => true,
@@ -52,13 +52,14 @@ impl Stream {
         }
     }
 
-    /// Closes the connection after the client has received all answers. Closing a socket with unread input resets the
-    /// connection, and answers on their way could be lost.
+    /// Closes the connection after the client has received all answers. Closing a socket with unread input would reset
+    /// the connection, and answers in flight could be lost.
     pub async fn close(self) {
         let mut socket = match self {
             Self::Plain(socket) => socket,
             Self::Tls(mut stream) => {
-                // Tells the client that no answer is missing. It may have closed the connection already.
+                // Send TLS `close_notify`, so that the client knows that no answer is missing. It may have disconnected
+                // already.
                 let _ = now(|context| Pin::new(&mut stream).poll_shutdown(context));
                 stream.into_inner().0
             }
@@ -82,7 +83,8 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
             Self::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
-                // Many clients close the socket without saying so in TLS. An incomplete command does not run anyway.
+                // Many clients close the socket without a TLS `close_notify`. That is safe, because an incomplete
+                // command never runs.
                 Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                     Poll::Ready(Ok(()))
                 }
@@ -92,7 +94,7 @@ impl AsyncRead for Stream {
     }
 }
 
-/// Does what is possible at once. Wait with [`Stream::poll_write_ready`] for more.
+/// Polls once without waiting. After `WouldBlock`, wait with [`Stream::poll_write_ready`].
 fn now<T>(poll: impl FnOnce(&mut Context<'_>) -> Poll<io::Result<T>>) -> io::Result<T> {
     match poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,

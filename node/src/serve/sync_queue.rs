@@ -1,9 +1,9 @@
 //! Makes accepted writes durable. Connections that wait at the same time share a sync.
 //!
-//! Each shard has a thread, which works in rounds: it takes the waiting connections, syncs everything that the shard
-//! has accepted, and wakes them. Before a round, other connections may run their commands, so that one sync serves more
-//! writes. Redis does the same with one sync in each turn of its loop. Waits for followers begin after the sync and
-//! need no thread, so they do not delay it.
+//! Each shard has a thread that works in rounds: it takes the waiting connections, syncs all writes that the shard has
+//! accepted, and wakes the connections. Before a round, other connections get time to run their commands, so that one
+//! sync covers more writes. Redis likewise syncs once per turn of its event loop. Waits for followers need no thread,
+//! so they do not delay a sync.
 
 use crate::serve::keyspace::Touched;
 use parking_lot::{Condvar, Mutex};
@@ -14,9 +14,9 @@ use std::thread::JoinHandle;
 use tokio::runtime::Handle;
 use tokio::task::yield_now;
 
-/// Number of times that other tasks may run before a sync begins. In the first turn, connections run the commands that
-/// they have received; in the second, those that arrived during the first. Few tasks run in a turn, so a busy server
-/// does not delay syncs.
+/// Number of times to yield to other tasks before a sync begins. In the first turn, connections run the commands that
+/// they have received; in the second, those that arrived during the first. Only a few tasks run per turn, so a busy
+/// server does not delay syncs.
 const TURNS: usize = 2;
 
 /// The threads that sync, and the connections that wait for them.
@@ -56,7 +56,7 @@ struct SyncsState {
 }
 
 impl Syncs {
-    /// Waits for `shards` shards.
+    /// Creates the state for syncs of this number of shards.
     pub fn new(shards: usize) -> Self {
         Self { state: Mutex::new(SyncsState { left: shards, failed: Vec::new(), waker: None }) }
     }
@@ -159,7 +159,8 @@ impl Queue {
     fn run(&self, store: &Store, shard: u32, runtime: &Handle) {
         while let Some(waiting) = self.take() {
             let outcome = store.accepted(shard).and_then(slotcask::Ticket::wait).map_err(Arc::new);
-            // Wake all from a task of the runtime. Another thread would have to lock the runtime for each of them.
+            // Wake the connections from a task of the runtime. From this thread, each wakeup would have to lock the
+            // runtime.
             runtime.spawn(async move {
                 for syncs in &waiting {
                     syncs.synced(shard, &outcome);

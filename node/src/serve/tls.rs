@@ -1,4 +1,4 @@
-//! Certificate and key for clients with TLS. SIGHUP reads them again.
+//! Certificate and key for TLS clients. SIGHUP reloads them.
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
@@ -28,11 +28,11 @@ pub enum AuthClients {
 struct Files {
     certificate: PemFile,
     key: PemFile,
-    /// Authorities for clients, and whether clients may have no certificate.
+    /// CA certificates for verifying clients, and whether a client certificate is optional.
     clients: Option<(PemFile, bool)>,
 }
 
-/// Settings for new connections, and the end of the certificate as in [`Tls::expires`].
+/// Settings for new connections, and the certificate's expiry time as in [`Tls::expires`].
 type Loaded = (Arc<ServerConfig>, Option<u64>);
 
 /// Settings of TLS connections.
@@ -108,12 +108,12 @@ impl Tls {
         Arc::clone(&self.current.read().0)
     }
 
-    /// Returns whether every client has shown a certificate.
+    /// Returns whether client certificates are required.
     pub const fn knows_clients(&self) -> bool {
         matches!(self.files.clients, Some((_, false)))
     }
 
-    /// End of the certificate in seconds since 1970, if it is known.
+    /// Expiry time of the certificate in seconds since 1970, if it is known.
     pub fn expires(&self) -> Option<u64> {
         self.current.read().1
     }
@@ -190,7 +190,7 @@ impl Files {
         Ok((Arc::new(config), expires))
     }
 
-    /// Returns the end of `certificate`. Warns if it is not valid now, because clients will refuse it.
+    /// Returns the expiry time of `certificate`. Warns if it is not valid now, because clients will refuse it.
     fn end_of(&self, certificate: &CertificateDer<'_>) -> Option<u64> {
         let [begin, end] = validity(certificate)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();

@@ -1,9 +1,9 @@
-//! The keys as a command sees them: with its own writes, which take effect at the commit.
+//! A command's view of the keys, including its own uncommitted writes.
 //!
-//! A command reads and writes through its [`View`], and changes nothing. Its [`Evaluation`] collects what it read and
-//! will write. [`View::commit`] compares the reads and applies all writes together; if another writer was faster, it
-//! writes nothing, and the command runs again. The commands of a transaction or script share one evaluation. Only
-//! [`View::put_last`] may write before the commit.
+//! A command reads and writes through its [`View`], which only records the reads and writes in an [`Evaluation`].
+//! [`View::commit`] validates the reads and applies all writes together. If another writer has changed a key that was
+//! read, nothing is written and the command runs again. The commands of a transaction or script share one evaluation.
+//! Only [`View::put_last`] may write before the commit.
 
 mod listing;
 mod marks;
@@ -16,45 +16,46 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What commands have read and will write.
+/// The reads and pending writes of a command, transaction or script.
 #[derive(Default)]
 pub struct Evaluation {
-    /// Shards of puts that took effect at once.
+    /// Shards that `put_last` has already written to.
     written: Touched,
     /// Reads and writes by shard.
     parts: Vec<Part>,
-    /// All keys are removed before the writes. Has the keys that were written after that.
+    /// `Some` if all keys are cleared before the writes. It holds the keys written after the clear.
     cleared: Cleared,
-    /// `parts` and `cleared` as they were before each removal of all keys, for [`View::undo`].
+    /// `parts` and `cleared` as they were before each clear, for [`View::undo`].
     before_clears: Vec<(Vec<Part>, Cleared)>,
-    /// The keys of the writes. Kept from the first listing on, so that a loop of `SCAN` and `DEL` takes linear time.
+    /// The written keys. Built at the first listing and then kept up to date, so that a loop of `SCAN` and `DEL` takes
+    /// linear time.
     own: OnceCell<listing::OwnKeys>,
     scope: Scope,
-    /// Other writers wait until the commit, so that reads need not be compared.
+    /// True if other writers are locked out until the commit, so that reads need no validation.
     is_exclusive: bool,
     /// A command of the transaction or script may write.
     has_write_commands: bool,
-    /// Watched keys that must stay without a value until the commit.
+    /// Watched keys that were missing, and must not be put before the commit.
     absent: Vec<Arc<AbsentKey>>,
-    /// Upper limit of the bytes of all writes as records.
+    /// Upper bound on the size of all writes as records, in bytes.
     size: usize,
     /// Bytes of the messages that are published after the commit.
     messages_size: usize,
     after_commit: Vec<AfterCommit>,
 }
 
-/// The keys that were written after the removal of all keys.
+/// The keys written after a clear; `None` if there was no clear.
 type Cleared = Option<BTreeSet<Vec<u8>>>;
 
-/// An effect outside of the keys.
+/// A side effect that runs after the commit, such as publishing a message.
 type AfterCommit = Box<dyn FnOnce(&Arc<Server>)>;
 
-/// Commands that share an evaluation.
+/// The commands that an evaluation covers.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// One command that reads keys, and needs no comparison at the commit.
+    /// A single read-only command that needs no validation at the commit.
     Read,
-    /// One other command.
+    /// Any other single command.
     #[default]
     Command,
     /// The commands of a transaction or script, whose keys must lie on one shard.
@@ -78,31 +79,31 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Begins with what was evaluated so far.
+    /// Creates a view that continues `evaluation`.
     pub const fn new(keyspace: &'a Keyspace, evaluation: &'a mut Evaluation) -> Self {
         Self { keyspace, evaluation }
     }
 
-    /// The same view for another command.
+    /// Reborrows the view for a nested command.
     pub const fn share(&mut self) -> View<'_> {
         View { keyspace: self.keyspace, evaluation: self.evaluation }
     }
 
-    /// Forgets all reads and writes, and begins again. With `is_exclusive`, the caller excludes other writers until
-    /// the commit.
+    /// Discards all reads and writes. If `is_exclusive` is set, the caller must lock out other writers until the
+    /// commit.
     pub fn restart(&mut self, scope: Scope, is_exclusive: bool) {
         *self.evaluation = Evaluation { scope, is_exclusive, ..Evaluation::default() };
     }
 
-    /// Notes that a command belongs to a transaction or script, whose commands take effect together, and whether it
-    /// may write.
+    /// Marks the evaluation as a transaction or script, whose commands take effect together. `is_write` tells whether
+    /// the current command may write.
     pub const fn join_transaction(&mut self, is_write: bool) {
         self.evaluation.scope = Scope::Transaction;
         self.evaluation.has_write_commands |= is_write;
     }
 
-    /// Runs `effect` after the commit, and not at all if nothing is committed. For effects outside of the keys, such as
-    /// messages to other clients.
+    /// Runs `effect` after a successful commit, and never otherwise. Use it for side effects such as messages to other
+    /// clients.
     pub fn after_commit(&mut self, effect: impl FnOnce(&Arc<Server>) + 'static) {
         self.evaluation.after_commit.push(Box::new(effect));
     }
@@ -168,7 +169,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the version of a key in the table, which each write changes, and compares it at the commit.
+    /// Returns the version of a key in the table, which changes with each write. The commit validates this read.
     ///
     /// # Errors
     /// Errors of the table.
@@ -177,7 +178,7 @@ impl<'a> View<'a> {
         self.keyspace.version(key)
     }
 
-    /// Commits only if no other client has put a watched key, which had no value.
+    /// Makes the commit fail if another client has put this watched key, which was missing.
     pub fn expect_absent(&mut self, key: &Arc<AbsentKey>) {
         self.evaluation.absent.push(Arc::clone(key));
     }
@@ -193,15 +194,15 @@ impl<'a> View<'a> {
         }
     }
 
-    /// As [`View::put`], for the last step of a command. If the command stands alone and has read nothing, the put
-    /// takes effect at once, and the value is not copied.
+    /// As [`View::put`], for the last step of a command. If the command is not in a transaction and has read nothing,
+    /// the put takes effect at once, without copying the value.
     ///
     /// # Errors
     /// As [`View::put`]. [`Error::WouldBlock`] as for [`View::commit`].
     pub fn put_last(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), Error> {
         let Evaluation { parts, scope, is_exclusive, .. } = &*self.evaluation;
         let is_alone = *scope == Scope::Command && parts.is_empty() && !*is_exclusive;
-        // A given time may have passed. Then `put` deletes the key.
+        // An absolute expiry time may have passed, in which case `put` deletes the key.
         if !is_alone || matches!(until, Until::At(_)) {
             return self.put(key, value, until);
         }
@@ -221,7 +222,7 @@ impl<'a> View<'a> {
             return self.put(key, value, Until::Forever);
         }
         self.stage(key, value, &WriteOptions::new().keep_ttl())?;
-        // The commit compares the expiry time that it keeps.
+        // Keeping the expiry time counts as a read, which the commit must validate.
         self.part(key)?.has_reads = true;
         Ok(())
     }
@@ -243,7 +244,7 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn delete(&mut self, key: &[u8]) -> Result<bool, Error> {
         match self.exists(key) {
-            // A damaged value can be deleted, as it can be replaced.
+            // A damaged value may be deleted, just as it may be overwritten.
             Ok(true) | Err(Error::Corrupt { .. }) => {}
             other => return other,
         }
@@ -268,7 +269,7 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// Returns the transaction for reading a key, or `None` if all keys were removed before.
+    /// Returns the transaction in which to read a key, or `None` if a pending clear has removed the key.
     fn read(&mut self, key: &[u8]) -> Result<Option<&Transaction>, Error> {
         if self.evaluation.has_removed(key) {
             return Ok(None);
@@ -296,14 +297,15 @@ impl<'a> View<'a> {
         Ok(&mut parts[last])
     }
 
-    /// Applies all writes of a command together, then the effects outside of the keys. Returns the shards that must be
-    /// synced before the answer is sent; `None`, and writes nothing, if another writer has changed what was read.
+    /// Applies all writes together, then runs the side effects. Returns the shards that must be synced before the
+    /// answer is sent. Returns `None` and writes nothing if another writer has changed a key that was read.
     ///
-    /// Writes to several shards are atomic on each shard. Other commands see them together, a crash may separate them.
+    /// Writes to several shards are atomic on each shard. Other commands see them all at once, but a crash may keep
+    /// only some shards' writes.
     ///
     /// # Errors
-    /// Errors of the table. [`Error::Conflict`] if the evaluation must exclude other writers. [`Error::WouldBlock`]
-    /// if another evaluation excludes this one, and this thread must not wait.
+    /// Errors of the table. [`Error::Conflict`] if the evaluation must be repeated with other writers locked out.
+    /// [`Error::WouldBlock`] if another evaluation has locked out writers, and this thread must not wait.
     pub fn commit(
         &mut self,
         server: &Arc<Server>,
@@ -311,7 +313,7 @@ impl<'a> View<'a> {
     ) -> Result<Option<Touched>, Error> {
         let evaluation = std::mem::take(&mut *self.evaluation);
         let mut shards = evaluation.written;
-        // The answer to a write that changed nothing depends on what it read, so that must be durable, too.
+        // Even a write command that changed nothing has an answer that depends on its reads, so sync their shards too.
         if is_write || evaluation.has_write_commands {
             evaluation.parts.iter().for_each(|part| shards.add(part.shard));
         }
@@ -335,24 +337,25 @@ impl<'a> View<'a> {
         }
         self.count_puts(&parts);
         let _spread = (cleared.is_some() || written > 1).then(|| keyspace.spread());
-        // Reads of several shards show one moment if no such commit is in progress, and the comparison below succeeds.
+        // Reads of several shards are consistent only if no multi-shard commit is in progress and the validation below
+        // succeeds.
         if !has_writes && !is_exclusive && parts.len() > 1 && keyspace.is_spreading() {
             return Ok(false);
         }
         if cleared.is_some() {
-            // The removal cannot be undone if the writes after it are refused.
+            // Check the size first: the clear cannot be undone if the writes after it are refused.
             if size > store.batch_len_max() {
                 return Err(Error::BatchTooLarge { found: size, max: store.batch_len_max() });
             }
             keyspace.clear()?;
         }
-        // Deletes come last: if a shard refuses a value that moves there, the old key keeps it.
+        // Commit deletes last. If a rename's target shard refuses the value, the old key then still has it.
         parts.sort_by_key(|part| part.has_deletes);
         if is_exclusive {
             let written = parts.into_iter().filter(|part| part.has_writes);
             written.map(|part| Batch::from(part.transaction)).try_for_each(Batch::commit)?;
         } else {
-            // No part may have a conflict after the writes of another one.
+            // A conflict on one shard cannot undo the writes to another, so rerun with other writers locked out.
             if has_writes && parts.len() > 1 && parts.iter().any(|part| part.has_reads) {
                 return Err(Error::Conflict);
             }
@@ -378,7 +381,7 @@ impl<'a> View<'a> {
 }
 
 impl Evaluation {
-    /// Returns whether a key was removed together with all others.
+    /// Returns whether a pending clear has removed the key.
     fn has_removed(&self, key: &[u8]) -> bool {
         self.cleared.as_ref().is_some_and(|written| !written.contains(key))
     }

@@ -1,7 +1,7 @@
-//! Commands that a person types into a connection: a line of words.
+//! Inline commands: a line of words, as a person would type it.
 
-/// Splits a line into words. Words can have double quotes, with escapes, or single quotes, where only `\'` is an
-/// escape. Returns `None` if a quote has no end, or no space follows it.
+/// Splits a line into words. A word may be in double quotes, with escapes, or in single quotes, where only `\'` is an
+/// escape. Returns `None` if a quote is not closed, or a closing quote is not followed by a space.
 pub fn split_words(
     line: &[u8],
     words: &mut Vec<u8>,

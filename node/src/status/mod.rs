@@ -36,9 +36,9 @@ pub const OTHER_NAME: &str = "give the backup another name";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Accepts writes.
+    /// The store accepts writes.
     Leader,
-    /// Copy of a leader's store.
+    /// The store is a copy of a leader's store.
     Follower,
 }
 
@@ -46,9 +46,9 @@ pub enum Role {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// No process has it open.
+    /// No process has the store open.
     Closed,
-    /// Accepts writes.
+    /// The store accepts writes.
     Leading,
     /// The whole store is being copied from the leader.
     Copying,
@@ -56,18 +56,18 @@ pub enum State {
     Following,
     /// At least one shard is disconnected and tries to reconnect.
     Connecting,
-    /// It cannot continue without help.
+    /// Replication cannot continue without an operator.
     Failed,
-    /// It is stopping.
+    /// The server is stopping.
     Stopped,
 }
 
 /// Status of a store, as `slotcask status --json` prints it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Status {
-    /// Role.
+    /// Whether the store is a leader or a follower.
     pub role: Role,
-    /// State.
+    /// Current state of the store.
     pub state: State,
     /// Id of the store; `None` before the first copy is complete.
     pub store: Option<String>,
@@ -76,20 +76,20 @@ pub struct Status {
     /// Id of a follower in the leader's `followers`.
     #[serde(default)]
     pub id: Option<String>,
-    /// Address of its leader.
+    /// Replication address of this follower's leader.
     pub leader: Option<String>,
     /// Address on which the leader serves clients, if it reports one.
     #[serde(default)]
     pub leader_clients: Option<String>,
-    /// Address for its own followers.
+    /// Address on which this server accepts followers.
     pub replicate: Option<String>,
-    /// Address for clients of the server that a leader followed until it was promoted.
+    /// On a promoted leader, the client address of the server that it followed before.
     #[serde(default)]
     pub former_leader: Option<String>,
-    /// Whether it led until it handed over to its current leader.
+    /// Whether this follower was the leader until it handed over to its current leader.
     #[serde(default)]
     pub has_led: bool,
-    /// The other followers that it had then.
+    /// The other followers that this server had at that hand-over.
     #[serde(default)]
     pub former_followers: Option<Vec<Replica>>,
     /// Lag in records; `None` if unknown.
@@ -99,21 +99,22 @@ pub struct Status {
     pub lag_at_least: bool,
     /// Estimated lag in bytes.
     pub lag_bytes: Option<u64>,
-    /// Lag in time: age of the newest state of the leader that the copy has completely.
+    /// Lag in seconds: the age of the newest leader state that the copy has fully applied.
     pub lag_seconds: Option<f64>,
-    /// Progress of the whole copy that a follower makes, or of the copies that a leader sends.
+    /// Progress of the full copy that a follower receives, or of the copies that a leader sends.
     pub copy: Option<Progress>,
     /// The running backup, or else the last one.
     pub backup: Option<Backup>,
     /// The last error that still persists.
     pub last_error: Option<String>,
-    /// Possible loss if this follower is promoted; `None` if it has everything that the leader reported.
+    /// Description of the possible loss if this follower is promoted; `None` if it has all records that the leader
+    /// reported.
     #[serde(default)]
     pub loss: Option<String>,
     /// Whether the disk has no room for writes, or for the next records of the leader.
     #[serde(default)]
     pub disk_full: bool,
-    /// Directory with records that the leader does not have.
+    /// Directory with records that were set aside because the leader lacks them.
     pub aside: Option<String>,
     /// Shards by number.
     pub shards: Vec<Shard>,
@@ -149,11 +150,11 @@ impl Progress {
 /// Status of a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Backup {
-    /// Directory.
+    /// Directory of the backup.
     pub to: String,
     /// Whether it is still running.
     pub running: bool,
-    /// Progress.
+    /// Bytes copied and time taken so far.
     pub progress: Progress,
     /// Last sequence by shard, once it is complete.
     pub sequences: Vec<u64>,
@@ -170,7 +171,7 @@ pub struct Backup {
 /// Status of a shard.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Shard {
-    /// Number.
+    /// Number of the shard.
     pub shard: u32,
     /// Last sequence.
     pub sequence: u64,
@@ -191,7 +192,7 @@ pub struct Shard {
 pub struct Link {
     /// Whether the leader is reachable.
     pub connected: bool,
-    /// Whether the leader was shut down cleanly a moment ago, so that `leader_sequence` is its last one.
+    /// Whether the leader has just shut down cleanly, so that `leader_sequence` is final.
     #[serde(default)]
     pub leader_ended: bool,
     /// Last durable sequence that the leader reported; `None` if unknown.
@@ -203,13 +204,13 @@ pub struct Link {
     pub lag_at_least: bool,
     /// Estimated lag in bytes.
     pub lag_bytes: Option<u64>,
-    /// Lag in time: age of the newest state of the leader that the shard has completely; `None` if unknown.
+    /// Lag in seconds: the age of the newest leader state that the shard has fully applied; `None` if unknown.
     pub lag_seconds: Option<f64>,
     /// Time since the leader last answered.
     pub heard_seconds: Option<f64>,
     /// Number of sessions that ended since the follower started.
     pub reconnects: u64,
-    /// Bytes of records in the copy that is being made, or was made last.
+    /// Bytes of records in the current or most recent full copy.
     pub copied_bytes: u64,
     /// Reason for the end of the last session.
     pub last_error: Option<String>,
@@ -218,16 +219,16 @@ pub struct Link {
 /// A connected follower, as reported by its leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Replica {
-    /// Id.
+    /// Id of the follower.
     pub id: String,
     /// Remote address of its connection.
     pub address: Option<std::net::SocketAddr>,
     /// Address on which it serves clients, if it reports one.
     #[serde(default)]
     pub clients: Option<std::net::SocketAddr>,
-    /// Whether the whole store is being copied to it: a shard has no durable records yet.
+    /// Whether the follower is receiving a full copy, that is, one of its shards has no durable records yet.
     pub copying: bool,
-    /// Number of records that it does not have durable.
+    /// Number of records that are not yet durable on the follower.
     pub lag_records: u64,
     /// Time since its last acknowledgement.
     pub heard_seconds: f64,
@@ -235,18 +236,18 @@ pub struct Replica {
     pub durable: Vec<u64>,
 }
 
-/// An epoch: the writes of one opening of the leader.
+/// An epoch: the period from one opening or promotion of the leader to the next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {
-    /// Number.
+    /// Number of the epoch.
     pub number: u32,
-    /// Reason for its beginning.
+    /// Reason why the epoch began.
     pub kind: String,
     /// Random id.
     pub id: String,
-    /// Beginning in milliseconds since 1970.
+    /// Start time in milliseconds since 1970.
     pub time_ms: u64,
-    /// Last sequence before it, by shard.
+    /// Last sequence before the epoch, by shard.
     pub cuts: Vec<u64>,
 }
 

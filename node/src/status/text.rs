@@ -6,7 +6,7 @@ use crate::text::{count, display_size};
 /// Advice for a follower on a full disk.
 const FULL_FOLLOWER: &str = "make room: beside its rows, each shard needs at least 100 MiB for its log and for merges. If the leader's store has shrunk since, stop this server, remove its directory and start it again";
 
-/// The same while a new copy is made beside the old one.
+/// Advice for a follower whose disk fills up while a new copy is made beside the old one.
 const FULL_OF_COPIES: &str = "make room for a second copy, or start this server with --replace-copy, which removes the old one first";
 
 /// Returns the lines that describe a store.
@@ -141,7 +141,7 @@ fn link_text(shard: &Shard, link: &Link) -> String {
 }
 
 fn replica(replica: &Replica) -> String {
-    // The port of the connection itself is a temporary one.
+    // Show only the IP address of the connection: its port is ephemeral.
     let from = replica.clients.map(|address| address.to_string());
     let from = from.or_else(|| Some(replica.address?.ip().to_string()));
     let from = from.map_or(String::new(), |address| format!(" at {address}"));
@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(texts, ["0.0 s", "9.4 s", "11 s", "119 s", "5 min", "2 h", "2 days"]);
     }
 
-    /// The follower connects again and again, which is not its problem.
+    /// A follower with a full disk keeps reconnecting, but that is only a symptom.
     #[test]
     fn a_full_disk_is_named_first() {
         let text = r#"{"role": "follower", "state": "connecting", "epoch": 1, "disk_full": true,

@@ -1,4 +1,4 @@
-//! Fields of CSV (RFC 4180): unchanged bytes, with quotes where the bytes would have another meaning.
+//! CSV fields (RFC 4180). Bytes are written unchanged, and quoted if a reader would otherwise misinterpret them.
 
 /// Byte order mark of UTF-8, which readers remove from the beginning of a file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";

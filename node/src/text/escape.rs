@@ -1,5 +1,6 @@
 //! Escapes for bytes in a line of TSV: `\t`, `\n`, `\r`, `\0`, `\\`, and `\xNN` for other control characters and for
-//! bytes that are not UTF-8. The output is valid UTF-8 without control characters, which a terminal would execute.
+//! bytes that are not UTF-8. The output is valid UTF-8 and has no control characters, so it is safe to print on a
+//! terminal.
 
 use super::hex;
 

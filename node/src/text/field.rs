@@ -47,8 +47,8 @@ pub fn argument(text: &OsStr, hex: bool) -> Result<Vec<u8>, String> {
     if hex { hex::decode(text.as_bytes()) } else { Ok(text.as_bytes().to_vec()) }
 }
 
-/// Brings `bytes` to the length `len`. Shorter ones are filled with zeros if `pad` is set, and stay unchanged unless
-/// `exact` is set.
+/// Checks `bytes` against the length `len`. If `exact` is set, shorter input is padded with zeros (with `pad`) or
+/// refused. Otherwise `len` is only a maximum.
 ///
 /// # Errors
 /// A reason with both lengths. `what` is the name of the field.

@@ -18,7 +18,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     number.checked_mul(1 << shift).ok_or_else(|| "this size needs more than 64 bits".to_owned())
 }
 
-/// Formats a size in the largest unit that gives at least one, with one decimal unless it is whole.
+/// Formats a size in the largest unit that is not greater than the size, with one decimal unless the number is whole.
 pub fn display(bytes: u64) -> String {
     let (name, shift) =
         UNITS.iter().rev().find(|(_, shift)| bytes >> shift > 0).copied().unwrap_or(UNITS[0]);

@@ -31,18 +31,19 @@ pub struct TlsArgs {
     /// PEM file with the private key for --cert
     #[arg(long, env = "SLOTCASK_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Made for the first connection, because reading all authorities takes time.
+    /// Built on the first connection, because loading all CA certificates takes time.
     #[arg(skip)]
     config: OnceLock<Arc<ClientConfig>>,
 }
 
 impl TlsArgs {
-    /// A forgotten --tls must not send the secret in the clear.
+    /// Returns whether TLS is used. Any TLS option turns it on, so that a forgotten `--tls` cannot send the secret in
+    /// the clear.
     const fn is_on(&self) -> bool {
         self.tls || self.ca_cert.is_some() || self.cert.is_some() || self.key.is_some()
     }
 
-    /// Settings and name for HTTP/2 with the server at `address`, if TLS is on or `is_required`.
+    /// TLS configuration and server name for HTTP/2 to `address`; `None` unless TLS is on or `is_required` is set.
     ///
     /// # Errors
     /// If a file of the options is unsuitable.

@@ -11,7 +11,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Maximum bytes of a file. All public authorities together need a quarter of it.
+/// Maximum size of a PEM file in bytes. A bundle of all public CA certificates needs a quarter of it.
 const LEN_MAX: u64 = 1 << 20;
 
 /// First byte of a sequence in DER, with which certificates, keys and PKCS#12 files begin.
@@ -82,7 +82,7 @@ impl PemFile {
         Ok(bytes)
     }
 
-    /// The error for a file without `wanted`.
+    /// Builds the error for a file that does not contain the `wanted` item.
     fn lacks(&self, wanted: &str, bytes: &[u8]) -> Failure {
         let file = shell_word(&self.path.to_string_lossy());
         let has = |text: &[u8]| bytes.windows(text.len()).any(|window| window == text);

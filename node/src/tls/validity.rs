@@ -1,10 +1,10 @@
-//! The time in which a certificate is valid.
+//! The validity period of a certificate.
 
 use rustls::pki_types::CertificateDer;
 use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, BERReaderSeq, Tag};
 
-/// Begin or end of a certificate.
+/// Start or end of a certificate's validity period.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moment {
     /// Seconds since 1970.
@@ -13,7 +13,7 @@ pub struct Moment {
     pub day: String,
 }
 
-/// Returns the first and the last moment of a certificate; `None` if it is damaged.
+/// Returns the start and end of a certificate's validity period; `None` if the certificate is malformed.
 pub fn validity(certificate: &CertificateDer<'_>) -> Option<[Moment; 2]> {
     let moments = yasna::parse_der(certificate, |reader| {
         reader.read_sequence(|parts| {

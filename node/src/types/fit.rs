@@ -4,8 +4,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use slotcask::{Key, Place};
 
-/// True if `bytes` are a valid value of the type with this name. `None` if the name does not determine the encoding, as
-/// for types of programs.
+/// Returns whether `bytes` are a valid value of the type with this name. `None` if the name does not determine the
+/// encoding, as for user-defined types.
 pub fn fits(name: &str, mut bytes: &[u8]) -> Option<bool> {
     if name.starts_with("Serde<") {
         return Some(is_message(bytes));

@@ -44,7 +44,7 @@ fn a_missing_file_is_bad_input() {
     slotcask(&["load", &place.db(), "t", &place.db()]).fails(2).says("is a directory");
 }
 
-/// A value that the table accepts, but that does not fit into a log segment.
+/// The table accepts the value, but it does not fit into a log segment.
 #[test]
 fn a_row_too_long_for_the_log_is_named_and_the_rows_before_it_are_loaded() {
     let place = Place::new();

@@ -1,4 +1,4 @@
-//! `bench` measures, and removes its files.
+//! `bench` runs its measurements and removes its files.
 
 use crate::common::{Place, slotcask};
 

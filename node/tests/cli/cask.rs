@@ -53,7 +53,7 @@ fn keys_and_values_that_are_too_long_are_refused() {
     slotcask(&["check", &db]).exits(0);
 }
 
-/// `check` names a damaged data file, although an opening does not read the file if its hint is intact.
+/// `check` reports a damaged data file, even though opening the store skips the file if its hint is intact.
 #[test]
 fn check_names_a_damaged_data_file() {
     let place = Place::new();

@@ -39,7 +39,7 @@ fn a_store_that_was_made_for_a_table_that_was_not_is_told_of() {
     slotcask(&plain).fails(2).says("the store itself was created");
 }
 
-/// Scripts were written for stores with a shard per core.
+/// Older scripts assume one shard per core, and may name a shard that does not exist.
 #[test]
 fn a_table_is_pinned_to_the_first_shard_where_there_is_no_such_one() {
     let place = Place::new();

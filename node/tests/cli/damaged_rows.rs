@@ -7,7 +7,7 @@ use std::path::Path;
 fn all_are_listed_and_the_others_are_exported() {
     let place = Place::with_cask();
     let db = place.db();
-    // More than the log holds, so that the first rows stand in data files, which an opening does not read.
+    // Write more than the log holds, so that the first rows move to data files, which opening the store does not read.
     let fill = "x".repeat(2000);
     let rows: String = (0..12_000).map(|at| format!("k{at:07}\tvalue-{at:010}{fill}\n")).collect();
     slotcask_with_input(&["load", &db, "t"], rows.as_bytes()).exits(0);

@@ -1,4 +1,4 @@
-//! `load` reads every file that `export` writes without any option, whatever the keys.
+//! `load` without options reads every file that `export` writes, whatever the keys.
 
 use crate::common::{Place, command, slotcask, slotcask_with_input};
 
@@ -91,7 +91,7 @@ fn lines_without_escapes_are_taken_as_they_stand() {
     let load = ["load", &db, "t"];
     slotcask_with_input(&load, b"path\tC:\\new\\\\x41\n").exits(0);
     assert_eq!(slotcask(&["get", &db, "t", "path", "--raw"]).exits(0).stdout, "C:\\new\\\\x41");
-    // In a sorted file, the line about escapes may no longer be the first one. Then it is refused.
+    // After sorting, the line about escapes may no longer come first. Such a file is refused.
     let sorted = b"a\tx\\\\y\n# escapes: \\t \\n \\r \\0 \\\\ \\xNN\nb\tz\n";
     slotcask_with_input(&load, sorted).fails(2).says("line 2: ").says("--escaped");
 }

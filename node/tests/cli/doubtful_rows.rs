@@ -1,4 +1,5 @@
-//! Ambiguous rows are loaded unchanged. The load names them, and the option that would read them differently.
+//! Ambiguous rows are loaded unchanged. The load warns about them, and names the option that would read them
+//! differently.
 
 use crate::common::{Place, slotcask, slotcask_with_input};
 

@@ -1,4 +1,5 @@
-//! The system refuses new threads. Reads use the existing thread, and an opening for writing names the limit.
+//! The system refuses new threads. Reads work on the existing thread, and opening for writing fails with an error that
+//! names the limit.
 
 use crate::common::{Place, Run, command, slotcask};
 

@@ -1,5 +1,4 @@
-//! Files that begin with a byte order mark, or are not text. The former are read, the latter are refused before any row
-//! is written.
+//! Files with a byte order mark are read. Files that are not text are refused before any row is written.
 
 use crate::common::{Place, slotcask, slotcask_with_input, sorted};
 

@@ -4,9 +4,8 @@
 use crate::common::Place;
 use std::process::Command;
 
-/// Runs a shell script in an empty directory with its own mounts, which are removed at the end. The script calls the
-/// binary as `$S`, and uses `mounted` for the mount that the test needs; if this fails, the test is skipped. Returns
-/// the output.
+/// Runs a shell script in an empty directory and a private mount namespace, and returns its output. The script calls
+/// the binary as `$S`, and mounts with `mounted`. If that mount fails, the test is skipped.
 fn script(text: &str) -> Option<String> {
     let place = Place::new();
     let dir = place.path("");
@@ -40,7 +39,7 @@ fn prints(output: Option<String>, expected: &[&str]) {
     }
 }
 
-/// An overlay accepts O_DIRECT when it opens a file. If the layer below lacks it, each read and write fails.
+/// overlayfs accepts O_DIRECT when a file is opened. If the underlying file system lacks it, each read and write fails.
 #[test]
 fn direct_io_that_is_refused_late_is_done_without() {
     let output = script(
@@ -54,7 +53,7 @@ fn direct_io_that_is_refused_late_is_done_without() {
     prints(output, &expected);
 }
 
-/// xfs creates no file with less than about 150 KiB free. Every opening for writing must create one.
+/// xfs cannot create a file with less than about 150 KiB free, and opening a store for writing creates one.
 #[test]
 fn deletes_go_on_where_xfs_is_full() {
     let output = script(
@@ -82,7 +81,7 @@ fn a_copy_on_read_only_media_is_read() {
     );
 }
 
-/// A copy shares its blocks with the store until either is written to, and the disk is full.
+/// The disk is full, and the store shares its blocks with a copy, so overwriting them needs new space.
 #[test]
 fn a_full_disk_with_shared_blocks_stops_no_shard() {
     let output = script(

@@ -126,7 +126,7 @@ fn keys_of_records_come_from_columns_numbers_and_hashes() {
     assert_eq!(loaded("hash").lines().count(), 2);
     assert_eq!(loaded("hash-hex").lines().count(), 2);
 
-    // If only one field remains, it is the value itself.
+    // If only one field remains besides the key, it is stored unchanged as the value.
     let place = Place::with_table(4, 8);
     let load = ["load", &place.db(), "t", "--format", "csv", "--pad", "--key", "2"];
     slotcask_with_input(&load, b"\"a,b\",k1\n").exits(0);
@@ -184,7 +184,7 @@ fn what_a_format_has_not_is_refused() {
     refused(&["export", &db, "t", "--output", &place.path("a.json")], "--format ndjson");
     assert!(!std::path::Path::new(&place.path("a.json")).exists());
 
-    // `--json` selects the format of the report, and the file name that of the file.
+    // `--json` selects the format of the report; the file name selects the format of the file.
     let path = place.path("b.csv");
     let report = slotcask(&["--json", "export", &db, "t", "--output", &path]).exits(0).json();
     assert_eq!(report["rows"], 0);

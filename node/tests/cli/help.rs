@@ -1,4 +1,4 @@
-//! `--help` of each command shows examples, and that of the binary the exit codes. Wrong usage is answered with two
+//! Each command's `--help` shows examples, and the top-level `--help` shows the exit codes. A usage error has two
 //! lines.
 
 use crate::common::slotcask;

@@ -1,4 +1,4 @@
-//! Many openings for writing without a write. The store remains intact.
+//! A store is opened for writing many times without a write, and remains intact.
 
 use crate::common::{Place, slotcask};
 

@@ -1,4 +1,4 @@
-//! A store is copied to another number of shards, with all that belongs to its rows.
+//! A store is copied to another number of shards, including the metadata of its rows.
 
 use crate::common::slotcask;
 use slotcask::{CaskOptions, Expiry, LeaseId, Options, Store, TableOptions, WriteOptions};
@@ -12,7 +12,7 @@ fn lease() -> LeaseId {
 }
 
 fn fill(store: &Store) -> slotcask::Result<()> {
-    // Tables that are gone leave numbers behind, which later tables do not take.
+    // A dropped table leaves a gap in the table ids, which later tables do not fill.
     store.map::<u64, u64>("gone")?;
     store.drop_table("gone")?;
     let slots = TableOptions::fixed(4, 4).deadlines(true).ordered(true).slot_count_max(5000);
@@ -34,13 +34,13 @@ fn fill(store: &Store) -> slotcask::Result<()> {
     store.map::<u64, u64>("counts")?.put(&1, &2)
 }
 
-/// The copy has what `fill` wrote to its source.
+/// Checks that the copy has the data that `fill` wrote to the source.
 fn check(source: &Store, copy: &Store, shards: u32) -> slotcask::Result<()> {
     assert_eq!(copy.shard_count(), shards);
     let shape = |store: &Store| -> slotcask::Result<Vec<String>> {
         let tables = store.tables()?.into_iter();
         let shape = |table: slotcask::TableInfo| {
-            // The table of types remembers maps that were dropped; the copy has no such row.
+            // The source's table of types still has a row for the dropped map; the copy does not.
             let len = if table.name == "slotcask.types" { 2 } else { table.len };
             let lens = (table.key_len, table.value_len, table.slot_count_max, len);
             format!("{} {lens:?} {} {}", table.name, table.ordered, table.deadlines)
@@ -72,7 +72,7 @@ fn tables_expiry_leases_and_types_go_along() {
     let options = || Options::new().log_size(16 << 20);
     let store = options().shards(2).open(&source).unwrap();
     fill(&store).unwrap();
-    // In use: refused, and nothing is left of the attempt.
+    // A store in use is refused, and the attempt leaves no files.
     slotcask(&["--wait", "0", "reshard", &source, &path("busy"), "--shards", "1"]).fails(5);
     assert!(!Path::new(&path("busy")).exists());
     store.close().unwrap();
@@ -82,7 +82,7 @@ fn tables_expiry_leases_and_types_go_along() {
         let report = slotcask(&["--json", "reshard", &source, &copied, "--shards", &shards_arg]);
         assert_eq!(report.exits(0).json()["rows"], 602);
         slotcask(&["check", &copied]).exits(0);
-        // What is there stays as it is.
+        // An existing target is refused and left unchanged.
         slotcask(&["reshard", &source, &copied, "--shards", "1"]).fails(2);
         let copy = Options::new().create(false).open(&copied).unwrap();
         check(&options().read_only(true).open(&source).unwrap(), &copy, shards).unwrap();

@@ -60,7 +60,7 @@ fn a_copy_has_the_shape_and_the_rows() {
             assert_eq!(sorted(&copied), sorted(&rows));
             assert_eq!(described(dir, table), described(&db, "t"));
             let late = deadline(dir, table).abs_diff(deadline(&db, "t"));
-            // In another store, the remaining time to live counts from the copy.
+            // In another store, the remaining time to live starts at the time of the copy.
             assert!(late == 0 || (dir == &other && late < 3_600_000), "{late} ms");
         }
     }

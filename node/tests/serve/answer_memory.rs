@@ -13,7 +13,7 @@ fn server(place: &Place, answer_timeout: &str) -> Server {
     server
 }
 
-/// Sends `GET` on new connections. Returns when each command has an answer that waits, or waits itself.
+/// Sends `GET` on new connections. Returns when every command either has an unread answer or is waiting for memory.
 fn request(server: &Server, count: usize) -> Vec<Client> {
     let mut clients: Vec<Client> = (0..count).map(|_| server.client()).collect();
     clients.iter_mut().for_each(|client| client.raw(b"GET k\r\n"));

@@ -1,4 +1,4 @@
-//! Backups during writes. Each can be opened and verified, and contains batches completely. `SLOTCASK_TEST_BACKUPS`
+//! Backups during writes. Each can be opened and verified, and contains only whole batches. `SLOTCASK_TEST_BACKUPS`
 //! sets their number; before each, the test writes for a second.
 
 use crate::common::{Server, json, run, times};

@@ -35,7 +35,7 @@ impl Authority {
         self.sign_with(|_| {})
     }
 
-    /// Signs a certificate for this machine after `change`.
+    /// Signs a certificate for this machine. `change` adjusts its parameters first.
     pub fn sign_with(&self, change: impl FnOnce(&mut CertificateParams)) -> Identity {
         let names = ["localhost", "127.0.0.1"].map(str::to_owned);
         let mut parameters = CertificateParams::new(names).unwrap();
@@ -72,7 +72,7 @@ impl Files {
         vec!["--tls-listen", "0", "--tls-cert-file", certificate, "--tls-key-file", key]
     }
 
-    /// As `options`, with TLS alone.
+    /// As `options`, without a plain port.
     pub fn only(&self) -> Vec<&str> {
         [&["--listen", "none"], &self.options()[..]].concat()
     }
@@ -131,7 +131,7 @@ impl Secure {
         self.0.get_mut().write_all(bytes).expect("the server reads");
     }
 
-    /// Says that no more commands follow. Answers can still be received.
+    /// Sends TLS `close_notify`. Answers can still be received.
     pub fn end_commands(&mut self) {
         let stream = self.0.get_mut();
         stream.conn.send_close_notify();

@@ -51,12 +51,12 @@ fn port(address: &str) -> &str {
     address.rsplit_once(':').unwrap().1
 }
 
-/// Where followers of a server connect.
+/// The replication address of a server.
 fn replicate(server: &Server) -> String {
     json(&["status", &server.address.to_string()], 0)["replicate"].as_str().unwrap().to_owned()
 }
 
-/// A leader, and followers of which each follows the one before it.
+/// Starts a leader and a chain of followers, each following the previous server.
 fn chain(dir: &tempfile::TempDir, followers: usize) -> Vec<Server> {
     let path = |number: usize| dir.path().join(number.to_string()).to_str().unwrap().to_owned();
     let (leader, mut address) = lead(&path(0), "127.0.0.1:0", &[]);
@@ -92,7 +92,7 @@ fn a_leader_does_not_follow_its_followers() {
     }
 }
 
-/// The options of both servers name the other one.
+/// Each of the two servers is configured to follow the other.
 #[test]
 fn a_leader_is_not_started_as_a_follower_of_its_follower() {
     let dir = tempfile::tempdir().unwrap();
@@ -106,13 +106,13 @@ fn a_leader_is_not_started_as_a_follower_of_its_follower() {
     let error = String::from_utf8(refused.stderr).unwrap();
     assert!(!refused.status.success() && error.contains("slotcask switchover"), "{error}");
     assert!(error.contains("start this server without --leader-addr"), "{error}");
-    // Its store still leads.
+    // The former leader's store can still be opened as a leader.
     let (leader, _) = lead(db, &address, &[]);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     await_answer(follower.address, "GET a", "'2'");
 }
 
-/// The follower has not heard its leader since it was started, and says nothing against it.
+/// The follower has not reached its leader since it started, so it cannot refuse the cycle in advance.
 #[test]
 fn a_circle_that_nobody_saw_coming_is_named_by_both() {
     let dir = tempfile::tempdir().unwrap();

@@ -183,7 +183,7 @@ fn slow_commands_are_kept_with_their_arguments() {
         client.ask(command);
     }
     client.ask("CONFIG SET slowlog-log-slower-than -1");
-    // Each command of the transaction once, without EXEC, although it ran twice.
+    // Each command of the transaction is logged once, although it ran twice. EXEC is not logged.
     let entries = client.ask("SLOWLOG GET");
     let mut from = 0;
     for words in ["['DBSIZE']", "['GET' 'b']", "['MULTI']", "['AUTH' '(redacted)']"] {

@@ -1,7 +1,7 @@
 //! Clients read, write and swap registers on all members, while members are killed and paused, and relays cut and delay their
 //! links. The history of each register must be linearizable.
 //!
-//! `SLOTCASK_TEST_FAULTS=N` sets the number of faults, and `SLOTCASK_TEST_FAULT_MS=N` the least time that each lasts.
+//! `SLOTCASK_TEST_FAULTS=N` sets the number of faults, and `SLOTCASK_TEST_FAULT_MS=N` the minimum duration of each.
 
 #[path = "../../../raft/tests/simulation/history.rs"]
 mod history;
@@ -46,7 +46,7 @@ impl Shared {
     }
 }
 
-/// Sends requests to one member until told to stop. Returns each with its key. Never repeats one.
+/// Sends requests to one member until told to stop, without retries. Returns each request with its key.
 fn client(number: u64, address: SocketAddr, shared: &Shared) -> Vec<(u64, Event)> {
     let (mut events, mut connection, mut known) = (Vec::new(), None, [None; KEYS as usize]);
     let mut random = number + 1;
@@ -88,7 +88,7 @@ fn client(number: u64, address: SocketAddr, shared: &Shared) -> Vec<(u64, Event)
     events
 }
 
-/// Causes a fault, lets it last, and repairs it. Most hit the leader.
+/// Causes a fault, keeps it for a while, and repairs it. Most faults hit the leader.
 fn fault(trio: &mut Trio, round: usize, shared: &Shared) {
     let leader = trio.leader(round % 3);
     let at = (leader + round / 6 % 2) % 3;
@@ -119,12 +119,12 @@ fn fault(trio: &mut Trio, round: usize, shared: &Shared) {
             lasts();
             relays.reset(at);
         }
-        // The member hears the others, and reaches none.
+        // The other members can connect to this one, but it cannot connect to them.
         4 => {
             relays.set(Link::Cut, |from, _| from == at);
             lasts();
         }
-        // Two members miss each other, and both reach the third.
+        // Two members cannot reach each other, but both reach the third.
         _ => {
             let other = (at + 1) % 3;
             relays
@@ -158,7 +158,7 @@ fn histories_are_linearizable_through_kills_pauses_and_partitions() {
         let mut history: Vec<Event> =
             events.iter().filter(|(of, _)| *of == key).map(|(_, event)| *event).collect();
         assert!(is_linearizable(&history), "key {key}: {history:?}");
-        // The canary: a read at the end returns the value of the first write, which later ones have replaced.
+        // The checker must catch a planted error: a final read that returns the first, long overwritten value.
         let is_write =
             |event: &&Event| matches!(event.action, Action::Write(_)) && event.returned < u64::MAX;
         let first = history.iter().filter(is_write).min_by_key(|event| event.returned).unwrap();

@@ -13,7 +13,7 @@ const CLIENTS: usize = 4;
 pub struct Trio {
     pub servers: Vec<Server>,
     pub place: Place,
-    /// Addresses of the members for each other.
+    /// Peer addresses of the members.
     pub members: Vec<String>,
     /// Further options of all members.
     pub options: Vec<String>,
@@ -98,7 +98,7 @@ impl Trio {
         self.servers[at].client()
     }
 
-    /// Position of the leader.
+    /// Index of the leader among the servers.
     pub fn leader(&self, asked: usize) -> usize {
         let address = self.servers[asked].address.to_string();
         wait_for("a leader", || {
@@ -144,7 +144,7 @@ fn any_member_takes_any_command() {
     assert_eq!(second.ask("GET greeting"), "'hello'");
     assert_eq!(third.ask("APPEND greeting ~world"), ":11");
     assert_eq!(first.ask("GET greeting"), "'hello world'");
-    // A pipeline runs in its order, and errors stand in their place.
+    // A pipeline runs in order, and each error appears at the position of its command.
     for command in ["SET n 1", "INCR n", "PING", "INCR greeting", "MGET n nothing", "TTL n"] {
         second.send(command);
     }
@@ -265,7 +265,7 @@ fn no_addition_is_lost_in_a_rolling_restart() {
     });
 }
 
-/// Ends the member that `choose` names and starts it again, while clients of the others add to a counter.
+/// Stops and restarts the member that `choose` names, while clients of the other members increment a counter.
 fn add_through_restarts(rounds: usize, signal: &str, choose: fn(&Trio, usize) -> usize) {
     let (mut trio, sum) = (Trio::new(), Sum::default());
     let done = &sum.done;
@@ -357,7 +357,7 @@ fn a_store_becomes_a_first_member_and_a_member_a_store() {
     drop(leader);
     run(&["cluster", "leave", &second, &plain], 0);
     assert_eq!(run(&["export", &plain, "keys"], 0).lines().count(), 2);
-    // The follower has survived the leader.
+    // Found a new cluster from the surviving follower.
     run(&["cluster", "reset", &second, &third, &trio.members[2]], 0);
     assert_eq!(trio.start(2, "127.0.0.1:0").client().ask("INCR n"), ":2");
 }

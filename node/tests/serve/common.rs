@@ -251,8 +251,8 @@ impl Place {
     }
 }
 
-/// Starts a leader and its follower, which others can follow as well, in `first` and `second` below `dir`. Both have the
-/// key `a`. Also returns the address of the leader for followers.
+/// Starts a leader and a follower in the subdirectories `first` and `second` of `dir`. Both have the key `a` and accept
+/// followers. Also returns the leader's replication address.
 pub fn leader_and_follower(dir: &std::path::Path) -> (Server, Server, String) {
     let path = |name: &str| dir.join(name).to_str().expect("temporary paths are UTF-8").to_owned();
     let (leader, replicate) = crate::replicated::lead(&path("first"), "127.0.0.1:0", &[]);

@@ -1,4 +1,5 @@
-//! Damaged records are logged and counted once each. `SCAN` and `KEYS` go on, and only commands for their own keys fail.
+//! Damaged records are logged and counted once each. `SCAN` and `KEYS` still work; only commands for the damaged keys
+//! fail.
 
 use crate::common::{Client, Place, Server, json, run, serve, slotcask, wait_for};
 use crate::replicated::{await_answer, follow, lead};
@@ -47,7 +48,7 @@ fn they_cost_nothing_but_themselves() {
             assert!(error.starts_with("-ERR ") && error.contains("corrupt at "), "{error}");
         }
     }
-    // The key of one of them is intact.
+    // One of the damaged records still has an intact key, which is listed.
     assert_eq!(keys_of(&mut client, "KEYS *"), 19);
     assert_eq!(keys_of(&mut client, "SCAN 0 COUNT 100"), 19);
     assert_eq!(client.ask("GET key14"), "'value14'");

@@ -8,8 +8,8 @@ use std::sync::mpsc;
 const WRITERS: u64 = 8;
 const PIPELINE: u64 = 16;
 
-/// Writes numbers in pipelines until the server is gone. Returns the last acknowledged and the last sent number. Sends
-/// to `enough` after the first acknowledgements.
+/// Writes numbers in pipelines until the server is gone. Returns the last acknowledged and the last sent number.
+/// Signals `enough` after the first acknowledgements.
 fn write(address: SocketAddr, writer: u64, enough: &mpsc::Sender<()>) -> (u64, u64) {
     let mut client = Client::to(address);
     let (mut sent, mut acknowledged) = (0, 0);

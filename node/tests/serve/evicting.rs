@@ -1,4 +1,4 @@
-//! `--maxmemory`: keys leave, or writes are refused, when the keys reach it.
+//! `--maxmemory`: at the limit, keys are evicted or writes are refused.
 
 use crate::common::{Client, Place, Server};
 use crate::replicated::{await_answer, follow, lead};
@@ -70,7 +70,7 @@ fn keys_that_are_read_stay_and_a_restart_keeps_the_limit() {
     assert_eq!(client.ask("DBSIZE"), format!(":{}", 3000 - evicted));
     let event = events.receive().expect("an event");
     assert!(event.starts_with("['message' '__keyevent@0__:evicted' 'key:"), "{event}");
-    // Killed, and started again.
+    // Kill and restart the server.
     drop(server);
     let server = Server::start(&place.db(), &options);
     let mut client = server.client();
@@ -99,7 +99,7 @@ fn the_settings_change_while_the_server_runs() {
     crate::common::wait_for("keys to leave", || {
         (number(&mut client, "used_memory_dataset") <= limit).then_some(())
     });
-    // Only keys with a time to live have left.
+    // Only keys with a time to live were evicted.
     let there: Vec<String> = (0..1000).map(|key| format!("key:{key}")).collect();
     assert_eq!(client.ask(&format!("EXISTS {}", there.join(" "))), ":1000");
     assert_eq!(fill(&mut client, 2000..4000, ""), OOM);

@@ -1,4 +1,4 @@
-//! Values expire while nobody writes.
+//! Values expire on a server that receives no writes.
 
 use crate::common::{Place, Server};
 use crate::replicated::await_answer;

@@ -39,7 +39,7 @@ fn what_cannot_be_understood_ends_the_connection_with_its_name() {
     let mut client = server.client();
     client.raw(&encode(&[b"MSET", b"a", &[b'x'; 600 << 10], b"b", &[b'x'; 600 << 10]]));
     assert!(client.text().contains("at most 1048576 bytes (--request-max)"));
-    // A value that the table does not take is an error of the command alone.
+    // A value that the table refuses fails only its command, not the connection.
     let mut client = server.client();
     let key = "k".repeat(70_000);
     assert!(client.ask(&format!("SET {key} v")).starts_with("-ERR "));
@@ -84,7 +84,7 @@ fn buffers_are_bounded_over_all_clients() {
     let mut clients: Vec<Client> = (0..8).map(|_| server.client()).collect();
     for client in &mut clients {
         client.stream.set_nonblocking(true).unwrap();
-        // The server need not read all of it.
+        // The server may stop reading before the end.
         let _ = client.stream.write(&part);
         client.stream.set_nonblocking(false).unwrap();
     }
@@ -158,7 +158,7 @@ fn a_client_that_sends_and_does_not_read_is_cut_off_too() {
         (!line.contains("omem=0 ")).then_some(line)
     });
     assert!(!listed.contains("tot-mem=0 "), "{listed}");
-    // It goes on sending until the server closes the connection.
+    // Keep sending until the server closes the connection.
     while client.stream.write_all(b"PING\r\n").is_ok() {
         std::thread::yield_now();
     }

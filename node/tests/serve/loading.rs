@@ -103,7 +103,7 @@ fn a_follower_without_a_copy_takes_orders() {
     assert!(server.ended().success());
 }
 
-/// Asks over one connection until the server has the key.
+/// Repeats `GET` on one connection until the server returns the key.
 #[track_caller]
 fn ask_until_served(client: &mut Client, key: &str) {
     wait_for("the store", || {
@@ -125,7 +125,7 @@ fn a_connection_stays_when_the_store_has_been_opened() {
         assert!(client.ask("HELLO 3 AUTH default a~secret SETNAME me").starts_with('{'));
         assert!(client.ask("GET a").starts_with("-LOADING "));
     }
-    // The second half of a command comes when the store is there.
+    // The second half of a command arrives after the store has opened.
     let command = encode(&[b"SET", b"b", &[b'x'; 100_000]]);
     let (first, second) = command.split_at(50_000);
     sending.raw(first);
@@ -134,7 +134,7 @@ fn a_connection_stays_when_the_store_has_been_opened() {
     sending.raw(second);
     assert_eq!(sending.text(), "OK");
     for client in [&mut asking, &mut sending] {
-        // Version 3 of the protocol, and the name, stay as well.
+        // The connection also keeps its protocol version and its name.
         assert_eq!(client.ask("GET none"), "nil");
         assert_eq!(client.ask("CLIENT GETNAME"), "'me'");
     }
@@ -149,7 +149,7 @@ fn a_connection_stays_when_a_follower_gets_its_copy() {
     assert!(client.ask("GET a").starts_with("-LOADING "));
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    // The server goes over to another leader, and then to its copy.
+    // The server switches to another leader, and then serves the copy that it receives.
     let (host, port) = replicate.split_once(':').unwrap();
     assert_eq!(follower.client().ask(&format!("REPLICAOF {host} {port}")), "OK");
     ask_until_served(&mut client, "a");

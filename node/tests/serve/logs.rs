@@ -1,4 +1,4 @@
-//! Log lines of a server: the first has its version and addresses, the last the reason for its end.
+//! Log lines of a server: the first has its version and addresses, and the last has the reason why it stopped.
 
 use crate::common::{Place, Server, json, run, serve, wait_for};
 use crate::replicated::{await_answer, lead};

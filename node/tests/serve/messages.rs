@@ -1,4 +1,4 @@
-//! Published messages: who gets them, in which order, and what happens to subscribers that do not read.
+//! Published messages: their receivers, their order, and the handling of subscribers that do not read.
 
 use crate::common::{Client, Place, Server, encode, wait_for};
 
@@ -78,7 +78,7 @@ fn messages_before_the_end_of_a_subscription_arrive() {
     }
 }
 
-/// Several publishers at the same time: each message arrives once, and those of one publisher in their order.
+/// With concurrent publishers, each message arrives once, and each publisher's messages arrive in order.
 #[test]
 fn messages_of_a_publisher_keep_their_order() {
     let place = Place::new();

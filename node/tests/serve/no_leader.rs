@@ -1,4 +1,4 @@
-//! Options that name no leader for one server, and a copy as the leader for the other: neither takes writes, and both say so.
+//! One server has a copy but no leader, and the other follows that copy. Neither accepts writes, and both report why.
 
 use crate::common::{Server, json, run, wait_for};
 use crate::pages::{get, pages_of};
@@ -34,7 +34,7 @@ fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
         assert!(get(&pages, "/metrics").contains("\nslotcask_replication_leading 0\n"));
     }
 
-    // The steps that the messages name.
+    // Follow the steps that the error messages suggest.
     let other = former.address.to_string();
     let dry = json(&["promote", &address, "--dry-run", "--compare", &other], 0);
     assert_eq!(dry["missing"], 0, "{dry}");

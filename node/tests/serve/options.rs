@@ -1,4 +1,4 @@
-//! Options from the command line take precedence over the environment, and this over the file. Errors name the invalid
+//! The command line takes precedence over the environment, and the environment over the file. Errors name the invalid
 //! line of the file.
 
 use crate::common::{Place, Server, serve, slotcask};

@@ -56,7 +56,7 @@ fn health_and_metrics() {
     }
 }
 
-/// The same rules as `promtool check metrics`.
+/// Checks the same rules as `promtool check metrics`.
 #[test]
 fn every_sample_has_a_type_and_a_help_text() {
     let place = Place::new();
@@ -87,7 +87,8 @@ fn every_sample_has_a_type_and_a_help_text() {
     assert!(count > 100, "{metrics}");
 }
 
-/// Counters must never decrease or stand still until they reach an old value, because both make `rate()` wrong.
+/// A counter must never decrease, nor stall until its source catches up with an old value. Both would make `rate()`
+/// wrong.
 #[test]
 fn counters_go_on_after_a_promotion() {
     let place = Place::new();

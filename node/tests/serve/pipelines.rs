@@ -115,7 +115,7 @@ fn what_was_read_is_answered_when_the_server_ends() {
     let value = "v".repeat(1 << 20);
     assert_eq!(client.ask(&format!("SET k {value}")), "OK");
     send(&mut client, &b"GET k\r\n".repeat(30));
-    // When the first answer has arrived, the others are on their way.
+    // Once the first answer has arrived, the others are in flight.
     assert_eq!(client.text().len(), value.len() + 2);
     server.signal("TERM");
     for _ in 1..30 {

@@ -1,4 +1,4 @@
-//! A server has three ports. Each names itself where another one was meant.
+//! A server has three ports. A connection to the wrong one gets an error that identifies the port.
 
 use crate::common::{Server, json, leader_and_follower, wait_for};
 use crate::replicated::{await_answer, lead};
@@ -26,7 +26,7 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
             assert!(error.contains(part), "{part}: {error}");
         }
     }
-    // As in Redis, the order itself succeeds.
+    // As in Redis, the `REPLICAOF` command itself succeeds.
     let turned = Server::start(&path("turned"), &[]);
     let (host, port) = metrics.rsplit_once(':').unwrap();
     await_answer(turned.address, &format!("REPLICAOF {host} {port}"), "OK");
@@ -57,7 +57,7 @@ fn a_follower_says_where_its_own_followers_connect() {
     assert_eq!(json(&["status", &follower.address.to_string()], 0)["replicate"], address);
 }
 
-/// `ROLE` and `INFO` name the port for clients, and tools for Redis send that one.
+/// `ROLE` and `INFO` report the client port, so Redis tools pass that port to `REPLICAOF`.
 #[test]
 fn replicaof_takes_the_port_for_clients() {
     let dir = tempfile::tempdir().unwrap();
@@ -72,7 +72,7 @@ fn replicaof_takes_the_port_for_clients() {
     assert!(refused.contains("follows this server"), "{refused}");
     assert_eq!(json(&["status", &follower.address.to_string()], 0)["leader"], *replicate);
 
-    // Once without a copy, once with one.
+    // Test both without and with an existing copy.
     let third = Server::start(&path("third"), &["--leader-addr", &alone.address.to_string()]);
     for (number, to) in [&follower, &leader].into_iter().enumerate() {
         assert_eq!(third.client().ask(&replicaof(to)), "OK");

@@ -111,7 +111,7 @@ fn await_no_loss(address: &str) {
     });
 }
 
-/// The connections end as if the leader had closed them, but it goes on to take writes.
+/// The follower's connections end as if the leader had closed them, but the leader keeps accepting writes.
 #[test]
 fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
     let dir = tempfile::tempdir().unwrap();
@@ -142,7 +142,7 @@ fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
     assert_eq!(follower.client().ask("GET a"), "'1'");
 }
 
-/// A follower can have followers, and a follower that lacks writes takes them from another one before it becomes the
+/// A follower can have followers. A follower that lacks writes fetches them from another follower before it becomes the
 /// leader.
 #[test]
 fn a_promotion_takes_what_another_follower_has() {

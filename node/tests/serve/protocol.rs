@@ -37,8 +37,7 @@ fn a_pipeline_is_answered_in_its_order() {
     sender.join().unwrap().unwrap();
 }
 
-/// `redis-protocol` 6.0.0 writes a NUL byte after some long integers, which breaks all later answers.
-/// this error.
+/// Regression test: `redis-protocol` 6.0.0 writes a NUL byte after some long integers, which breaks all later answers.
 #[test]
 fn integers_of_all_lengths_leave_the_stream_whole() {
     let place = Place::new();

@@ -3,7 +3,7 @@
 use crate::common::{Client, Place, Server, times};
 use crate::replies::Redis;
 
-/// Words of a template in capitals are replaced: K by a key, V by a value, N by a number, P by a place in a value.
+/// Placeholders in the templates: K is a key, V a value, N a number, and P a position in a value.
 const TEMPLATES: &[&str] = &[
     "GET K",
     "SET K V",

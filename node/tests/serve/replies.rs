@@ -49,7 +49,8 @@ impl Redis {
     /// Starts the Redis server of this machine; `None` if there is none.
     pub fn start(place: &Place) -> Option<Self> {
         std::fs::create_dir_all(place.path("redis")).expect("there is room");
-        // Redis does not report a port that it chose itself, so choose a free one. Another process may be faster.
+        // Redis does not report a port that it chose itself, so choose a free one. Retry if another process takes it
+        // first.
         wait_for("redis-server to listen", || {
             let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
             let address = free.expect("there is a free port");

@@ -1,4 +1,5 @@
-//! Clients that stay connected, or send on, while a server changes its role: each command has its answer, or has not run.
+//! Clients stay connected or keep sending while a server changes its role. Each command either gets its answer or does
+//! not run.
 
 use crate::common::{Place, Server, json, leader_and_follower, run, wait_for};
 use crate::replicated::{await_answer, lead};
@@ -13,7 +14,7 @@ fn a_client_of_a_follower_stays_when_it_is_promoted() {
     await_answer(follower.address, "GET a", "'1'");
     let mut client = follower.client();
     assert!(client.ask("SET a 2").starts_with("-READONLY "));
-    // A copy reads in transactions, and refuses their writes at once.
+    // A follower allows reads in transactions, and refuses writes as soon as they are queued.
     for (command, answer) in [("MULTI", "OK"), ("GET a", "QUEUED"), ("EXEC", "['1']")] {
         assert_eq!(client.ask(command), answer);
     }
@@ -27,7 +28,7 @@ fn a_client_of_a_follower_stays_when_it_is_promoted() {
     assert_eq!(client.ask("SET a 2"), "OK");
 }
 
-/// Sentinel sends all of this at once, and looks at the role afterwards.
+/// Sentinel sends all these commands at once, and checks the role afterwards.
 #[test]
 fn sentinel_promotes_a_follower() {
     let place = Place::new();

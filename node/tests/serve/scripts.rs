@@ -55,7 +55,7 @@ fn values_and_errors_are_those_of_redis() {
         ("return redis.call('multi')", "-ERR This Redis command is not allowed from script"),
     ] {
         let given = eval(&mut client, script, &["k"], &["x", "5"]);
-        // The checksum of the script is not the point here.
+        // Ignore the checksum of the script.
         let cut = |text: &str| text.split(" script: ").next().unwrap().to_owned();
         assert_eq!(cut(&given), cut(answer), "{script}");
     }
@@ -149,7 +149,7 @@ fn a_script_without_end_is_ended_and_holds_up_no_other_client() {
         "table.insert(math, 1) while true do end",
         "xpcall(function() error(1) end, function() while true do end end)",
         "xpcall(function() while true do end end, function() while true do end end)",
-        // Each call takes long, or each instruction.
+        // In these scripts, a single call or instruction takes long.
         "for _ = 1, 1e9 do (''):rep(2147483647) end",
         "local s = ('x'):rep(5e7) for _ = 1, 1e9 do s:upper() end",
         "local a, b, t = ('x'):rep(5e7) .. 'a', ('x'):rep(5e7) .. 'b', {} for i = 1, 1e5, 2 do t[i], t[i + 1] = b, a end table.sort(t)",
@@ -163,7 +163,7 @@ fn a_script_without_end_is_ended_and_holds_up_no_other_client() {
     let given = busy.ask("EXEC");
     assert!(given.starts_with(answer), "{given}");
     assert_eq!(client.ask("GET a"), "nil");
-    // Nothing of the last script is left.
+    // The last script left no changes in the environment.
     assert_eq!(eval(&mut busy, "return #math", &[], &[]), ":0");
     assert_eq!(eval(&mut busy, "return 1", &[], &[]), ":1");
 }
@@ -183,7 +183,7 @@ fn a_script_that_needs_too_much_memory_is_ended() {
     }
 }
 
-/// The script ends with this error and writes nothing, and another client goes on beside it.
+/// Asserts that the script fails with this error and writes nothing, and that another client is served meanwhile.
 fn ends_with(busy: &mut Client, client: &mut Client, script: &str, answer: &str) {
     send(busy, script, &[], &[]);
     assert_eq!(client.ask("SET other x"), "OK");
@@ -214,7 +214,7 @@ fn messages_of_a_script_follow_its_writes() {
         "local count = redis.call('publish', 'c', 'x') redis.call('set', 'a', count) error('late')";
     assert!(eval(&mut client, script, &[], &[]).starts_with("-ERR user_script:1: late"));
     assert_eq!(subscriber.text(), "['message' 'c' 'x']");
-    // As in Redis, an error does not undo what happened before.
+    // As in Redis, an error does not undo the script's earlier writes.
     assert_eq!(client.ask("GET a"), "'1'");
 }
 

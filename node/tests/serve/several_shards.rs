@@ -2,7 +2,7 @@
 
 use crate::common::{Place, Server, encode_line, run};
 
-/// One client gives all keys the same number, again and again. Others never see two numbers at once.
+/// One client repeatedly sets all keys to the same number. Readers never see two different numbers at once.
 #[test]
 fn a_reader_sees_a_write_to_several_shards_whole() {
     const KEYS: usize = 64;
@@ -19,7 +19,7 @@ fn a_reader_sees_a_write_to_several_shards_whole() {
     assert_eq!(writer.ask(&set(0)), "OK");
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            // One after the other, without a pause.
+            // Send all writes in one pipeline.
             writer.raw(
                 &(1..=WRITES).flat_map(|number| encode_line(&set(number))).collect::<Vec<_>>(),
             );

@@ -15,7 +15,8 @@ const LOG: u64 = 64 << 20;
 /// Size of the live values, including keys and record headers.
 const LIVE: u64 = KEYS * (VALUE as u64 + 100);
 
-/// Log, live values, dead records that merges leave, a second copy of the store, and the reserve for merges.
+/// Maximum disk use: log, live values, dead records that merges leave, a second copy of the store, and the reserve for
+/// merges.
 const DISK_MAX: u64 = 2 * (2 * LOG + 3 * LIVE);
 
 /// Maximum growth of memory after the first third of the test.

@@ -13,7 +13,7 @@ struct Three {
     old: Server,
     new: Server,
     other: Server,
-    /// Removed after the servers have ended.
+    /// Declared last, so that it is removed after the servers have ended.
     _dir: tempfile::TempDir,
 }
 
@@ -93,7 +93,7 @@ fn a_follower_takes_the_place_of_its_leader_under_load() {
     await_answer(old, "SET b 3", "OK");
 }
 
-/// Passes connections on, and kills the command that makes them when it has made some.
+/// A relay that kills the `switchover` process after a given number of connections.
 #[derive(Clone, Default)]
 struct Killer {
     left: Arc<AtomicUsize>,
@@ -101,7 +101,7 @@ struct Killer {
 }
 
 impl Killer {
-    /// The address of a relay to `server`.
+    /// Starts a relay to `server`, and returns its address.
     fn before(&self, server: SocketAddr) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, killer) = (listener.local_addr().unwrap().to_string(), self.clone());
@@ -126,7 +126,8 @@ impl Killer {
     }
 }
 
-/// Killed at its first connection, at the second one, and so on: one server leads each time, and the next run ends the change.
+/// The command is killed at its first connection, then at its second, and so on. Each time one server leads, and the
+/// next run completes the switchover.
 #[test]
 fn a_switchover_may_be_killed_at_every_step() {
     let three = three();
@@ -173,7 +174,7 @@ fn a_switchover_may_be_killed_at_every_step() {
     }
 }
 
-/// The follower is killed with the message unread that tells it to lead.
+/// The follower is killed before it reads the message that tells it to lead.
 #[test]
 fn a_follower_that_missed_the_handover_is_told_again() {
     let three = three();
@@ -191,7 +192,7 @@ fn a_follower_that_missed_the_handover_is_told_again() {
     let Three { old, new, other, _dir: dir } = three;
     drop(new);
     assert!(old.client().ask("SET a 2").starts_with("-READONLY "));
-    // Until it is back, no server leads, and another switchover says how one can.
+    // Until the follower is back, no server leads, and another switchover explains how to promote one.
     let error = wait_for("the old leader to miss the new one", || {
         let error = json(&["switchover", &other.address.to_string()], 2)["error"].clone();
         error["what"].as_str()?.contains("which does not answer it").then_some(error)
@@ -206,7 +207,7 @@ fn a_follower_that_missed_the_handover_is_told_again() {
     }
 }
 
-/// The command was killed when the new leader led, and is repeated before the old one follows.
+/// The command was killed after the new leader took over, and is repeated before the old leader follows.
 #[test]
 fn a_repeated_switchover_knows_the_other_followers() {
     let three = three();
@@ -221,7 +222,7 @@ fn a_repeated_switchover_knows_the_other_followers() {
     assert_eq!(done["moved"], serde_json::json!([other]), "{done}");
     assert_eq!(status(&three.other)["leader"], to);
     await_answer(three.other.address, "GET a", "'2'");
-    // A follower that is away is named.
+    // The output names a follower that is unreachable.
     drop(three.other);
     let text = run(&["switchover", &new], 0);
     let port = to.as_str().unwrap().rsplit_once(':').unwrap().1;
@@ -270,7 +271,8 @@ fn a_follower_of_a_follower_first_follows_the_leader() {
     }
 }
 
-/// The leader of a chain is lost, and the last server is promoted. The one between them waits for the lost leader.
+/// In a chain of three servers, the leader is lost and the last one is promoted. The middle one still waits for the
+/// lost leader.
 #[test]
 fn a_switchover_moves_the_middle_of_a_broken_chain() {
     let three = three();

@@ -1,4 +1,4 @@
-//! Connections with TLS do what others do.
+//! TLS connections behave like plain ones.
 
 use crate::certificates::Files;
 use crate::common::{Place, Server};

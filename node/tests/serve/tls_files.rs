@@ -65,7 +65,7 @@ fn a_hangup_reads_the_files_again() {
     let mut old = files.client(server.address);
     let before = old.certificate();
 
-    // The certificate is new, but not yet its key.
+    // The certificate was replaced, but its key was not yet.
     let renewed = files.authority.sign();
     place.file("cert.pem", &renewed.certificate);
     server.signal("HUP");

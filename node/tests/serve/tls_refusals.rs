@@ -1,4 +1,4 @@
-//! Clients that cannot connect with TLS get a reason, or the log has it, and they keep no others out.
+//! A failed TLS connection gets a reason, or the reason is logged. Such clients do not lock out others.
 
 use crate::certificates::{Authority, Files, Secure};
 use crate::common::{Client, Place, Server, run, serve, wait_for};
@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Stdio;
 
-/// Begin of a handshake, without its end.
+/// The start of a handshake, without its end.
 const HALF: &[u8] = &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc];
 
 /// Connects, and begins a handshake that it does not finish.
@@ -78,7 +78,7 @@ fn unfinished_handshakes_keep_no_client_out() {
     let mut storm: Vec<TcpStream> = (0..200).map(|_| unfinished(address)).collect();
     assert_eq!(files.client(address).ask("PING"), "PONG");
     assert_eq!(server.client().ask("PING"), "PONG");
-    // The oldest ones made room.
+    // The oldest handshakes were closed to make room.
     assert!(storm[..100].iter_mut().all(is_closed));
     assert_eq!((first.ask("PING").as_str(), plain.ask("PING").as_str()), ("PONG", "PONG"));
 }

@@ -29,7 +29,7 @@ fn while_the_store_is_opened() {
     wait_for("the server to listen", || TcpStream::connect(address).ok());
     let (mut asking, mut sending) = (files.client(address), files.client(address));
     assert!(asking.ask("GET b").starts_with("-LOADING "));
-    // The second half of a command comes when the store is there.
+    // The second half of a command arrives after the store has opened.
     let command = encode(&[b"SET", b"b", &[b'x'; 100_000]]);
     let (first, second) = command.split_at(50_000);
     sending.raw(first);

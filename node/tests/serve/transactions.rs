@@ -84,16 +84,16 @@ fn exec_runs_nothing_after_a_watched_key_changed() {
         check(&mut client, &[("WATCH other k", "OK")]);
         other.ask(change);
         check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
-        // The keys are watched no more.
+        // The keys are no longer watched.
         check(&mut client, &[("MULTI", "OK"), ("EXEC", "[]"), ("GET done", "nil")]);
     }
-    // A refused EXEC forgets no key.
+    // A refused EXEC keeps the watched keys.
     check(
         &mut client,
         &[("WATCH k", "OK"), ("EXEC", "-ERR EXEC without MULTI"), ("SET k 2", "OK")],
     );
     check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
-    // A key that came and went.
+    // A key that was created and deleted again counts as changed.
     check(&mut client, &[("DEL k", ":1"), ("WATCH k", "OK")]);
     check(&mut other, &[("MSET k 1 l 1", "OK"), ("DEL k", ":1")]);
     check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
@@ -101,7 +101,7 @@ fn exec_runs_nothing_after_a_watched_key_changed() {
     check(&mut client, &[("SET k 1 PX 300", "OK"), ("WATCH k", "OK")]);
     wait_for("the key to expire", || (other.ask("GET k") == "nil").then_some(()));
     check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
-    // Neither a change of another key nor an unwatched one matters.
+    // Changes to other keys, or to keys that are no longer watched, do not abort the transaction.
     check(&mut client, &[("WATCH k", "OK"), ("SET x 1", "OK"), ("MULTI", "OK"), ("EXEC", "[]")]);
     check(&mut client, &[("WATCH k", "OK"), ("SET k 1", "OK"), ("UNWATCH", "OK")]);
     check(&mut client, &[("MULTI", "OK"), ("EXEC", "[]")]);
@@ -174,7 +174,8 @@ fn a_new_version_of_the_protocol_holds_from_its_command_on() {
     assert!(answer.starts_with("[{'databases' '1'} ['server' "), "{answer}");
 }
 
-/// Every transaction adds 1 to two counters and moves an amount. Readers and a server that is killed see it whole.
+/// Every transaction increments two counters and moves an amount. It is atomic for readers, and across a kill of the
+/// server.
 #[test]
 fn transactions_are_whole_for_others_and_after_a_kill() {
     let place = Place::new();
@@ -218,7 +219,7 @@ fn transactions_are_whole_for_others_and_after_a_kill() {
     assert_eq!(client.ask("GET x"), client.ask("GET y"));
 }
 
-/// On a store with several shards, single commands reach all of them, and transactions one.
+/// On a store with several shards, a single command may span all shards, but a transaction only one.
 #[test]
 fn keys_of_several_shards() {
     let place = Place::new();
@@ -244,8 +245,8 @@ fn keys_of_several_shards() {
     check(&mut client, &[("DBSIZE", ":0")]);
 }
 
-/// The transaction reads a key, removes all keys, and puts one that expires before the end. If it ran again, it would not
-/// find the first key.
+/// The transaction reads a key, removes all keys, and puts a key that expires before the commit. A rerun would not find
+/// the first key.
 #[test]
 fn a_time_that_passes_during_a_transaction_does_not_repeat_it() {
     let place = Place::new();
@@ -264,7 +265,7 @@ fn a_time_that_passes_during_a_transaction_does_not_repeat_it() {
     check(&mut client, &[("EXEC", "['1' OK OK OK 'over']"), ("MGET a b c", "[nil nil '1']")]);
 }
 
-/// `DBSIZE` has the transaction run a second time, without other writers.
+/// `DBSIZE` makes the transaction run again with other writers excluded.
 #[test]
 fn commands_of_a_transaction_count_once() {
     let place = Place::new();

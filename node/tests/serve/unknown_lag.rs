@@ -60,9 +60,9 @@ fn metrics(server: &mut Server) -> String {
 pub struct Relay {
     pub address: String,
     is_silent: Arc<AtomicBool>,
-    /// Milliseconds that each 4 KiB take.
+    /// Delay in milliseconds for each 4 KiB.
     pace: Arc<AtomicU64>,
-    /// Bytes that may pass. Later ones wait until this is raised.
+    /// Number of bytes that may still pass. Further bytes wait until it is raised.
     budget: Arc<AtomicI64>,
     /// Sockets of the open connections; `None` once the link is cut.
     open: Arc<Mutex<Option<Vec<TcpStream>>>>,
@@ -72,7 +72,7 @@ impl Relay {
     /// Closes all connections, and accepts no more.
     pub fn cut(&self) {
         for stream in self.open.lock().unwrap().take().into_iter().flatten() {
-            // It may have ended already.
+            // The stream may have ended already.
             let _ = stream.shutdown(std::net::Shutdown::Both);
         }
     }
@@ -107,7 +107,7 @@ impl Relay {
                         let mut bytes = vec![0; if delay.is_zero() { 4096 } else { 1 << 20 }];
                         while let Ok(len @ 1..) = from.read(&mut bytes) {
                             let pace = len as u64 * pace.load(Ordering::Acquire) / 4096;
-                            // This pause is the slow link itself.
+                            // This pause simulates the slow link.
                             std::thread::sleep(delay + Duration::from_millis(pace));
                             while let Some(budget) = budget.upgrade() {
                                 let take = |left: i64| (left > 0).then(|| left - len as i64);
@@ -134,7 +134,7 @@ impl Relay {
     }
 }
 
-/// The follower has never seen a prompt message that it could compare the others with.
+/// The follower has never received an undelayed message, so it has no baseline for the delay.
 #[test]
 fn a_link_that_was_slow_from_the_start_hides_no_lag() {
     let dir = tempfile::tempdir().unwrap();
@@ -200,7 +200,7 @@ fn lag_grows_while_the_link_is_silent() {
     assert_eq!(refused, "", "the leader may go on behind the broken link");
 }
 
-/// The follower in the middle answers, but does not hear the leader any more.
+/// The middle follower of a chain still answers, but no longer hears from the leader.
 #[test]
 fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let dir = tempfile::tempdir().unwrap();
@@ -228,7 +228,7 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let late = wait_for("the lag to reach the last follower", || {
         let before = status(&middle)["lag_seconds"].as_f64()?;
         let status = status(&last);
-        // Both grow, so the later answer is higher.
+        // Both lags grow with time, so the one read later must be at least as high.
         (before > 2.0 && status["lag_seconds"].as_f64()? >= before).then_some(status)
     });
     assert_eq!((&late["state"], &late["lag_at_least"]), (&"following".into(), &false.into()));
@@ -309,8 +309,8 @@ fn pipeline(server: &Server, count: usize) {
     (0..count).for_each(|_| assert_eq!(client.text(), "OK"));
 }
 
-/// The follower in the middle gets old writes in one frame, which makes it complete, and flushes them in parts. The last
-/// follower gets only some of these parts.
+/// The middle follower catches up with one frame of old writes, but flushes them in parts. The last follower receives
+/// only some of these parts.
 #[test]
 fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     let dir = tempfile::tempdir().unwrap();
@@ -328,7 +328,7 @@ fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     wait_for("the chain to be current", || (status(&last)["lag_seconds"] == 0.0).then_some(()));
 
     upper.budget.store(0, Ordering::Release);
-    // A heartbeat waits in the link, so the next answer has all writes. The last follower learns of the stall one
+    // A heartbeat is held in the link, so the next answer has all writes. The last follower learns of the stall one
     // heartbeat after the middle one.
     let await_lag = |least: f64| {
         wait_for("the lag to grow", || {
@@ -351,7 +351,7 @@ fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     });
 }
 
-/// The link stops within a frame, whose beginning has the end of the leader.
+/// The link stalls in the middle of a frame, whose header has already told the follower the leader's last sequence.
 #[test]
 fn records_on_their_way_count_as_missing() {
     let dir = tempfile::tempdir().unwrap();
@@ -385,7 +385,7 @@ fn the_announced_end_of_a_leader_is_no_proof_for_long() {
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     let address = follower.address.to_string();
     let status = wait_for("the announcement to expire", || {
-        // Leaves the processor to other tests between two looks.
+        // Sleep between checks, to leave the processor to other tests.
         std::thread::sleep(Duration::from_millis(200));
         Some(json(&["status", &address], 0)).filter(|status| status["loss"].is_string())
     });

@@ -24,13 +24,13 @@ fn many_waiting_clients_delay_nobody() {
         leader.client().ask("INFO clients").contains("blocked_clients:600\r").then_some(())
     });
     assert_eq!(leader.client().ask("GET a"), "'600'");
-    // At its end, the server answers with the current number of followers instead of waiting.
+    // On shutdown, the server answers with the current number of followers instead of waiting.
     leader.signal("TERM");
     assert!(leader.ended().success());
     waiting.iter_mut().for_each(|client| assert_eq!(client.text(), ":0"));
 }
 
-/// A client that pipelines `PING` behind `WAIT` gets no answer before the timeout of `WAIT`.
+/// A client that pipelines `PING` after `WAIT` gets no answer before the timeout of `WAIT`.
 #[test]
 fn without_followers_wait_lasts_until_its_timeout() {
     let place = crate::common::Place::new();

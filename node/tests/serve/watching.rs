@@ -113,7 +113,7 @@ fn the_command_line_watches_a_directory() {
     run(&["create", &db, "--table", "t", "--kind", "cask"]);
     run(&["put", &db, "t", "a", "1"]);
     run(&["del", &db, "t", "a"]);
-    // The log has at least the last change. No other one follows, so the command ends.
+    // The log has at least the last change. No further change can follow, so the command ends.
     let (code, events) = run(&["watch", &db, "t"]);
     assert!(code == Some(0) && events.ends_with("delete\ta\n"), "{code:?} {events}");
     assert_eq!(run(&["watch", &db, "t", "--from", "elsewhere"]).0, Some(2));

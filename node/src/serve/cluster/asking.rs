@@ -1,7 +1,7 @@
-//! Commands of a client that run on the leader.
+//! Forwards a client's commands to the leader.
 //!
-//! A connection collects such commands as it reads them, and sends them together. It runs no others before it has the
-//! answers, so all take effect in their order.
+//! A connection collects these commands as it reads them, and sends them in one request. It runs no other command until
+//! the answers arrive, so all commands take effect in order.
 
 use crate::serve::channels;
 use crate::serve::cluster::format::{Answer, Head, Kind, Watched, add_command, add_message};
@@ -21,7 +21,7 @@ use std::task::{Context, Poll};
 /// Maximum bytes of a command. An entry of the log has at most 24 MiB.
 pub const COMMAND_MAX: usize = 23 << 20;
 
-/// Sends the collected commands at this size.
+/// The collected commands are sent once they reach this size in bytes.
 const ENOUGH: usize = 256 << 10;
 
 /// Commands of a connection for the leader.
@@ -31,7 +31,7 @@ pub struct Asked {
     commands: Vec<u8>,
     ends: Vec<usize>,
     kind: Kind,
-    /// An order for the cluster, with which no command is collected.
+    /// A pending `SLOTCASK CLUSTER` request. It is sent on its own, without other commands.
     change: Option<Order>,
     /// On the leader: messages that the running script or transaction has published.
     pub(super) messages: Vec<u8>,
@@ -45,35 +45,36 @@ pub struct Asked {
 /// The answers to collected commands.
 #[derive(Debug, Default)]
 pub struct Replied {
-    /// In the client's version of the protocol.
+    /// The answers, encoded in the client's version of the protocol.
     pub bytes: Vec<u8>,
-    /// It is unknown whether the next command has run. The connection must be closed, so that nobody repeats it.
+    /// True if it is unknown whether the next command has run. The connection must then be closed without an error
+    /// answer, so that the client does not retry the command.
     pub is_lost: bool,
     watched: Option<Watched>,
     /// Commands that have not run yet, and where each of them ends.
     rest: (Vec<u8>, Vec<usize>),
 }
 
-/// What becomes of a command.
+/// How a member handles a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Taken {
-    /// It was collected for the leader, or answered.
+    /// The command was collected for the leader, or answered.
     Yes,
-    /// It must wait for the answers to earlier commands.
+    /// The command must wait for the answers to earlier commands.
     Later,
-    /// It runs here.
+    /// The command runs on this member, as on a single server.
     No,
 }
 
 impl Member {
-    /// Takes a command that runs on the leader, or that a member answers in its own way.
+    /// Intercepts a command that must run on the leader, or that has a cluster-specific answer.
     pub fn take(
         &self,
         session: &mut Session,
         replies: &mut Replies,
         arguments: Arguments<'_>,
     ) -> Taken {
-        // Subscribers of version 2 get an error.
+        // Leave the commands of RESP2 subscribers to the local dispatcher, which refuses them.
         let is_free = session.feed.is_none() || replies.resp3;
         let command =
             find(arguments.get(0)).filter(|command| command.takes(arguments.len()) && is_free);
@@ -84,7 +85,7 @@ impl Member {
             session.asked.change = Some(change);
             return Taken::Yes;
         }
-        // The leader takes no longer transaction. `EXEC` refuses an aborted one here.
+        // Abort a transaction that is too large for the leader. `EXEC` then fails on this member.
         if let Some(queue) = session.queue.as_mut().filter(|queue| queue.size() > COMMAND_MAX) {
             queue.abort();
         }
@@ -94,7 +95,7 @@ impl Member {
             }
             "watch" if !is_queued => Some(Kind::Watch),
             _ if is_queued => None,
-            // The leader has the scripts of all clients.
+            // Scripts are stored on the leader, so script commands run there too.
             _ if command.is_write()
                 || matches!(
                     command.name,
@@ -193,7 +194,7 @@ impl Member {
                 replied.bytes = answer.replies;
                 replied.watched = (head.kind == Kind::Watch).then_some(answer.watched);
                 if head.kind == Kind::Each {
-                    // The others run when there is room for more answers.
+                    // The remaining commands are sent again when there is room for more answers.
                     let done = answer.done.max(1).min(ends.len());
                     let begin = ends.drain(..done).next_back().unwrap_or_default();
                     ends.iter_mut().for_each(|end| *end -= begin);
@@ -253,7 +254,8 @@ impl Asked {
             self.asking = None;
             (self.commands, self.ends) = std::mem::take(&mut replied.rest);
             if let Some(watched) = replied.watched.take() {
-                // The versions of another leader do not go with these.
+                // Versions from different leaders cannot be compared. If they are mixed, clear `run`, so that `EXEC`
+                // fails.
                 if self.watched.run == watched.run || self.watched.keys.is_empty() {
                     self.watched.run = watched.run;
                     self.watched.keys.extend(watched.keys);

@@ -5,31 +5,31 @@ use crate::serve::request::Arguments;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 
-/// What a request asks for.
+/// The header of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Head {
     /// The client uses version 3 of the protocol.
     pub resp3: bool,
-    /// How its commands run.
+    /// How the commands of the request run.
     pub kind: Kind,
 }
 
 /// How the commands of a request run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Kind {
-    /// One after another.
+    /// Runs the commands one after another.
     #[default]
     Each,
-    /// As one transaction, unless a watched key has changed.
+    /// Runs the commands as one transaction, unless a watched key has changed.
     Exec(Watched),
-    /// Returns the versions of the arguments of the one command.
+    /// Returns the versions of the keys that a `WATCH` command names.
     Watch,
 }
 
-/// Versions of watched keys, as the leader `run` had them.
+/// Versions of watched keys, as reported by one leader process.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Watched {
-    /// Random id of the leader's process. Another leader has other versions.
+    /// Random id of the leader's process. Versions from different processes cannot be compared.
     pub run: String,
     /// Keys and their versions.
     pub keys: Vec<(Vec<u8>, Option<u64>)>,
@@ -40,11 +40,11 @@ pub struct Watched {
 pub struct Answer {
     /// Number of commands that have run. The others must be sent again.
     pub done: usize,
-    /// Their answers in the client's version of the protocol.
+    /// The answers to these commands, in the client's version of the protocol.
     pub replies: Vec<u8>,
     /// Versions for [`Kind::Watch`].
     pub watched: Watched,
-    /// Messages that the commands have published, by [`add_message`]. The client's member sends them.
+    /// Messages that the commands have published, encoded by [`add_message`]. The client's member delivers them.
     pub messages: Vec<u8>,
 }
 
@@ -91,7 +91,7 @@ pub fn add_command(request: &mut Vec<u8>, arguments: Arguments<'_>) {
     request.extend_from_slice(&out.finish());
 }
 
-/// Adds a published message to others.
+/// Appends a published message to `messages`.
 pub fn add_message(messages: &mut Vec<u8>, kind: channels::Kind, channel: &[u8], text: &[u8]) {
     let mut out = Writer::new();
     out.u8(u8::from(kind == channels::Kind::Shard)).bytes(channel).bytes(text);
@@ -108,16 +108,16 @@ pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (channels::Kind, &[u8], &[
     })
 }
 
-/// Commands of a request, as places in its bytes.
+/// The commands of a request, as ranges of its bytes.
 #[derive(Debug, Default)]
 pub struct Commands {
     places: Vec<(usize, usize)>,
-    /// Number of places up to the end of each command.
+    /// For each command, the index in `places` after its last argument.
     ends: Vec<usize>,
 }
 
 impl Commands {
-    /// The commands in `request`, from which they were decoded.
+    /// Iterates over the commands. `request` must be the bytes that they were decoded from.
     pub fn iter<'a>(&'a self, request: &'a [u8]) -> impl Iterator<Item = Arguments<'a>> {
         let begins = std::iter::once(&0).chain(&self.ends);
         let places = begins.zip(&self.ends).map(|(begin, end)| &self.places[*begin..*end]);
@@ -133,7 +133,7 @@ impl Commands {
 /// Decodes a request.
 ///
 /// # Errors
-/// The first rule that it violates.
+/// The first rule that the bytes violate.
 pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
     let mut reader = Reader::new(request);
     let resp3 = reader.u8()? != 0;
@@ -167,7 +167,7 @@ impl Answer {
     /// Decodes an answer.
     ///
     /// # Errors
-    /// The first rule that it violates.
+    /// The first rule that the bytes violate.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader::new(bytes);
         let (done, replies) = (reader.u32()? as usize, reader.bytes()?.to_vec());

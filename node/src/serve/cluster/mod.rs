@@ -28,13 +28,13 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// Maximum time of one wait for a leader. The next one follows at once.
+/// Duration of one wait for a leader. The wait is repeated until there is one.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Interval of attempts to start while an earlier process has the directory.
+/// Interval of start attempts while an earlier process still locks the directory.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
 
-/// Reads the secrets of a file, one in each line. While the secret is changed, a second one is accepted as well.
+/// Reads the secrets in a file, one per line. A second secret is accepted too, so that the secret can be rotated.
 fn secrets(file: &Path) -> Result<Vec<slotcask::Secret>, Failure> {
     let name = file.display().to_string();
     let text = std::fs::read(file).map_err(|error| Failure::stream(&name, &error))?;
@@ -45,7 +45,7 @@ fn secrets(file: &Path) -> Result<Vec<slotcask::Secret>, Failure> {
     lines.filter(|line| !line.is_empty()).map(secret).collect()
 }
 
-/// The member that this server is.
+/// This server as a member of a cluster.
 pub struct Member {
     options: ClusterOptions,
     commands: Arc<Commands>,
@@ -54,7 +54,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Prepares the member that the options ask for, if they do.
+    /// Prepares the member if the options name a cluster.
     ///
     /// # Errors
     /// If options contradict each other, or the secret cannot be used.
@@ -119,8 +119,8 @@ impl Member {
         Ok(Some(Arc::new(Self { options, commands, cluster })))
     }
 
-    /// Starts the member if it does not run, and waits until it belongs to a cluster with a leader. Returns its store as a
-    /// role.
+    /// Starts the member unless it is running, and waits until it belongs to a cluster with a leader. Returns a role
+    /// that serves the member's store.
     ///
     /// # Errors
     /// If the member cannot take part.
@@ -169,15 +169,15 @@ impl Member {
         self.cluster.get()
     }
 
-    /// Lets a running server answer the commands of all members while this one leads.
+    /// Registers the running server, which evaluates the commands of all members while this member leads.
     pub fn serve(&self, server: &Arc<Server>) {
         self.commands.serve(server);
     }
 
-    /// Hands over the lead, and stops.
+    /// Transfers leadership if this member leads, and stops the member.
     ///
     /// # Errors
-    /// If the files cannot be closed, and the reason if the member had stopped before.
+    /// If the files cannot be closed, or the member had already stopped because of an error.
     pub fn stop(&self) -> Result<(), Failure> {
         let Some(cluster) = self.cluster.get() else { return Ok(()) };
         let trouble = cluster.wait_ready(Duration::ZERO).err().filter(|_| self.trouble().is_some());
@@ -202,12 +202,12 @@ impl Member {
         self.cluster.get().inspect(|cluster| cluster.broadcast(message));
     }
 
-    /// Returns whether this is still the member's store.
+    /// Returns whether `store` is still the member's current store.
     pub fn has(&self, store: &Store) -> bool {
         self.cluster.get().is_some_and(|cluster| cluster.store().path() == store.path())
     }
 
-    /// Returns whether a role has the member's store.
+    /// Returns whether `role` serves the member's current store.
     pub fn plays(&self, role: &Role) -> bool {
         matches!(role, Role::Leads { store, .. } if self.has(store))
     }

@@ -1,4 +1,4 @@
-//! Commands about the cluster, which a member answers in its own way.
+//! Commands that report on the cluster, and commands whose answer differs on a cluster member.
 
 use crate::serve::cluster::Member;
 use crate::serve::commands::options::{is, text};
@@ -11,18 +11,18 @@ use slotcask_raft::cluster::{Change, ClusterStatus, Comparison, MemberStatus};
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-/// Labels of a member: its addresses for clients, and for those of Sentinel.
+/// Names of the labels that hold a member's client address and Sentinel address.
 pub(super) const CLIENTS: &str = "clients";
 pub(super) const SENTINEL: &str = "sentinel";
 
-/// A request of `slotcask cluster` that takes time.
+/// A long-running request of `slotcask cluster`.
 #[derive(Debug)]
 pub(super) enum Order {
     Change(Change),
     Compare,
 }
 
-/// Host and port in a label of a member. If it listens on all interfaces, the host is that by which the others reach it.
+/// Host and port from a member's label. If the member listens on all interfaces, the host of its peer address is used.
 pub(super) fn address_of(member: &MemberStatus, label: &str) -> Option<(String, u16)> {
     let address: SocketAddr = member.labels.get(label)?.parse().ok()?;
     let host = match address.ip().is_unspecified() {
@@ -37,7 +37,8 @@ pub(super) fn leader_of(status: &ClusterStatus) -> Option<(String, u16)> {
     address_of(status.members.iter().find(|member| status.leader == Some(member.id))?, CLIENTS)
 }
 
-/// Host and port for clients of each reachable follower, and its last entry. Only the leader knows these.
+/// Client host and port of each reachable follower, with the index of its last entry. Only the leader knows the
+/// indexes.
 fn followers_of(status: &ClusterStatus) -> Vec<((String, u16), u64)> {
     let others =
         status.members.iter().filter(|member| member.id != status.id && member.is_reachable);
@@ -72,7 +73,7 @@ impl Member {
         let Some(status) = cluster.map(|cluster| cluster.status()) else { return false };
         replies.begin();
         if is(name, "WAIT") {
-            // A write is answered when a majority has it: the leader, and half of the others.
+            // A write is acknowledged by a majority, so half of the voters (rounded down) have it besides the leader.
             let voters = status.members.iter().filter(|member| member.votes).count();
             replies.count(voters as u64 / 2);
         } else if is(name, "REPLICAOF") || is(name, "SLAVEOF") {
@@ -122,7 +123,7 @@ impl Member {
         } else {
             let (host, port) = leader_of(&status).unwrap_or_default();
             let link = if status.leader.is_some() { "up" } else { "down" };
-            // A follower takes writes, and passes them on.
+            // A follower is not read-only: it accepts writes and forwards them to the leader.
             let _ = write!(
                 text,
                 "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{link}\r\nslave_repl_offset:{offset}\r\nslave_read_only:0\r\n"
@@ -179,7 +180,7 @@ impl Member {
         counter!("slotcask_cluster_sync_microseconds_total")
             .absolute(status.sync_time.as_micros() as u64);
         for member in &status.members {
-            // A former leader would otherwise keep its last figures.
+            // Report zero on non-leaders. Otherwise a former leader would keep its last values.
             let lag = lag(&status, member).unwrap_or(0);
             gauge!("slotcask_cluster_lag_entries", "member" => member.address.clone())
                 .set(lag as f64);
@@ -193,8 +194,8 @@ impl Member {
         status.trouble.or_else(|| status.leader.is_none().then(alone))
     }
 
-    /// The order that a command gives: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD` for this
-    /// member itself, or `SLOTCASK CLUSTER CHECK`.
+    /// Parses a cluster request: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD` (makes this
+    /// member the leader), or `SLOTCASK CLUSTER CHECK`.
     pub(super) fn change_of(&self, arguments: Arguments<'_>) -> Option<Order> {
         let is_change = is(arguments.get(0), "SLOTCASK")
             && (3..=4).contains(&arguments.len())
@@ -215,7 +216,7 @@ impl Member {
     }
 }
 
-/// The answer to an order.
+/// Encodes the answer to a cluster request.
 pub(super) fn done(result: Result<Option<Comparison>, Error>) -> Vec<u8> {
     let mut replies = Replies::new(usize::MAX);
     match result {

@@ -17,10 +17,10 @@ use slotcask_raft::store::WriteSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 
-/// Maximum bytes of an answer: more than the longest value, and less than a message between members.
+/// Maximum bytes of an answer. It exceeds the longest value, and fits into a message between members.
 pub const ANSWER_MAX: usize = 20 << 20;
 
-/// A batch ends at this number of bytes of answers.
+/// A batch ends once its answers reach this size in bytes.
 const ANSWERS: usize = 4 << 20;
 
 /// The commands of the server, as the application of a cluster.
@@ -30,12 +30,12 @@ pub struct Commands(Mutex<Option<Running>>);
 #[derive(Debug, Clone)]
 struct Running {
     server: Weak<Server>,
-    /// Stands for the clients, whose connections are on their own members.
+    /// A placeholder for the real clients, which are connected to their own members.
     client: Arc<Client>,
 }
 
 impl Commands {
-    /// Runs commands with this server.
+    /// Sets the server that runs the commands.
     pub fn serve(&self, server: &Arc<Server>) {
         let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let client = Arc::new(Client::new(0, (address, None), false, 0, true));
@@ -57,7 +57,8 @@ impl Application for Commands {
         let Some(Running { server, client }) = self.0.lock().clone() else {
             return Evaluated::default();
         };
-        // While the server begins or ends, or changes to another copy of the store, another member may lead.
+        // Answer nothing while the server starts, stops or switches to a new copy of the store. The requests are
+        // retried, possibly on another leader.
         match server.upgrade() {
             Some(server) if server.keyspace.store().path() == store.path() => {
                 lanes::run(|| Batch::new(&server, &client, room).run(requests))
@@ -83,7 +84,7 @@ struct Batch<'a> {
 impl<'a> Batch<'a> {
     fn new(server: &'a Arc<Server>, client: &'a Arc<Client>, room: usize) -> Self {
         let mut evaluation = Evaluation::default();
-        // Nobody else writes to the store.
+        // The evaluator is the only writer of the store.
         View::new(&server.keyspace, &mut evaluation).restart(Scope::Transaction, true);
         Self {
             server,
@@ -112,12 +113,12 @@ impl<'a> Batch<'a> {
         self.server.figures.add(&self.tally);
         match self.writes() {
             Ok(writes) => Evaluated { answers, writes },
-            // A value whose expiry time is kept could not be read: the requests run again.
+            // Reading a value to keep its expiry time failed. Answer nothing, so that the requests run again.
             Err(_) => Evaluated::default(),
         }
     }
 
-    /// Runs the commands of a request, or the first of them.
+    /// Runs the commands of a request. May stop early if the batch is full.
     fn answer(&mut self, request: &[u8]) -> Answer {
         let mut replies = Replies::new(ANSWER_MAX);
         let (head, commands) = match format::decode(request) {
@@ -142,7 +143,8 @@ impl<'a> Batch<'a> {
                     }
                 }
             }
-            // The versions in the table do not tell whether this batch has changed a watched key.
+            // Versions in the table do not reflect this batch's writes. End the batch, so that `EXEC` runs in the next
+            // one.
             Kind::Exec(watched) if !watched.keys.is_empty() && self.has_writes() => {
                 self.is_over = true;
             }
@@ -168,8 +170,8 @@ impl<'a> Batch<'a> {
         Answer { done, watched, messages: std::mem::take(&mut self.messages), ..answer_of(replies) }
     }
 
-    /// Runs a command or a transaction, which writes one answer. Returns false, without any effect, if the batch has no room
-    /// for its writes. One that needs more room than there is for a batch gets an error.
+    /// Runs a command or a transaction, which writes one answer. Returns false, without any effect, if its writes do
+    /// not fit into this batch. If they would not fit into an empty batch either, the answer is an error.
     fn call(
         &mut self,
         replies: &mut Replies,
@@ -216,7 +218,7 @@ impl<'a> Batch<'a> {
             self.messages.append(&mut session.asked.messages);
         }
         session.inner_calls.count(&self.server.clients.slow_log);
-        // Later commands would have to know which keys were removed.
+        // After a clear, end the batch: later commands could not tell which keys were removed.
         self.is_over = view.is_cleared();
         true
     }

@@ -1,5 +1,5 @@
-//! The port of `--sentinel`: tells clients with support for Redis Sentinel which member leads. It names a leader only while
-//! this member hears from one.
+//! The `--sentinel` port, which tells Redis Sentinel clients which member leads. A leader is reported only while this
+//! member hears from it.
 
 use crate::errors::Failure;
 use crate::serve::cluster::Member;
@@ -23,13 +23,13 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-/// Interval of looking for a new leader.
+/// Interval of checks for a new leader.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Maximum number of connections.
 const CLIENTS_MAX: usize = 4096;
 /// Maximum number of channels and patterns of a connection.
 const SUBSCRIPTIONS_MAX: usize = 64;
-/// Maximum time for a client to read an answer, and the silence after which the system probes it.
+/// Timeout for a client to read an answer, and idle time before TCP keepalive probes.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The channel for changes of the leader.
 const SWITCH: &[u8] = b"+switch-master";
@@ -97,7 +97,7 @@ impl Sentinel {
         let places = Arc::new(Semaphore::new(CLIENTS_MAX));
         loop {
             let Ok((stream, _)) = listener.accept().await else {
-                // For example without free descriptors.
+                // Accepting failed, for example for lack of descriptors. Retry after a pause.
                 sleep(LOOK_EVERY).await;
                 continue;
             };
@@ -197,7 +197,7 @@ impl Session {
         }
     }
 
-    /// Checks a secret that a client sends. The port needs none, but a wrong one is better reported here.
+    /// Checks a secret that a client sends. The port requires none, but reporting a wrong one here helps the user.
     fn accepts(&mut self, given: &[u8]) -> bool {
         let is_right = self.sentinel.secret.as_ref().is_none_or(|secret| secret.is(given));
         if !is_right {
@@ -293,7 +293,7 @@ impl Session {
 
 type Fields = Vec<(&'static str, String)>;
 
-/// The fields of a member as leader or replica, or with the label [`SENTINEL`] as sentinel.
+/// Describes a member for Sentinel clients: as leader or replica, or as a sentinel if `label` is [`SENTINEL`].
 fn describe(
     name: &str,
     status: &ClusterStatus,

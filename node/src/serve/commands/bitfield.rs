@@ -15,14 +15,14 @@ struct Field {
     offset: usize,
 }
 
-/// Result of a number that does not fit.
+/// Handling of a number that does not fit into its field.
 #[derive(Debug, Clone, Copy)]
 enum Overflow {
-    /// Its lowest bits.
+    /// Keeps the lowest bits.
     Wrap,
-    /// The nearest number that fits.
+    /// Uses the nearest number that fits.
     Saturate,
-    /// No change.
+    /// Leaves the field unchanged.
     Fail,
 }
 
@@ -34,7 +34,7 @@ enum Operation {
 }
 
 impl Field {
-    /// Parses a type such as `u8`, and an offset in bits, or in fields after `#`.
+    /// Parses a type such as `u8`, and an offset. The offset is in bits, or in field widths if it begins with `#`.
     fn parse(kind: &[u8], place: &[u8]) -> Result<Self, CommandError> {
         let width = |text| integer(text).ok().and_then(|width| usize::try_from(width).ok());
         let (is_signed, width) = match kind {
@@ -52,7 +52,7 @@ impl Field {
         Ok(Self { is_signed, width, offset })
     }
 
-    /// Returns the number. Bits behind the end of the value are 0.
+    /// Reads the field. Bits past the end of the value are 0.
     fn get(self, value: &[u8]) -> i64 {
         let first = self.offset / 8;
         let bytes = (first..first + 9).map(|at| value.get(at).copied().unwrap_or(0));
@@ -60,7 +60,7 @@ impl Field {
         self.number((window >> (72 - self.offset % 8 - self.width)) as u64)
     }
 
-    /// Returns the number that the lowest bits stand for.
+    /// Interprets the lowest `width` bits as a signed or unsigned number.
     fn number(self, bits: u64) -> i64 {
         let unused = 64 - self.width;
         if self.is_signed {
@@ -153,7 +153,7 @@ fn run(context: &mut Context<'_>, key: &[u8], operations: &[(Field, Operation)])
         let (new, answer) = match operation {
             Operation::Get => (None, Some(before)),
             Operation::Set(number, overflow) => {
-                // An unsigned field takes the bits of a negative number.
+                // For an unsigned field, a negative number is reinterpreted as unsigned.
                 let bits = i128::from(number.cast_unsigned());
                 let number = if field.is_signed { i128::from(*number) } else { bits };
                 let new = field.fit(number, *overflow);

@@ -7,15 +7,15 @@ use crate::serve::request::Arguments;
 
 type Done = Result<(), CommandError>;
 
-/// Highest length of a value in Redis, which limits the offsets that commands accept.
+/// Maximum length of a value in Redis. It limits the offsets that commands accept.
 const REDIS_VALUE_MAX: i64 = 512 << 20;
 
-/// Returns the bit at `offset`, which is 0 behind the end.
+/// Returns the bit at `offset`. Bits past the end are 0.
 fn bit(value: &[u8], offset: usize) -> bool {
     value.get(offset / 8).is_some_and(|byte| byte >> (7 - offset % 8) & 1 == 1)
 }
 
-/// Parses the offset of a bit, which is given in fields of `width` bits.
+/// Parses a bit offset that is given in units of `width` bits.
 pub fn offset(text: &[u8], width: usize) -> Result<usize, CommandError> {
     let offset = integer(text).ok().and_then(|fields| fields.checked_mul(width as i64));
     let offset = offset.filter(|offset| (0..REDIS_VALUE_MAX * 8).contains(offset));
@@ -89,7 +89,7 @@ fn unit(word: &[u8]) -> Result<usize, CommandError> {
     }
 }
 
-/// Returns the first bit of a range with this value.
+/// Returns the position of the first bit in a range that equals `wanted`.
 fn find(value: &[u8], (start, end): (usize, usize), wanted: bool) -> Option<usize> {
     let skipped = if wanted { 0 } else { u8::MAX };
     let mut at = start;
@@ -155,7 +155,7 @@ pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         let Some(bits) = range(value.len(), start, end, unit) else { return Ok(-1) };
         Ok(match find(value, bits, wanted) {
             Some(at) => at as i64,
-            // Without an end, the value continues with zeros.
+            // If no end was given, the value counts as padded with zeros.
             None if !wanted && count < 5 => bits.1 as i64,
             None => -1,
         })
@@ -165,7 +165,7 @@ pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// `BITOP AND|OR|XOR|NOT destination key ...`. Shorter values continue with zeros.
+/// `BITOP AND|OR|XOR|NOT destination key ...`. Shorter values are padded with zeros.
 pub fn bitop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let word = arguments.get(1);
     let join: Option<fn(u8, u8) -> u8> = match word {

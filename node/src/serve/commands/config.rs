@@ -52,7 +52,7 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
     settings
 }
 
-/// Checks the new value of a setting, which has the value `now`. Changes it only with `applies`.
+/// Validates the new value of a setting whose current value is `now`. Applies it only if `applies` is set.
 fn change(
     context: &Context<'_>,
     (name, now): (&str, &str),
@@ -90,7 +90,7 @@ fn change(
     Ok(())
 }
 
-/// The secret is not among the settings.
+/// `CONFIG GET`. It never reports the secret.
 fn get(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let patterns: Vec<Pattern> =
         arguments.from(2).map(|pattern| Pattern::new(&pattern.to_ascii_lowercase())).collect();
@@ -104,7 +104,7 @@ fn get(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Some clients set a fixed setting to make sure of its value. They get `OK` if it already has this value.
+/// `CONFIG SET`. Setting a read-only option to its current value succeeds, because some clients do that to verify it.
 fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if !arguments.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);

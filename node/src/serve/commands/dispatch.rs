@@ -1,5 +1,5 @@
-//! Runs commands. A command that stands alone is evaluated and committed at once; those after `MULTI` are queued, and
-//! [`call`] runs them later in one transaction, like the commands of a script.
+//! Runs commands. A standalone command is evaluated and committed at once. Commands after `MULTI` are queued, and
+//! [`call`] later runs them in one transaction, as it does the commands of a script.
 
 use crate::serve::answer_memory;
 use crate::serve::commands::modes::Muted;
@@ -17,7 +17,7 @@ use slotcask::Error;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Number of conflicts with other writers after which a command excludes them.
+/// Number of conflicts after which a command locks out other writers and runs alone.
 const CONFLICTS_MAX: usize = 4;
 
 /// Outcome of a command.
@@ -25,8 +25,8 @@ const CONFLICTS_MAX: usize = 4;
 pub enum Ran {
     /// The answer was written. It must wait until these shards are synced.
     Done(Touched),
-    /// The command must read the disk or wait for another one, but this thread must not block. It had no effect,
-    /// and runs again in this lane.
+    /// The command must read the disk or wait for another command, but this thread must not block. It had no effect,
+    /// and must be rerun in this lane.
     MustBlock(Lane),
     /// There is no memory for the answer, which needs this number of bytes. The command had no effect.
     NeedsMemory(usize),
@@ -48,13 +48,14 @@ pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>, has_memory: bool
         if let Some(code) = context.replies.error_code() {
             context.server.figures.error_codes.count(code);
         }
-        // Subscribers get confirmations in any case, but neither errors nor QUEUED.
+        // A muted client still gets subscription confirmations, but no errors and no QUEUED.
         let is_confirmation = command.is_some_and(|command| command.name.ends_with("subscribe"))
             && !context.replies.is_line();
         if context.session.is_muted() && !is_confirmation {
             context.replies.take_back();
         } else if was_muted && matches!(context.server.part, Role::Leads { .. }) {
-            // The first answer says that all writes before it are durable.
+            // The first answer after `CLIENT REPLY OFF` implies that all earlier writes are durable, so wait for all
+            // shards.
             *touched = Touched::all(context.server.keyspace.store().shard_count());
         }
     }
@@ -80,7 +81,7 @@ fn run_command(
         Ok(command) if transaction::queues(context.session, command) => {
             let queued = transaction::queue(context, arguments);
             if queued.is_ok() {
-                // It counts when it runs.
+                // A queued command is counted when it runs.
                 return Ran::Done(touched);
             }
             queued
@@ -124,8 +125,8 @@ fn run_command(
     Ran::Done(touched)
 }
 
-/// Evaluates a command and commits its writes. Repeats both while other writers change what it has read. Returns the
-/// shards that must be synced before the answer is sent.
+/// Evaluates a command and commits its writes. Retries if another writer has changed a key that the command read.
+/// Returns the shards that must be synced before the answer is sent.
 fn evaluate(
     context: &mut Context<'_>,
     command: &Command,
@@ -133,10 +134,11 @@ fn evaluate(
     has_memory: bool,
 ) -> Result<Touched, CommandError> {
     let (server, mut conflicts) = (context.server, 0);
-    // HELLO in a transaction changes the version of the protocol for the answers behind it.
+    // Saved for retries: HELLO in a transaction changes the protocol version of the answers after it.
     let (tally, resp3) = (*context.tally, context.replies.resp3);
     if server.cluster.is_some() && (command.is_write() || command.name.starts_with("eval")) {
-        // The leader runs all shorter ones. Here they would change this member's store alone.
+        // Only commands too large to forward to the leader get here. Running them would change only this member's
+        // store.
         return Err(CommandError::text("ERR a command of a cluster has at most 23 MiB"));
     }
     loop {
@@ -144,7 +146,8 @@ fn evaluate(
             ..CONFLICTS_MAX => None,
             _ => Some(server.keyspace.exclude_writers()?),
         };
-        // Reads of several keys are atomic if no write came between. Otherwise the commit compares them.
+        // A multi-key read on one shard is atomic if the shard's sequence does not change during it. Otherwise the read
+        // is retried, and validated by a commit.
         let reads_all = command.reads_keys() && conflicts == 0;
         let shard = if reads_all { server.keyspace.only_shard } else { None };
         let before = shard.and_then(|shard| server.last_sequence(shard));
@@ -240,7 +243,7 @@ struct Call {
     stats: &'static CommandStats,
     outcome: Outcome,
     took: Duration,
-    /// For `SLOWLOG`, if it took long.
+    /// The `SLOWLOG` entry, if the command was slow.
     slow: Option<Entry>,
 }
 
@@ -269,7 +272,7 @@ fn finish(
     let is_slow =
         !is_rejected && command.name != "exec" && context.server.clients.slow_log.is_slow(took);
     let slow = is_slow.then(|| {
-        // The arguments of these may have the secret.
+        // The arguments of these commands may contain the secret.
         let is_secret = matches!(command.name, "auth" | "hello");
         let words = arguments.from(0).enumerate();
         let words = words.map(|(at, word)| if is_secret && at > 0 { b"(redacted)" } else { word });
@@ -325,7 +328,7 @@ fn check_arguments(
     Ok(command)
 }
 
-/// Refuses a write on a copy before the transaction begins to write.
+/// Refuses a write command on a follower, before the transaction starts writing.
 fn check_role(context: &Context<'_>, command: &Command) -> Result<(), CommandError> {
     if !command.is_write() || matches!(context.server.part, Role::Leads { .. }) {
         return Ok(());

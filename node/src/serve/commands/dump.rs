@@ -1,4 +1,4 @@
-//! `DUMP` and `RESTORE`: values in the format of Redis, of which this server knows strings.
+//! `DUMP` and `RESTORE`, in the serialization format of Redis. Only strings are supported.
 //!
 //! | bytes | content |
 //! | --- | --- |
@@ -17,7 +17,7 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 type Done = Result<(), CommandError>;
 
-/// Slices of 16 bytes at a time.
+/// The CRC-64 of Redis, with tables that process 16 bytes at a time.
 static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 /// Version that `DUMP` writes: that of Redis 7.0.
@@ -97,7 +97,7 @@ fn len(first: u8, bytes: &mut &[u8]) -> Option<usize> {
     }
 }
 
-/// Reads the value behind the type. Values over `max` bytes are refused.
+/// Decodes the value that follows the type byte. Values over `max` bytes are refused.
 fn decode(mut bytes: &[u8], max: usize) -> Option<Vec<u8>> {
     let [first] = number(&mut bytes)?;
     let value = match first {
@@ -138,7 +138,7 @@ fn decompress(mut bytes: &[u8], len: usize, max: usize) -> Option<Vec<u8>> {
             }
             let back = (control & 0x1f) << 8 | usize::from(number::<1>(&mut bytes)?[0]);
             let begin = value.len().checked_sub(back + 1)?;
-            // The reference may reach into the bytes that it adds.
+            // Copy byte by byte, because the source may overlap the bytes being appended.
             (begin..begin + count + 2).for_each(|at| value.push(value[at]));
         }
         if value.len() > len {
@@ -210,7 +210,7 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 mod tests {
     use super::*;
 
-    /// Answers of Redis 7.0.15.
+    /// The expected bytes come from Redis 7.0.15.
     #[test]
     fn values_have_the_bytes_of_redis() {
         assert_eq!(encode(b"123"), b"\x00\xc0{\n\x00H\xe2S\xe1\x00zg\xb9");

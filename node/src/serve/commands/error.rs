@@ -38,13 +38,13 @@ pub enum CommandError {
     OutOfMemory,
     #[error("ERR the buffers of all clients are full (--buffers-max); try again")]
     BuffersFull,
-    /// The answer has to wait for this number of bytes. Never sent to a client.
+    /// The command must wait until this number of bytes is free for its answer. Never sent to a client.
     #[error("ERR the answer needs {0} bytes of memory")]
     AnswerMemory(usize),
     /// The command has to wait for the end of `CLIENT PAUSE`. Never sent to a client.
     #[error("ERR commands are paused")]
     Paused,
-    /// A script was ended, so its whole transaction writes nothing.
+    /// A script was aborted, so its whole transaction writes nothing.
     #[error("{0}")]
     ScriptEnded(String),
     #[error("{0}")]

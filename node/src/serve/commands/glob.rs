@@ -1,7 +1,7 @@
 //! Patterns of `KEYS`, `SCAN` and `CONFIG GET`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a literal byte. They match
 //! bytes. Crates for file patterns are unsuitable, because they treat slashes and text differently.
 
-/// A pattern.
+/// A parsed glob pattern.
 #[derive(Debug, Clone)]
 pub struct Pattern {
     parts: Vec<Part>,
@@ -13,9 +13,9 @@ enum Part {
     Any,
     /// Any single byte.
     One,
-    /// This byte.
+    /// A literal byte.
     Byte(u8),
-    /// A byte within one of the ranges, or if the flag is false, within none.
+    /// A byte within one of the ranges. If the flag is false, a byte outside all of them.
     Class(Vec<(u8, u8)>, bool),
 }
 
@@ -32,7 +32,7 @@ impl Part {
 }
 
 impl Pattern {
-    /// Parses a pattern. Every pattern is valid: an open class ends with the pattern.
+    /// Parses a pattern. Every pattern is valid: an unclosed `[` extends to the end.
     pub fn new(pattern: &[u8]) -> Self {
         let (mut parts, mut rest) = (Vec::new(), pattern);
         while let Some((&byte, after)) = rest.split_first() {
@@ -57,7 +57,7 @@ impl Pattern {
     /// most.
     pub fn matches(&self, text: &[u8]) -> bool {
         let (mut part, mut at) = (0, 0);
-        // The last `*`, and the end of its match. Earlier ones never need a longer match.
+        // Backtracking point: the last `*` and the end of its match. Earlier stars never need to be revisited.
         let mut star = None;
         while at < text.len() {
             match self.parts.get(part) {

@@ -1,4 +1,5 @@
-//! `INFO`: the sections and fields that tools for Redis read. Fields without a true value for this server are omitted.
+//! `INFO`: the sections and fields that Redis tools read. Fields that have no meaningful value on this server are
+//! omitted.
 
 use crate::serve::commands::link;
 use crate::serve::commands::options::is;
@@ -156,7 +157,7 @@ fn commandstats(_: &Server, text: &mut String) {
 }
 
 fn cluster(server: &Server, text: &mut String) {
-    // That is the sharding of Redis.
+    // This field refers to Redis Cluster sharding, which this server does not have.
     fields!(text, "cluster_enabled": 0);
     if let Some(member) = &server.cluster {
         member.info(text);

@@ -6,16 +6,17 @@ use crate::serve::commands::{CommandError, Context};
 use crate::serve::request::Arguments;
 use std::sync::Arc;
 
-/// Types of connections. Followers use another port, so those of replicas and masters have none.
+/// Client types that Redis accepts. `master`, `replica` and `slave` match no connection, because followers use another
+/// port.
 const TYPES: [&str; 5] = ["normal", "pubsub", "master", "replica", "slave"];
 
-/// Returns the type of a word.
+/// Parses a client type.
 pub fn client_type(word: &[u8]) -> Result<&'static str, CommandError> {
     let known = TYPES.into_iter().find(|kind| is(word, kind));
     known.ok_or_else(|| CommandError::Text(format!("ERR Unknown client type '{}'", text(word))))
 }
 
-/// Returns whether a connection has a type.
+/// Returns whether a connection is of the type `kind`.
 pub fn has_type(client: &Client, kind: &str) -> bool {
     kind == if client.is_subscriber() { "pubsub" } else { "normal" }
 }
@@ -70,7 +71,7 @@ pub fn kill(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     Err(CommandError::Syntax)
 }
 
-/// Closes connections. The own one closes after its answer.
+/// Closes connections. The calling connection closes after its answer.
 fn end(context: &mut Context<'_>, clients: &[Arc<Client>]) {
     for client in clients {
         if client.id == context.client.id {

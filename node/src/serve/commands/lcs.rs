@@ -4,7 +4,7 @@ use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::request::Arguments;
 
-/// Bytes that both values have in the same order: a run from `first` on in one and from `second` on in the other.
+/// A run of bytes that both values share. It starts at `first` in the first value, and at `second` in the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Run {
     first: usize,
@@ -72,11 +72,10 @@ pub fn lcs(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), Co
     Ok(())
 }
 
-/// Returns the runs of the longest common subsequence, the last one first. Of several subsequences it is the one that
-/// Redis chooses.
+/// Returns the runs of the longest common subsequence, last run first. Ties are broken as in Redis.
 fn find(first: &[u8], second: &[u8]) -> Vec<Run> {
     let width = second.len() + 1;
-    // Length for each pair of beginnings of the values.
+    // Length of the longest common subsequence for each pair of prefixes.
     let mut lens = vec![0_u32; (first.len() + 1) * width];
     for (a, of_first) in first.iter().enumerate() {
         for (b, of_second) in second.iter().enumerate() {

@@ -7,7 +7,7 @@ use std::fmt;
 /// Number of bits in a mantissa.
 const MANTISSA: u64 = 64;
 
-/// The exponent of two that all numbers stay below.
+/// All finite numbers are below two to this power.
 const EXPONENT_MAX: i64 = 16_384;
 
 /// Maximum length of a text to parse.
@@ -30,7 +30,7 @@ impl LongDouble {
         if numerator == BigUint::ZERO {
             return Some(Self { mantissa: BigInt::ZERO, exponent: 0 });
         }
-        // Two or three additional bits. The last one tells whether any further bits are set.
+        // Compute two or three extra bits for rounding. The last one is sticky: it is set if any lower bit is.
         let mut exponent =
             numerator.bits() as i64 - denominator.bits() as i64 - MANTISSA as i64 - 2;
         let (numerator, denominator) = match exponent {

@@ -57,8 +57,8 @@ use crate::serve::server::Server;
 use crate::serve::view::View;
 use std::sync::Arc;
 
-/// Writes of at least this size may block even if the log has room, because they may have to wait until earlier ones
-/// are on disk.
+/// Writes of at least this size may block even if the log has room, because they may wait for earlier writes to reach
+/// the disk.
 const LARGE: usize = 16 << 10;
 
 /// State of a connection between commands.
@@ -91,7 +91,7 @@ impl Session {
 
 /// Context of a running command.
 pub struct Context<'a> {
-    /// The server.
+    /// State that all connections share.
     pub server: &'a Arc<Server>,
     /// Shared state of the connection.
     pub client: &'a Arc<Client>,
@@ -101,7 +101,7 @@ pub struct Context<'a> {
     pub replies: &'a mut Replies,
     /// The keys. Writes take effect when the command has succeeded.
     pub view: View<'a>,
-    /// Counters.
+    /// Local counters for commands, errors, hits and misses.
     pub tally: &'a mut Tally,
 }
 
@@ -119,8 +119,8 @@ impl Context<'_> {
     }
 }
 
-/// Runs a command. It writes exactly one answer. If it fails, its output is removed. It may run several times, until
-/// its writes are committed, so it must not change anything else in a way that counts twice.
+/// The implementation of a command. It writes exactly one answer; if it fails, its output is discarded. It may be
+/// retried until its writes are committed, so any other side effect must be idempotent.
 type Run = fn(&mut Context<'_>, Arguments<'_>) -> Result<(), CommandError>;
 
 /// Returns the lane for a command of `len` bytes, if it may block its thread.

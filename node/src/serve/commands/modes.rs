@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 type Done = Result<(), CommandError>;
 
-/// Answers that a client does not want.
+/// The answers that a client has turned off with `CLIENT REPLY`.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum Muted {
     /// The client gets all answers.
     #[default]
     Nothing,
-    /// No answers to this number of commands.
+    /// Suppresses the answers to this number of commands.
     Next(u8),
     /// No answers until `CLIENT REPLY ON`.
     All,
@@ -27,7 +27,7 @@ impl Session {
         matches!(self.muted, Muted::Nothing)
     }
 
-    /// Returns whether the client does not want the answer to the command that has just run.
+    /// Returns whether to suppress the answer to the command that has just run. Counts down `Muted::Next`.
     pub const fn is_muted(&mut self) -> bool {
         match self.muted {
             Muted::Nothing => false,
@@ -46,7 +46,7 @@ pub fn reply(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     match arguments.get(2) {
         word if is(word, "ON") => *muted = Muted::Nothing,
         word if is(word, "OFF") => *muted = Muted::All,
-        // This command and the next one.
+        // Suppress the answers to this command and the next one.
         word if is(word, "SKIP") && *muted != Muted::All => *muted = Muted::Next(2),
         word if is(word, "SKIP") => {}
         _ => return Err(CommandError::Syntax),
@@ -99,7 +99,7 @@ pub fn pause(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let time = integer(arguments.get(2)).map_err(|_| wrong("not an integer or out of range"))?;
     let time = Duration::from_millis(u64::try_from(time).map_err(|_| wrong("negative"))?);
     let end = Instant::now().checked_add(time).ok_or_else(|| wrong("out of range"))?;
-    // Within a transaction, the commands behind this one still run.
+    // Begin the pause after the commit, so that later commands of the same transaction still run.
     context.view.after_commit(move |server| server.clients.pause.begin(end, is_for_writes));
     context.replies.ok();
     Ok(())

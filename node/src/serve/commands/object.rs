@@ -7,7 +7,7 @@ use crate::serve::request::Arguments;
 
 type Done = Result<(), CommandError>;
 
-/// Longest value that Redis keeps in one piece with its description.
+/// Longest value for which Redis reports the encoding `embstr`.
 const EMBEDDED_MAX: usize = 44;
 
 /// Number of references that Redis reports for small integers, which all keys share.

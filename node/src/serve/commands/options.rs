@@ -35,7 +35,7 @@ impl Clock {
         let factor = if matches!(self, Self::Seconds | Self::UnixSeconds) { 1000 } else { 1 };
         let millis = number.checked_mul(factor).ok_or_else(wrong)?;
         Ok(match self {
-            // Times before 1970 have passed like others.
+            // A time before 1970 is treated like any other past time.
             Self::UnixSeconds | Self::UnixMillis => Until::At(u64::try_from(millis).unwrap_or(0)),
             Self::Seconds | Self::Millis => {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

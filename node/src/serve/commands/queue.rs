@@ -8,7 +8,7 @@ pub struct Queue {
     bytes: Vec<u8>,
     /// Places of all arguments in `bytes`.
     places: Vec<(usize, usize)>,
-    /// Number of arguments up to the end of each command.
+    /// For each command, the index in `places` after its last argument.
     ends: Vec<usize>,
     /// A command was refused, so none of them may run.
     pub is_aborted: bool,

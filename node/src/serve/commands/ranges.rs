@@ -29,7 +29,7 @@ fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
     if from > to || is_reversed { &[] } else { &value[from as usize..=to as usize] }
 }
 
-/// `SETRANGE key offset value`: overwrites a part of a value. A shorter value is first filled with NUL bytes.
+/// `SETRANGE key offset value`: overwrites a part of a value. A shorter value is first padded with NUL bytes.
 pub fn setrange(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (offset, part) = (integer(arguments.get(2))?, arguments.get(3));
     let offset =

@@ -8,7 +8,7 @@ use slotcask::Expiry;
 
 type Done = Result<(), CommandError>;
 
-/// Gives `to` the value and the expiry time of `from`. Returns false if there is none.
+/// Copies the value and the expiry time of `from` to `to`. Returns false if `from` does not exist.
 fn duplicate(context: &mut Context<'_>, from: &[u8], to: &[u8]) -> Result<bool, CommandError> {
     let Some(value) = context.view.value(from)? else { return Ok(false) };
     let until = match context.view.expiry(from)? {

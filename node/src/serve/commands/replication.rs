@@ -17,7 +17,7 @@ type Done = Result<(), CommandError>;
 /// Maximum duration of `WAIT` without a timeout.
 const WAIT_MAX: Duration = Duration::from_secs(86_400);
 
-/// `WAIT replicas timeout`: counts the followers that have all earlier writes durable, including those of other
+/// `WAIT replicas timeout`: counts the followers on which all earlier writes are durable, including those of other
 /// clients.
 pub fn wait(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let count = usize::try_from(integer(arguments.get(1))?).unwrap_or(0);
@@ -62,7 +62,7 @@ pub fn replicaof(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (host, port) = (text(arguments.get(1)), text(arguments.get(2)));
     let part = &context.server.part;
     if is(arguments.get(1), "NO") && is(arguments.get(2), "ONE") {
-        // Tools for failover send this when the leader is gone, so accept a loss.
+        // Failover tools send this after the leader is lost, so accept a loss of records.
         return lead(context, Vec::new(), true);
     }
     if context.server.settings.has_etcd {
@@ -73,7 +73,7 @@ pub fn replicaof(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     let mut new = format!("{host}:{port}");
     let (dir, secret) = (context.server.keyspace.store().path(), context.server.secret.as_deref());
-    // A follower that has failed tries again.
+    // Naming the current leader again makes a failed follower retry.
     let is_followed = |new: &str| {
         matches!(part, Role::Follows { address, follower, .. }
             if address == new && follower.status().state != FollowerState::Failed)
@@ -98,8 +98,8 @@ pub fn replicaof(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Promotes a follower. It first takes records that it lacks from the followers at the addresses `siblings`. Refuses a
-/// known or possible loss unless `accept_loss` is set.
+/// Promotes a follower. The follower first fetches missing records from the followers at `siblings`. Refuses a known or
+/// possible loss unless `accept_loss` is set.
 fn lead(context: &mut Context<'_>, siblings: Vec<String>, accept_loss: bool) -> Done {
     let loss = match &context.server.part {
         Role::Leads { .. } => None,
@@ -113,14 +113,14 @@ fn lead(context: &mut Context<'_>, siblings: Vec<String>, accept_loss: bool) -> 
         Role::Follows { follower, .. } => follower.promotion_loss(),
     };
     match loss {
-        // With siblings, missing records come from them, or are lost everywhere.
+        // Refuse only without siblings. With them, missing records are either fetched or lost on every copy.
         Some(loss) if !accept_loss && siblings.is_empty() => {
             return Err(CommandError::Text(format!("{LOSS} not promoted: {loss}")));
         }
         Some(loss) => tracing::warn!(%loss, "promoting the follower despite a possible loss"),
         None => {}
     }
-    // The leader may just have received an order to follow.
+    // A leader may already be about to become a follower.
     let is_leaving = *context.server.turn.lock() != NextRole::End;
     if is_leaving || !matches!(context.server.part, Role::Leads { .. }) {
         context.session.closing = true;

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 type Done = Result<(), CommandError>;
 
-/// Time of a script on a thread that other connections need. A script that takes longer begins again on another thread.
+/// Time limit for a script on a thread shared with other connections. A slower script is restarted on a blocking
+/// thread.
 const MOMENT: Duration = Duration::from_millis(1);
 
 /// `EVAL script numkeys key .. argument ..`.
@@ -61,8 +62,8 @@ fn key_count(arguments: Arguments<'_>) -> Result<usize, CommandError> {
     Ok(count)
 }
 
-/// Runs a script as a part of the open transaction. Its writes before an error are kept, as in Redis, but not those of a
-/// script that was ended.
+/// Runs a script inside the open transaction. If the script raises an error, its earlier writes are kept, as in Redis.
+/// If it is aborted, they are discarded.
 fn run(
     context: &mut Context<'_>,
     arguments: Arguments<'_>,
@@ -112,8 +113,8 @@ fn run(
     if is_whole { Ok(()) } else { Err(CommandError::AnswerTooLong { max }) }
 }
 
-/// Runs a command of a script. An error of the command is an answer. The script may be read-only. If it began
-/// when the keys were full, its first write must not need memory; later ones may, so that it ends what it began.
+/// Runs a command for a script. A command error is returned as an answer. If the script began above `maxmemory`
+/// (`is_full`), its first write must not need memory. Later writes may, so that the script can finish its work.
 fn call(
     context: &mut Context<'_>,
     arguments: Arguments<'_>,
@@ -154,7 +155,7 @@ fn call(
                 replies.error(&CommandError::AnswerTooLong { max }.to_string());
             }
             Ok(()) => {}
-            // The script may go on without this command.
+            // The script may continue after this error.
             Err(error @ CommandError::Store(Error::BatchOverShards { .. })) => {
                 replies.take_back();
                 replies.error(&error.to_string());

@@ -134,7 +134,7 @@ pub fn time(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Checks the options of `SHUTDOWN` while there is none to abort. Returns whether `NOW` is among them.
+/// Checks the options of `SHUTDOWN` when no shutdown is in progress. Returns whether `NOW` is among them.
 pub fn shuts_down_now(arguments: Arguments<'_>) -> Result<bool, CommandError> {
     if arguments.len() == 2 && is(arguments.get(1), "ABORT") {
         return Err(CommandError::text("ERR No shutdown in progress."));

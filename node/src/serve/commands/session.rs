@@ -14,13 +14,13 @@ use std::sync::atomic::Ordering;
 
 type Done = Result<(), CommandError>;
 
-/// Version of Redis with the same commands and errors. Clients choose their commands by it.
+/// The Redis version whose commands and errors this server matches. Clients select features by it.
 pub const REDIS_VERSION: &str = "7.0.15";
 
 /// `PING [message]`.
 pub fn ping(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if context.session.feed.is_some() && !context.replies.resp3 && arguments.len() <= 2 {
-        // In the form of a message, because subscribers of version 2 expect only messages.
+        // Answer in the shape of a message, because RESP2 subscribers expect only messages.
         context.replies.array(2);
         context.replies.bulk(b"pong");
         context.replies.bulk(arguments.get(1));
@@ -57,7 +57,7 @@ pub fn reset(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     client.touches_nothing.store(false, Ordering::Relaxed);
     context.replies.resp3 = false;
     client.resp3.store(false, Ordering::Relaxed);
-    // A client that never gave the secret gets no more time.
+    // Restart the authentication timeout only for a client that had authenticated.
     if client.trusted.load(Ordering::Relaxed) {
         client.secret_due_ms.store(context.server.clients.now_ms(), Ordering::Relaxed);
     }
@@ -97,7 +97,7 @@ pub fn auth(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Checks the secret. Without one, the default user can use any password.
+/// Checks the secret. If the server has none, the default user may give any password.
 fn authenticate(context: &Context<'_>, user: &[u8], given: &[u8]) -> Done {
     let secret = context.server.secret.as_ref();
     if user != b"default" || !secret.is_none_or(|secret| secret.is(given)) {
@@ -208,7 +208,7 @@ pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         Some("NO-TOUCH") => modes::switch(context, arguments, &client.touches_nothing)?,
         Some("PAUSE") => modes::pause(context, arguments)?,
         Some("UNPAUSE") => {
-            // As late as PAUSE, which may come before it in a transaction.
+            // Deferred like PAUSE, so that both keep their order within a transaction.
             context.view.after_commit(|server| server.clients.pause.end());
             context.replies.ok();
         }

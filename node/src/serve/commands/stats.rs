@@ -17,11 +17,11 @@ pub struct CommandStats([AtomicU64; 4]);
 /// Result of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It succeeded.
+    /// The command succeeded.
     Done,
-    /// It ran and failed.
+    /// The command ran and failed.
     Failed,
-    /// It was refused before it ran, because of its arguments or the state of the connection.
+    /// The command was refused before it ran, because of its arguments or the state of the connection.
     Rejected,
 }
 
@@ -36,7 +36,7 @@ impl Outcome {
 }
 
 impl CommandStats {
-    /// Begins without calls.
+    /// Creates counters at zero.
     pub const fn new() -> Self {
         Self([const { AtomicU64::new(0) }; 4])
     }
@@ -75,7 +75,7 @@ impl CommandStats {
     }
 }
 
-/// Calls within a transaction or script. They count when it has ended, because until then it may run again.
+/// Calls made inside a transaction or script. They are counted only at its end, because it may be retried.
 #[derive(Debug, Default)]
 pub struct InnerCalls {
     counts: Vec<(&'static CommandStats, Counts)>,
@@ -100,7 +100,7 @@ impl InnerCalls {
         }
     }
 
-    /// Forgets the calls, which run again.
+    /// Discards the calls before a retry.
     pub fn clear(&mut self) {
         self.counts.clear();
         self.slow.clear();

@@ -5,16 +5,16 @@ use crate::serve::commands::table::takes;
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::request::Arguments;
 
-/// A subcommand.
+/// An entry in a command's table of subcommands.
 #[derive(Debug)]
 pub struct Subcommand {
     /// Name in upper case.
     pub name: &'static str,
     /// Number of arguments, including both names. A negative number is the minimum.
     pub arity: i8,
-    /// Syntax.
+    /// Syntax, as shown by `HELP`.
     pub usage: &'static str,
-    /// Description.
+    /// Description, as shown by `HELP`.
     pub summary: &'static str,
 }
 

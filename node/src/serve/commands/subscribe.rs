@@ -68,7 +68,7 @@ fn remove(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind, word:
             return Ok(());
         }
     };
-    // Within a transaction, its answer has begun, and a message would break it.
+    // Inside a transaction, the answer to EXEC has already begun, and a message would corrupt it.
     if !context.view.is_in_transaction() {
         subscriptions.write_messages(context.replies);
     }

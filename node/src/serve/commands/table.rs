@@ -11,7 +11,7 @@ use crate::serve::figures::Class;
 use crate::serve::lanes::Lane;
 use crate::serve::request::Arguments;
 
-/// A command.
+/// An entry in the table of commands.
 #[derive(Debug)]
 pub struct Command {
     /// Name in lower case.
@@ -20,15 +20,15 @@ pub struct Command {
     pub arity: i8,
     /// Flags for clients.
     pub flags: &'static [&'static str],
-    /// Positions of the first and last key, negative from the end, and the step between keys.
+    /// Positions of the first and last key, and the step between keys. Negative positions count from the end.
     pub keys: (i8, i8, i8),
     /// Group in the documentation.
     pub group: &'static str,
-    /// Description.
+    /// Description, as shown by `COMMAND DOCS`.
     pub summary: &'static str,
-    /// Implementation.
+    /// The function that runs the command.
     pub run: Run,
-    /// Counters.
+    /// Counters for `INFO commandstats`.
     pub stats: &'static CommandStats,
 }
 
@@ -60,7 +60,7 @@ const ONE: (i8, i8, i8) = (1, 1, 1);
 const ALL: (i8, i8, i8) = (1, -1, 1);
 const PAIRS: (i8, i8, i8) = (1, -1, 2);
 const TWO: (i8, i8, i8) = (1, 2, 1);
-/// Behind a subcommand or an operator.
+/// The key follows a subcommand or an operator.
 const THIRD: (i8, i8, i8) = (2, 2, 1);
 const FROM_SECOND: (i8, i8, i8) = (2, -1, 1);
 
@@ -207,12 +207,12 @@ impl Command {
         self.flags.contains(&"denyoom")
     }
 
-    /// Returns whether the command writes or sends messages. Scripts tell this by themselves.
+    /// Returns whether the command writes or publishes. Script commands return false, and check this when they run.
     pub fn has_effects(&self) -> bool {
         self.is_write() || self.flags.contains(&"may_replicate") && self.group != "scripting"
     }
 
-    /// Returns whether the command serves to administrate the server or its own connection.
+    /// Returns whether the command administers the server or the client's own connection.
     pub fn is_for_administration(&self) -> bool {
         self.is_for_strangers()
             || self.flags.contains(&"admin")
@@ -229,7 +229,7 @@ impl Command {
         self.class() != Class::Other || self.name == "exec" || self.name.starts_with("eval")
     }
 
-    /// Subcommands, of which a transaction refuses unknown ones before it runs.
+    /// The command's subcommands. A transaction uses them to refuse unknown ones when they are queued.
     pub fn subcommands(&self) -> &'static [Subcommand] {
         match self.name {
             "client" => session::CLIENT,
@@ -247,7 +247,7 @@ impl Command {
     pub fn number(&self, arguments: Arguments<'_>) -> usize {
         let place = std::ptr::from_ref(self).addr() - COMMANDS.as_ptr().addr();
         let is_it = |known: &Subcommand| is(arguments.get(1), known.name);
-        // Frequent commands have another arity, and no subcommands.
+        // Fast path: only commands of arity -2 have subcommands, which excludes the frequent ones.
         let subcommands = if self.arity == -2 { self.subcommands() } else { &[] };
         let subcommand = subcommands.iter().position(is_it).map_or(0, |at| at + 1);
         (place / size_of::<Self>() + 1) * SUBCOMMANDS_MAX + subcommand
@@ -272,7 +272,7 @@ impl Command {
         self.flags.first() == Some(&"readonly") && self.keys != NONE && self.keys != ONE
     }
 
-    /// Class for recording its duration.
+    /// The latency histogram that records this command.
     pub fn class(&self) -> Class {
         match self.flags {
             ["readonly"] if self.keys == NONE => Class::Scan,
@@ -286,7 +286,7 @@ impl Command {
     /// wait for room in the log.
     pub fn lane(&self, has_backpressure: impl Fn() -> bool) -> Option<Lane> {
         match (self.flags, self.name) {
-            // They read or remove all keys.
+            // These commands read or remove all keys.
             (["readonly"] | ["write"], _) if self.keys == NONE => Some(Lane::Scans),
             (["write", ..], _) | (_, "exec" | "eval" | "evalsha") => {
                 has_backpressure().then_some(Lane::Writes)

@@ -16,7 +16,7 @@ type Done = Result<(), CommandError>;
 /// Commands that run at once inside a transaction.
 const IMMEDIATE: [&str; 6] = ["multi", "exec", "discard", "watch", "quit", "reset"];
 
-/// Size from which on queued commands or watched keys are refused while the buffers of all clients are full.
+/// While the buffers of all clients are full, a client may not queue commands or watch keys beyond this size in bytes.
 const KEPT: usize = 64 << 10;
 
 /// Returns whether a command is queued instead of run.
@@ -58,7 +58,8 @@ pub fn queue(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// A command was refused before it could run or be queued. Inside a transaction, `EXEC` will then run nothing.
+/// Handles a command that was refused before it could run or be queued. Inside a transaction, `EXEC` will then run
+/// nothing.
 pub fn reject(
     session: &mut Session,
     command: Option<&Command>,
@@ -75,7 +76,7 @@ pub fn reject(
     CommandError::Text(format!("EXECABORT Transaction discarded because of: {reason}"))
 }
 
-/// Ends the transaction after its last command. `EXEC` itself may run several times.
+/// Ends the transaction once `EXEC` has finished. `EXEC` cannot do so itself, because it may be retried.
 pub fn after(session: &mut Session, command: &Command) {
     // Without MULTI, EXEC keeps the watched keys.
     if command.name == "exec" && session.queue.is_some() {
@@ -146,7 +147,7 @@ pub fn discard(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// A key when `WATCH` saw it.
+/// The state of a key at the time of `WATCH`.
 #[derive(Debug)]
 enum Seen {
     Version(u64),
@@ -185,7 +186,7 @@ fn see(keyspace: &Keyspace, key: &[u8]) -> Result<Seen, Error> {
         return Ok(Seen::Version(version));
     }
     let absent = keyspace.absent.watch(key);
-    // Commits that began before do not count the key. Wait for them, and look again.
+    // Commits already in progress do not count puts of this key. Wait for them, and read the version again.
     drop(keyspace.exclude_writers()?);
     Ok(match keyspace.version(key)? {
         Some(version) => Seen::Version(version),

@@ -50,7 +50,7 @@ impl Connection {
         size < SEND_AT || may_run_ahead()
     }
 
-    /// Returns the bytes for which the connection must wait, or 0.
+    /// Returns the bytes of memory that the connection must wait for, or 0.
     pub(super) fn lacking(&self) -> usize {
         let needed = match self.flow {
             Flow::Read(_) if self.input.len() > KEPT => self.growth(),
@@ -96,7 +96,7 @@ impl Connection {
                         let begin = self.replies.len();
                         match member.take(&mut self.session, &mut self.replies, arguments) {
                             Taken::Yes => {
-                                // The member may have answered by itself.
+                                // The member may have answered locally, without the leader.
                                 if self.replies.len() > begin && self.session.is_muted() {
                                     self.replies.take_back();
                                 }
@@ -110,7 +110,8 @@ impl Connection {
                     match commands::lane(arguments, len, &self.server) {
                         needed if needed == lane => {}
                         Some(needed) => break Flow::Enter(needed),
-                        // Run it in this lane. The log may have room again, and a read may not need the disk.
+                        // The command needs no lane, but keep it in this one: the log may have regained room, or the
+                        // read may not need the disk.
                         None if matches!(
                             lane,
                             Some(Lane::Writes | Lane::Reads | Lane::Scripts)
@@ -156,7 +157,7 @@ impl Connection {
                 }
                 Ok(Next::Nothing(len)) => used += len,
                 Ok(Next::Incomplete(missing)) => break Flow::Read(missing),
-                // The error is found again after the answers to earlier commands.
+                // Answer the earlier commands first. The next parse finds the error again.
                 Err(_) if self.session.asked.has_commands() => break Flow::Run,
                 Err(error) => {
                     self.server.clients.note(&self.client, &error);
@@ -179,8 +180,8 @@ impl Connection {
         }
     }
 
-    /// Queues the written answers. Answers with `claims` are sent after the syncs of their shards, and after followers
-    /// have `writes`.
+    /// Queues the written answers. Answers with `claims` are sent only after their shards are synced and followers have
+    /// confirmed `writes`.
     pub(super) fn push_written(&mut self, claims: Vec<Claim>, writes: Vec<(usize, (u32, u64))>) {
         if self.replies.len() == 0 {
             return;

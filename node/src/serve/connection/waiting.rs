@@ -116,8 +116,8 @@ impl Connection {
         }
     }
 
-    /// Returns the memory that the next input needs; 0 while its buffer has room. It grows with the received bytes, not
-    /// with the length that the client announces.
+    /// Returns the number of bytes to reserve for the next read; 0 while the buffer has room. The buffer grows with the
+    /// bytes received, not with the length that the client announces.
     pub(super) fn growth(&self) -> usize {
         let missing = if let Flow::Read(missing) = self.flow { missing } else { 0 };
         let has_room = self.input.capacity() - self.input.len() >= READ / 4;
@@ -134,7 +134,7 @@ impl Connection {
                 // The timeout of a command begins with its first byte.
                 (Phase::Receiving, *self.begun_ms.get_or_insert(now_ms))
             }
-            // Subscribers may be silent.
+            // Subscribers are exempt from the idle timeout.
             (None, Flow::Read(_)) if self.session.feed.is_none() && self.outbox.is_empty() => {
                 (Phase::Idle, now_ms)
             }
@@ -171,7 +171,7 @@ impl Connection {
 
     /// Updates the size of this connection's buffers.
     pub(super) fn count_buffers(&mut self) {
-        // The capacity leaves out the bytes that were used, though their memory is not free yet.
+        // `capacity` excludes consumed bytes, although their memory is not freed yet.
         self.input_size = self.input_size.max(self.input.capacity());
         if self.input_size > KEPT && self.input.len() <= self.input_size / 4 {
             self.input = BytesMut::from(&self.input[..]);

@@ -1,5 +1,5 @@
-//! One connection while there is no store to serve. It is transferred with its unread commands and unsent answers, so that the next part of the server
-//! answers the rest.
+//! One connection while there is no store to serve. It is later transferred with its unread commands and unsent answers
+//! to the next role of the server, which answers the rest.
 
 use super::{Loading, Session, needs_figures};
 use crate::serve::client::{Ended, Phase};
@@ -20,13 +20,13 @@ use tokio::io::AsyncReadExt;
 /// Minimum capacity for reading.
 const READ: usize = 4 << 10;
 
-/// Unsent answers at which further commands wait, bytes.
+/// Further commands wait once the unsent answers reach this size in bytes.
 const ANSWERS: usize = 64 << 10;
 
 /// Maximum bytes of an answer.
 const ANSWER_MAX: usize = 16 << 20;
 
-/// End of a connection here.
+/// How a connection leaves the loading state.
 enum Outcome {
     /// There is a store now, so pass the connection on.
     Transfer,

@@ -1,14 +1,14 @@
-//! Answers of commands as values of Lua, and results of scripts as answers.
+//! Converts the answers of commands to Lua values, and the results of scripts to answers.
 
 use crate::serve::reply::Replies;
 use crate::serve::scripts::Guard;
 use crate::serve::scripts::number::{number, shortest};
 use mlua::{Lua, LuaString, Table, Value};
 
-/// Maximum levels of a result. Each takes some of the thread's stack.
+/// Maximum nesting depth of a result. Each level uses stack space.
 const DEPTH_MAX: usize = 500;
 
-/// Converts an answer that is no error.
+/// Converts an answer other than an error to a Lua value.
 pub fn read(lua: &Lua, answer: &[u8]) -> mlua::Result<Value> {
     Reader { lua, rest: answer }.value()
 }
@@ -93,8 +93,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes the result of a script, which has chosen version 3 of the protocol for itself if `resp3` is true. Writes no
-/// more than about `max` bytes, and then returns false.
+/// Writes the result of a script. `resp3` is true if the script has selected RESP3. Stops after about `max` bytes, and
+/// then returns false.
 pub fn write(
     replies: &mut Replies,
     result: &Value,
@@ -122,7 +122,7 @@ impl Writer<'_> {
     }
 
     fn value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
-        // Small tables that contain each other often can have a very long answer.
+        // Small tables that reference each other many times can expand to a very long answer.
         if self.is_full() {
             return Ok(());
         }
@@ -224,7 +224,8 @@ impl Writer<'_> {
     }
 }
 
-/// Cuts off the fraction. Numbers that are too large give the lowest integer, as on the usual processors.
+/// Truncates a number to an integer. Out-of-range numbers give the lowest integer, as a C cast does on common
+/// processors.
 fn whole(number: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;
     if (-LIMIT..LIMIT).contains(&number) { number as i64 } else { i64::MIN }

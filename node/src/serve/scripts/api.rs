@@ -90,7 +90,7 @@ fn sha1hex(lua: &Lua, texts: Variadic<Value>) -> mlua::Result<String> {
     Ok(Sha::of(&text.map(|text| text.as_bytes().to_vec()).unwrap_or_default()).to_string())
 }
 
-/// The string that is the only argument, or the table that these functions return otherwise.
+/// Returns the only argument if it is a string. Otherwise returns the error table for the script.
 fn only_string(lua: &Lua, values: &[Value]) -> mlua::Result<Result<LuaString, Table>> {
     match values {
         [Value::String(text)] => Ok(Ok(text.clone())),
@@ -149,7 +149,7 @@ fn acl_check_cmd(lua: &Lua, words: Variadic<Value>) -> mlua::Result<bool> {
 pub struct Random(u64);
 
 impl Random {
-    /// Begins with an unpredictable number.
+    /// Creates a generator with an unpredictable seed.
     pub fn new() -> Self {
         Self(RandomState::new().hash_one(0) & ((1 << 48) - 1))
     }

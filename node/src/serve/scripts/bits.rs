@@ -8,7 +8,7 @@ fn bits(number: f64) -> u32 {
     (number + 6_755_399_441_055_744.0).to_bits() as u32
 }
 
-/// Results are signed.
+/// Converts 32 bits to a signed number, as all results of the library are.
 fn signed(bits: u32) -> f64 {
     bits.cast_signed().into()
 }

@@ -12,7 +12,8 @@ pub const SANDBOX: &str = "=sandbox";
 #[error("{text}")]
 pub struct Fault {
     pub text: String,
-    /// Scripts get it as a table with the field `err`, as `redis.pcall` returns it. Others are strings.
+    /// True if scripts see the error as a table with the field `err`, as `redis.pcall` returns it. Otherwise they see a
+    /// string.
     pub is_reply: bool,
 }
 
@@ -22,7 +23,8 @@ impl Fault {
         mlua::Error::external(Self { text: text.into(), is_reply: true })
     }
 
-    /// An error of the running library function. Begins with the place that called it, like those of Lua.
+    /// Creates an error of the running library function. Like Lua's own errors, it begins with the caller's source
+    /// location.
     pub fn here(lua: &Lua, text: impl Display) -> mlua::Error {
         let by_sandbox =
             lua.inspect_stack(1, |frame| frame.source().source.as_deref() == Some(SANDBOX));
@@ -43,8 +45,8 @@ impl Fault {
     }
 }
 
-/// Converts an error to what a script gets. Errors of Rust become strings or tables. Errors that the sandbox raised on
-/// behalf of a script get the place in the script. `function` raised the error, if this is known.
+/// Converts an error to the value that a script sees. Rust errors become strings or tables. Errors that the sandbox
+/// raised for a script get the script's source location. `function` names the function that raised the error, if known.
 pub fn show(lua: &Lua, error: Value, function: Option<&str>) -> mlua::Result<Value> {
     let text = match &error {
         Value::Error(error) => match error.downcast_ref::<Fault>() {
@@ -62,13 +64,13 @@ pub fn show(lua: &Lua, error: Value, function: Option<&str>) -> mlua::Result<Val
         }
         _ => return Ok(error),
     };
-    // Of the sandbox, only `table.sort` compares values, and the library itself names no place for this error.
+    // In the sandbox, only `table.sort` compares values, and Lua's own library gives no location for this error.
     let place = if text.starts_with("attempt to compare") { None } else { place(lua) };
     let place = place.map(|place| format!("{}:{}: ", place.name, place.line));
     lua.create_string(place.unwrap_or_default() + &text).map(Value::String)
 }
 
-/// The text of an error, without the list of calls that follows it.
+/// The text of an error, without its stack traceback.
 fn message(error: &mlua::Error, function: &str) -> String {
     match error {
         mlua::Error::CallbackError { cause, .. } | mlua::Error::WithContext { cause, .. } => {
@@ -94,12 +96,12 @@ fn message(error: &mlua::Error, function: &str) -> String {
 pub struct Place {
     /// Name of the chunk, such as `@user_script`.
     pub source: String,
-    /// The same as messages have it, such as `user_script`.
+    /// Name of the chunk as it appears in messages, such as `user_script`.
     pub name: String,
     pub line: usize,
 }
 
-/// Place in the script where an error occurred: the innermost line that is not in the sandbox or in a library.
+/// Location in the script where an error occurred: the innermost line that is not in the sandbox or in a library.
 pub fn place(lua: &Lua) -> Option<Place> {
     (1..).find_map(|level| {
         let frame = lua.inspect_stack(level, |frame| {

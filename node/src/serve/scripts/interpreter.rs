@@ -1,7 +1,7 @@
 //! An interpreter, which runs one script after another.
 //!
-//! A script ends when its time is over, when a client sends `SCRIPT KILL`, or when it needs too much memory. It cannot
-//! catch these errors: after the first one, each further instruction fails.
+//! A script is aborted when it times out, when a client sends `SCRIPT KILL`, or when it needs too much memory. It
+//! cannot recover from these errors: after the first one, every further instruction fails.
 
 use crate::serve::commands::CommandError;
 use crate::serve::reply::Replies;
@@ -19,23 +19,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Number of instructions between two looks at the clock. Mostly they take some microseconds, but each of them may
-/// process a long string or table.
+/// Number of instructions between two clock checks. They usually take a few microseconds in total, but any one of them
+/// may process a long string or table.
 const INSTRUCTIONS: u32 = 200;
 
-/// The same after instructions that took longer than [`LATE`].
+/// Number of instructions between two clock checks, once an interval has taken longer than [`LATE`].
 const INSTRUCTIONS_LATE: u32 = 5;
 
-/// Maximum time between two looks at the clock.
+/// A longer time between two clock checks makes the checks more frequent.
 const LATE: Duration = Duration::from_millis(1);
 
-/// Number of values that a library processes between two looks at the clock.
+/// Number of values that a library function processes between two clock checks.
 const VALUES: usize = 1024;
 
 /// Maximum number of compiled scripts.
 const COMPILED_MAX: usize = 500;
 
-/// Garbage is collected after a script that leaves more than this behind.
+/// Garbage is collected after a script that leaves more than this number of bytes allocated.
 const MEMORY_KEPT: usize = 4 << 20;
 
 /// Name of the chunk of a script in errors.
@@ -44,34 +44,34 @@ const SCRIPT: &str = "@user_script";
 /// Reason why a script ended without a result. None of its writes may be kept.
 #[derive(Debug)]
 pub enum Stop {
-    /// Its time is over.
+    /// The script timed out.
     Time,
-    /// A client has ended it.
+    /// A client killed the script.
     Killed,
-    /// It needed too much memory.
+    /// The script needed too much memory.
     Memory,
-    /// A command cannot run here.
+    /// A command of the script failed in a way that aborts the script.
     Command(CommandError),
 }
 
-/// Ends a running script from outside.
+/// Enforces the time limit of a running script, and lets other threads kill it.
 #[derive(Debug)]
 pub struct Guard {
     end: Instant,
     is_killed: AtomicBool,
-    /// The script has been ended.
+    /// True once the script has been aborted.
     has_ended: AtomicBool,
-    /// It was ended because it needed too much memory.
+    /// True if the script was aborted for using too much memory.
     lacks_memory: AtomicBool,
-    /// Microseconds from `begin` to the last look at the clock.
+    /// Microseconds from `begin` to the last clock check.
     looked_us: AtomicU64,
     begin: Instant,
-    /// The clock may be looked at more often.
+    /// True if a clock check came late, so that the checks may have been made more frequent.
     was_late: AtomicBool,
 }
 
 impl Guard {
-    /// Ends the script at `end` at the latest.
+    /// Creates a guard that aborts the script at `end`.
     pub fn new(end: Instant) -> Arc<Self> {
         let [is_killed, has_ended, lacks_memory, was_late] = [false; 4].map(AtomicBool::new);
         let (begin, looked_us) = (Instant::now(), AtomicU64::new(0));
@@ -90,7 +90,7 @@ impl Guard {
         is_over
     }
 
-    /// Notes a look at the clock. Returns whether it came late.
+    /// Records a clock check. Returns whether it came late.
     fn look(&self) -> bool {
         let now_us = self.begin.elapsed().as_micros() as u64;
         let before_us = self.looked_us.swap(now_us, Ordering::Relaxed);
@@ -109,7 +109,7 @@ impl Guard {
     }
 }
 
-/// Runs a command of a script, and returns its answer in this version of the protocol.
+/// Runs a command for a script, and returns its answer. The flag selects RESP3.
 pub type Call<'a> = &'a mut dyn FnMut(Arguments<'_>, bool) -> Result<BytesMut, CommandError>;
 
 /// Result of a script.
@@ -122,7 +122,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Writes the answer. Returns false if it has more than `max` bytes, and is incomplete.
+    /// Writes the answer. Returns false, leaving it incomplete, if it exceeds `max` bytes.
     ///
     /// # Errors
     /// If the script was ended before the answer was complete.
@@ -152,17 +152,18 @@ pub fn is_over(lua: &Lua) -> bool {
     lua.app_data_ref::<Arc<Guard>>().is_some_and(|guard| guard.is_over())
 }
 
-/// Ends the running script if its time is over. For functions that can take long while Lua runs no instructions.
+/// Aborts the running script if it has timed out. Library functions that may run long call this, because the
+/// instruction hook does not fire inside them.
 pub fn check_time(lua: &Lua) -> mlua::Result<()> {
     if is_over(lua) { Err(end(lua)) } else { Ok(()) }
 }
 
-/// As [`check_time`], for value `number` of many.
+/// As [`check_time`], for loops: checks only if `number` is a multiple of [`VALUES`].
 pub fn check_nth(lua: &Lua, number: usize) -> mlua::Result<()> {
     if number.is_multiple_of(VALUES) { check_time(lua) } else { Ok(()) }
 }
 
-/// Looks at the clock after this number of instructions, again and again.
+/// Installs a hook that checks the clock every `instructions` instructions.
 fn watch(lua: &Lua, instructions: u32) -> mlua::Result<()> {
     let triggers = HookTriggers::new().every_nth_instruction(instructions);
     lua.set_global_hook(triggers, |lua, _| {
@@ -190,13 +191,14 @@ pub struct Interpreter {
     globals: Table,
     redis: Table,
     enter: Function,
-    /// Returns whether no script has left anything behind.
+    /// A Lua function that returns whether scripts have left the environment unchanged.
     is_clean: Function,
-    /// Compiled scripts by their number in `known`. In Lua, because it can hold few references for Rust.
+    /// Compiled scripts by their number in `known`. They are kept in a Lua table, because Rust can hold only a limited
+    /// number of references into Lua.
     compiled: Table,
     known: HashMap<Sha, usize>,
     resp3: Arc<AtomicBool>,
-    /// The hook looks at the clock after [`INSTRUCTIONS`].
+    /// True if the hook that checks the clock every [`INSTRUCTIONS`] instructions is installed.
     has_hook: bool,
     /// Whether another script may run.
     pub is_usable: bool,
@@ -247,7 +249,7 @@ impl Interpreter {
         })
     }
 
-    /// Compiles a script, unless it has done so before.
+    /// Compiles a script, unless it is already compiled.
     ///
     /// # Errors
     /// The error for the client.
@@ -277,7 +279,7 @@ impl Interpreter {
     /// Runs a script that is compiled.
     ///
     /// # Errors
-    /// If it was ended before it had a result.
+    /// If the script was aborted before it had a result.
     pub fn run(
         &mut self,
         script: &Script,
@@ -355,7 +357,7 @@ impl Interpreter {
             let Words { bytes, places } = collect(lua, words)?;
             let resp3 = self.resp3.load(Ordering::Relaxed);
             let answer = (call.borrow_mut())(Arguments::new(&bytes, &places), resp3);
-            // A slow command does not make the script's own instructions slow.
+            // Record a clock check, so that a slow command is not mistaken for slow Lua instructions.
             if let Some(guard) = lua.app_data_ref::<Arc<Guard>>() {
                 guard.look();
             }
@@ -387,7 +389,7 @@ impl Interpreter {
         })
     }
 
-    /// Collects garbage if there is much. Returns false if too much remains, or if the script has changed the
+    /// Collects garbage if memory use is high. Returns false if it stays high, or if the script has changed the
     /// environment.
     fn tidy(&self) -> bool {
         let is_small = || self.lua.used_memory() <= MEMORY_KEPT;
@@ -396,7 +398,7 @@ impl Interpreter {
     }
 }
 
-/// Bytes that become a string.
+/// Bytes that convert to a Lua string.
 struct Bytes<'a>(&'a &'a [u8]);
 
 impl mlua::IntoLua for Bytes<'_> {
@@ -405,9 +407,10 @@ impl mlua::IntoLua for Bytes<'_> {
     }
 }
 
-/// Makes every further instruction fail, and returns the error for this one. The script may catch it, but not the next.
+/// Aborts the script: returns an error, and makes every further instruction fail. Catching the error therefore does not
+/// help the script.
 pub fn end(lua: &Lua) -> mlua::Error {
-    // This sets the hook of one coroutine. Others keep theirs, which ends them in the same way.
+    // This sets the hook of the current coroutine only. The hooks of the others abort them in the same way.
     let triggers = HookTriggers::new().every_nth_instruction(1);
     let again = lua.set_global_hook(triggers, |lua, _| Err(end(lua)));
     again.err().unwrap_or_else(|| mlua::Error::runtime("the script was ended"))
@@ -447,7 +450,7 @@ fn collect(lua: &Lua, words: &[Value]) -> mlua::Result<Words> {
     Ok(Words { bytes, places })
 }
 
-/// Adds the place in the script to an error. Runs where the error occurred.
+/// Error handler that adds the script's source location. Lua calls it where the error occurred.
 fn explain(lua: &Lua, error: Value) -> mlua::Result<Table> {
     if let Value::Error(error) = &error
         && error

@@ -1,7 +1,7 @@
 //! The library `cjson`: its results, limits and errors are those of Redis.
 //!
-//! Own code, because the crates for JSON know neither strings of any bytes nor sparse arrays, and write numbers
-//! differently.
+//! This is a custom implementation, because JSON crates support neither arbitrary bytes in strings nor sparse arrays,
+//! and format numbers differently.
 
 mod decode;
 mod encode;
@@ -10,7 +10,7 @@ use super::fault::Fault;
 use mlua::{Lua, Table, Value};
 use std::ops::RangeInclusive;
 
-/// Structures with more levels are refused, whatever the settings, because each level takes some of the thread's stack.
+/// Maximum nesting depth, regardless of the settings. Each level uses stack space.
 const DEPTH_MAX: u32 = 1000;
 
 /// Settings of a script.
@@ -20,15 +20,15 @@ pub struct Settings {
     decode_depth: u32,
     /// Encode sparse arrays as objects instead of refusing them.
     sparse_convert: u32,
-    /// An array is sparse if it has fewer than one element for this number of places.
+    /// An array is sparse if its highest index exceeds its number of elements times this ratio.
     sparse_ratio: u32,
-    /// Arrays with at most this number of places are never sparse.
+    /// An array whose highest index is at most this number is never sparse.
     sparse_safe: u32,
     /// Encode infinite numbers and NaN: 0 refuses, 1 writes their names, 2 writes `null`.
     encode_invalid: u32,
     decode_invalid: u32,
     precision: u32,
-    /// Has no effect.
+    /// Accepted for compatibility; has no effect.
     keep_buffer: u32,
 }
 

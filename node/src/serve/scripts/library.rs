@@ -8,10 +8,10 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of scripts that are kept for `EVALSHA` although only `EVAL` has sent them. Redis 7.4 keeps as many.
+/// Maximum number of scripts cached by `EVAL`, as opposed to `SCRIPT LOAD`. Redis 7.4 has the same limit.
 const EVALUATED_MAX: usize = 500;
 
-/// Maximum number of idle interpreters. Each takes about 100 KiB, and its compiled scripts.
+/// Maximum number of idle interpreters. Each takes about 100 KiB plus its compiled scripts.
 const IDLE_MAX: usize = 16;
 
 /// Scripts and interpreters of a server.
@@ -19,7 +19,7 @@ const IDLE_MAX: usize = 16;
 pub struct Library {
     texts: Mutex<Texts>,
     idle: Mutex<Vec<Interpreter>>,
-    /// Scripts that run for longer than a moment.
+    /// Guards of the scripts that run on blocking threads, for `SCRIPT KILL`.
     running: Mutex<Vec<Arc<Guard>>>,
     /// Maximum time of a script.
     pub time_max: Duration,
@@ -30,12 +30,12 @@ pub struct Library {
 #[derive(Debug, Default)]
 struct Texts {
     scripts: HashMap<Sha, Arc<Script>>,
-    /// Those that only `EVAL` has sent, oldest first.
+    /// Scripts that were sent only by `EVAL`, oldest first.
     evaluated: VecDeque<Sha>,
 }
 
 impl Library {
-    /// Begins without scripts.
+    /// Creates an empty library.
     pub fn new(time_max: Duration, memory_max: usize) -> Self {
         Self {
             texts: Mutex::default(),
@@ -56,7 +56,8 @@ impl Library {
         self.texts.lock().scripts.len()
     }
 
-    /// Checks a script, and keeps it until `SCRIPT FLUSH`, or if `is_evaluated`, until many others have been evaluated.
+    /// Checks a script and caches it until `SCRIPT FLUSH`. If `is_evaluated` is set, the script is also evicted once
+    /// many newer ones have been evaluated.
     ///
     /// # Errors
     /// The error for the client, if it cannot be compiled.
@@ -106,13 +107,13 @@ impl Library {
         Ok(Lent { library: self, interpreter: Some(interpreter) })
     }
 
-    /// Lets clients end a script with [`Library::kill`] until the result is dropped.
+    /// Registers a running script for [`Library::kill`], until the result is dropped.
     pub fn show(&self, guard: &Arc<Guard>) -> Shown<'_> {
         self.running.lock().push(Arc::clone(guard));
         Shown { library: self, guard: Arc::clone(guard) }
     }
 
-    /// Ends all scripts that run for longer than a moment. Returns false if there are none.
+    /// Kills all registered running scripts. Returns false if there are none.
     pub fn kill(&self) -> bool {
         let running = self.running.lock();
         running.iter().for_each(|guard| guard.kill());
@@ -151,7 +152,7 @@ impl Drop for Lent<'_> {
     }
 }
 
-/// A script that clients can end.
+/// Keeps a running script registered for `SCRIPT KILL`.
 pub struct Shown<'a> {
     library: &'a Library,
     guard: Arc<Guard>,

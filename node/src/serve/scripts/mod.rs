@@ -1,8 +1,8 @@
 //! Scripts in Lua, as Redis has them.
 //!
-//! `library` keeps the texts of scripts, and lends interpreters. An `interpreter` runs a script in the environment that
-//! `sandbox.lua` prepares, with the functions of `redis` (`api`) and the libraries `cjson`, `cmsgpack`, `struct` and
-//! `bit`. Scripts reach nothing outside except by commands, and `answer` converts their answers.
+//! `library` caches the texts of scripts, and lends out interpreters. An `interpreter` runs a script in the environment
+//! that `sandbox.lua` prepares, with the functions of `redis` (`api`) and the libraries `cjson`, `cmsgpack`, `struct`
+//! and `bit`. Commands are a script's only access to the outside; `answer` converts their answers.
 
 mod answer;
 mod api;

@@ -6,10 +6,10 @@ use mlua::{Lua, LuaString, MultiValue, Table, Value};
 use rmp::Marker;
 use rmp::encode::{self, ByteBuf};
 
-/// Deeper tables are written as nil, so that tables may contain each other.
+/// Maximum nesting depth for encoding. Deeper tables are written as nil, which makes cyclic tables safe.
 const ENCODE_DEPTH_MAX: usize = 16;
 
-/// Each level takes some of the thread's stack.
+/// Maximum nesting depth for decoding. Each level uses stack space.
 const DECODE_DEPTH_MAX: usize = 1000;
 
 /// Creates the library.

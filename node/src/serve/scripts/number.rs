@@ -2,7 +2,7 @@
 
 use mlua::Value;
 
-/// Returns a number of Lua. Whole ones come from it as integers.
+/// Converts a Lua number or integer to `f64`. Lua passes whole numbers as integers.
 pub fn number(value: &Value) -> Option<f64> {
     match value {
         Value::Integer(number) => Some(*number as f64),
@@ -31,8 +31,7 @@ pub fn general(number: f64, digits: usize) -> String {
     trim(&format!("{:.*}", (digits as i32 - 1 - exponent) as usize, number))
 }
 
-/// Formats a number as Redis 7.2 does for arguments of commands and for answers: with the fewest digits that give the same
-/// number again.
+/// Formats a number as Redis 7.2 does for command arguments and answers: with the fewest digits that round-trip.
 pub fn shortest(number: f64) -> String {
     if !number.is_finite() {
         return general(number, 1);

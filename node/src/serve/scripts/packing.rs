@@ -79,7 +79,7 @@ impl<'a> Format<'a> {
             let aligned = if option == b'c' { 0 } else { size.min(self.alignment) };
             let padding = match aligned {
                 0 => 0,
-                // As Redis does for sizes that are no power of two.
+                // This formula matches Redis even for sizes that are not a power of two.
                 aligned => aligned.wrapping_sub(at & (aligned - 1)) & (aligned - 1),
             };
             let item = Item { option, size, is_big_endian: self.is_big_endian };

@@ -1,9 +1,9 @@
 //! Patterns of Lua, such as `(%a+)=(.-);`.
 //!
-//! Own code, because the library of Lua can take years for a short pattern, which nothing can end, and its recursion
-//! can overflow the stack. Here a match can be ended at any time, and patterns that are too complex are refused.
+//! This is a custom implementation. Lua's own matcher can run for years on a short pattern, cannot be interrupted, and
+//! can overflow the stack. This matcher can be aborted at any time, and refuses patterns that are too complex.
 
-/// Maximum length. Each byte can take about 50 bytes of memory that Lua does not count.
+/// Maximum length of a pattern. Each byte can take about 50 bytes of memory that Lua does not count.
 const LEN_MAX: usize = 1 << 16;
 
 /// Maximum number of captures.
@@ -12,7 +12,7 @@ const CAPTURES_MAX: usize = 32;
 /// Maximum levels of recursion. Each capture and each repeated element of a pattern takes one.
 const DEPTH_MAX: usize = 200;
 
-/// Number of steps between two questions whether the match must end.
+/// Number of steps between two checks whether the match must be aborted.
 const STEPS: usize = 1 << 16;
 
 /// A set of bytes.
@@ -42,7 +42,7 @@ impl Set {
         Self(self.0.map(|bits| !bits))
     }
 
-    /// The class of `%a` and others, or the byte itself.
+    /// The set for a class such as `%a`. Any other `name` stands for that byte itself.
     fn class(name: u8) -> Self {
         let set = match name.to_ascii_lowercase() {
             b'a' => Self::of(|byte| byte.is_ascii_alphabetic()),
@@ -64,11 +64,11 @@ impl Set {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Repeat {
     Once,
-    /// `?`
+    /// `?`: zero or one repetition.
     Optional,
-    /// `*` and `+`, with the minimum.
+    /// `*` and `+`: as many repetitions as possible, with this minimum.
     Most(usize),
-    /// `-`
+    /// `-`: as few repetitions as possible.
     Fewest,
 }
 
@@ -77,13 +77,13 @@ enum Item {
     Bytes(Set, Repeat),
     Open,
     Close,
-    /// `()`
+    /// `()`: captures the current position.
     Position,
     /// `%1`: the same text as a capture.
     Same(usize),
-    /// `%b()`
+    /// `%b()`: text between balanced delimiters.
     Balance(u8, u8),
-    /// `%f[a]`
+    /// `%f[a]`: the position where the text enters the set.
     Frontier(Set),
     /// `$` at the end.
     End,
@@ -224,7 +224,7 @@ pub struct Matcher<'a> {
 type Matched = Result<Option<usize>, PatternError>;
 
 impl<'a> Matcher<'a> {
-    /// Prepares a search. `is_over` is asked from time to time.
+    /// Prepares a search. `is_over` is polled periodically.
     pub const fn new(pattern: &'a Pattern, text: &'a [u8], is_over: &'a dyn Fn() -> bool) -> Self {
         let items = pattern.0.as_slice();
         Self { items, text, captures: Vec::new(), depth: 0, steps: 0, is_over }

@@ -33,11 +33,11 @@ impl fmt::Display for Sha {
     }
 }
 
-/// A script.
+/// The text and flags of a script.
 #[derive(Debug)]
 pub struct Script {
     pub sha: Sha,
-    /// Without the first line if that has flags. Its end remains, so that lines keep their numbers.
+    /// The source, without the text of a `#!` line. That line's newline is kept, so that line numbers do not change.
     pub text: Vec<u8>,
     /// The first line has the flag `no-writes`.
     pub is_read_only: bool,
@@ -74,7 +74,7 @@ impl Script {
                 match flag {
                     "no-writes" => script.is_read_only = true,
                     "allow-oom" => script.allows_oom = Some(true),
-                    // They lift limits that do not exist here.
+                    // These flags lift limits that this server does not have.
                     "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
                     flag => return Err(format!("Unexpected flag in script shebang: {flag}")),
                 }

@@ -6,7 +6,7 @@ use crate::serve::scripts::patterns::{Capture, Matcher, Pattern, PatternError};
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 use parking_lot::Mutex;
 
-/// Before a longer text is processed, the clock is looked at.
+/// The time limit is checked before processing a text longer than this.
 const LONG: usize = 10_000;
 
 /// Bytes with a meaning in patterns.
@@ -146,7 +146,7 @@ fn gmatch(lua: &Lua, (given, pattern): (Value, Value)) -> mlua::Result<Function>
         let (mut next, mut matcher) = (next.lock(), Matcher::new(&pattern, &given, &is_over));
         for begin in *next..=given.len() {
             if let Some(end) = matcher.match_at(begin).map_err(|error| fail(lua, error))? {
-                // After an empty match, go on behind the next byte.
+                // After an empty match, continue one byte further.
                 *next = end.max(begin + 1);
                 let found = captures(lua, &given, &matcher.captures, (begin, end));
                 return found.map(MultiValue::from_vec);

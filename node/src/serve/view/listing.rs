@@ -1,10 +1,11 @@
-//! Commands for all keys. Inside a transaction or script they exclude other writers, and see its own writes.
+//! Commands that list, count or clear all keys. Inside a transaction or script, they lock out other writers and see the
+//! pending writes.
 
 use super::{Scope, View};
 use slotcask::Error;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of keys to draw before a random one is taken from a list of all.
+/// Number of random draws before `RANDOMKEY` falls back to the first key of a full scan.
 const DRAWS: usize = 16;
 
 /// Keys that a transaction or script has changed, and whether they have a value.
@@ -27,7 +28,7 @@ impl View<'_> {
         }))
     }
 
-    /// Notes a write for the next listing, if there has been one.
+    /// Adds a write to the index of written keys, if a listing has already built that index.
     pub(super) fn note_own(&mut self, key: &[u8], has_value: bool) {
         if let Some(own) = self.evaluation.own.get_mut() {
             own.insert(key.to_vec(), has_value);
@@ -64,7 +65,7 @@ impl View<'_> {
         };
         keys.retain(|key| !own.contains_key(key));
         if next == 0 {
-            // The last page has the own keys, which have no place in the table yet.
+            // The last page includes the keys of pending writes, which have no position in the table yet.
             keys.extend(
                 own.iter().filter(|(_, has_value)| **has_value).map(|(key, _)| key.clone()),
             );
@@ -72,7 +73,7 @@ impl View<'_> {
         Ok((keys, next))
     }
 
-    /// Returns any key.
+    /// Returns a random key.
     ///
     /// # Errors
     /// As [`View::for_each_key`].

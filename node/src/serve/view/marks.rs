@@ -1,4 +1,4 @@
-//! Places in an evaluation to which it can return, so that a command that fails leaves nothing behind.
+//! Savepoints in an evaluation, so that a failed command can be rolled back.
 
 use super::View;
 use slotcask::{Batch, Error};
@@ -6,32 +6,32 @@ use slotcask::{Batch, Error};
 /// Maximum bytes of a record in addition to its key and value.
 const RECORD_REST: usize = 72;
 
-/// A place in an evaluation.
+/// A savepoint in an evaluation.
 #[derive(Debug, Clone, Copy)]
 pub struct Mark {
-    /// Number of removals of all keys before it.
+    /// Number of clears before the savepoint.
     clears: usize,
-    /// Number of writes since the last of them.
+    /// Number of writes since the last clear.
     writes: usize,
     size: usize,
 }
 
 impl Mark {
-    /// Returns whether nothing was written before.
+    /// Returns whether nothing was written before the savepoint.
     pub const fn is_first(self) -> bool {
         self.size == 0
     }
 }
 
 impl View<'_> {
-    /// The current place.
+    /// Returns a savepoint for the current state.
     pub fn mark(&self) -> Mark {
         let parts = self.evaluation.parts.iter();
         let writes = parts.map(|part| part.transaction.with_backend(|all| all.mark())).sum();
         Mark { clears: self.evaluation.before_clears.len(), writes, size: self.evaluation.size }
     }
 
-    /// Discards all writes after `mark`. For transactions, whose writes lie on one shard.
+    /// Discards all writes after `mark`. Valid only for transactions, whose writes lie on one shard.
     pub fn undo(&mut self, mark: Mark) {
         let table = self.keyspace.table();
         let evaluation = &mut *self.evaluation;
@@ -64,8 +64,8 @@ impl View<'_> {
         self.evaluation.messages_size += RECORD_REST + len;
     }
 
-    /// Refuses a transaction whose writes and messages take too much memory, long before its commit would. The limit is
-    /// twice that of a batch, because the size of the writes is only estimated.
+    /// Refuses a transaction as soon as its writes and messages take too much memory, without waiting for the commit.
+    /// The limit is twice that of a batch, because the size of the writes is only estimated.
     ///
     /// # Errors
     /// [`Error::BatchTooLarge`].
@@ -75,7 +75,7 @@ impl View<'_> {
         if found > 2 * max { Err(Error::BatchTooLarge { found, max }) } else { Ok(()) }
     }
 
-    /// Upper limit of the bytes of all writes as records.
+    /// Upper bound on the size of all writes as records, in bytes.
     pub const fn size(&self) -> usize {
         self.evaluation.size
     }
@@ -85,7 +85,8 @@ impl View<'_> {
         self.evaluation.cleared.is_some()
     }
 
-    /// Takes all writes instead of committing them: whether all keys are removed first, and the writes after that.
+    /// Takes the pending writes instead of committing them. Returns whether all keys are cleared first, and the writes
+    /// after the clear.
     pub fn take_writes(&mut self) -> (bool, Option<Batch>) {
         let evaluation = std::mem::take(&mut *self.evaluation);
         let mut written = evaluation.parts.into_iter().filter(|part| part.has_writes);

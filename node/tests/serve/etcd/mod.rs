@@ -34,8 +34,8 @@ const CAMPAIGN: &str = "/v3electionpb.Election/Campaign";
 const PROCLAIM: &str = "/v3electionpb.Election/Proclaim";
 const RESIGN: &str = "/v3electionpb.Election/Resign";
 
-/// An address that a restarted server gets again: the system gives these ports to no connection, and a UDP socket keeps other
-/// tests from them.
+/// Returns an address that stays free across a server's restart. Its port is outside the ephemeral range, and a UDP
+/// socket reserves it against other tests.
 fn address() -> String {
     let is_free = |address: &String| {
         let reserved = UdpSocket::bind(address).ok().filter(|_| TcpListener::bind(address).is_ok());
@@ -110,7 +110,7 @@ impl Servers {
         connect(&self.addresses[at]).await
     }
 
-    /// Position of the leader. All members must run.
+    /// Index of the leader. All members must be running.
     async fn leader(&self) -> usize {
         until("a leader", async || {
             for at in 0..self.addresses.len() {
@@ -171,7 +171,7 @@ async fn put(client: &Client, key: &str, value: &str, lease: i64) -> i64 {
     response.header.unwrap().revision
 }
 
-/// Repeats the read while a cluster has no leader.
+/// Reads a range, with retries while the cluster has no leader.
 async fn range(client: &Client, request: RangeRequest) -> RangeResponse {
     let is_final = |result: &Result<_, Status>| {
         !result.as_ref().is_err_and(|error| error.code() == slotcask_etcd::Code::Unavailable)
@@ -207,7 +207,7 @@ impl Watch {
     }
 
     fn send(&self, action: WatchAction) {
-        // The end of the stream shows in its responses.
+        // If the stream has ended, reading its responses reports that.
         drop(self.requests.send(WatchRequest { action: Some(action) }));
     }
 

@@ -1,4 +1,4 @@
-//! Options that exclude each other, TLS, pages, and the end of the server.
+//! Conflicting options, TLS, the HTTP endpoints, and server shutdown.
 
 use super::*;
 use crate::certificates::{Authority, Files};
@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 #[test]
 fn unsafe_and_contradicting_options_are_refused_by_name() {
     let (place, taken) = (Place::new(), address());
-    // The port is taken, so no case ever listens.
+    // The port is already in use, so none of these servers ever listens.
     let _taken = TcpListener::bind(&taken).unwrap();
     let open = taken.replace("127.0.0.1", "0.0.0.0");
     let files = Files::new(&place);

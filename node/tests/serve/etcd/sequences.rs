@@ -1,20 +1,21 @@
-//! Seeded sequences of calls, and transcripts of their responses without the parts in which two servers may differ.
+//! Seeded sequences of calls, and transcripts of their responses. Parts that may differ between servers are removed.
 
 use super::*;
 use slotcask_etcd::wire::*;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-/// With the keys of three elections they are fewer than 13, up to which etcd's sort keeps the order of equal keys.
+/// Together with the keys of three elections, there are fewer than 13 keys. etcd's sort is stable only for so few.
 const KEYS: [&str; 8] = ["a", "a\0", "ab", "b", "b/1", "b/2", "c", "\u{ff}"];
 const CALLS: usize = 40;
 
 pub struct Sequence<'a> {
     random: u64,
-    /// Each call goes to one of them.
+    /// Each call goes to one of these clients.
     clients: &'a [Client],
     revision: i64,
-    /// Deletes may have no end. Puts then keep no value or lease, on which etcd would panic after such a delete.
+    /// True if deletes may be open-ended. Puts then never ask to keep the value or lease, because etcd would panic on
+    /// that after such a delete.
     has_open_ends: bool,
     transcript: Vec<String>,
 }
@@ -88,7 +89,7 @@ impl<'a> Sequence<'a> {
         bytes(["", "1", "2", "value"][self.below(4)])
     }
 
-    /// A recent revision, or one of the near future.
+    /// A recent revision, or the next one.
     fn recent(&mut self) -> i64 {
         (self.revision + 1 - self.number(16)).max(0)
     }
@@ -295,7 +296,7 @@ impl<'a> Sequence<'a> {
         let is_last = |it: &WatchResponse| {
             is_progress(it) && it.header.as_ref().unwrap().revision >= self.revision
         };
-        // etcd ignores the request while a watcher is behind, and for good after one that was compacted.
+        // etcd ignores a progress request while a watcher lags, and permanently once a watcher was compacted.
         until("progress", async || {
             for response in responses.iter().filter(|it| it.compact_revision != 0) {
                 watch.send(WatchAction::Cancel(WatchCancelRequest { watch_id: response.watch_id }));
@@ -319,7 +320,7 @@ impl<'a> Sequence<'a> {
         self.transcript.extend(watchers.iter().map(|watcher| format!("watcher {watcher:?}")));
     }
 
-    /// Limits, alarms, and a new store.
+    /// A fixed sequence that covers limits, alarms and a new store.
     async fn chosen(&mut self) {
         self.call::<_, RangeResponse>(RANGE, everything()).await;
         for revision in [2, -1, 0, 0, 1, 1] {

@@ -1,7 +1,8 @@
 //! Sequences of calls get the same responses as from etcd 3.5.
 //!
-//! With `SLOTCASK_TEST_ETCD=PATH`, a real etcd runs `SLOTCASK_TEST_SEQUENCES` (300) of them beside the server, from number
-//! `SLOTCASK_TEST_FIRST` on. Otherwise the first ones are compared with a hash of its responses, which that run prints.
+//! With `SLOTCASK_TEST_ETCD=PATH`, a real etcd runs `SLOTCASK_TEST_SEQUENCES` sequences (default 300) alongside the
+//! server, starting at number `SLOTCASK_TEST_FIRST`. Otherwise the first sequences are compared with a recorded hash of
+//! etcd's responses. A run with a real etcd prints that hash.
 
 use super::sequences::Sequence;
 use super::*;
@@ -30,7 +31,7 @@ async fn compare(members: usize) {
         for number in 0..RECORDED.0 {
             lines.extend(Sequence::run(number, &clients).await);
         }
-        // After an election, a call may have failed rightly.
+        // Skip the comparison if an election made a call fail.
         if !lines.iter().any(|line| line.contains("-> Unavailable") && members > 1) {
             assert_eq!(hash(&lines), RECORDED.1, "SLOTCASK_TEST_ETCD=PATH shows the difference");
         }

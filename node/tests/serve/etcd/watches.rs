@@ -1,7 +1,8 @@
 //! Watches are ordered, unique, atomic, reliable, resumable and bookmarkable while leaders are killed, revisions are compacted
 //! and watchers stall. For a long run, use `SLOTCASK_TEST_EVENTS=1000000`.
 //!
-//! Each writer numbers its transactions, and repeats one until it knows its revision. So the events of every revision are known.
+//! Each writer numbers its transactions, and retries each one until it learns its revision. The test therefore knows
+//! the events of every revision.
 
 use super::*;
 use crate::common::times;
@@ -14,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 const WRITERS: usize = 16;
-/// Events of a transaction.
+/// Number of events in a transaction.
 const EVENTS: usize = 11;
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -96,15 +97,15 @@ struct Seen {
     prefix: &'static str,
     /// Revisions with the hashes of their events, in the order of arrival. Each is from one response.
     revisions: Vec<(i64, u64)>,
-    /// Revisions that the watcher was told it has missed.
+    /// Revisions that the watcher missed because of a compaction.
     compacted: Vec<std::ops::Range<i64>>,
     events: usize,
     bookmarks: usize,
     resumptions: usize,
 }
 
-/// Watches until the final revision. A slow watcher stops reading until `stall` more revisions exist. If it `leaves`, it then
-/// resumes on another stream.
+/// Watches until the final revision. A slow watcher stops reading until `stall` more revisions exist. If `leaves` is
+/// set, it then resumes on another stream.
 async fn watch(
     shared: Arc<Shared>,
     mut at: usize,
@@ -194,7 +195,7 @@ fn is_complete(seen: &Seen, written: &BTreeMap<i64, Id>) -> bool {
     expected.eq(seen.revisions.iter().copied())
 }
 
-/// Compacts all but the last `keep` revisions, again and again.
+/// Repeatedly compacts all but the last `keep` revisions.
 async fn compact(shared: Arc<Shared>, keep: i64) {
     let mut at = 0;
     loop {
@@ -202,7 +203,7 @@ async fn compact(shared: Arc<Shared>, keep: i64) {
         if revision > shared.compacted.load(Relaxed) + keep / 4 {
             shared.compacted.store(revision, Relaxed);
             let request = CompactionRequest { revision, physical: false };
-            // The member may be lost.
+            // The member may have been killed.
             drop(client.call::<_, HeaderResponse>(COMPACT, request).await);
         }
     }
@@ -246,7 +247,7 @@ async fn watchers_see_each_event_once_through_failovers_and_compactions() {
             "{prefix:5}{events} events, {bookmarks} bookmarks, {resumptions} streams, compacted {compactions} times"
         );
         assert!(is_complete(&seen, &written), "the watcher of {prefix:?} has other events");
-        // The check notices a lost revision.
+        // The checker must detect a lost revision.
         assert!(seen.revisions.pop().is_none() || !is_complete(&seen, &written));
     }
     println!("{} events were written, {kills} leaders killed", written.len() * EVENTS - WRITERS);

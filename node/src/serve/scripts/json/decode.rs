@@ -39,7 +39,7 @@ enum Token {
 }
 
 impl Token {
-    /// The name that errors have.
+    /// Name of the token in error messages.
     const fn name(&self) -> &'static str {
         match self {
             Self::Sign(b'{') => "T_OBJ_BEGIN",
@@ -63,12 +63,12 @@ struct Parser<'a> {
     settings: Settings,
     text: &'a [u8],
     at: usize,
-    /// Beginning of the last token, or place of its error.
+    /// Offset of the last token, or of the error in it.
     begin: usize,
 }
 
 impl Parser<'_> {
-    /// A byte of the text; zero ends it.
+    /// The byte `ahead` of the current position; zero past the end.
     fn byte(&self, ahead: usize) -> u8 {
         self.text.get(self.at + ahead).copied().unwrap_or(0)
     }

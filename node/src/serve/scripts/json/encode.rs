@@ -21,7 +21,7 @@ struct Encoder<'a> {
     lua: &'a Lua,
     settings: Settings,
     text: Vec<u8>,
-    /// Maximum length. Small tables that contain each other often can have a very long text.
+    /// Maximum length of the output. Small tables that reference each other many times can expand to a very long text.
     max: usize,
 }
 
@@ -69,7 +69,7 @@ impl Encoder<'_> {
 
     fn object(&mut self, table: &Table, depth: u32) -> mlua::Result<()> {
         self.text.push(b'{');
-        // `for_each` would call Lua once for each level, which has a limit of 200.
+        // `for_each` would nest one Lua call per level, and Lua allows only 200.
         for (at, pair) in table.pairs::<Value, Value>().enumerate() {
             let (key, value) = pair?;
             check_nth(self.lua, at)?;
@@ -92,7 +92,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Number of places of an array, or `None` for an object.
+    /// Length of the table as an array, including holes; `None` if it is an object.
     fn array_len(&self, table: &Table) -> mlua::Result<Option<usize>> {
         let (mut max, mut count, mut is_array) = (0.0, 0_u64, true);
         let walk = table.for_each(|key: Value, _: bool| match number(&key) {
@@ -172,7 +172,7 @@ impl Encoder<'_> {
     }
 }
 
-/// The name that Lua gives a type. That of a number is `number` even if it is whole.
+/// The name that Lua gives a type. Integers are also called `number`.
 fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Integer(_) => "number",
