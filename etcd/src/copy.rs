@@ -44,7 +44,7 @@ pub enum CopyError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// The file was not saved from slotcask.
-    #[error("this is no snapshot of slotcask")]
+    #[error("this file is not a slotcask snapshot")]
     Foreign,
     /// The file is truncated or corrupt.
     #[error("the snapshot is damaged")]

@@ -125,7 +125,7 @@ pub async fn ranges(
         if is_whole {
             Ok(())
         } else {
-            Err(Status::data_loss("a range has other keys than were written"))
+            Err(Status::data_loss("a range returned the wrong number of keys"))
         }
     };
     tidily(connections, time, async {

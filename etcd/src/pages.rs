@@ -88,7 +88,11 @@ fn metrics(service: &Service) -> String {
         ("etcd_server_has_leader", "1 if this member knows a leader", u64::from(leader.is_some())),
         ("etcd_server_is_leader", "1 if this member leads", u64::from(leader == Some(member))),
         ("etcd_mvcc_db_total_size_in_bytes", "Size of the store's log and data files", size),
-        ("etcd_mvcc_db_total_size_in_use_in_bytes", "The same without dead records", used),
+        (
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "Size of the store's log and data files without dead records",
+            used,
+        ),
         ("etcd_debugging_mvcc_current_revision", "Current revision", state.revision as u64),
         ("etcd_debugging_mvcc_compact_revision", "Oldest revision", state.compacted.max(0) as u64),
         ("etcd_debugging_mvcc_watch_stream_total", "Open watch streams", streams as u64),

@@ -62,7 +62,7 @@ fn misfit(what: &str, name: &str, bytes: &[u8]) -> Option<String> {
     }
     (fits(name, bytes) == Some(false)).then(|| {
         format!(
-            "the {what} is a {name} to the program that made this map, and these bytes are none"
+            "the {what} is a {name} to the program that made this map, and these bytes are not a valid one"
         )
     })
 }

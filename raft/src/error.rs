@@ -195,7 +195,7 @@ pub enum Error {
         offset_ms: i64,
     },
     /// The watch position is not valid on this cluster.
-    #[error("this is no position of a watch on this cluster: {reason}")]
+    #[error("this watch position is not valid on this cluster: {reason}")]
     Position {
         /// The reason and the remedy.
         reason: &'static str,

@@ -160,7 +160,7 @@ impl ShapeArgs {
             || self.expiry
             || self.ordered;
         if in_part && !self.is_given() {
-            return Err(Failure::usage("nothing says what the new table is like", SAY_SHAPE));
+            return Err(Failure::usage("the new table needs a kind or lengths", SAY_SHAPE));
         }
         Ok(())
     }
@@ -287,7 +287,7 @@ pub fn run(args: &CreateArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
     args.shape.check()?;
     if args.table.is_some() && !args.shape.is_given() {
-        return Err(Failure::usage("nothing says what the new table is like", SAY_SHAPE));
+        return Err(Failure::usage("the new table needs a kind or lengths", SAY_SHAPE));
     }
     let (store, is_new) = open_or_create(args, output.wait())?;
     if let Some(name) = &args.table {

@@ -194,7 +194,11 @@ pub fn refuse_unfinished(name: &str, status: &Status) -> Result<(), Failure> {
         return Ok(());
     }
     let help = "wait until `slotcask status` says following, or name another follower";
-    Err(Failure::new(Exit::No, format!("{name} makes its first copy, and cannot lead yet"), help))
+    Err(Failure::new(
+        Exit::No,
+        format!("{name} is still making its first copy, and cannot lead yet"),
+        help,
+    ))
 }
 
 /// Reports the state of the copy without comparing it to another server.

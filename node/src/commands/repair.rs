@@ -97,7 +97,7 @@ fn reopen(args: &RepairArgs, wait: Duration) -> Result<Vec<String>, Failure> {
     }
     if args.reset_time {
         actions
-            .push(format!("reset the time of the store in {dir}, and go by this machine's clock"));
+            .push(format!("reset the time of the store in {dir}, and follow this machine's clock"));
     }
     Ok(actions)
 }

@@ -10,8 +10,8 @@ use slotcask::{Error, tools};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
-Copies tables with their options, rows with their times to live and leases, and the types of maps. The store in DIR stays as it is, and nobody may \
-write to it meanwhile. TO appears when the copy is complete. Followers of the store need a new copy.
+Copies tables with their options, rows with their times to live and leases, and the types of maps. The store in \
+DIR is not changed, and must not be open for writing. TO appears when the copy is complete. Followers of the store need a new copy.
 
 Examples:
   slotcask reshard db db-new --shards 1

@@ -199,7 +199,7 @@ fn shard_lines(shard: &ShardStats) -> Vec<String> {
     )];
     if shard.cask_files > 0 {
         lines.push(format!(
-            "shard {}: cask records in {}: {} live, {} dead, {} pinned (deletes that are needed, files that cannot go)",
+            "shard {}: cask records in {}: {} live, {} dead, {} pinned (deletes and files that are still needed)",
             shard.shard,
             count(shard.cask_files, "file"),
             display_size(shard.cask_live_bytes),

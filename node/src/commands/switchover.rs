@@ -13,12 +13,12 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 const EXAMPLES: &str = "\
-The leader ends its connections, waits until the follower has everything, tells it to lead, and follows it; then the other \
-followers follow it, too. Clients are told to come back meanwhile (LOADING, READONLY). When the follower does not get \
-everything in time, the old leader takes writes again.
+The old leader closes its connections, waits until the follower has all records, and tells it to lead. The old leader \
+and the other followers then follow the new one. Meanwhile, clients get errors that they can retry (LOADING, READONLY). \
+If the follower does not receive all records in time, the old leader takes writes again.
 
-The servers finish the change by themselves when this command is interrupted. Run again, it goes on where it was. Change the \
-options of the servers afterwards: a restart goes by them.
+If this command is interrupted, the servers finish the change by themselves. Running it again resumes the remaining \
+steps. Update the options of the servers afterwards, because a restarted server takes its role from them.
 
 Examples:
   slotcask switchover 127.0.0.1:6380
@@ -203,7 +203,7 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
         return finish(args, &new, former.as_deref(), others.as_deref(), output);
     }
     let Some(leader) = leader else {
-        let what = format!("{} does not know where its leader answers clients", args.to);
+        let what = format!("{} does not know the client address of its leader", args.to);
         return Err(Failure::usage(what, "name the leader: --leader ADDR"));
     };
     refuse_unfinished(&args.to, &new)?;

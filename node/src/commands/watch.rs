@@ -134,7 +134,7 @@ fn print(
         // Flush after each event, because another program may wait for it.
         output.finish()?;
         if told.is_last() {
-            let help = format!("the watch has ended; --from {} goes on there", told.position);
+            let help = format!("the watch has ended; --from {} resumes it", told.position);
             return Err(Failure::new(Exit::No, told.what, help));
         }
         left -= u64::from(told.is_change());

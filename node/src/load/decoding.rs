@@ -54,7 +54,7 @@ impl Decoding {
         if self.is_broken {
             let name = self.decoder.encoding().name();
             let what =
-                format!("it has bytes that mean nothing in {name}, or ends within a character");
+                format!("it has bytes that are not valid in {name}, or ends within a character");
             return Err(Error::new(ErrorKind::InvalidData, what));
         }
         let (result, read, written) =

@@ -223,9 +223,11 @@ impl Source {
             }
             Parts::Lines(lines) if lines.line() == ESCAPES_NOTICE && has_columns => {
                 if self.has_backslash {
-                    return Err("it says that there are escapes, and lines before it have backslashes that \
-                                were taken as they stand; if export wrote all of them, give --escaped"
-                        .to_owned());
+                    return Err(
+                        "it announces escapes, but earlier lines have backslashes that were \
+                                loaded literally; if export wrote all of them, give --escaped"
+                            .to_owned(),
+                    );
                 }
                 if self.parser.encoding == Encoding::Plain {
                     self.parser.encoding = Encoding::Escaped;

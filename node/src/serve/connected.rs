@@ -100,7 +100,7 @@ impl Connected {
             }
             _ => None,
         };
-        told.map(Some).ok_or_else(|| self.failure("it sent something that is no event"))
+        told.map(Some).ok_or_else(|| self.failure("it sent an answer that is not an event"))
     }
 
     fn answer(&mut self) -> Result<Option<OwnedFrame>, Failure> {

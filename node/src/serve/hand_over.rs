@@ -74,7 +74,7 @@ impl Role {
 
     /// Records a failed hand-over for `slotcask switchover`. The server remains the leader.
     pub(super) fn stay(self, why: &str) -> Self {
-        tracing::warn!("{NOT_HANDED_OVER}: {why}; the server leads on");
+        tracing::warn!("{NOT_HANDED_OVER}: {why}; the server remains the leader");
         if let Self::Leads { trouble, .. } = &self {
             *trouble.lock() = Some(format!("{NOT_HANDED_OVER}: {why}"));
         }

@@ -72,7 +72,7 @@ impl Clients {
                 tracing::warn!(client = %address, ?limit, "connection closed: the TLS handshake was not complete in time (--request-timeout)");
             }
             Refusal::Unfinished => {
-                tracing::warn!(client = %address, "connection closed in its TLS handshake, for another client (--clients-max)");
+                tracing::warn!(client = %address, "connection closed during its TLS handshake, to admit another client (--clients-max)");
             }
         }
     }

@@ -30,7 +30,7 @@ pub fn check(
     let port = parts.and_then(|(_, port)| port.parse::<u16>().ok()).filter(|port| *port > 0);
     let (Some((host, _)), Some(port)) = (parts, port) else {
         return Err(format!(
-            "{address} is no address of a leader: give HOST:PORT, the one of its --replicate"
+            "{address} is not a valid leader address: give the HOST:PORT of the leader's --replicate"
         ));
     };
     for (own, whose) in [(replicate, "followers"), (clients, "clients")] {

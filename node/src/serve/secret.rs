@@ -24,7 +24,9 @@ impl Secret {
         if secret.is_empty() || secret.len() > LEN_MAX {
             return Err(Failure::usage(
                 format!("the secret in {place} has {} bytes", secret.len()),
-                format!("a secret has 1 to {LEN_MAX} bytes; 32 random ones as hex digits do well"),
+                format!(
+                    "a secret has 1 to {LEN_MAX} bytes; 32 random bytes as hex digits are a good choice"
+                ),
             ));
         }
         let mut bytes = [0; LEN_MAX];

@@ -123,7 +123,7 @@ impl Tls {
         match self.files.load() {
             Ok(loaded) => {
                 *self.current.write() = loaded;
-                tracing::info!("new TLS connections use the files as they are now (SIGHUP)");
+                tracing::info!("the TLS files were reloaded for new connections (SIGHUP)");
             }
             Err(failure) => {
                 let Failure { what, help, .. } = failure;

@@ -21,7 +21,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     number
         .checked_mul(unit)
         .map(Duration::from_millis)
-        .ok_or_else(|| format!("{text} is longer than times can be"))
+        .ok_or_else(|| format!("{text} exceeds the longest possible duration"))
 }
 
 #[cfg(test)]

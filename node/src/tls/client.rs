@@ -193,7 +193,7 @@ pub fn advice(error: &io::Error) -> Option<&'static str> {
             "--ca-cert FILE names the authority that signed the server's certificate"
         }
         Error::InvalidMessage(_) => {
-            "no TLS is spoken there: name the address of --tls-listen, or leave out --tls"
+            "that port does not use TLS: name the address of --tls-listen, or leave out --tls"
         }
         Error::AlertReceived(
             AlertDescription::CertificateRequired

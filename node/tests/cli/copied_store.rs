@@ -43,7 +43,7 @@ fn a_time_that_is_right_may_be_reset() {
     let place = Place::with_table(4, 4);
     let db = place.db();
     slotcask(&["put", &db, "t", "abcd", "efgh"]).exits(0);
-    slotcask(&["repair", &db, "--reset-time"]).exits(1).prints("go by this machine's clock");
+    slotcask(&["repair", &db, "--reset-time"]).exits(1).prints("follow this machine's clock");
     slotcask(&["repair", &db, "--reset-time", "--yes"]).exits(0).prints("done");
     assert_eq!(slotcask(&["get", &db, "t", "abcd"]).exits(0).stdout, "efgh\n");
 }

@@ -23,7 +23,7 @@ fn text_in_another_encoding() {
     slotcask_with_input(&[&load[..], &["--encoding", "utf-16le"]].concat(), unmarked).exits(0);
     slotcask(&["get", &db, "t", "u"]).exits(0).prints("v\n");
     let broken = slotcask_with_input(&[&load[..], &["--encoding", "utf-8"]].concat(), latin);
-    broken.fails(2).says("mean nothing in UTF-8");
+    broken.fails(2).says("are not valid in UTF-8");
     slotcask(&[&load[..], &["--encoding", "latin-99"]].concat()).fails(2).says("windows-1252");
 }
 

@@ -40,7 +40,7 @@ fn what_prevents_a_connection() {
     let server = Server::start(&other, &[&files.only()[..], &ca].concat());
     let (plain, server) = (plain.address.to_string(), server.address.to_string());
     for (address, options, help) in [
-        (&plain, &["--tls", "--ca-cert", &files.ca][..], "no TLS is spoken there"),
+        (&plain, &["--tls", "--ca-cert", &files.ca][..], "that port does not use TLS"),
         (&server, &["--ca-cert", &foreign], "names the authority that signed the server's"),
         (&server, &["--tls"], "names the authority that signed the server's"),
         (&server, &["--ca-cert", &files.ca], "give --cert FILE and --key FILE"),

@@ -60,7 +60,7 @@ impl Member {
             } else if self.may_tell_refusal() {
                 tracing::warn!(
                     address,
-                    "a member misses published messages, because it takes them too slowly"
+                    "a member misses published messages, because it receives them too slowly"
                 );
             }
         }

@@ -96,7 +96,7 @@ impl Member {
                 let Some(id) = id_of(&state, address) else { return Err(stranger(address)) };
                 let voters = &state.voters - &BTreeSet::from([id]);
                 match state.voters.contains(&id) {
-                    true if voters.is_empty() => Err(refused("the last voter has to stay")),
+                    true if voters.is_empty() => Err(refused("the last voter cannot be removed")),
                     true => self.node.set_voters(voters).await,
                     false => self.node.remove_learner(id).await,
                 }

@@ -59,7 +59,7 @@ impl Member {
             match timeout(LOOK_EVERY, &mut asked).await {
                 Ok(Ok(Answer::Digest(digest))) => return Ok(digest),
                 Ok(Ok(Answer::Refused(why))) => return Err(why),
-                Ok(Ok(_)) => return Err("it gives no sensible answer".to_owned()),
+                Ok(Ok(_)) => return Err("it sent an unexpected answer".to_owned()),
                 Ok(Err(silence)) => return Err(std::io::Error::from(silence).to_string()),
                 Err(_) if self.heard.lock().get(&id).is_some_and(|heard| heard.is_reachable) => {}
                 Err(_) => return Err("it does not answer".to_owned()),

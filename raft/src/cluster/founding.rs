@@ -45,7 +45,7 @@ impl Member {
                 let asked = self.peers.ask(address, &Message::Hello(self.hello())).await;
                 let answer = match asked {
                     Ok(Answer::Hello(hello)) => Ok(hello),
-                    Ok(_) => Err(std::io::Error::other("it gives no sensible answer")),
+                    Ok(_) => Err(std::io::Error::other("it sent an unexpected answer")),
                     Err(silence) => Err(std::io::Error::from(silence)),
                 };
                 (address, answer)

@@ -107,7 +107,7 @@ impl Member {
             // A new, empty member answered at this address, and is waiting to replace the old one.
             Ok(Ok(Answer::Probed(_))) => return,
             Ok(Ok(Answer::Refused(why))) => return self.note(&address, &why, true),
-            Ok(Ok(_)) => "it gives no sensible answer".to_owned(),
+            Ok(Ok(_)) => "it sent an unexpected answer".to_owned(),
             Ok(Err(silence)) => std::io::Error::from(silence).to_string(),
             Err(_) => "it does not answer".to_owned(),
         };

@@ -40,7 +40,7 @@ impl Roster {
         let mut known = Logs::new();
         if let Some(bytes) = files::read_small(env, dir, FILE)? {
             known = decode_file(&bytes).map_err(|reason| {
-                let reason = format!("{reason}: remove it, the other members have the same");
+                let reason = format!("{reason}: remove the file; the other members have a copy");
                 Error::Corrupt { path: dir.join(FILE), reason }
             })?;
         }

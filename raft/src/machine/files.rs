@@ -96,7 +96,7 @@ pub(crate) fn describe(env: &Env, dir: &Path) -> Result<Vec<ImageFile>> {
     let describe = |(name, len): (String, u64)| {
         if !is_name(&name) {
             return Err(Error::machine(format!(
-                "an image cannot have a file {name:?}: names have letters, digits, `-`, `_` and `.`, do not begin with a dot, and stand in at most 3 directories"
+                "an image cannot have a file {name:?}: names have letters, digits, `-`, `_` and `.`, do not begin with a dot, and are at most 3 directories deep"
             )));
         }
         let file = env.disk.open(&dir.join(&name), OpenMode::Read)?;

@@ -112,7 +112,7 @@ fn members_are_added_and_removed() {
     assert!(trio.member(2).status().is_leader());
     let last = Change::Remove { address: trio.addresses[2].clone() };
     let error = change(trio.member(2), last).unwrap_err();
-    assert!(error.to_string().contains("the last voter has to stay"), "{error}");
+    assert!(error.to_string().contains("the last voter cannot be removed"), "{error}");
 }
 
 #[test]

@@ -85,7 +85,7 @@ impl Member {
         }
         if args.maxmemory > 0 {
             return Err(Failure::usage(
-                "a cluster evicts no keys: each member would remove others",
+                "a cluster evicts no keys: each member would evict different ones",
                 "leave out --maxmemory, and give keys a time to live",
             ));
         }

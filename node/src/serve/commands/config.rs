@@ -14,8 +14,8 @@ type Done = Result<(), CommandError>;
 /// Subcommands of `CONFIG`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "GET" -3 "GET <pattern>", "Settings whose names match the pattern, and their values.";
-    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events and the settings of SLOWLOG. Of others it accepts the value that they have.";
-    "RESETSTAT" 2 "RESETSTAT", "Has the counts of INFO begin at 0.";
+    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events and the settings of SLOWLOG. Other settings accept only their current value.";
+    "RESETSTAT" 2 "RESETSTAT", "Resets the counters of INFO.";
     "REWRITE" 2 "REWRITE", "Refused: settings are options of the command line.";
 };
 

@@ -196,7 +196,7 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let value = match content {
         [0, value @ ..] => decode(value, context.server.settings.request.size),
         [_, ..] => {
-            return Err(CommandError::text("ERR Bad data format: this server keeps strings alone"));
+            return Err(CommandError::text("ERR Bad data format: this server stores only strings"));
         }
         [] => None,
     };

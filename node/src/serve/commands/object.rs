@@ -23,7 +23,7 @@ const KEY_SIZE: usize = 16;
 pub const OBJECT: &[Subcommand] = subcommands! {
     "ENCODING" 3 "ENCODING <key>", "The encoding that Redis would choose for the value: int, embstr or raw.";
     "FREQ" 3 "FREQ <key>", "How often the key is used, if maxmemory-policy is one of LFU.";
-    "IDLETIME" 3 "IDLETIME <key>", "Always 0: the server does not note the times of accesses.";
+    "IDLETIME" 3 "IDLETIME <key>", "Always 0: the server does not record access times.";
     "REFCOUNT" 3 "REFCOUNT <key>", "Number of references to the value.";
 };
 

@@ -169,7 +169,7 @@ fn call(
 const SCRIPT: &[Subcommand] = subcommands! {
     "EXISTS" -3 "EXISTS <sha1> [<sha1> ...]", "Whether the server knows these scripts.";
     "FLUSH" -2 "FLUSH [ASYNC|SYNC]", "Forgets all scripts.";
-    "KILL" 2 "KILL", "Ends the scripts that run for longer than a moment. They write nothing.";
+    "KILL" 2 "KILL", "Aborts long-running scripts. They write nothing.";
     "LOAD" 3 "LOAD <script>", "Keeps a script for EVALSHA.";
 };
 
