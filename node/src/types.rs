@@ -46,7 +46,7 @@ impl MapTypes {
     }
 }
 
-/// Advice.
+/// Advice for a row that does not fit the types of its map.
 pub const HELP: &str = "give the bytes of both as hex digits, with --hex; GUIDE.md, \"Maps on the command line\", shows those of numbers";
 
 fn misfit(what: &str, name: &str, bytes: &[u8]) -> Option<String> {
@@ -62,7 +62,7 @@ fn misfit(what: &str, name: &str, bytes: &[u8]) -> Option<String> {
     }
     (fits(name, bytes) == Some(false)).then(|| {
         format!(
-            "the {what} is a {name} to the program that made this map, and these bytes are none"
+            "the {what} is a {name} to the program that made this map, and these bytes are not a valid one"
         )
     })
 }

@@ -223,9 +223,11 @@ impl Source {
             }
             Parts::Lines(lines) if lines.line() == ESCAPES_NOTICE && has_columns => {
                 if self.has_backslash {
-                    return Err("it says that there are escapes, and lines before it have backslashes that \
-                                were taken as they stand; if export wrote all of them, give --escaped"
-                        .to_owned());
+                    return Err(
+                        "it announces escapes, but earlier lines have backslashes that were \
+                                loaded literally; if export wrote all of them, give --escaped"
+                            .to_owned(),
+                    );
                 }
                 if self.parser.encoding == Encoding::Plain {
                     self.parser.encoding = Encoding::Escaped;
@@ -251,7 +253,8 @@ impl Source {
             {
                 Ok(None)
             }
-            // Spreadsheets write empty rows like this. Rows of `export` have two columns.
+            // Skip rows of empty fields, which spreadsheets write. Rows from `export` have only two columns, and are
+            // kept.
             Parts::Records(records)
                 if self.parser.has_columns()
                     && records.record().fields().count() > 2
@@ -413,8 +416,8 @@ fn find(layout: &Layout, header: &[&[u8]], parser: &mut RowParser) -> Result<(),
     layout.names.find(header, parser)
 }
 
-/// Detects semicolons, tabs or bars as the delimiter of CSV. Refuses a file that probably has another delimiter than
-/// the expected one, and warns if both are possible.
+/// Detects semicolons, tabs or bars as the delimiter of CSV. Refuses a file that probably uses a different delimiter
+/// than expected, and warns if both are plausible.
 fn question(
     file: &str,
     head: &[u8],

@@ -13,7 +13,7 @@ pub const VARIABLE: &str = "SLOTCASK_SECRET";
 /// Maximum bytes of a secret.
 const LEN_MAX: usize = 512;
 
-/// Padded with zeros, so that the time of a comparison does not depend on the length.
+/// The secret. It is padded with zeros, so that the time of a comparison does not depend on its length.
 pub struct Secret {
     bytes: [u8; LEN_MAX],
     len: usize,
@@ -24,7 +24,9 @@ impl Secret {
         if secret.is_empty() || secret.len() > LEN_MAX {
             return Err(Failure::usage(
                 format!("the secret in {place} has {} bytes", secret.len()),
-                format!("a secret has 1 to {LEN_MAX} bytes; 32 random ones as hex digits do well"),
+                format!(
+                    "a secret has 1 to {LEN_MAX} bytes; 32 random bytes as hex digits are a good choice"
+                ),
             ));
         }
         let mut bytes = [0; LEN_MAX];
@@ -75,7 +77,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Returns the secret for replication, which is the same.
+/// Converts the clients' secret for use in replication, which shares it.
 ///
 /// # Errors
 /// If the secret is too short for replication.

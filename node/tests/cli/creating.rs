@@ -39,7 +39,7 @@ fn a_store_that_was_made_for_a_table_that_was_not_is_told_of() {
     slotcask(&plain).fails(2).says("the store itself was created");
 }
 
-/// Scripts were written for stores with a shard per core.
+/// Older scripts assume one shard per core, and may name a shard that does not exist.
 #[test]
 fn a_table_is_pinned_to_the_first_shard_where_there_is_no_such_one() {
     let place = Place::new();
@@ -58,7 +58,7 @@ fn options_that_make_no_sense_create_nothing() {
     let db = place.db();
     slotcask(&["create", &db, "--log-size", "12X"]).fails(2);
     slotcask(&["create", &db, "--shards", "0"]).fails(2);
-    slotcask(&["create", &db, "--expiry"]).fails(2).says("what the new table is like");
+    slotcask(&["create", &db, "--expiry"]).fails(2).says("needs a kind or lengths");
     slotcask(&["create", &db, "--table", "t"]).fails(2).says("--key-len");
     slotcask(&["create", &db, "--key-len", "4", "--value-len", "4"]).fails(2).says("no name");
     let cask = ["create", &db, "--table", "t", "--kind", "cask"];

@@ -1,4 +1,4 @@
-//! Compares the rows of all members at one entry, while clients go on writing.
+//! Compares the rows of all members at one entry, while clients keep writing.
 
 use crate::cluster::embedded::request::Request;
 use crate::cluster::evaluator::{Kind, PATIENCE};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Interval of checking that a member that reads its rows can still be reached.
+/// Interval of reachability checks while a member computes its digest.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Result of [`Cluster::compare`](crate::Cluster::compare).
@@ -59,7 +59,7 @@ impl Member {
             match timeout(LOOK_EVERY, &mut asked).await {
                 Ok(Ok(Answer::Digest(digest))) => return Ok(digest),
                 Ok(Ok(Answer::Refused(why))) => return Err(why),
-                Ok(Ok(_)) => return Err("it gives no sensible answer".to_owned()),
+                Ok(Ok(_)) => return Err("it sent an unexpected answer".to_owned()),
                 Ok(Err(silence)) => return Err(std::io::Error::from(silence).to_string()),
                 Err(_) if self.heard.lock().get(&id).is_some_and(|heard| heard.is_reachable) => {}
                 Err(_) => return Err("it does not answer".to_owned()),

@@ -7,7 +7,7 @@ use crate::serve::request::Arguments;
 
 type Done = Result<(), CommandError>;
 
-/// Longest value that Redis keeps in one piece with its description.
+/// Longest value for which Redis reports the encoding `embstr`.
 const EMBEDDED_MAX: usize = 44;
 
 /// Number of references that Redis reports for small integers, which all keys share.
@@ -23,7 +23,7 @@ const KEY_SIZE: usize = 16;
 pub const OBJECT: &[Subcommand] = subcommands! {
     "ENCODING" 3 "ENCODING <key>", "The encoding that Redis would choose for the value: int, embstr or raw.";
     "FREQ" 3 "FREQ <key>", "How often the key is used, if maxmemory-policy is one of LFU.";
-    "IDLETIME" 3 "IDLETIME <key>", "Always 0: the server does not note the times of accesses.";
+    "IDLETIME" 3 "IDLETIME <key>", "Always 0: the server does not record access times.";
     "REFCOUNT" 3 "REFCOUNT <key>", "Number of references to the value.";
 };
 
