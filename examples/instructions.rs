@@ -1,4 +1,5 @@
-//! Puts, gets, updates and deletes of both kinds of tables, each kind in a function of its own, to count their instructions:
+//! Counts the instructions of puts, gets, updates and deletes in both kinds of tables. Each operation has its own
+//! function, so that callgrind reports it separately:
 //!
 //! ```sh
 //! cargo build --release --example instructions
@@ -6,15 +7,15 @@
 //! callgrind_annotate --inclusive=yes callgrind.out | grep instructions::count_
 //! ```
 //!
-//! Each function makes 20,000 calls, so a count divided by that is what a call costs. Writes are `Buffered` and the store has no threads: a
-//! count includes the flushes that its records fill.
+//! Each function makes 20,000 calls; divide its count by that to get the cost of one call. Writes are `Buffered` and
+//! the store has no threads, so a count includes the flushes that the writes cause.
 
 use slotcask::{
     CaskOptions, CaskTable, Durability, Options, Result, Table, TableOptions, WriteOptions,
 };
 use std::hint::black_box;
 
-/// Calls of each kind.
+/// Number of calls per operation.
 const CALLS: u32 = 20_000;
 
 fn main() -> Result<()> {

@@ -1,4 +1,6 @@
-//! At most 5 requests of a client in a second, by a range of times. `cargo run --release --example limiter -- DIRECTORY`
+//! A rate limiter: allows each client 5 requests per second, by counting a range of timestamps.
+//!
+//! `cargo run --release --example limiter -- DIRECTORY`
 
 use slotcask::{Map, Result, Store};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +17,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Whether a request may pass now. Of any number that ask at once no more than the limit do.
+/// Returns whether a request is allowed now. The transaction enforces the limit even for concurrent requests.
 fn pass(
     store: &Store,
     passed: &Map<Request, ()>,
@@ -34,7 +36,7 @@ fn pass(
     })
 }
 
-/// 4 threads ask for the same client at the same times: 0, 250, 500, ... ms.
+/// Four threads send requests for the same client at the same times: 0, 250, 500, ... ms.
 pub fn run(path: &str) -> Result<String> {
     let store = Store::open(path)?;
     let passed = store.map::<Request, ()>("passed")?;
@@ -53,7 +55,7 @@ pub fn run(path: &str) -> Result<String> {
         })?;
         now_ms += 250;
     }
-    // What no window needs any more.
+    // Delete the requests that are older than the window.
     let old = passed.delete_range(("ann", 0, 0)..("ann", now_ms - WINDOW_MS, 0))?;
     let answer = format!(
         "{} of {} requests passed, {old} forgotten",

@@ -1,11 +1,12 @@
-//! Workers that share a lock, and one that hangs while it holds it: its late write is refused by the token that it shows.
+//! Two workers share a lock. One hangs while holding it, and its late write is refused because its fencing token is
+//! outdated.
 //!
 //! `cargo run --example lock`
 
 use slotcask::{CaskOptions, FencingToken, Lock, Store};
 use std::time::Duration;
 
-/// What the lock protects. It may be anywhere: all that it needs is to remember the highest token.
+/// The resource that the lock protects. It can live anywhere; it only has to remember the highest token.
 #[derive(Default)]
 struct Report {
     newest: Option<FencingToken>,
@@ -30,16 +31,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let lock = Lock::new(&locks, "report", Duration::from_millis(300));
     let mut report = Report::default();
 
-    // It renews the lock while it works, and then hangs.
+    // The slow worker renews the lock while it works, and then hangs.
     let slow = lock.acquire("slow", Duration::from_secs(10))?;
     slow.keep_alive()?;
     assert!(report.write(slow.token(), "slow began"));
 
-    // The next one waits until the time of the first has passed.
+    // The quick worker waits until the slow worker's lease has expired.
     let quick = lock.acquire("quick", Duration::from_secs(10))?;
     assert!(report.write(quick.token(), "quick did it"));
 
-    // The first goes on where it was, and does not know better.
+    // The slow worker resumes, unaware that it has lost the lock.
     assert!(!report.write(slow.token(), "slow did it"));
     assert!(slow.keep_alive().is_err());
 

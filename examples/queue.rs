@@ -1,4 +1,5 @@
-//! 10,000 jobs for 8 workers, each done once, also when the process is killed and started again.
+//! A job queue: 8 workers process 10,000 jobs exactly once, even if the process is killed and restarted.
+//!
 //! `cargo run --release --example queue -- DIRECTORY`
 
 use slotcask::{Map, Result, Store};
@@ -11,7 +12,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Takes the first job and stores its result: both happen, or neither does.
+/// Processes jobs until none is left. One transaction removes a job and stores its result.
 fn work(store: &Store, jobs: &Map<u64, String>, results: &Map<u64, (u64, u32)>) -> Result<()> {
     while let Some(id) = store.transact(|tx| {
         let Some((id, text)) = tx.pop_first(jobs)? else { return Ok(None) };
@@ -26,14 +27,14 @@ fn work(store: &Store, jobs: &Map<u64, String>, results: &Map<u64, (u64, u32)>) 
     Ok(())
 }
 
-/// Makes the jobs, if that was not done, and has 8 workers do what is left of them.
+/// Creates the jobs on the first run, then processes the remaining ones with 8 workers.
 pub fn run(path: &str) -> Result<String> {
     let store = Store::open(path)?;
     let jobs = store.map::<u64, String>("jobs")?;
     let results = store.map::<u64, (u64, u32)>("results")?;
     let state = store.map::<String, u64>("state")?;
     store.transact(|tx| {
-        // All jobs are there, or none is.
+        // Create all jobs atomically.
         if tx.get(&state, "jobs made")?.is_none() {
             (0..JOBS).try_for_each(|id| tx.put(&jobs, &id, &format!("job {id}")))?;
             tx.put(&state, "jobs made", &JOBS)?;

@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     println!("{}", copy.cask("pages")?.put("/", "not here").unwrap_err());
 
-    // The leader goes, and the copy takes its place.
+    // Stop the leader, and promote the follower.
     drop(leader);
     store.close()?;
     let store = follower.promote()?;

@@ -1,4 +1,6 @@
-//! Sessions that end by themselves, from 8 threads. `cargo run --release --example sessions -- DIRECTORY`
+//! User sessions with a time to live, used by 8 threads.
+//!
+//! `cargo run --release --example sessions -- DIRECTORY`
 
 use slotcask::{Result, Store, WriteOptions};
 use std::time::Duration;
@@ -11,10 +13,10 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// 8 threads log users in, and then count pages in one another's sessions.
+/// 8 threads log users in, then count page views in all sessions concurrently.
 pub fn run(path: &str) -> Result<String> {
     let store = Store::open(path)?;
-    // By number of the session: its user, and how many pages it has seen.
+    // Maps a session id to its user and number of page views.
     let sessions = store.map::<u64, (String, u32)>("sessions")?;
     let log_in = |id: u64| {
         let (user, ends) = (format!("user {id}"), WriteOptions::new().ttl(HOUR));
@@ -23,7 +25,7 @@ pub fn run(path: &str) -> Result<String> {
     let work = |thread: u64| -> Result<()> {
         log_in(thread)?;
         for id in (0..8).cycle().take(80) {
-            // The time to live goes on. A session that has ended, or has not begun, stays so.
+            // `update` keeps the time to live. A missing or expired session stays missing.
             sessions.update(&id, |old| old.map(|(user, pages)| (user, pages + 1)))?;
         }
         Ok(())

@@ -1,4 +1,6 @@
-//! A power failure on the simulated disk: what was acknowledged is there, what was not may be. `cargo run --example simulated_crash`
+//! A power failure on the simulated disk: acknowledged writes survive, others may be lost.
+//!
+//! `cargo run --example simulated_crash`
 
 use slotcask::{Options, Result};
 use slotcask_io::sim::{CrashPlan, env_of};

@@ -11,7 +11,7 @@ fn main() -> Result<()> {
     for n in 0..100_000 {
         flying.push_back(map.write(&n, &(n * n))?);
         if flying.len() == 1024 {
-            // The oldest is durable when this returns; so is, most likely, everything before the newest few.
+            // Wait for the oldest write. Its flush usually makes most of the newer writes durable too.
             flying.pop_front().map_or(Ok(()), slotcask::Ticket::wait)?;
         }
     }

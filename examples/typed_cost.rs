@@ -1,7 +1,9 @@
-//! What typed maps, updates and transactions cost beside the calls for bytes that they stand on. `cargo run --release --example typed_cost`
+//! Measures the overhead of typed maps, updates and transactions over the underlying calls on bytes.
 //!
-//! Both sides of a row do the same to the same table, in turns; the figures are those of the fastest tenth of the rounds,
-//! which other programs of the machine disturbed least. Writes are `Buffered`, so that no disk hides a difference.
+//! `cargo run --release --example typed_cost`
+//!
+//! Each row compares two ways to do the same work on the same table, run alternately. It reports the 10th percentile of
+//! the rounds, which other programs disturb least. Writes are `Buffered`, so that disk time hides no difference.
 #![expect(clippy::big_endian_bytes, reason = "the keys of maps are stored so")]
 #![expect(clippy::disallowed_methods, reason = "it measures real time")]
 
@@ -9,7 +11,7 @@ use slotcask::{CaskOptions, Durability, MapTable, Options, Result, WriteOptions}
 use std::hint::black_box;
 use std::time::Instant;
 
-/// Keys of each table, a thousand of which are used in a round.
+/// Number of keys per table. Each round uses a thousand of them.
 const KEYS: u64 = 20_000;
 
 fn main() -> Result<()> {
@@ -20,7 +22,7 @@ fn main() -> Result<()> {
     answer
 }
 
-/// What an operation takes each way, in nanoseconds.
+/// Returns the nanoseconds per operation of `plain` and of `typed`.
 fn times(
     rounds: usize,
     mut plain: impl FnMut(u64) -> Result<()>,
@@ -28,7 +30,7 @@ fn times(
 ) -> Result<[f64; 2]> {
     let mut times = [Vec::new(), Vec::new()];
     for round in 0..rounds {
-        // Whoever comes second finds the keys in the processor's cache.
+        // Alternate the order, because the second side finds the keys in the processor's cache.
         for side in [round % 2, 1 - round % 2] {
             let from = round as u64 * 7919;
             let start = Instant::now();

@@ -58,8 +58,8 @@ macro_rules! table {
                 Watch::new(Arc::new(self.clone()), self.shared.id, &self.shared.schema.placement)
             }
 
-            /// Returns the pairs whose keys begin with `prefix`, and a watcher for all later changes of them. Holds the
-            /// pairs in memory. [`Watch::scan`] does the same with options.
+            /// Returns the pairs whose keys begin with `prefix`, and a watcher for all later changes to such keys. The
+            /// pairs are collected in memory. [`Watch::scan`] does the same with options.
             ///
             /// ```
             /// # let directory = tempfile::tempdir().unwrap();
@@ -84,8 +84,9 @@ macro_rules! table {
                 self.watch().prefix(prefix).scan()
             }
 
-            /// Stores `value` under `key`. Replaces the old value and its expiry time. A cask table takes keys of up to 65,535
-            /// bytes and values of up to 16 MiB, a fixed table those of its own lengths.
+            /// Stores `value` under `key`, replacing the old value and its expiry time. A cask table accepts keys of up
+            /// to 65,535 bytes and values of up to 16 MiB. A fixed table accepts only the lengths that it was created
+            /// with.
             ///
             /// ```
             /// # let directory = tempfile::tempdir().unwrap();
@@ -124,8 +125,9 @@ macro_rules! table {
                 self.store.finish(shard, sequence, options, deadline)
             }
 
-            /// Stores many pairs. Each pair is atomic by itself. Under `Sync`, all are durable when this returns.
-            /// Faster than single puts, because locks and memory accesses are shared.
+            /// Stores many pairs. Each pair is atomic by itself. With `Sync` durability, all pairs are durable when
+            /// this returns. Faster than single puts, because the pairs share lock acquisitions and their memory
+            /// accesses overlap.
             ///
             /// # Errors
             /// As `put`. All lengths are checked before the first pair is stored. Pairs that were stored before another
@@ -166,7 +168,7 @@ macro_rules! table {
                 self.write_with(key, value, &WriteOptions::default())
             }
 
-            /// As `write`, with options. Their durability is ignored, because the ticket reports it.
+            /// As `write`, with options. The durability option is ignored: wait for the ticket instead.
             ///
             /// # Errors
             /// As `put_with`.
@@ -182,11 +184,14 @@ macro_rules! table {
             }
 
             /// As `write`, but returns [`Error::WouldBlock`] instead of waiting for room in the log or in the file of a
-            /// fixed table. It can still wait for a short time: for the lock of the shard, for the growth of the log's
-            /// file, and in the first write after an opening, which begins an epoch and syncs a file. It is not slowed
-            /// down when merges of cask tables fall behind. A program that writes to cask tables only in this way must
-            /// watch `merge_behind_permille` of [`Store::stats`](crate::Store::stats); otherwise the store can exceed
-            /// its space bound.
+            /// fixed table.
+            ///
+            /// The call can still block briefly: on the shard lock, while the log file grows, and in the first write
+            /// after the store is opened, which syncs a file to begin an epoch.
+            ///
+            /// The call is not throttled when merges of cask tables fall behind. A program that writes to cask tables
+            /// only with this method must monitor `merge_behind_permille` in [`Store::stats`](crate::Store::stats);
+            /// otherwise the store can exceed its bound on disk space.
             ///
             /// # Errors
             /// As `put`, and [`Error::WouldBlock`].
@@ -320,15 +325,15 @@ macro_rules! table {
                 conditional::compare_and_swap(self, key.as_ref(), expected, new, options)
             }
 
-            /// Replaces the value of `key` with the result of `f`, and returns it. `None` stands for a missing key: `f`
-            /// gets it if there is no value, and returns it to delete the key.
+            /// Replaces the value of `key` with the result of `f`, and returns the new value. `f` receives `None` if
+            /// the key is missing, and returns `None` to delete the key.
             ///
             /// The new value does not expire. Use [`WriteOptions::keep_ttl`] to keep the expiry time. Nothing is
             /// written if neither the value nor its expiry time changes.
             ///
-            /// `f` runs under the lock of the shard, so keep it short; calls of the store in it return
-            /// [`Error::Reentered`]. If `f` panics, nothing is written. It runs again if there was no room for its
-            /// result. A table with compression compresses the result under the same lock.
+            /// `f` runs under the shard lock, so keep it short; calls to the store from `f` return
+            /// [`Error::Reentered`]. If `f` panics, nothing is written. `f` runs again if the write had to wait for
+            /// room. A table with compression compresses the result under the same lock.
             ///
             /// ```
             /// # let directory = tempfile::tempdir().unwrap();
@@ -363,8 +368,8 @@ macro_rules! table {
                 conditional::update(self, key.as_ref(), options, |old| Ok(f(old)))
             }
 
-            /// Lets the value of `key` expire after `ttl`, in whole milliseconds, and returns the previous expiry.
-            /// Returns `None` for a missing key. Writes the value to the log again.
+            /// Sets the time to live of `key` to `ttl`, in whole milliseconds, and returns the previous expiry. Returns
+            /// `None` for a missing key. Writes the value to the log again.
             ///
             /// # Errors
             /// As `put`, and as `get`; [`Error::Options`] for a fixed table without
@@ -378,7 +383,7 @@ macro_rules! table {
                 conditional::set_expiry(self, key.as_ref(), &WriteOptions::new().ttl(ttl))
             }
 
-            /// Lets the value of `key` expire at a time in milliseconds since 1970. Otherwise as `expire_in`.
+            /// Sets the expiry time of `key`, in milliseconds since 1970. Otherwise as `expire_in`.
             ///
             /// # Errors
             /// As `expire_in`; [`Error::Deadline`] when the time has passed.

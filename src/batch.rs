@@ -36,7 +36,7 @@ pub struct Batch {
     /// At least one put keeps the expiry time of the previous value.
     keeps_ttl: bool,
     newest: Option<Box<search::Newest>>,
-    /// The operations by table and key, from the first range of a transaction on.
+    /// Index of the operations by table and key. Built when a transaction first reads a range.
     sorted: Option<Box<search::Sorted>>,
 }
 
@@ -50,7 +50,7 @@ struct Operation {
     packed: Option<Vec<u8>>,
     /// Options of this put, instead of those of the batch.
     options: Option<WriteOptions>,
-    /// Index of an earlier operation, probably on the same key.
+    /// Index of the previous operation with the same key hash.
     before: Option<usize>,
     /// Index of the operation that determines the expiry time: this one, or the earlier put whose expiry time it keeps.
     expiry_from: usize,
@@ -133,9 +133,9 @@ impl Batch {
         Ok(self)
     }
 
-    /// Adds a put with its own expiry: a time to live, an expiry time, a lease, or that of the previous value
-    /// ([`WriteOptions::keep_ttl`]). It replaces the expiry that [`Batch::commit_with`] sets. A time to live starts at
-    /// the commit. If an expiry time passes before the commit, the value expires with it.
+    /// Adds a put with its own expiry: a time to live, an expiry time, a lease, or [`WriteOptions::keep_ttl`]. This
+    /// overrides the expiry given to [`Batch::commit_with`]. A time to live starts at the commit. If an expiry time
+    /// passes before the commit, the value is stored as already expired.
     ///
     /// # Errors
     /// As [`Batch::put`]; [`Error::Deadline`]; [`Error::Options`] for a fixed table without room for expiry times, and
@@ -160,7 +160,8 @@ impl Batch {
         Ok(self)
     }
 
-    /// Returns the value of `key` after this batch: the one in the batch, or else the current one in the table.
+    /// Returns the value that `key` will have after this batch: the batch's newest write to it, or else the table's
+    /// current value.
     ///
     /// # Errors
     /// As [`Table::get`] and [`CaskTable::get`].
@@ -191,7 +192,7 @@ impl Batch {
         (self.keeps_ttl, self.newest, self.sorted) = (false, None, None);
     }
 
-    /// Removes all operations from number `len` on.
+    /// Keeps only the first `len` operations.
     pub(crate) fn truncate(&mut self, len: usize) {
         if len < self.operations.len() {
             let operations = std::mem::take(&mut self.operations);

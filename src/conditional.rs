@@ -1,7 +1,7 @@
 //! Writes that depend on the current value of a key, for both kinds of tables.
 //!
-//! [`WriteTable::decide`] reads the value under the shard lock. With `Sync`, a conditional write that changes nothing
-//! still waits until the value that it read is durable, so that no crash undoes its result.
+//! [`WriteTable::decide`] reads the value under the shard lock. With `Sync`, even a conditional write that changes
+//! nothing waits until the value that it read is durable, so that no crash undoes its result.
 
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
@@ -24,7 +24,7 @@ pub(crate) struct Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// Expiry time of a value that replaces this one. `new_ms` is the one that the options set.
+    /// Expiry time of a value that replaces this one. `new_ms` is the expiry time from the options.
     fn expiry_after(&self, options: &WriteOptions, new_ms: Option<u64>) -> Option<u64> {
         if options.keeps_ttl && self.value.is_some() { self.expires_ms } else { new_ms }
     }
@@ -183,7 +183,7 @@ pub(crate) fn set_expiry<T: WriteTable>(
     })
 }
 
-/// Decides, then waits until the result is durable.
+/// Runs [`WriteTable::decide`], then waits for the requested durability.
 fn decide_durably<T: WriteTable, A>(
     table: &T,
     key: &[u8],

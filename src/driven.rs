@@ -7,7 +7,7 @@ use slotcask_shard::Timer;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Options for a store whose time is 0 after an opening, and changes only by [`advance`].
+/// Changes `options` so that the store's time starts at 0 and moves only by [`advance`].
 #[must_use]
 pub fn options(mut options: Options) -> Options {
     options.is_time_driven = true;
@@ -21,7 +21,7 @@ pub fn advance(store: &Store, time_ms: u64) {
     }
 }
 
-/// Runs `f`, which reads such stores as they will be at `time_ms`. It must not write to them.
+/// Runs `f`, whose reads see time-driven stores as they will be at `time_ms`. `f` must not write to them.
 pub fn ahead<T>(time_ms: u64, f: impl FnOnce() -> T) -> T {
     Timer::ahead(time_ms, f)
 }

@@ -26,7 +26,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 pub trait FixedKey: FromBytes + IntoBytes + Immutable + KnownLayout + Copy {}
 impl<T: FromBytes + IntoBytes + Immutable + KnownLayout + Copy> FixedKey for T {}
 
-/// A type that can be a value, as [`FixedKey`].
+/// A type that can be a value. It has the same requirements as [`FixedKey`].
 pub trait FixedValue: FromBytes + IntoBytes + Immutable + KnownLayout + Copy {}
 impl<T: FromBytes + IntoBytes + Immutable + KnownLayout + Copy> FixedValue for T {}
 
@@ -212,7 +212,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
         self.table.expiry(key.as_bytes())
     }
 
-    /// Lets the value expire after `ttl`; see [`Table::expire_in`].
+    /// Sets the time to live of `key`; see [`Table::expire_in`].
     ///
     /// # Errors
     /// As [`Table::expire_in`].
@@ -220,7 +220,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
         self.table.expire_in(key.as_bytes(), ttl)
     }
 
-    /// Lets the value expire at a time in milliseconds since 1970; see [`Table::expire_at`].
+    /// Sets the expiry time of `key`, in milliseconds since 1970; see [`Table::expire_at`].
     ///
     /// # Errors
     /// As [`Table::expire_at`].

@@ -1,8 +1,8 @@
 //! Followers: copies of a store that apply the changes of its leader.
 //!
-//! A follower has a thread besides those of its sessions. If the leader can no longer continue from the copy, the
-//! follower makes a new one in the directory `next`. The old copy can still be read meanwhile. The complete copy is
-//! renamed to `install` and replaces the old one (`slotcask_directory::swap`).
+//! A follower has one thread per session, and one that manages its copies. If the leader can no longer continue from
+//! the copy, the follower makes a new one in the directory `next`. The old copy can still be read meanwhile. The
+//! complete copy is renamed to `install` and replaces the old one (`slotcask_directory::swap`).
 
 pub mod aside;
 mod circle;
@@ -57,15 +57,15 @@ impl FollowerOptions {
         self
     }
 
-    /// Deletes the old copy before a new one is made, if the leader cannot continue from it. The disk then needs room
-    /// for one copy instead of two, but there is no copy to read or promote until the new one is complete. Records that
-    /// the leader does not have are kept.
+    /// If a full copy is needed, deletes the old copy first. The disk then needs room for one copy instead of two, but
+    /// there is no copy to read or promote until the new one is complete. Records that the leader lacks are still set
+    /// aside.
     pub const fn replace_copy(mut self, first: bool) -> Self {
         self.drops_old = first;
         self
     }
 
-    /// Port on which this process serves its own clients. The leader learns it ([`crate::Leader::clients_of`]).
+    /// Port on which this process serves its own clients. It is reported to the leader ([`crate::Leader::clients_of`]).
     pub const fn client_port(mut self, port: u16) -> Self {
         self.client_port = Some(port);
         self
@@ -95,15 +95,15 @@ impl FollowerOptions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FollowerState {
-    /// It copies the leader's whole store. An older copy can still be read.
+    /// The follower is copying the leader's whole store. An older copy, if any, can still be read.
     Copying,
     /// All shards are connected to the leader.
     Following,
     /// At least one shard is disconnected and tries to reconnect.
     Connecting,
-    /// It cannot continue without help; see [`FollowerStatus::last_error`].
+    /// The follower cannot continue without an operator's help; see [`FollowerStatus::last_error`].
     Failed,
-    /// It was stopped.
+    /// The follower was stopped.
     Stopped,
 }
 
@@ -127,19 +127,19 @@ pub struct FollowerShard {
     pub connected: bool,
     /// Whether the leader closed the last session itself and has not answered since.
     pub is_closed_by_leader: bool,
-    /// Whether the leader was shut down cleanly in the last 10 seconds, or has handed over, so that `leader_end` is its
-    /// last sequence.
+    /// Whether `leader_end` is the leader's final sequence: the leader has handed over, or was shut down cleanly in the
+    /// last 10 seconds.
     pub is_end_final: bool,
-    /// Whether the last message of the leader announced its end, at any time.
+    /// Whether the leader's last message announced a shutdown, however long ago.
     pub(crate) has_stopped: bool,
     /// Estimated lag in bytes, from the size of recent records.
     pub lag_bytes: u64,
-    /// Lag in time: the maximum age of the newest state of the leader that the copy has completely. Grows while nothing
-    /// arrives. Zero while no record is missing and the leader answers promptly. `None` until it is known.
+    /// Lag in time: the copy has all writes of the leader that are older than this. It grows while nothing arrives, and
+    /// is zero while no record is missing and the leader answers promptly. `None` until it is known.
     pub lag: Option<Duration>,
     /// As `lag`, but never rounded down to zero.
     pub(crate) age: Option<Duration>,
-    /// As `lag`. While that is unknown, the time since the follower started.
+    /// As `lag`; while `lag` is unknown, the time since the follower started.
     pub behind: Duration,
     /// Time since the leader last answered.
     pub heard: Option<Duration>,
@@ -177,7 +177,7 @@ pub struct CopyProgress {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct FollowerStatus {
-    /// Identity of this copy for its leader.
+    /// The id under which the leader knows this follower.
     pub id: Option<FollowerId>,
     /// Address of the leader, as given to [`Follower::start`].
     pub leader: String,
@@ -199,18 +199,18 @@ pub struct FollowerStatus {
     pub is_full: bool,
     /// Reason for the end of the last session, by shard. Kept after the shard has reconnected.
     pub shard_errors: Vec<Option<String>>,
-    /// Whether the server that this follower follows has no leader: it follows this one, or is a copy that has not heard
-    /// a leader since it was started.
+    /// Whether the upstream server has no leader itself: it follows this follower, or is a copy that has not reached a
+    /// leader since it started.
     pub is_leaderless: bool,
-    /// Directory with the newest records that the leader did not have, if any were kept.
+    /// Directory of the records that were most recently set aside because the leader lacks them, if any.
     pub aside: Option<PathBuf>,
 }
 
 /// Keeps a copy of a leader's store up to date until it is stopped or dropped.
 ///
-/// The copy can be read; writes return [`Error::NotLeader`]. If the leader cannot continue from the copy, a new copy of
-/// the whole store is made, which replaces it. Older handles then return [`Error::Closed`], and [`Follower::store`]
-/// returns the new store.
+/// The copy can be read; writes return [`Error::NotLeader`]. If the leader's log cannot bring the copy up to date, the
+/// follower copies the whole store again and replaces the old copy. Older handles then return [`Error::Closed`], and
+/// [`Follower::store`] returns the new store.
 ///
 /// ```no_run
 /// use slotcask::{Follower, FollowerOptions};
@@ -230,12 +230,12 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Follows `leader`, a name or address with a port. The directory `path` is empty, or has an earlier copy, or the
-    /// store of a former leader.
+    /// Follows `leader`, a name or address with a port. The directory `path` must be empty, or contain an earlier copy
+    /// or the store of a former leader.
     ///
     /// # Errors
-    /// Errors of opening a store; [`Error::Replication`] when the store in `path` leads, and the server at `leader`
-    /// follows it. An unreachable leader is not an error here; see [`Follower::status`].
+    /// Errors of opening a store; [`Error::Replication`] when the store in `path` is a leader's, and the server at
+    /// `leader` follows it. An unreachable leader is not an error here; see [`Follower::status`].
     pub fn start(
         path: impl AsRef<Path>,
         leader: impl Into<String>,
@@ -273,8 +273,8 @@ impl Follower {
         self.shared.status()
     }
 
-    /// Waits up to `timeout` until the copy has `sequence` of `shard`. Returns whether it has. A [`crate::Ticket`] of
-    /// the leader has both numbers.
+    /// Waits up to `timeout` until the copy has `sequence` of `shard`. Returns false if it does not. The
+    /// [`crate::Ticket`] of a write on the leader has both numbers.
     #[must_use]
     pub fn wait_for(&self, shard: u32, sequence: u64, timeout: Duration) -> bool {
         let has = |status: &FollowerStatus| {
@@ -284,7 +284,8 @@ impl Follower {
         self.wait(timeout, has)
     }
 
-    /// Waits up to `timeout` until the copy has everything that the leader reported as durable. Returns whether it has.
+    /// Waits up to `timeout` until the copy has everything that the leader reported as durable. Returns false if it
+    /// does not.
     #[must_use]
     pub fn wait_until_current(&self, timeout: Duration) -> bool {
         self.wait(timeout, |status| {
@@ -309,7 +310,8 @@ impl Follower {
         }
     }
 
-    /// Returns whether `path` has a first copy that is incomplete. Only a follower can open it, and continues it.
+    /// Returns whether `path` contains an incomplete first copy. Only a follower can open such a directory, and it
+    /// resumes the copy.
     #[must_use]
     pub fn is_unfinished(path: impl AsRef<Path>) -> bool {
         let env = Env::system(OsOptions::default());
@@ -325,14 +327,15 @@ impl Follower {
         session.is_some_and(|(_, client)| client.status().iter().any(ShardStatus::is_to_lead))
     }
 
-    /// Stops following and promotes the copy: it becomes a leader's store, which accepts writes. Records that only the
-    /// former leader has are not in it; the former leader can follow this store.
+    /// Stops following and promotes the copy: it becomes a leader's store, which accepts writes. Records that never
+    /// reached this follower are missing from it. The former leader can then follow this store.
     ///
     /// To lose less, check [`Follower::promotion_loss`] before, or fetch missing records from other followers
     /// with [`Follower::promote_with`].
     ///
     /// # Errors
-    /// Errors of opening a store; [`Error::Replication`] when there is no complete copy yet; the follower then goes on.
+    /// Errors of opening a store; [`Error::Replication`] when there is no complete copy yet; the follower then keeps
+    /// running.
     pub fn promote(&self) -> Result<Store> {
         self.shared.dir.check_begun()?;
         self.stop();

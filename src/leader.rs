@@ -39,14 +39,14 @@ impl LeaderOptions {
         self
     }
 
-    /// Port on which this process serves its own clients. Followers learn it
+    /// Port on which this process serves its own clients. It is reported to followers
     /// ([`crate::FollowerStatus::leader_client_port`]).
     pub const fn client_port(mut self, port: u16) -> Self {
         self.client_port = port;
         self
     }
 
-    /// Lets synced writes wait until `count` followers have them durable too. After `timeout` they return
+    /// Makes `Sync` writes wait until they are also durable on `count` followers. After `timeout` they return
     /// [`Error::NotEnoughReplicas`]. Tickets wait for the leader's disk only.
     pub const fn sync_replicas(mut self, count: usize, timeout: Duration) -> Self {
         self.sync_replicas = Some((count, timeout));
@@ -96,7 +96,7 @@ impl Leader {
         Ok(Self { store: store.clone(), server, images })
     }
 
-    /// Returns the address on which it listens.
+    /// Returns the address on which the leader listens.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.server.address()
@@ -108,13 +108,14 @@ impl Leader {
         self.server.progress().list()
     }
 
-    /// Returns the shards that are being copied as a whole, because their followers cannot continue from their copy.
+    /// Returns the progress of full copies, by shard. A follower gets a full copy when the leader's log cannot bring it
+    /// up to date.
     #[must_use]
     pub fn images(&self) -> Vec<ImageProgress> {
         self.images.list()
     }
 
-    /// Returns the remote address of a connected follower, or `None`. The port is a temporary one.
+    /// Returns the remote address of a connected follower, or `None`. The port is the connection's ephemeral port.
     #[must_use]
     pub fn address_of(&self, follower: FollowerId) -> Option<SocketAddr> {
         self.server.address_of(follower)
@@ -133,7 +134,7 @@ impl Leader {
         self.store.inner.env.clock.monotonic().saturating_sub(follower.last_seen)
     }
 
-    /// Waits up to `timeout` until `count` followers have `sequence` of `shard` durable. A [`crate::Ticket`] has both
+    /// Waits up to `timeout` until `sequence` of `shard` is durable on `count` followers. A [`crate::Ticket`] has both
     /// numbers.
     ///
     /// # Errors
@@ -152,13 +153,14 @@ impl Leader {
         })
     }
 
-    /// Returns a future that completes when `count` connected followers have `sequence` of `shard` durable. It needs no
-    /// thread, works with any executor, and has no timeout.
+    /// Returns a future that completes when `sequence` of `shard` is durable on `count` connected followers. It needs
+    /// no thread, works with any executor, and has no timeout.
     pub fn replicated(&self, shard: u32, sequence: u64, count: usize) -> Replicated {
         self.server.progress().replicated(shard as u8, sequence, count)
     }
 
-    /// Returns the number of connected followers that have all `sequences` durable. Each is a shard with a sequence.
+    /// Returns the number of connected followers on which all `sequences` are durable. Each entry is a pair of shard
+    /// and sequence.
     #[must_use]
     pub fn count_replicas(&self, sequences: &[(u32, u64)]) -> usize {
         let sequences: Vec<_> =
@@ -166,7 +168,7 @@ impl Leader {
         self.server.progress().count(&sequences)
     }
 
-    /// Waits up to `timeout` until `count` followers have all earlier writes durable.
+    /// Waits up to `timeout` until all earlier writes are durable on `count` followers.
     ///
     /// # Errors
     /// [`Error::NotEnoughReplicas`]. The writes stay, and may still reach the followers.
@@ -185,8 +187,10 @@ impl Leader {
     ///
     /// Before the call, stop all writes, and wait until `to` has everything ([`Leader::followers`]). Afterwards open
     /// this store as a follower of `to`, with [`crate::FollowerOptions::handed_over_to`], which repeats the message in
-    /// case it was lost. From this call on the store is a copy: it takes no writes when it is opened again, so that
-    /// there are never two leaders, whenever this process ends.
+    /// case it was lost.
+    ///
+    /// This call marks the store as a copy, so it accepts no writes when it is opened again. There are never two
+    /// leaders, even if this process crashes.
     ///
     /// # Errors
     /// If the store cannot be marked as a copy. It still leads then.

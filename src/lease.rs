@@ -14,8 +14,8 @@ use std::time::Duration;
 /// The leases of a store; see [`Store::leases`] and `docs/LEASES.md`.
 ///
 /// A lease ends unless it is renewed within its time to live. The values that [`WriteOptions::lease`] attached to it
-/// are then removed, in one batch per shard. Leases use a monotonic clock, and have their whole time again after an
-/// opening.
+/// are then removed, in one batch per shard. Leases use a monotonic clock, and restart with their full time to live
+/// when the store is opened.
 ///
 /// ```
 /// use slotcask::WriteOptions;
@@ -127,7 +127,8 @@ impl Leases {
         Ok(inner.leases.lessor()?.get(id, inner.leases.now()))
     }
 
-    /// Lists all leases by id. On followers and read-only stores leases do not end, so each has its whole time.
+    /// Lists all leases by id. On followers and read-only stores leases do not expire, so each reports its full time to
+    /// live.
     ///
     /// # Errors
     /// [`Error::Closed`]; [`Error::Corrupt`] when the leases cannot be read now, or could not be read at the opening.
@@ -194,8 +195,8 @@ impl StoreInner {
         Ok(pin)
     }
 
-    /// Records a lease on a shard. Its row precedes the values of the lease in the shard's log, so that no crash and no
-    /// copy has the values without the lease.
+    /// Records a lease on a shard. The lease's row precedes its values in the shard's log, so neither recovery nor a
+    /// follower can see the values without the lease.
     pub(crate) fn note_lease(
         self: &Arc<Self>,
         shard: usize,

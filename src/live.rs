@@ -1,23 +1,23 @@
-//! Whether a table has rows that have not expired.
+//! Checks whether a table has rows that have not expired.
 
 use crate::cask::{CaskIter, CaskTable};
 use crate::store::refuse_in_update;
 use crate::table::Table;
 use slotcask_cask::{KeyHash, KeyPlace, Location};
 
-/// Number of records to read before the expired ones are looked up.
+/// Number of records to sample before consulting the shard's list of expired keys.
 const READ_FIRST: usize = 16;
 
 impl Table {
-    /// Returns true if some value has not expired. Usually the first one that is read decides.
+    /// Returns true if some value has not expired. Usually this reads only one row.
     pub(crate) fn has_live(&self) -> bool {
         !self.shared.schema.deadlines || self.iter().next().is_some()
     }
 }
 
 impl CaskTable {
-    /// Returns true if some value has not expired, or cannot be read. Usually one of the first decides. Otherwise, reads only
-    /// records that may not have expired.
+    /// Returns true if some value has not expired, or cannot be read. Usually one of the first records is live.
+    /// Otherwise, skips the records that are known to have expired.
     pub(crate) fn has_live(&self) -> bool {
         if refuse_in_update().is_err() {
             return true;

@@ -10,7 +10,8 @@ use slotcask_lease::FencingToken;
 use slotcask_shard::{Error, Result};
 use std::time::Duration;
 
-/// Interval at which [`Lock::acquire`] checks the key, because the key may be deleted without its lease.
+/// Polling interval of [`Lock::acquire`]. Waiting for leases to end is not enough, because the key may be deleted
+/// directly.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// A lock, represented by a key. The holder creates the key, attached to a lease, and must renew the lease within its
@@ -61,7 +62,8 @@ impl Lock {
         let put = conditional::put_if_absent(&self.table, &self.key, holder.as_ref(), &options);
         match put {
             Ok(Some(token)) => Ok(Some(Held { leases, lease, token, is_released: false })),
-            // Another caller was faster, or the write failed. Without revocation, the lease would later delete the key.
+            // Another caller was faster, or the write failed. Revoke the lease in both cases: a failed write may still
+            // have created the key.
             Ok(None) => leases.revoke(lease).map(|()| None),
             Err(error) => {
                 let _ = leases.revoke(lease);

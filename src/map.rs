@@ -1,8 +1,8 @@
 //! Opens typed maps.
 //!
 //! The cask table `slotcask.types` has a row for each map: the id of its table and the names of its types. If a table
-//! of the same name is created later, it has another id, so the old row is void. A fixed table with rows but without
-//! such a row is not a map, because its numbers may be little-endian.
+//! of the same name is created later, it has another id, so the old row does not apply to it. A non-empty fixed table
+//! without an entry there is not a map, because its numbers may be little-endian.
 
 mod backend;
 mod byte_table;
@@ -35,8 +35,8 @@ use std::borrow::Borrow;
 /// | `R::Count` | `u64` |
 pub type Map<K, V> = slotcask_typed::Map<K, V, MapTable>;
 
-/// Table with the types of maps. A row has the name of a table as its key, and its id and the names of its types as its
-/// value.
+/// Name of the table that records the types of maps. Key: the name of a map. Value: its table id and the names of its
+/// types.
 pub(crate) const TYPES: &str = "slotcask.types";
 type Types = (u32, String, String);
 
@@ -104,8 +104,8 @@ impl Store {
         }
     }
 
-    /// As [`Store::map`], but a new map is always a cask table with these options. It is ordered in any case. The limits
-    /// of a cache apply to an existing map as well, until the store is closed.
+    /// As [`Store::map`], but a new map is always a cask table with these options. The table is always ordered. Cache
+    /// limits also apply to an existing map, until the store is closed.
     ///
     /// # Errors
     /// As [`Store::map`]; [`Error::SchemaMismatch`] also when `options` pin the map to a shard, and the existing one is
@@ -168,7 +168,7 @@ impl Store {
         if !table.info().ordered {
             return Err(Error::NotOrdered { table: name.to_owned() });
         }
-        // First, so that nothing is recorded for a refused map.
+        // Check this first, so that no types are recorded for a refused map.
         check_placement(&table, self.inner.placement(placement))?;
         self.check_types(&table, K::LEN.zip(V::VALUE_LEN), types())?;
         Ok(Map::new(table))
@@ -220,7 +220,7 @@ impl Store {
                 found,
             })
         };
-        // Fixed tables of other origin may not sort by the order of the typed keys.
+        // A fixed table that was not created as a map may sort its keys differently.
         let unrecorded = || match table {
             MapTable::Fixed(fixed) if !fixed.is_empty() || lens != Some(lens_of(fixed)) => {
                 mismatch("bytes to bytes (a fixed table)".to_owned())
@@ -249,7 +249,8 @@ impl Store {
         }
     }
 
-    /// Refuses a table that a map created. For callers that use its bytes as they are in memory.
+    /// Refuses a table that a map created. For callers that interpret rows by their memory layout, which differs from a
+    /// map's encoding.
     pub(crate) fn check_no_map(&self, table: &MapTable) -> Result<()> {
         match self.types_of(table)? {
             None => Ok(()),

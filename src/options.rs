@@ -18,12 +18,13 @@ pub enum Durability {
     #[default]
     Sync,
     /// When the write is in memory. It is flushed and synced within `flush_interval`. A crash of the process or a power
-    /// failure may lose the writes since the last flush: on each shard the newest ones, never one from the middle.
+    /// failure may lose the writes since the last flush. Each shard loses only its newest writes, never an earlier one
+    /// while keeping a later one.
     Buffered,
 }
 
 /// Options of a store. Number of shards, prefix bits, size of the log and torn page protection are recorded at
-/// creation. An existing store keeps them, and refuses to open if one of them is set here to another value.
+/// creation. Opening an existing store fails if one of these is set to a different value.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Options {
@@ -58,13 +59,13 @@ pub struct Options {
     pub(crate) name_expired_keys: bool,
     /// The store is created without a superblock, so it cannot be opened before it is complete.
     pub(crate) is_unfinished: bool,
-    /// The new store is a copy of this one.
+    /// Identity and history of the source, if the new store is a copy.
     pub(crate) origin: Option<Arc<Origin>>,
     /// Promotes a copy: it stops following and begins an epoch of its own.
     pub(crate) promote: bool,
     /// Turns a former leader's store into a copy.
     pub(crate) follow: bool,
-    /// The leader's epoch in which the history of this copy ended.
+    /// The leader's epoch at which its history diverged from this copy's.
     pub(crate) went_on: Option<Arc<Epoch>>,
 }
 
@@ -135,7 +136,8 @@ impl Options {
     }
 
     /// Number of shards, 1 to 255. Recorded at creation. Default: 1. Batches and transactions are limited to a single
-    /// shard, so with one shard they reach all keys. `slotcask reshard` copies a store to another number of shards.
+    /// shard, so only with one shard can they combine any keys. `slotcask reshard` copies a store to another number of
+    /// shards.
     #[must_use]
     pub fn shards(mut self, count: u32) -> Self {
         self.shards = Some(count);
@@ -194,8 +196,8 @@ impl Options {
         self
     }
 
-    /// Opens the store for reading; nothing is written to disk. Several processes can do this at once, and keep writers
-    /// out. Default: false.
+    /// Opens the store for reading; nothing is written to disk. Several processes can read at once; writers are locked
+    /// out meanwhile. Default: false.
     ///
     /// A store that was not closed cleanly is recovered in memory, with the same rules and the same report as for
     /// writing.
@@ -235,8 +237,8 @@ impl Options {
     /// true.
     ///
     /// Turn it off under a seccomp filter that kills callers of `sched_setscheduler`, as systemd's
-    /// `SystemCallFilter=~@resources` does. Also turn it off if all processors are busy and futures wait for tickets,
-    /// because these threads flush for them.
+    /// `SystemCallFilter=~@resources` does. Also turn it off if async code awaits tickets while all processors are
+    /// busy, because these threads do the flushes for those tickets.
     #[must_use]
     pub fn batch_threads(mut self, yes: bool) -> Self {
         self.batch_threads = yes;
@@ -253,21 +255,23 @@ impl Options {
     }
 
     /// Promotes a copy: a follower's store accepts writes, and begins an epoch of the kind `promoted`. Records that
-    /// only the former leader has are not in it; the former leader can become a follower of this store. No effect on
-    /// other stores. Default: false.
+    /// never reached the follower are missing from it. The former leader can become a follower of this store. No effect
+    /// on other stores. Default: false.
     #[must_use]
     pub fn promote_copy(mut self, yes: bool) -> Self {
         self.promote = yes;
         self
     }
 
-    /// Resets the store's clock to the clock of the machine. Use it after the machine's clock was far ahead during
-    /// writes, which every opening reports in [`crate::RecoveryReport::warnings`]. The store's clock never goes back,
-    /// so until the machine's clock has caught up, time passes for the store only while it is open. Default: false.
+    /// Resets the store's clock to the machine's clock. Default: false.
+    ///
+    /// Use this if the machine's clock was far ahead during earlier writes; each opening then warns in
+    /// [`crate::RecoveryReport::warnings`]. Without a reset, the store's clock never goes back: until the machine's
+    /// clock has caught up, it advances only while the store is open.
     ///
     /// Set the machine's clock first. If it is behind, expired values become visible again unless their space was
-    /// reclaimed, and new values with a time to live expire as soon as the clock is corrected. Values written during
-    /// the wrong time keep their expiry times; set new ones. No effect on read-only stores.
+    /// reclaimed, and new values with a time to live expire as soon as the clock is corrected. Values written while the
+    /// clock was wrong keep their expiry times; set new ones. No effect on read-only stores.
     #[must_use]
     pub fn reset_time(mut self, yes: bool) -> Self {
         self.reset_time = yes;
@@ -298,8 +302,9 @@ impl Options {
     /// Bytes of memory for records of cask tables, over all shards: those written lately, and those read from disk. This
     /// includes the values in the pages of ordered tables, but not their keys. 0 keeps none. Default: 64 MiB.
     ///
-    /// Values over 1.5 MiB are not kept when they are read from disk. If a shard's share is less than 4 MiB, this limit is
-    /// a third of the share. Values over a tenth of the limit are kept at their second read.
+    /// Values over 1.5 MiB are not cached when they are read from disk. If a shard's share of the cache is less than 4
+    /// MiB, this limit is a third of the share instead. Values over a tenth of the limit are cached only at their
+    /// second read.
     #[must_use]
     pub fn value_cache(mut self, bytes: u64) -> Self {
         self.value_cache = bytes;
@@ -323,17 +328,17 @@ impl Options {
     }
 
     /// Bytes of old log to keep for followers and watches that read past changes, over all shards; 0 for none. Whole
-    /// segments are kept. The oldest is deleted first, and earlier than that if the disk is full. Until the limit is
-    /// reached, the log creates new files instead of reusing old ones. Not recorded: an opening with a lower limit
-    /// deletes the excess. Default: 0.
+    /// segments are kept. The oldest segment is deleted at the limit, or earlier if the disk is full. Until the limit
+    /// is reached, the log creates new files instead of reusing old ones. The limit is not stored: an opening with a
+    /// lower limit deletes the excess. Default: 0.
     #[must_use]
     pub fn history_size(mut self, bytes: u64) -> Self {
         self.history_size = bytes;
         self
     }
 
-    /// Keeps old log for this time after an opening, regardless of `history_size`. A restarted leader can then continue
-    /// first copies that were interrupted. Default: zero.
+    /// Keeps old log segments for this long after the store is opened, regardless of `history_size`. A restarted leader
+    /// can then resume the interrupted first copies of its followers. Default: zero.
     #[must_use]
     pub const fn history_time(mut self, time: Duration) -> Self {
         self.history_time = time;
@@ -347,9 +352,9 @@ impl Options {
         self
     }
 
-    /// Always logs the keys of expired values of cask tables. Watches need them if they start at a past position, or on
-    /// a follower. Otherwise the keys are logged only while the table is watched on this store. Expiry then has to read
-    /// each row. Default: false.
+    /// Always logs the keys of expired values of cask tables, at the cost of reading each row when it expires. Watches
+    /// need these keys if they start at a past position or run on a follower. Without this option, the keys are logged
+    /// only while the table is watched on this store. Default: false.
     #[must_use]
     pub fn name_expired_keys(mut self, yes: bool) -> Self {
         self.name_expired_keys = yes;
@@ -359,9 +364,10 @@ impl Options {
     /// Maximum bytes that a merge reads per second on each shard. Default: no limit.
     ///
     /// Without a limit, writers are slowed down when merges fall behind, so that disk usage is bounded. With a limit
-    /// they are not, and disk usage grows while writers replace more than merges reclaim. After a pause, a merge may
-    /// exceed the rate to catch up: fully for checkpoints of up to a minute, and by at most one second for other
-    /// pauses, such as a suspended machine.
+    /// they are not, and disk usage grows while writers replace more than merges reclaim.
+    ///
+    /// After a pause, a merge may exceed the rate to catch up. It makes up for at most a minute spent on checkpoints,
+    /// and at most a second of any other pause, such as a suspended machine.
     #[must_use]
     pub fn merge_rate(mut self, bytes_per_second: u64) -> Self {
         self.merge_rate = Some(bytes_per_second.max(1));
@@ -484,7 +490,7 @@ impl TableOptions {
 
     /// Maximum number of slots over all shards, which limits memory and disk usage. Each shard reserves address space
     /// for all of them. Default: 2^28 ([`SLOT_COUNT_MAX_DEFAULT`]), or fewer if that takes more than 16 TiB of address
-    /// space ([`ADDRESS_SPACE_DEFAULT`]); this happens if a slot, times the number of shards, is larger than 64 KiB.
+    /// space ([`ADDRESS_SPACE_DEFAULT`]). That happens if the slot size times the number of shards exceeds 64 KiB.
     ///
     /// Shards get slots in groups. Near the limit, one shard can be full while another still has free slots.
     #[must_use]
@@ -578,9 +584,9 @@ impl WriteOptions {
         self
     }
 
-    /// Lets the value expire after `ttl`, in whole milliseconds. Reads ignore it from then on; its space is reclaimed
-    /// later. A put without this option stores a value that does not expire. Works for cask tables, and for fixed
-    /// tables with [`TableOptions::deadlines`].
+    /// Sets a time to live: the value expires after `ttl`, in whole milliseconds. Reads ignore the value from then on;
+    /// its space is reclaimed later. A put without this option stores a value that does not expire. Works for cask
+    /// tables, and for fixed tables with [`TableOptions::deadlines`].
     ///
     /// ```
     /// use slotcask::WriteOptions;
@@ -595,16 +601,16 @@ impl WriteOptions {
     /// # Ok::<(), slotcask::Error>(())
     /// ```
     ///
-    /// The store records the time with each flush and checkpoint, and its clock never goes back behind that. An expired
-    /// value can become visible again only if nothing was flushed since it expired, the power fails, and the machine's
-    /// clock is set back.
+    /// The store records the time with each flush and checkpoint, and its clock never goes back before the recorded
+    /// time. An expired value can become visible again only if nothing was flushed since it expired, the power fails,
+    /// and the machine's clock is set back.
     #[must_use]
     pub const fn ttl(mut self, ttl: Duration) -> Self {
         self.vanish = Some(Expiration::After(ttl));
         self
     }
 
-    /// Lets the value expire at this time, in milliseconds since 1970. Otherwise as [`WriteOptions::ttl`].
+    /// Sets the time at which the value expires, in milliseconds since 1970. Otherwise as [`WriteOptions::ttl`].
     #[must_use]
     pub const fn deadline_ms(mut self, deadline_ms: u64) -> Self {
         self.vanish = Some(Expiration::At(deadline_ms));
@@ -673,7 +679,7 @@ impl WriteOptions {
         Err(Error::Options { option, reason: reason.to_owned() })
     }
 
-    /// Maximum time to wait for room in the log and for durability together. In a store without threads, the writer may
+    /// Maximum total time to wait for room in the log and for durability. In a store without threads, the writer may
     /// have to take a checkpoint itself, which the timeout does not interrupt.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {

@@ -220,15 +220,15 @@ impl Snapshot {
         })
     }
 
-    /// Reports that the iteration that owns this snapshot has read all slots of a shard before `slot`. Their old rows
-    /// are no longer needed.
+    /// Tells the snapshot that its iterator has read all slots of a shard before `slot`, so their old rows are no
+    /// longer needed.
     pub(crate) fn pass(&self, shard: usize, slot: u32) {
         if let Some(open) = &self.inner.open {
             open.pass(shard as u8, slot);
         }
     }
 
-    /// Time of the snapshot in milliseconds since 1970. Values expire by it.
+    /// Time of the snapshot in milliseconds since 1970. Reads at the snapshot compare expiry times with it.
     pub(crate) fn now_ms(&self) -> u64 {
         self.inner.now_ms
     }

@@ -1,12 +1,13 @@
-//! Figures of a running store.
+//! Statistics of a running store.
 
 use slotcask_shard::{ShardStats, SnapshotStats, TableInfo};
 
-/// Figures of a store.
+/// Statistics of a store.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Figures by shard. In a read-only store, the sequences, log and cask files that the opening found.
+    /// Statistics by shard. A read-only store reports the sequences, log and data files that it found when it was
+    /// opened.
     pub shards: Vec<ShardStats>,
     /// Tables by name.
     pub tables: Vec<TableInfo>,

@@ -54,8 +54,8 @@ pub(crate) struct StoreInner {
     pub id: StoreId,
     pub shard_count: u32,
     pub shard_prefix_bits: u32,
-    /// Selects the shard from the hash of a whole key. All ones if the number of shards is no power of two, or only a
-    /// prefix is hashed.
+    /// Bit mask that selects the shard from the hash of a key. All ones if no mask applies: the number of shards is not
+    /// a power of two, or only a prefix is hashed.
     pub route_mask: u32,
     pub torn_page_protection: bool,
     pub durability: Durability,
@@ -71,7 +71,7 @@ pub(crate) struct StoreInner {
     pub shelves: Vec<Arc<RecordReader>>,
     /// Empty in read-only stores.
     pub shards: Vec<Arc<Shard>>,
-    /// Figures that the opening found, by shard. Only in read-only stores.
+    /// Statistics that the opening found, by shard. Only in read-only stores.
     pub found: Vec<ShardStats>,
     /// Locked during a change of the catalogue.
     pub catalogue: Mutex<Catalogue>,
@@ -83,7 +83,7 @@ pub(crate) struct StoreInner {
     pub workers: Mutex<Vec<Worker>>,
     pub watches: Watches,
     pub file_lock: Mutex<Option<Box<dyn FileLock>>>,
-    /// Ends when the store is closed, and in every forked child.
+    /// Tracks whether the store is usable. It is not after closing, or in a forked child.
     pub using: Using,
     /// Whether the store was closed without an error. Locked while it is being closed.
     pub closed_well: Mutex<bool>,
@@ -94,7 +94,7 @@ pub(crate) struct StoreInner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Closure {
     None,
-    /// Closure of a transaction. It may run again, so it must not write past the transaction.
+    /// Closure of a transaction. It may run again, so it must write only through the transaction.
     Transaction,
     /// Closure of an `update`, which holds a shard lock.
     Update,
@@ -110,7 +110,7 @@ pub(crate) fn refuse_in_update() -> Result<()> {
     if CLOSURE.with(Cell::get) == Closure::Update { Err(Error::Reentered) } else { Ok(()) }
 }
 
-/// Hides the tables of the engine.
+/// Reports internal tables as missing.
 pub(crate) fn visible(name: &str) -> Result<()> {
     if is_reserved(name) { Err(Error::NoSuchTable { table: name.to_owned() }) } else { Ok(()) }
 }
@@ -139,7 +139,7 @@ impl Store {
         Options::new().open(path)
     }
 
-    /// Result of the recovery at the opening.
+    /// Returns the report of the recovery that ran when the store was opened.
     #[must_use]
     pub fn recovery(&self) -> &RecoveryReport {
         &self.inner.recovery
@@ -243,8 +243,8 @@ impl Store {
         Ok(())
     }
 
-    /// Merges all data files that hold dead records of cask tables. The store also does this itself once they hold
-    /// enough. Returns whether it merged any.
+    /// Merges all data files that hold dead records of cask tables. The store also does this itself once enough dead
+    /// records have accumulated. Returns whether any file was merged.
     ///
     /// # Errors
     /// The first failure, after all shards were tried. Completed merges stay.
@@ -295,7 +295,7 @@ impl Store {
     }
 
     /// Does one round of background work, for stores without threads (`background(false)`): events for watchers,
-    /// flushes, log segments, checkpoints, expired leases. Returns whether there was any.
+    /// flushes, log segments, checkpoints, expired leases. Returns whether there was any work.
     ///
     /// # Errors
     /// The first failure, after all shards were tried.
@@ -314,8 +314,9 @@ impl Store {
         first.and(ended).map(|ended| done | (ended > 0))
     }
 
-    /// Figures of shards and tables. Takes the lock of each shard briefly. May wait for the creation of a log segment
-    /// or a write of the manifest, but not for merges, checkpoints or changes of the catalogue.
+    /// Returns statistics of shards and tables. Takes the lock of each shard briefly. May wait for the creation of a
+    /// log segment or an update of the list of files, but not for merges, checkpoints, or the creation or drop of a
+    /// table.
     ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Reentered`].
@@ -326,8 +327,8 @@ impl Store {
     }
 
     /// Flushes, takes a checkpoint, marks the store as cleanly closed and unlocks its directory. Later calls return
-    /// [`Error::Closed`]; tickets are complete. Dropping the last handle does the same, but can only log an error. A
-    /// concurrent second call waits for the first.
+    /// [`Error::Closed`]; pending tickets complete. Dropping the last handle does the same, but can only log an error.
+    /// A concurrent second call waits for the first.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -369,7 +370,7 @@ impl StoreInner {
     }
 
     #[cfg(feature = "replication")]
-    /// Followers can follow a leader's store or another copy.
+    /// Checks that the store can serve followers. Both a leader's store and a follower's copy can.
     pub(crate) fn check_followable(&self) -> Result<()> {
         if self.role.follows() && !self.using.is_over() && !self.read_only {
             return Ok(());
@@ -429,13 +430,13 @@ impl StoreInner {
         self.timer.now_ms(&self.env)
     }
 
-    /// End of a call with these options, by the monotonic clock; `None` without a timeout.
+    /// Returns the time at which a call with these options times out, by the monotonic clock; `None` without a timeout.
     #[inline]
     pub(crate) fn deadline(&self, options: &WriteOptions) -> Option<Duration> {
         options.timeout.map(|timeout| self.env.clock.monotonic().saturating_add(timeout))
     }
 
-    /// Returns an error after the end of a call.
+    /// Returns an error if the call has timed out.
     pub(crate) fn check_in_time(&self, deadline: Option<Duration>) -> Result<()> {
         match deadline {
             Some(deadline) if deadline <= self.env.clock.monotonic() => {
@@ -487,8 +488,8 @@ impl StoreInner {
         self.watches.close();
         stop_merges(&self.shards);
         self.leases.stop();
-        // Wait for changes of the catalogue and for a new epoch in progress. Writers that checked `using` before it
-        // ended check it again under the shard lock.
+        // Wait for changes of the catalogue and for a new epoch in progress. Writers that have already passed the
+        // `using` check are refused under the shard lock.
         let _catalogue = self.catalogue.lock();
         {
             let _epoch = self.epoch.lock();
@@ -534,7 +535,7 @@ fn end(
 }
 
 fn say_unclean(result: Result<()>) {
-    // The earlier call returned its error itself.
+    // `Closed` means that an earlier call of `close` has already returned the error.
     if let Err(error) = result
         && !matches!(error, Error::Closed)
     {
@@ -554,7 +555,7 @@ impl StoreInner {
             return;
         }
         self.leases.stop_alone();
-        // Shared, so that a closure that no thread could run does not drop it.
+        // Shared with the closure: if no thread can be started, dropping the closure must not drop these parts.
         let left = Arc::new(Mutex::new(Some(self.let_go())));
         let theirs = Arc::clone(&left);
         let thread = std::thread::Builder::new().name("slotcask-close".to_owned());
@@ -568,7 +569,7 @@ impl StoreInner {
             && let Some(left) = left.lock().take()
         {
             left.abandon();
-            // Last, because a subscriber of the log may panic too.
+            // Last, because a tracing subscriber may panic.
             tracing::error!(%error, "a store could not be closed: its directory stays locked until this process ends");
         }
     }
@@ -586,7 +587,7 @@ impl StoreInner {
     }
 }
 
-/// Parts of a store without handles that must still be closed.
+/// The parts of a dropped store that must still be closed.
 struct Left {
     shards: Vec<Arc<Shard>>,
     workers: Vec<Worker>,
@@ -600,7 +601,7 @@ impl Left {
         say_unclean(end(&self.shards, &mut self.workers, &mut self.file_lock));
     }
 
-    /// Ends the store where its threads cannot be joined. They stop by themselves, and no more writes are acknowledged.
+    /// Shuts the store down without joining its threads. They stop by themselves, and no more writes are acknowledged.
     /// The directory stays locked, because a thread may be in the middle of a write.
     fn abandon(self) {
         // First: if a line below panics, the directory must stay locked.

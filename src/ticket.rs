@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Reports when a write is durable. It is also a [`Future`] for any executor, for which the thread of the shard
-/// flushes. Dropping a ticket does not undo the write. A ticket does not keep its store open: closing the store
+/// Reports when a write is durable. A ticket is also a [`Future`] that works with any executor; the shard's thread then
+/// does the flush. Dropping a ticket does not undo the write. A ticket does not keep its store open: closing the store
 /// completes it.
 #[derive(Debug, Clone)]
 #[must_use = "a ticket tells when the write is durable"]

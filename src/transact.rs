@@ -151,7 +151,7 @@ impl Store {
     }
 
     /// Commits a transaction of [`Store::begin`] with the options given there. Returns false, and writes nothing, if a
-    /// row that it read has changed, or was moved by a merge: evaluate it again in a new transaction.
+    /// row that it read has changed or was moved by a merge. Then repeat the work in a new transaction.
     ///
     /// # Errors
     /// As [`Batch::commit_with`].
@@ -231,8 +231,8 @@ impl slotcask_typed::TransactionBackend for TransactionBackend {
     }
 }
 
-/// The writes of a transaction, without its reads: for callers that exclude other writers themselves, and need no
-/// comparison.
+/// Extracts the writes of a transaction and drops its reads. For callers that exclude other writers themselves, and
+/// need no conflict check.
 impl From<Transaction> for Batch {
     fn from(transaction: Transaction) -> Self {
         transaction.into_parts().0.batch

@@ -125,7 +125,7 @@ pub(crate) fn put<T: WriteTable>(
     Ok((shard, sequence))
 }
 
-/// A pair of a group with its shard; `None` once it is stored.
+/// A pair waiting to be stored, with its shard; `None` once it is stored.
 type Staged<'a> = Option<(usize, HashedKey<'a>, Change<'a>)>;
 
 /// Stores many pairs, then waits for the durability of all.

@@ -32,7 +32,7 @@ impl Operation {
         }
         let options = self.options.as_ref().unwrap_or(common);
         let expires_ms = match self.options.and_then(|own| own.vanish) {
-            // It had not passed when the put was added.
+            // The expiry time was still in the future when the put was added, so it is not checked again.
             Some(Expiration::At(deadline_ms)) => Some(time_as_deadline(deadline_ms)),
             _ => either!(&self.table, table => table.expires_at(options, now_ms))?,
         };
@@ -94,7 +94,7 @@ impl Batch {
     ) -> Result<bool> {
         let store = &self.store;
         if self.operations.is_empty() {
-            // Reads alone also work on a copy.
+            // A read-only transaction may also commit on a follower.
             store.check_maintained("commit a batch")?;
         } else {
             store.check_writable("commit a batch")?;
@@ -138,9 +138,9 @@ impl Batch {
         self.each(common, expiries, Operation::step)
     }
 
-    /// Calls `f` with each write, in order: its table, the key, and the value with its expiry time in milliseconds
-    /// since 1970, or no value for a delete. Expiry times are those of a commit at this moment. For programs that bring
-    /// writes to other stores themselves.
+    /// Calls `f` for each write, in order, with the table name, the key, and the value with its expiry time in
+    /// milliseconds since 1970 (`None` for a delete). Expiry times are computed as if the batch were committed now. For
+    /// programs that replicate writes to other stores themselves.
     ///
     /// # Errors
     /// As [`CaskTable::get`] if the expiry time of previous values is kept.
@@ -167,7 +167,7 @@ impl Batch {
         let now = OnceCell::new();
         let now_ms = || *now.get_or_init(|| self.store.now_ms());
         let keeps_ttl = self.keeps_ttl || common.keeps_ttl;
-        // Expiry after the operations so far, for later puts that keep it.
+        // Expiry of each key after the operations so far, for later puts with `keep_ttl`.
         let mut left_by = HashMap::new();
         let mut done = Vec::with_capacity(self.operations.len());
         for operation in &self.operations {

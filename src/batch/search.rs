@@ -33,7 +33,7 @@ pub(super) struct Sorted {
 }
 
 impl Batch {
-    /// The writes to a range of a table, in the given direction, up to put number `limit`.
+    /// Returns the writes to a range of a table, in the given direction. Stops after `limit` puts.
     pub(crate) fn writes_in(
         &mut self,
         table: u32,

@@ -12,27 +12,27 @@ use slotcask_io::AlignedBuf;
 use slotcask_log::Files;
 use slotcask_shard::{Error, OpenFiles, Reads, Result};
 
-/// Bytes read ahead.
+/// Size of the read-ahead buffer in bytes.
 const WINDOW: usize = 256 << 10;
 
-/// Records that lie farther apart, in bytes, are read one by one.
+/// Maximum gap in bytes between two records that are read together.
 const GAP_MAX: u64 = 32 << 10;
 
-/// All pairs of a table; see [`CaskTable::iter`].
+/// Iterator over all pairs of a cask table; see [`CaskTable::iter`].
 #[derive(Debug)]
 pub struct CaskIter {
     table: CaskTable,
-    /// The moment that it shows.
+    /// The snapshot to read; `None` to read current rows.
     snapshot: Option<Snapshot>,
-    /// The snapshot is its own: it lists the places as they are, if that ends.
+    /// The iterator opened the snapshot itself. If the snapshot ends, the iterator continues with current rows.
     is_own: bool,
     shard: usize,
-    /// Places of the shard that is being read, the next one last.
+    /// Locations and key hashes of the current shard's unread records, in reverse reading order.
     places: Vec<(Location, u64)>,
-    /// Place that was read last.
+    /// Location and key hash of the record that was read last.
     current: Option<(Location, u64)>,
     loaded: bool,
-    /// The files as they were then: a merge may take them out of the store meanwhile.
+    /// The files of the listed records. They are held open, because a merge may remove them from the store meanwhile.
     files: OpenFiles,
     window: Option<Window>,
     ended: ErrorFuse,
@@ -46,8 +46,8 @@ struct Window {
 }
 
 impl CaskTable {
-    /// All pairs as they are now, in no order that means anything: a loop that writes to the table sees each pair once, as it was. Takes 16 bytes of memory for each key
-    /// of a shard.
+    /// Iterates over all pairs as they are now, in no particular order. A loop may write to the table: it still sees
+    /// each pair once, with its old value. Needs 16 bytes of memory per key of one shard.
     #[must_use]
     pub fn iter(&self) -> CaskIter {
         CaskIter::new(self.clone(), None)
@@ -55,10 +55,10 @@ impl CaskTable {
 }
 
 impl CaskIter {
-    /// Of a table as it is now, or at a snapshot.
+    /// Iterates over a snapshot, or over the table as it is now.
     pub(crate) fn new(table: CaskTable, snapshot: Option<Snapshot>) -> Self {
         let is_own = snapshot.is_none();
-        // Where there is none, the first pair is an error.
+        // If no snapshot can be opened, the first call of `next` reports the error.
         let own = || Snapshot::open(&table.store, Reads::Places(table.shared.id)).ok();
         Self { snapshot: snapshot.or_else(own), is_own, ..Self::bare(table) }
     }
@@ -78,16 +78,16 @@ impl CaskIter {
         }
     }
 
-    /// When the value of a record that this gave vanishes, and how much time is left now, a millisecond at least.
+    /// Returns the expiry of a record from this iterator. Its remaining time is at least a millisecond.
     #[must_use]
     pub fn expiry(&self, record: &CachedRecord) -> Expiry {
         Expiry::of(record.deadline_ms(), || self.table.store.now_ms())
     }
 
-    /// The next pair, lent.
+    /// Returns the next record, without copying its key and value into separate vectors.
     ///
     /// # Errors
-    /// As [`CaskTable::get`]; [`Error::SnapshotOver`] when it was made of a snapshot.
+    /// As [`CaskTable::get`]; [`Error::SnapshotOver`] for an iterator over a snapshot.
     pub fn next_record(&mut self) -> Result<Option<CachedRecord>> {
         self.table.check_readable()?;
         crate::store::refuse_in_update()?;
@@ -104,7 +104,8 @@ impl CaskIter {
         Ok(None)
     }
 
-    /// The next key. As [`CaskIter::next_record`], but damaged records are no error: their keys come if they are intact.
+    /// Returns the next key. Unlike [`CaskIter::next_record`], this tolerates a damaged record: it returns the key if
+    /// that is intact, and skips the record otherwise.
     ///
     /// # Errors
     /// As [`CaskIter::next_record`].
@@ -125,7 +126,8 @@ impl CaskIter {
         }
     }
 
-    /// The records of some keys of a shard, given with the places where they stood; [`CaskIter::next_of_shard`] has them in the order of the files.
+    /// Creates an iterator over some keys of a shard, given as hashes with their last known locations.
+    /// [`CaskIter::next_of_shard`] returns their records in file order.
     pub(crate) fn of_places(
         table: &CaskTable,
         shard: usize,
@@ -137,12 +139,12 @@ impl CaskIter {
         Ok(iter)
     }
 
-    /// Place of the record that was returned last.
+    /// Location of the record that was returned last.
     pub(super) fn place(&self) -> Option<Location> {
         self.current.map(|(at, _)| at)
     }
 
-    /// The next pair of this shard.
+    /// Returns the next record of the current shard.
     pub(crate) fn next_of_shard(&mut self) -> Result<Option<CachedRecord>> {
         while let Some((at, stored)) = self.places.pop() {
             self.current = Some((at, stored));
@@ -153,7 +155,8 @@ impl CaskIter {
         Ok(None)
     }
 
-    /// Lists where the records of a shard stand that the snapshot sees. Nothing is kept for it behind the last shard.
+    /// Lists the locations of the current shard's records that the snapshot sees. Releases the snapshot after the last
+    /// shard.
     fn load(&mut self) -> Result<()> {
         self.loaded = true;
         self.window = None;
@@ -180,7 +183,7 @@ impl CaskIter {
         let Some(keydir) = &table.shared.keydirs[self.shard] else { return Ok(()) };
         self.places.reserve(keydir.len() as usize);
         let Some(shard) = table.store.shards.get(self.shard) else {
-            // Nobody writes.
+            // The store is read-only, so the keydir cannot change.
             self.files = open_files(&shelf.files);
             keydir.stripes().for_each(|stripe| keydir.places_of(stripe, &mut self.places));
             return Ok(());
@@ -193,8 +196,10 @@ impl CaskIter {
         keydir.stripes().try_for_each(|stripe| shard.records_at(open, of, stripe, places, files))
     }
 
-    /// Adds the places of keys whose records stood in files that were not there when the files were looked at. They have come since: a file comes
-    /// before a key points to it, and goes after. One that has gone already was left by its keys, so that the next round asks for those alone.
+    /// Adds the locations of keys whose files are not open yet, and opens these files.
+    ///
+    /// A file is added before any key points to it, and removed only after all keys have left it. So if a file is
+    /// missing, its keys have moved, and the next round looks up only those keys again.
     fn find_absent(&mut self, mut absent: Vec<(KeyHash, Location)>) -> Result<()> {
         let shelf = &self.table.store.shelves[self.shard];
         let keydir = self.table.keydir(self.shard);
@@ -217,7 +222,7 @@ impl CaskIter {
         Ok(())
     }
 
-    /// The record at `at`; None when its key had none at that moment, or the value had expired.
+    /// Reads the record at `at`. Returns `None` if it is newer than the snapshot, or has expired.
     fn record(&mut self, at: Location, stored: u64) -> Result<Option<CachedRecord>> {
         let record = self.read(at, stored)?;
         let store = &self.table.store;
@@ -232,7 +237,7 @@ impl CaskIter {
         Ok((is_seen && is_live).then_some(record))
     }
 
-    /// True when `record` is the one that was written to `at`.
+    /// Returns whether the key hash, table and sequence of `record` match the location `at`.
     fn is_of(&self, at: Location, stored: u64, record: &CachedRecord) -> bool {
         let store = &self.table.store;
         KeyHash::of(store.hash_seed, record.key()).stored == stored
@@ -250,7 +255,7 @@ impl CaskIter {
             return Ok(record);
         }
         let file = self.files.get(&at.generation()).ok_or_else(|| shelf.absent(at))?;
-        // What follows is read along: places are visited in the order of the files.
+        // Read ahead, because locations are visited in file order.
         let start = at.offset() / BLOCK_SIZE as u64 * BLOCK_SIZE as u64;
         let wanted =
             self.end_of_dense(at).saturating_sub(start).next_multiple_of(BLOCK_SIZE as u64);
@@ -280,8 +285,8 @@ impl CaskIter {
         end
     }
 
-    /// The record of `at`, if all of it is in the bytes that were read ahead. What was not flushed then does not verify, or is a record from
-    /// an earlier life of the file.
+    /// Returns the record at `at` if the read-ahead buffer contains all of it. Bytes that were not flushed when the
+    /// buffer was read either fail the checksum, or are an old record of a reused file, which `is_of` rejects.
     fn ahead(&self, at: Location, stored: u64) -> Option<CachedRecord> {
         let window = self.window.as_ref().filter(|window| window.generation == at.generation())?;
         let skip = usize::try_from(at.offset().checked_sub(window.start)?).ok()?;
@@ -294,15 +299,15 @@ impl CaskIter {
     }
 }
 
-/// Most bytes between the beginnings of the first and the last record that are read together.
+/// Maximum distance in bytes between the first and the last record of one read.
 pub(crate) const NEAR_MAX: usize = WINDOW + GAP_MAX as usize;
 
-/// True when a record at `next` is read together with those from `begin` to `end` of its file.
+/// Returns whether the record at offset `next` can join a read that covers the offsets `begin` to `end`.
 pub(crate) const fn is_near(begin: u64, end: u64, next: u64) -> bool {
     next <= end + GAP_MAX && end < begin + WINDOW as u64
 }
 
-/// The files that there are, open.
+/// Returns handles to all current files.
 fn open_files(files: &Files) -> OpenFiles {
     let generations = files.generations().into_iter();
     generations.filter_map(|generation| Some((generation, files.get(generation)?))).collect()
@@ -339,7 +344,7 @@ mod tests {
         keys.for_each(|key| table.put(key.to_le_bytes(), [value; 1000]).unwrap());
     }
 
-    /// All places, none of whose files was there when the files were looked at.
+    /// Returns the locations of all keys, as input for `find_absent`.
     fn absent(table: &CaskTable) -> Vec<(KeyHash, Location)> {
         let keydir = table.keydir(0);
         let of_stripe = |stripe| {

@@ -1,8 +1,8 @@
-//! Keys in pages that are read ahead, in the order of the files, for callers that go through all of them.
+//! Read-ahead for callers that page through all keys of a cask table.
 //!
-//! The keydir has hashes alone, so a page of keys costs a read of the disk for each. Whoever asks for one page after the other gets them from larger chunks, which are
-//! read in long pieces. A chunk only saves reads: the keydir says for each page which keys there are, and a key counts as read only while its record stands where it
-//! stood then.
+//! The keydir stores only hashes, so each key of a page would cost one disk read. Instead, consecutive pages are served
+//! from a larger chunk of keys, which is read in file order with few long reads. A chunk is only a cache: the keydir
+//! decides which keys a page has, and a cached key is used only if its record has not moved.
 
 use crate::cask::iter::{CaskIter, is_near};
 use crate::cask::page::position_of;
@@ -13,44 +13,44 @@ use slotcask_shard::Result;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Each chunk has this many times the keys of the one before.
+/// Growth factor of the number of keys from one chunk to the next.
 const GROWTH: usize = 8;
 
-/// Most keys of a chunk.
+/// Maximum number of keys in a chunk.
 const CHUNK_KEYS_MAX: usize = 64 << 10;
 
-/// Bytes of keys at which the reading of a chunk ends. The others are read when their page is asked for.
+/// Maximum bytes of keys that are read ahead for a chunk. The remaining keys are read when their page is requested.
 const CHUNK_BYTES_MAX: usize = 4 << 20;
 
-/// Most reads of the disk for a chunk, where the page that is asked for needs no more: its client waits for them.
+/// Maximum number of disk reads for a chunk, unless the requested page alone needs more. Limits the client's wait.
 const READS_MAX: usize = 1024;
 
-/// Chunks that are kept: as many scans go on side by side without reading anew.
+/// Number of cached chunks, and so of scans that can run concurrently without evicting each other's chunks.
 const CHUNKS_MAX: usize = 4;
 
-/// The keys of a table in pages; see [`CaskTable::key_pages`].
+/// Reads the keys of a table page by page; see [`CaskTable::key_pages`].
 #[derive(Debug)]
 pub struct KeyPages {
     table: CaskTable,
     chunks: Mutex<VecDeque<Arc<Chunk>>>,
 }
 
-/// Keys from one position to another.
+/// The keys with positions in `begin..end`.
 #[derive(Debug)]
 struct Chunk {
     begin: u64,
-    /// `u64::MAX` behind the last key.
+    /// `u64::MAX` in the last chunk of the table.
     end: u64,
-    /// In the order of positions.
+    /// Sorted by position.
     keys: Vec<KnownKey>,
 }
 
 #[derive(Debug)]
 struct KnownKey {
     route: CaskRoute,
-    /// Where its record stood.
+    /// Location of the record when the chunk was read.
     at: Location,
-    /// What the record had, if it was read.
+    /// Key and expiry time; `None` if the record was not read.
     read: Option<ReadKey>,
 }
 
@@ -67,13 +67,14 @@ impl ReadKey {
 }
 
 impl Chunk {
-    /// What is known of the key with this hash, if its record still stands at `at`.
+    /// Returns the cached key with this hash, if its record is still at `at`.
     fn get(&self, route: CaskRoute, at: Location) -> Option<&ReadKey> {
         let known = &self.keys[self.find(route)?];
         known.read.as_ref().filter(|_| known.at == at)
     }
 
-    /// True when most records among `places` that belong to the chunk still stand where they were read: writes and merges move them.
+    /// Returns whether the chunk is still useful: at least half of its records among `places` have not been moved by a
+    /// write or merge.
     fn serves(&self, places: &[(CaskRoute, Location)]) -> bool {
         let own = places.iter().take_while(|(route, _)| position_of(*route) < self.end);
         let known = own.clone().filter(|(route, at)| self.get(*route, *at).is_some());
@@ -87,7 +88,8 @@ impl Chunk {
 }
 
 impl CaskTable {
-    /// The keys in pages, as [`CaskTable::keys_from`] has them, with less to read for one page after the other. Takes up to 40 MiB of memory.
+    /// Returns a reader for pages of keys. It works like [`CaskTable::keys_from`], but reads ahead, so consecutive
+    /// pages need fewer disk reads. Uses up to 40 MiB of memory.
     #[must_use]
     pub fn key_pages(&self) -> KeyPages {
         KeyPages { table: self.clone(), chunks: Mutex::default() }
@@ -95,7 +97,8 @@ impl CaskTable {
 }
 
 impl KeyPages {
-    /// Some keys from a position on, and the position of the next ones. There may be fewer than `count` before the last one.
+    /// Returns about `count` keys from `position` on, and the position of the next page. Any page may be shorter than
+    /// `count`, not only the last.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
@@ -132,11 +135,12 @@ impl KeyPages {
         chunks.iter().find(|chunk| (chunk.begin..chunk.end).contains(&position)).cloned()
     }
 
-    /// Reads the chunk that begins at `position`, with `count` keys at least, and keeps it in place of the one before.
+    /// Reads the chunk that begins at `position` and covers at least `count` keys. It replaces the preceding chunk in
+    /// the cache.
     fn read_chunk(&self, position: u64, count: usize) -> Result<Arc<Chunk>> {
         let before = {
             let mut chunks = self.chunks.lock();
-            // One that is there already does not serve any more.
+            // A cached chunk that contains this position is outdated.
             chunks.retain(|chunk| !(chunk.begin..chunk.end).contains(&position));
             let at = chunks.iter().position(|chunk| chunk.end == position);
             at.and_then(|at| chunks.remove(at))
@@ -146,7 +150,7 @@ impl KeyPages {
         let (mut places, next) = self.table.places_from(position, wanted);
         let mut end = if next == 0 { u64::MAX } else { next };
         if places.len() > count {
-            // Where records lie far apart, a larger chunk saves nothing.
+            // If the records lie far apart, a large chunk saves no reads. Shrink it to about `READS_MAX` reads.
             let fewer = places.len() * READS_MAX / reads_of(&places).max(READS_MAX);
             if fewer < places.len() {
                 let first = position_of(places[fewer.max(count)].0);
@@ -204,11 +208,11 @@ impl KeyPages {
     }
 }
 
-/// About how many reads of the disk these places take in the order of the files.
+/// Estimates the number of disk reads for these locations, if they are read in file order.
 fn reads_of(places: &[(CaskRoute, Location)]) -> usize {
     let mut sorted: Vec<_> = places.iter().map(|(route, at)| (route.shard, *at)).collect();
     sorted.sort_unstable();
-    // The file, and from where to where it is read.
+    // File, start and end of the current read.
     let mut window = None;
     let mut reads = 0;
     for (shard, at) in sorted {

@@ -11,8 +11,8 @@ impl CaskTable {
         self.shared.limits()
     }
 
-    /// Changes the limits until the store is closed, for all handles of the table. The next opening has those with which
-    /// the table was created. If the table exceeds the new limits, rows leave within moments.
+    /// Changes the limits until the store is closed, for all handles of the table. The next opening restores the limits
+    /// that the table was created with. If the table exceeds the new limits, the store starts to evict rows at once.
     ///
     /// ```
     /// use slotcask::{CacheLimits, Eviction};
@@ -33,22 +33,22 @@ impl CaskTable {
         self.shared.size()
     }
 
-    /// How often a key is used: a number that grows ever more slowly with its uses, up to 255, and decreases while the key
-    /// is not used. `None` unless the table evicts the rows that are used least often.
+    /// Returns the usage counter of a key. The counter grows ever more slowly with each use, up to 255, and decays
+    /// while the key is unused. Returns `None` unless the table evicts its least frequently used rows.
     #[must_use]
     pub fn frequency(&self, key: impl AsRef<[u8]>) -> Option<u8> {
         let route = self.route(key.as_ref());
         self.keydir(route.shard).frequency(route.hash)
     }
 
-    /// Evicts rows if the table exceeds its limits. Returns false if it has to keep all its rows, because the policy
-    /// evicts only rows with a time to live. Puts evict rows by themselves; this is for callers that refuse writes to a
-    /// full table.
+    /// Evicts rows if the table exceeds its limits. Returns false if no row can be evicted, because the policy evicts
+    /// only rows with a time to live. Puts evict rows by themselves; this is for callers that refuse writes to a full
+    /// table.
     pub fn make_room(&self) -> bool {
         let keydirs = self.store.shards.iter().zip(&self.shared.keydirs);
         let over =
             keydirs.filter(|(_, keydir)| keydir.as_ref().is_some_and(|keydir| keydir.excess() > 0));
-        // All shards, also after one that is full.
+        // Visit all shards, even after one has stayed full.
         over.fold(true, |has_room, (shard, _)| {
             shard.make_room(self.shared.id, WaitPolicy::Until(None)) && has_room
         })

@@ -1,5 +1,5 @@
-//! Reads of many keys. Records that are not in memory are read in the order of the files, neighbours together, and large
-//! numbers of them by several threads.
+//! Reads of many keys. Records that are not in memory are read in file order, with one read for neighbouring records.
+//! Large requests use several threads.
 
 use crate::cask::iter::CaskIter;
 use crate::cask::shared::{CaskRoute, CaskTable};
@@ -7,7 +7,7 @@ use slotcask_cask::{CachedRecord, KeyHash, Location};
 use slotcask_io::side_by_side;
 use slotcask_shard::Result;
 
-/// Maximum number of threads, and the minimum number of records for each.
+/// Maximum number of threads, and minimum number of records per thread.
 const THREADS_MAX: usize = 8;
 const RECORDS_MIN: usize = 8;
 

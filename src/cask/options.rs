@@ -1,4 +1,4 @@
-//! Options of cask tables, and how a store makes and opens them.
+//! Options of cask tables, and the methods that create and open such tables.
 
 use crate::cask::CaskTable;
 use crate::options::check_name;
@@ -15,15 +15,15 @@ use std::borrow::Borrow;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum Compression {
-    /// They are stored as they are.
+    /// Values are not compressed.
     #[default]
     None,
-    /// By LZ4, each by itself, where that makes it shorter. Needs the feature `lz4`.
+    /// Each value is compressed with LZ4, if that makes it shorter. Requires the feature `lz4`.
     Lz4,
 }
 
 impl Compression {
-    /// The name that stands in the schema.
+    /// The name under which the compression is recorded; `None` for no compression.
     #[must_use]
     pub const fn name(self) -> Option<&'static str> {
         match self {
@@ -32,7 +32,7 @@ impl Compression {
         }
     }
 
-    /// The compression of that name, if this build has it.
+    /// Returns the compression with this name, if this build supports it.
     pub(crate) fn built_in(name: Option<&str>) -> Option<Self> {
         match name {
             None => Some(Self::None),
@@ -62,7 +62,8 @@ impl Default for CaskOptions {
 }
 
 impl CaskOptions {
-    /// Keys of up to 65,535 bytes and values of up to 16 MiB, spread over all shards. Neither may be larger than what a segment of the log holds.
+    /// The defaults: keys of up to 65,535 bytes and values of up to 16 MiB, spread over all shards. A pair must also
+    /// fit in one log segment.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -76,49 +77,51 @@ impl CaskOptions {
         }
     }
 
-    /// Where its keys go.
+    /// How keys are assigned to shards.
     pub(crate) const fn placement(&self) -> Placement {
         self.placement
     }
 
-    /// Puts all keys on one shard, so that batches may hold any of them. Shard 0 if the store has no shard of this number.
+    /// Places all keys on one shard, so that a batch can contain any of them. Uses shard 0 if the store does not have
+    /// this shard.
     #[must_use]
     pub const fn pinned(mut self, shard: u8) -> Self {
         self.placement = Placement::Pinned(shard);
         self
     }
 
-    /// Longest key, bytes, from 1 to 65,535. An empty key is a key like any other.
+    /// Maximum length of a key in bytes, from 1 to 65,535. The empty key is always allowed.
     #[must_use]
     pub const fn key_len_max(mut self, bytes: usize) -> Self {
         self.key_len_max = bytes;
         self
     }
 
-    /// Longest value, bytes, at most 16 MiB.
+    /// Maximum length of a value in bytes, at most 16 MiB.
     #[must_use]
     pub const fn value_len_max(mut self, bytes: usize) -> Self {
         self.value_len_max = bytes;
         self
     }
 
-    /// How values are compressed. Lengths are limited before that. Default: not at all.
+    /// Compression of values. The length limit applies to the uncompressed value. Default: none.
     #[must_use]
     pub const fn compression(mut self, compression: Compression) -> Self {
         self.compression = compression;
         self
     }
 
-    /// Has the table know the order of its keys: ranges, prefixes, first and last, range deletes. The keys are in memory then, up to 40 bytes
-    /// more for one of 16 bytes, and an opening reads the data files that hold live ones. Default: false.
+    /// Keeps the keys sorted, for ranges, prefixes, first and last key, and range deletes. All keys are then held in
+    /// memory, which costs up to 40 more bytes for a key of 16 bytes. Opening the store reads the data files that
+    /// contain live keys. Default: false.
     #[must_use]
     pub const fn ordered(mut self, yes: bool) -> Self {
         self.ordered = yes;
         self
     }
 
-    /// Makes the table a cache of at most this number of rows: each put beyond it removes the row that was not used for
-    /// the longest time. See [`CacheLimits`]. Default: no limit.
+    /// Makes the table a cache of at most this number of rows: a put beyond the limit evicts the least recently used
+    /// row. See [`CacheLimits`]. Default: no limit.
     ///
     /// ```
     /// use slotcask::CaskOptions;
@@ -145,7 +148,7 @@ impl CaskOptions {
         self
     }
 
-    /// The limits that these options give, if they give any.
+    /// Returns the cache limits, if any are set.
     pub(crate) fn limits(&self) -> Option<CacheLimits> {
         let mut limits = CacheLimits::new();
         (limits.rows_max, limits.size_max) = (self.rows_max, self.size_max);
@@ -157,7 +160,7 @@ impl CaskOptions {
         self.schema_of_engine(name)
     }
 
-    /// As [`CaskOptions::schema`], of a table that no user sees.
+    /// As [`CaskOptions::schema`], but allows the reserved names of internal tables.
     pub(crate) fn schema_of_engine(&self, name: &str) -> Result<TableSchema> {
         let len = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
         let schema = TableSchema {
@@ -197,7 +200,7 @@ impl Store {
     /// Creates a cask table. Durable when this returns.
     ///
     /// # Errors
-    /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], [`Error::Compression`], or what the disk says.
+    /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], [`Error::Compression`], and I/O errors.
     pub fn create_cask(&self, name: &str, options: &CaskOptions) -> Result<CaskTable> {
         self.inner.check_writable("create a table")?;
         let created = self.inner.create(options.schema(name)?);
@@ -205,7 +208,7 @@ impl Store {
         Ok(CaskTable::new(self.inner.clone(), created.into_cask()?))
     }
 
-    /// Opens a cask table. Does not wait for a change of the catalogue that is under way, as [`Store::open_table`].
+    /// Opens a cask table. Like [`Store::open_table`], it does not wait for a concurrent creation or drop.
     ///
     /// # Errors
     /// [`Error::NoSuchTable`], [`Error::TableKind`] when it is a fixed table, [`Error::Compression`] when this build cannot read its values,
@@ -260,7 +263,7 @@ mod tests {
     use slotcask_io::sim::env_of;
     use slotcask_io::{SimDisk, SimOptions};
 
-    /// A table as a later version might make it.
+    /// Simulates a table that a later release created.
     #[test]
     fn a_compression_that_is_not_known_refuses_its_table_and_no_other() {
         let disk = SimDisk::new(SimOptions::default());

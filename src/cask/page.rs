@@ -1,6 +1,7 @@
-//! The keys of a cask table in pages, for callers that keep nothing between them but a number.
+//! Paging through the keys of a cask table, with a single number as the cursor.
 //!
-//! Keys come in the order of shard, stripe and hash. None of these changes while the store is open, so that a position means the same after any write or merge.
+//! Keys are returned in the order of shard, stripe and hash. None of these changes while the store is open, so a
+//! position stays valid across writes and merges.
 
 use crate::cask::shared::{CaskRoute, CaskTable};
 use slotcask_cask::{KeyHash, Location};
@@ -8,10 +9,11 @@ use slotcask_format::hint::HINT_STRIPES;
 use slotcask_shard::Result;
 use std::hash::{BuildHasher, RandomState};
 
-/// Lowest bits of a position: the first bits of the hash.
+/// Number of low bits of a position, which hold the leading bits of the key's hash.
 const HASH_BITS: u32 = 35;
 
-/// Bits above them: the stripe. The shard has the next eight, so that positions are below 2^53: a `double`, which JavaScript has for numbers, holds them.
+/// Number of bits above the hash, which hold the stripe. The next eight bits hold the shard. Positions stay below 2^53,
+/// so JavaScript's numbers represent them exactly.
 const STRIPE_BITS: u32 = HINT_STRIPES.ilog2();
 
 /// The position of a key.
@@ -21,9 +23,12 @@ pub(crate) fn position_of(route: CaskRoute) -> u64 {
 }
 
 impl CaskTable {
-    /// Some keys from a position on, and the position of the next ones. Position 0 is the beginning, and the answer after the last key. A key that is there from the first
-    /// page to the last comes exactly once; what is put or deleted meanwhile may or may not show. Positions hold until the store is closed. There are `count` keys, or some more
-    /// or less: fewer where values have expired. Reads the records.
+    /// Returns about `count` keys from `position` on, and the position of the next page. Start with position 0; the
+    /// last page returns 0 again. Positions are valid until the store is closed.
+    ///
+    /// A key that exists during the whole scan is returned exactly once. Keys that are put or deleted meanwhile may or
+    /// may not appear. A page may have a few more keys than `count`, or fewer if values have expired. Reads the record
+    /// of each key.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
@@ -38,14 +43,15 @@ impl CaskTable {
         Ok((keys, next))
     }
 
-    /// A key that has a value, from a random position on; `None` when there is none. Keys behind a gap are given more often.
+    /// Returns the first live key from a random position on, or `None` if there is none. The choice is not uniform: a
+    /// key after a large gap between hashes is more likely.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn random_key(&self) -> Result<Option<Vec<u8>>> {
         let end = (self.shared.keydirs.len() as u64) << (STRIPE_BITS + HASH_BITS);
         let begin = RandomState::new().hash_one(()) % end;
-        // To the end, and then from the beginning on.
+        // Search to the end, then wrap around.
         for mut position in [begin, 0] {
             loop {
                 let (mut keys, next) = self.keys_from(position, 1)?;
@@ -61,7 +67,8 @@ impl CaskTable {
         Ok(None)
     }
 
-    /// Where the records of the keys stand that [`CaskTable::keys_from`] gives, in the order of positions, and the position of the next ones.
+    /// Returns the record locations for a page of [`CaskTable::keys_from`], sorted by position, and the position of the
+    /// next page.
     pub(crate) fn places_from(
         &self,
         position: u64,
@@ -74,7 +81,7 @@ impl CaskTable {
                 ((place >> STRIPE_BITS) as usize, (place & ((1 << STRIPE_BITS) - 1)) as u16);
             let Some(keydir) = &self.shared.keydirs[shard] else { continue };
             of_stripe.clear();
-            // Hashes ascend.
+            // The result is sorted by hash.
             keydir.places_of(stripe, &mut of_stripe);
             let mut last = None;
             for (at, stored) in &of_stripe {
@@ -83,7 +90,7 @@ impl CaskTable {
                 if here < position {
                     continue;
                 }
-                // Keys whose hashes begin alike have one position: they come together.
+                // Keys whose hashes have the same leading bits share a position, so a page must not split them.
                 if found.len() >= count.max(1) && last != Some(here) {
                     return (found, here);
                 }
@@ -94,12 +101,13 @@ impl CaskTable {
         (found, 0)
     }
 
-    /// The key with this hash, if its value has not expired. Damaged records count as far as their keys are intact.
+    /// Returns the key with this hash, if its value has not expired. The key of a damaged record is returned if it is
+    /// intact.
     pub(crate) fn key_of(&self, route: CaskRoute) -> Result<Option<Vec<u8>>> {
         let (keydir, reader) = (self.keydir(route.shard), &self.store.shelves[route.shard]);
         let hash_of = |key: &[u8]| KeyHash::of(self.store.hash_seed, key);
         let found = match reader.find((self.shared.id, keydir), route.hash) {
-            // The key may be intact. If not, the other keys still count.
+            // The key may be intact. Otherwise skip it, so that the scan can return the other keys.
             Err(error) if error.is_corruption() => {
                 let at = keydir.get(route.hash);
                 return Ok(

@@ -10,18 +10,18 @@ use slotcask_shard::Error;
 use slotcask_shard::Result;
 use std::cell::Cell;
 
-/// Bytes of the buffer that a thread keeps for values.
+/// Maximum capacity in bytes that a thread's value buffer keeps between reads.
 const VALUE_KEPT: usize = 64 << 10;
 
 thread_local! {
-    /// The value that a thread lends.
+    /// This thread's reusable buffer for values.
     static VALUE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Gives `read` the buffer that the thread keeps for values.
+/// Calls `read` with this thread's value buffer.
 fn with_buffer<T>(read: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-    // `read` may read another value: then that one finds no buffer here, and makes one.
-    // A thread that ends has none any more, and may still read from the destructors of its other thread-locals.
+    // A nested read finds the cell empty, and allocates its own buffer. So does a read from the destructor of another
+    // thread-local, when this one is already destroyed.
     let mut value = VALUE.try_with(Cell::take).unwrap_or_default();
     let result = read(&mut value);
     if value.capacity() <= VALUE_KEPT {
@@ -30,14 +30,14 @@ fn with_buffer<T>(read: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     result
 }
 
-/// Longer records are lent from the log's memory, where that is possible. Shorter ones are copied, which costs less.
+/// Minimum size of a record that is borrowed from the log's memory. Copying is cheaper for shorter records.
 const LENT_FROM: usize = 4 << 10;
 
-/// Where a value is that was found.
+/// Where a lookup left the value.
 enum Lent {
     /// In the log's memory.
     Pinned(Pinned),
-    /// In the buffer that was given.
+    /// In the caller's buffer.
     Copied,
     /// In a record that was read.
     Record(CachedRecord),
@@ -48,7 +48,7 @@ fn value_of(record: &[u8]) -> &[u8] {
     RecordImage::of_log(record).map_or(&[], RecordImage::value)
 }
 
-/// A live record of a key, and where it stands.
+/// A live record of a key, and its location.
 #[derive(Debug, Clone)]
 pub(crate) struct Found {
     pub at: Location,
@@ -56,12 +56,12 @@ pub(crate) struct Found {
 }
 
 impl CaskTable {
-    /// The value of `key`.
+    /// Returns the value of `key`, or `None` if the key is missing or has expired.
     ///
     /// # Errors
-    /// [`Error::KeyTooLong`], [`Error::TableDropped`], [`Error::Closed`], [`Error::Reentered`]; [`Error::Corrupt`] when the record on
-    /// disk is damaged; [`Error::Io`] when it cannot be read. [`Error::Locked`] when a store that is open for reading could not be locked, and
-    /// somebody who writes to it has used the record's place again.
+    /// [`Error::KeyTooLong`], [`Error::TableDropped`], [`Error::Closed`], [`Error::Reentered`]; [`Error::Corrupt`] when
+    /// the record on disk is damaged; [`Error::Io`] when it cannot be read. [`Error::Locked`] when a read-only store
+    /// could not be locked, and another process has overwritten the record.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         let key = key.as_ref();
         self.check_key(key)?;
@@ -70,7 +70,7 @@ impl CaskTable {
         Ok(self.copy_to(self.route(key), key, &mut value)?.then_some(value))
     }
 
-    /// Lends the value of `key` to `f`: no allocation where it is cached.
+    /// Calls `f` with the value of `key`. Does not allocate if the value is cached.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
@@ -92,7 +92,8 @@ impl CaskTable {
         })
     }
 
-    /// As [`CaskTable::get_with`], from memory alone: `None` when the disk has to be read. For callers that must not block.
+    /// As [`CaskTable::get_with`], but never reads the disk, for callers that must not block. The outer `Option` is
+    /// `None` if the value is not in memory.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
@@ -121,14 +122,15 @@ impl CaskTable {
         })
     }
 
-    /// Size of the record of `key` on disk, rounded up by at most an eighth; 0 if there is none. From memory alone, for
-    /// callers that reserve memory before they read.
+    /// Size of the record of `key` on disk, rounded up by at most an eighth; 0 if there is none. Does not read the
+    /// disk. For callers that reserve memory before they read.
     pub fn size_on_disk(&self, key: impl AsRef<[u8]>) -> usize {
         let route = self.route(key.as_ref());
         self.keydir(route.shard).get(route.hash).map_or(0, |at| at.size_max())
     }
 
-    /// True when there is a value for `key`. Reads the record, as [`CaskTable::get`] does: the key has to be compared.
+    /// Returns whether `key` exists. Reads the record, as [`CaskTable::get`] does, because the stored key must be
+    /// compared.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
@@ -136,8 +138,8 @@ impl CaskTable {
         self.get_with(key, |_| ()).map(|found| found.is_some())
     }
 
-    /// The version of `key`: the sequence of the write that made its value, or `None` without a value. Every write of the
-    /// key gives it another version, also one that changes only its expiry time.
+    /// Returns the version of `key`, or `None` if the key is missing. The version is the sequence number of the key's
+    /// last write. Every write changes it, even one that changes only the expiry time.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
@@ -149,14 +151,15 @@ impl CaskTable {
         Ok(found.map(|found| found.record.sequence()))
     }
 
-    /// The value of `key`, once it is durable: what this answers no crash undoes. A key that is missing is missing durably.
+    /// Returns the value of `key` once it is durable, so that no crash undoes the answer. This also holds for a missing
+    /// key.
     ///
-    /// A value whose deadline has passed is missing as well, and of the time the store knows over restarts what it has recorded: each flush and each
-    /// checkpoint notes how late it is. Where nothing was written since the deadline and the process is killed, or the power fails, an opening by a clock that was set back
-    /// finds the value again. Any durable write after the read rules that out.
+    /// There is one exception, for an expired value. The store records the time with each flush and checkpoint. If
+    /// nothing was written since the value expired, the process or machine crashes, and the clock is set back before
+    /// the next opening, the value is visible again. Any durable write after the read rules this out.
     ///
     /// # Errors
-    /// As [`CaskTable::get`], and [`Error::Poisoned`] when the shard failed before what was seen was durable.
+    /// As [`CaskTable::get`], and [`Error::Poisoned`] when the shard failed before the value was durable.
     pub fn get_durable(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         let key = key.as_ref();
         self.check_key(key)?;
@@ -174,7 +177,7 @@ impl CaskTable {
         Ok(found.map(|found| found.record.value().to_vec()))
     }
 
-    /// True when `record`, to which the keydir points, has the value of `key`, and its deadline has not passed.
+    /// Returns whether `record`, to which the keydir points, belongs to `key` and has not expired.
     #[inline]
     fn is_visible(
         &self,
@@ -193,8 +196,8 @@ impl CaskTable {
             || mutants::active("cask_expired_is_visible")
     }
 
-    /// Copies the value of `key` from the pages of an ordered table; false when there is none. `None` if its record must be
-    /// read.
+    /// Copies the value of `key` from the pages of an ordered table. Returns `Some(false)` if there is no value, and
+    /// `None` if the record must be read instead.
     pub(crate) fn copy_from_page(
         &self,
         route: CaskRoute,
@@ -211,7 +214,7 @@ impl CaskTable {
         }
     }
 
-    /// As [`CaskTable::copy_from_page`], and notes the use of the row.
+    /// As [`CaskTable::copy_from_page`], and marks the row as used for eviction.
     #[inline(always)]
     pub(super) fn read_page(
         &self,
@@ -228,13 +231,13 @@ impl CaskTable {
         Some(is_there)
     }
 
-    /// Keeps a record that was read from disk in memory; see [`slotcask_shard::RecordReader::keep`].
+    /// Caches a record that was read from disk; see [`slotcask_shard::RecordReader::keep`].
     pub(crate) fn keep(&self, route: CaskRoute, at: Location, record: &CachedRecord, evicts: bool) {
         let table = (self.shared.id, self.keydir(route.shard));
         self.store.shelves[route.shard].keep(table, route.hash, at, record, evicts);
     }
 
-    /// True when `record`, which stands at `at`, is one of `key`.
+    /// Returns whether `record`, which was read at `at`, belongs to `key`.
     #[inline]
     pub(crate) fn is_of(
         &self,
@@ -246,8 +249,8 @@ impl CaskTable {
         if record.table() == self.shared.id && record.key() == key {
             return Ok(true);
         }
-        // Two keys with one hash are next to impossible, and then the other one is not there. Anything else is not
-        // what was written to this place.
+        // Another key with the same hash is a very rare collision, and means that `key` is missing. Any other record
+        // does not belong at this location.
         let hash = KeyHash::of(self.store.hash_seed, record.key());
         if record.table() == self.shared.id && hash == route.hash {
             return Ok(false);
@@ -255,7 +258,7 @@ impl CaskTable {
         Err(self.store.shelves[route.shard].misplaced(at))
     }
 
-    /// Copies the value of `key`; false when there is none.
+    /// Copies the value of `key`. Returns false if there is no value.
     pub(crate) fn copy_to(
         &self,
         route: CaskRoute,
@@ -273,7 +276,7 @@ impl CaskTable {
             self.keydir(route.shard).note_read(route.hash);
             return Ok(is_visible);
         }
-        // Notes the read as well.
+        // `find` also marks the row as used.
         let found = self.find(route, key)?;
         if let Some(found) = &found {
             value.clear();
@@ -282,8 +285,8 @@ impl CaskTable {
         Ok(found.is_some())
     }
 
-    /// Copies the value of `key`, whose record is or was at `at`, if it is in memory; false if it has expired. Large values
-    /// are copied without a lock.
+    /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if it is not in memory, and
+    /// `Some(false)` if it has expired. Large values are copied without a lock.
     #[inline(always)]
     pub(super) fn copy_from_memory(
         &self,
@@ -304,7 +307,8 @@ impl CaskTable {
         self.copy_cached(route, key, at, value)
     }
 
-    /// Keeps the memory of the record of `key`, if the log has it there; `Some(None)` if its value has expired.
+    /// Pins the record of `key` in the log's memory. Returns `None` if it is not there, and `Some(None)` if it has
+    /// expired.
     fn pin(&self, route: CaskRoute, key: &[u8], at: Location) -> Result<Option<Option<Pinned>>> {
         let Some(record) = self.store.shelves[route.shard].pin(at) else { return Ok(None) };
         let is_visible = record.read(|bytes| {
@@ -314,7 +318,7 @@ impl CaskTable {
         is_visible.map(|is_visible| Ok(is_visible?.then_some(record))).transpose()
     }
 
-    /// The value of `key`, in `value` or in the record that was read. As [`CaskTable::find`], with less to do where the record is cached.
+    /// Looks up the value of `key`, and returns where it is. Cheaper than [`CaskTable::find`] for cached records.
     fn lend(&self, route: CaskRoute, key: &[u8], value: &mut Vec<u8>) -> Result<Option<Lent>> {
         crate::store::refuse_in_update()?;
         if let Some(is_there) = self.read_page(route, key, value) {
@@ -333,11 +337,12 @@ impl CaskTable {
             self.keydir(route.shard).note_read(route.hash);
             return Ok(is_visible.then_some(Lent::Copied));
         }
-        // Notes the read as well.
+        // `find` also marks the row as used.
         Ok(self.find(route, key)?.map(|found| Lent::Record(found.record)))
     }
 
-    /// Copies the value of `key`, whose record stands or stood at `at`, if that is in memory; false when it has vanished.
+    /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if it is not in memory, and
+    /// `Some(false)` if it has expired.
     #[inline]
     pub(crate) fn copy_cached(
         &self,
@@ -371,8 +376,8 @@ impl CaskTable {
         Ok(is_visible)
     }
 
-    /// The live record of `key`. Takes no shard lock while it reads the disk, but for a moment where the record may not be
-    /// there yet; so not inside an `update`, which holds one.
+    /// Returns the live record of `key`. Holds no shard lock while it reads the disk, but takes the lock briefly if the
+    /// record may not be written yet. It therefore fails inside an `update`, which already holds a shard lock.
     pub(crate) fn find(&self, route: CaskRoute, key: &[u8]) -> Result<Option<Found>> {
         crate::store::refuse_in_update()?;
         let keydir = self.keydir(route.shard);

@@ -1,4 +1,4 @@
-//! What all handles of a cask table share, and the handle.
+//! The handle to a cask table.
 
 use crate::store::StoreInner;
 use crate::write::WriteTable;
@@ -8,16 +8,18 @@ use std::sync::Arc;
 
 /// A cask table: keys and values of any length up to the table's maxima. Cheap to clone; keeps its store open.
 ///
-/// Values live on disk, a bounded number of them in a cache; for each key 16 bytes or a little more are kept in memory, however long it
-/// is. A plain read may see what a crash undoes, when it was written `Buffered` or is not yet flushed; [`CaskTable::get_durable`]
-/// does not. All methods may be called from any thread.
+/// Values are stored on disk, and a cache of bounded size keeps some of them in memory. Each key takes a little over 16
+/// bytes of memory, regardless of its length.
+///
+/// Reads can return a value that a crash undoes: one written as `Buffered`, or not yet flushed.
+/// [`CaskTable::get_durable`] cannot. All methods may be called from any thread.
 #[derive(Debug, Clone)]
 pub struct CaskTable {
     pub(crate) store: Arc<StoreInner>,
     pub(crate) shared: Arc<CaskShared>,
 }
 
-/// Where a key lives.
+/// Shard and hash of a key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CaskRoute {
     pub shard: usize,
@@ -36,7 +38,7 @@ impl CaskTable {
         self.shared.keydirs[shard].as_ref().expect("a key is routed to a shard that has its table")
     }
 
-    /// Asks for the memory in which a key is looked up, in keydir and cache. A hint.
+    /// Prefetches the keydir and cache entries of a key into the processor's cache.
     #[inline]
     pub(crate) fn prefetch(&self, route: CaskRoute) {
         self.keydir(route.shard).prefetch(route.hash);
@@ -53,7 +55,7 @@ impl CaskTable {
         Err(Error::KeyTooLong { table: self.name().to_owned(), max, found: key.len() })
     }
 
-    /// Checks that a pair could be put, for its lengths; writes nothing. A pair fits the table, and a segment of the log.
+    /// Checks that a pair fits the table's length limits and a log segment. Writes nothing.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`], [`Error::ValueTooLong`].

@@ -1,4 +1,4 @@
-//! When values of cask tables vanish, and how that is read, set and cleared.
+//! Expiry of the values of cask tables.
 
 use crate::cask::read::Found;
 use crate::cask::shared::CaskTable;
@@ -6,7 +6,8 @@ use crate::expiry::Expiry;
 use slotcask_shard::Result;
 
 impl CaskTable {
-    /// When the value of `key` vanishes; `None` when there is none. Reads the record, as [`CaskTable::get`] does.
+    /// Returns when the value of `key` expires, or `None` if there is no value. Reads the record, as [`CaskTable::get`]
+    /// does.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
@@ -22,7 +23,7 @@ impl CaskTable {
         Expiry::of(found.record.deadline_ms(), || self.store.now_ms())
     }
 
-    /// True when the time of a record has come.
+    /// Returns whether a record has expired.
     pub(super) fn is_over(&self, found: &Found) -> bool {
         found.record.deadline_ms().is_some_and(|deadline| deadline <= self.store.now_ms())
     }

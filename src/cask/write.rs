@@ -42,7 +42,7 @@ impl WriteTable for CaskTable {
         if value.len() <= max && size <= self.store.batch_len_max {
             return Ok(());
         }
-        // Records are whole words long.
+        // Record sizes are multiples of 8 bytes.
         let log_max = self.store.batch_len_max / 8 * 8;
         let table = self.name().to_owned();
         match log_max.checked_sub(record_size(EXTENSION_ROOM, 0, 0) + key.len()) {
@@ -80,7 +80,8 @@ impl WriteTable for CaskTable {
         loop {
             let before = keydir.get(route.hash);
             let found = self.find(route, key)?;
-            // If the key was missing before the read, and is missing again, the value that was read does not count.
+            // The keydir must still point to the record that was read. If the read found no value, the keydir entry
+            // must be the same as before the read.
             let at = found.as_ref().map_or(before, |found| Some(found.at));
             let decided = self.store.accept(shard, policy, |guard| {
                 let row = guard.find(HashedKey::Cask(&self.shared, route.hash))?;
@@ -100,7 +101,7 @@ impl WriteTable for CaskTable {
                 let sequence = written.unwrap_or(seen.sequence);
                 Ok(Some(Decided { answer, shard, sequence }))
             })?;
-            // Without an answer, another writer was faster. Read the new value.
+            // No answer means that another writer changed the key first. Read the new value.
             if let Some(decided) = decided {
                 return Ok(decided);
             }

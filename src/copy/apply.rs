@@ -1,4 +1,4 @@
-//! Applies records from the log of another copy in order.
+//! Applies records from another store's log, in order.
 
 use crate::cask::CaskTable;
 use crate::map::{MapTable, either};
@@ -12,15 +12,15 @@ use slotcask_format::{Reason, mutants};
 use slotcask_shard::{Absent, Change, Error, Result, Step, TableRef, WaitPolicy};
 use std::sync::Arc;
 
-/// Sequences of the applied records.
+/// How applied records get their sequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sequences {
-    /// Those of the records, which continue this log without a gap.
+    /// Records keep their sequences, which must continue this log without a gap.
     #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "followers alone use it"))]
     Same,
     /// As `Same`, but skips records after this sequence.
     UpTo(u64),
-    /// New sequences, for live records in any order.
+    /// Records get new sequences. For live records, which arrive in any order.
     Own,
 }
 

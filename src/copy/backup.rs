@@ -29,11 +29,12 @@ pub struct BackupReport {
 }
 
 impl Store {
-    /// Writes a backup to the directory `path`, which is empty or missing, while the store is in use. The backup has
-    /// the rows of a single moment on all shards, including whole batches. It is a store with its own node id, and can
-    /// be opened as it is.
+    /// Writes a backup to the directory `path`, which is empty or missing, while the store is in use. The backup shows
+    /// all shards at a single moment, and contains each batch completely or not at all. It is a store with its own node
+    /// id, and can be opened as it is.
     ///
-    /// Until the backup is complete, merges wait and the log is kept, so the store takes more disk space.
+    /// Until the backup is complete, merges are paused and old log segments are retained, so the store takes more disk
+    /// space.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -91,8 +92,8 @@ impl Store {
         Ok(BackupReport { sequences, bytes: copied.into_inner() })
     }
 
-    /// Closes a complete copy, and clears its identity so that the first process to open it becomes its owner. The
-    /// shards end with `sequences`, and the epochs of `history` are cut there.
+    /// Closes a complete copy, and clears its identity so that the first process to open it becomes its owner.
+    /// `sequences` has the last sequence of each shard; the cuts of `history` are clamped to them.
     pub(crate) fn release(self, mut history: History, sequences: &[u64]) -> Result<()> {
         let (env, root) = (self.inner.outside.clone(), self.inner.root.clone());
         for epoch in &mut history.epochs {
@@ -106,7 +107,7 @@ impl Store {
         give_away(&env, &root, !FEATURE_COPY)
     }
 
-    /// Ends the live records of a shard. Its log continues after `up_to`.
+    /// Marks the live records of a shard as complete. The shard's log continues after sequence `up_to`.
     pub(crate) fn end_live(&self, shard: usize, up_to: u64) -> Result<()> {
         let shard = &self.inner.shards[shard];
         shard.skip_to(up_to + 1)
@@ -132,7 +133,7 @@ pub(crate) fn begin_copy(
         .torn_page_protection(features & FEATURE_TORN_PAGE_PROTECTION != 0)
         .durability(Durability::Buffered)
         .background(false);
-    // The log is empty, so set all cuts to 0. All records get the newest epoch, which no cut can void.
+    // The log is empty, so set all cuts to 0. All records get the newest epoch, so no cut can invalidate them.
     history.epochs.iter_mut().for_each(|epoch| epoch.cuts.fill(0));
     let origin = Origin { store: superblock.store, secret: superblock.secret, history };
     options.origin = Some(Arc::new(origin));
@@ -177,7 +178,7 @@ fn on_each_shard<T: Send, U: Send>(
 }
 
 impl StoreInner {
-    /// Copies the live records of a shard. The returned image keeps the log from this point on.
+    /// Copies the live records of a shard. The returned image retains the log from this point on, until it is dropped.
     fn copy_live(&self, number: usize, copy: &Store, note: &dyn Fn(usize)) -> Result<Image> {
         let mut image = self.shards[number].image()?;
         // The first write after an opening begins an epoch, possibly during the backup.
@@ -193,7 +194,7 @@ impl StoreInner {
         Ok(image)
     }
 
-    /// Copies the log of a shard after its live records, up to `end`. The copy of the shard is then consistent.
+    /// Copies the log records after `last`, up to `end`. The copy of the shard is then consistent.
     fn copy_log(
         &self,
         number: usize,

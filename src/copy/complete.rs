@@ -1,9 +1,9 @@
-//! The time up to which the durable log of a copy is complete, for its own followers.
+//! Tracks how up to date the durable log of a follower is, so that it can tell its own followers.
 //!
-//! Invariant: a time is reported only when the log is durable up to the sequence that makes it true. A copy knows its age
-//! once it has applied records, but its followers get durable ones only, and several flushes may lie in between.
+//! Invariant: a time is reported only when all records written up to that time are durable here. A follower learns the
+//! time when it applies records, but it sends only durable records, which may be several flushes behind.
 
-/// A shard has all writes of the leading server up to `time_ms`, if it has `sequence`.
+/// A shard that has `sequence` has all writes that the leader made up to `time_ms`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Complete {
     pub sequence: u64,
@@ -27,7 +27,8 @@ impl DurableTime {
         if let Some(reached) = self.waiting.take_if(|waiting| waiting.sequence <= durable) {
             self.time_ms = Some(reached.time_ms);
         }
-        // The older one stays, so that the time advances although the newest records are never durable yet.
+        // Keep the older pending time. Under constant writes the newest records are never durable yet, so waiting for
+        // them would stop the time from advancing.
         self.waiting.get_or_insert(applied);
         self.time_ms
     }

@@ -7,8 +7,9 @@ use slotcask_format::mutants;
 use slotcask_shard::Result;
 
 impl StoreInner {
-    /// Extends the history of a new copy up to `epoch`; its checkpoints would drop records of unknown epochs. The new cuts
-    /// void no record, and the history of the source replaces them at the end.
+    /// Extends the history of a new copy up to `epoch`, because checkpoints would drop records of unknown epochs. The
+    /// added epochs are placeholders that invalidate no record. The source's history replaces them when the copy is
+    /// complete.
     pub(super) fn know_epoch(&self, epoch: u32) -> Result<()> {
         let last = self.epoch.lock().history.last();
         for number in last + 1..=epoch {

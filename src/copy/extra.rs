@@ -15,7 +15,7 @@ const PIECE: usize = 1 << 20;
 
 impl Store {
     /// Creates a store in `path` with the tables of this store and the rows of the records after `cuts`. Returns the
-    /// number of these records, or `None` if they have left the log of a shard.
+    /// number of these records, or `None` if a shard's log no longer has them.
     pub(crate) fn copy_end(&self, cuts: &[u64], path: &Path) -> Result<Option<u64>> {
         let inner = &self.inner;
         let is_there = |(shard, cut): (&std::sync::Arc<slotcask_shard::Shard>, &u64)| {

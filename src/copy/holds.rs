@@ -1,4 +1,4 @@
-//! Keeps the log for followers that copy the store, so that they can continue after the copy.
+//! Retains the log while followers copy the store, so that they can continue from it after the copy.
 
 use parking_lot::Mutex;
 use slotcask_log::Keeping;
@@ -8,22 +8,23 @@ use slotcask_shard::Shard;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Keeps the log for this time after the last message of a follower, which may reconnect or restart.
+/// How long the log is retained after a follower's last message, so that the follower can reconnect or restart.
 const GRACE: Duration = Duration::from_secs(300);
 
-/// Kept logs by follower and shard.
+/// Holds on the log, by follower and shard.
 #[derive(Debug, Default)]
 pub(super) struct CopyHolds(Mutex<BTreeMap<(FollowerId, u8), Keeping>>);
 
 impl CopyHolds {
-    /// Keeps the log of `shard` after `sequence`, for a copy that begins or continues.
+    /// Retains the log of `shard` after `sequence`, for a copy that begins or continues.
     pub(super) fn begin(&self, follower: FollowerId, shard: &Shard, sequence: u64) {
         let keeping = shard.log.keep_from(sequence + 1);
         keeping.end_in(GRACE);
         self.0.lock().insert((follower, shard.id() as u8), keeping);
     }
 
-    /// Moves the kept part to the follower's position. A follower with durable records has completed its copy.
+    /// Advances the hold to the follower's position. Releases it once the follower reports durable records, which means
+    /// that its copy is complete.
     pub(super) fn note(&self, follower: FollowerId, shard: &Shard, ack: &Ack) {
         let key = (follower, shard.id() as u8);
         let mut holds = self.0.lock();

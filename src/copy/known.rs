@@ -7,8 +7,9 @@ use slotcask_format::record::{Record, RecordKind, decode};
 use slotcask_shard::{Error, Result};
 
 impl Store {
-    /// Returns the records whose keys are missing on a shard of this copy. A resumed image may repeat live records, and
-    /// each one that is applied takes a sequence. Repeats could use up the sequences before the log of the leader.
+    /// Returns the records whose keys this shard does not have yet. A resumed image may repeat live records, and each
+    /// applied record consumes a sequence. Repeats could push the shard past the sequence at which the leader's log
+    /// continues.
     pub(super) fn without_known(&self, shard: usize, records: &[u8]) -> Result<Vec<u8>> {
         let ident = self.inner.shards[shard].log.ident();
         let (mut rest, mut new) = (records, Vec::with_capacity(records.len()));
@@ -24,7 +25,7 @@ impl Store {
         Ok(new)
     }
 
-    /// Returns the part of `records`, a run of the log, that follows the last sequence of a shard.
+    /// Returns the log records in `records` that follow the shard's last sequence.
     pub(super) fn behind_end<'r>(&self, shard: usize, records: &'r [u8]) -> Result<&'r [u8]> {
         let at = &self.inner.shards[shard];
         let (last, ident) = (at.lock().last_sequence(), at.log.ident());

@@ -1,9 +1,8 @@
-//! Copies of a store: followers and backups. Both apply the live records of the other store first, then its log in
-//! order.
+//! Copies of a store: followers and backups. Both first apply the source's live records, then its log in order.
 //!
-//! A copy has the same sequences and epochs as the other store, but assigns its own slots. It applies records like all
-//! other writes (`slotcask_shard`), including changes of the catalogue. A flag in the superblock marks a copy; only its
-//! follower may write to it.
+//! A copy has the same sequences and epochs as its source, but assigns its own slots. Its records, including catalogue
+//! changes, take the normal write path (`slotcask_shard`). A flag in the superblock marks a copy; only its follower may
+//! write to it.
 
 mod apply;
 mod backup;

@@ -10,14 +10,16 @@ const RECORD: u32 = 2;
 
 /// A position in the live records of a shard, and the end of its log at that time.
 ///
-/// A live record that was replaced while the image was read is left out, because the log has its replacement. If the
-/// leader loses that end of its log, the older record is live again, and the image lacks it.
+/// The image omits a live record that was replaced while the image was read, because the log has the replacement. If
+/// the leader then loses the end of its log, the older record is live again, but missing from the image. Such an image
+/// must not be resumed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reached {
     pub place: Place,
     /// Newest epoch of the leader.
     epoch: u32,
-    /// Three bytes of its id. A leader whose disk was restored uses the numbers of its lost epochs again.
+    /// Three bytes of the epoch's id. The number alone is ambiguous: a leader restored from a backup reuses the numbers
+    /// of its lost epochs.
     tag: u32,
     /// Last sequence of the shard.
     end: u64,
@@ -36,7 +38,7 @@ impl Reached {
     pub(super) fn encode(&self) -> ImagePlace {
         let [kind, first, second] = match self.place {
             Place::Slot { table, slot } => [SLOT, table, slot],
-            // Both fit, or a keydir could not have the record; the place after all files is the highest number.
+            // Both values fit in 32 bits, as they do in the keydir. `u32::MAX` encodes the position after all files.
             Place::Record { generation, offset } => {
                 [RECORD, generation.min(u32::MAX.into()) as u32, offset as u32]
             }
@@ -51,7 +53,7 @@ impl Reached {
         ImagePlace(bytes)
     }
 
-    /// Returns `None` for positions of another build.
+    /// Returns `None` for a position in an unknown encoding, from another build.
     pub(super) fn decode(place: &ImagePlace) -> Option<Self> {
         let (numbers, _) = place.0.as_chunks();
         let [kind, epoch, first, second, low, high] =
@@ -68,7 +70,7 @@ impl Reached {
         (epoch > 0).then_some(Self { place, epoch, tag: kind >> 8, end })
     }
 
-    /// Returns whether a leader with this history still has the whole log of that time.
+    /// Returns whether a leader with this history still has all records that it had when this position was reached.
     pub(super) fn is_in(&self, history: &History, shard: usize) -> bool {
         let mut later = history.epochs.iter().filter(|epoch| epoch.number > self.epoch);
         let is_same = |epoch: &Epoch| epoch.number == self.epoch && tag_of(epoch) == self.tag;
@@ -92,7 +94,7 @@ mod tests {
         assert_eq!(Reached::decode(&ImagePlace([9; ImagePlace::SIZE])), None);
     }
 
-    /// The leader had 62 records when it left out one that the last of them had replaced.
+    /// The image omitted a record that the leader's last record, number 62, had replaced.
     #[test]
     fn an_image_does_not_go_on_when_the_leader_has_lost_replacements() {
         let epoch = |number, cut| Epoch {

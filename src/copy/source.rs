@@ -21,18 +21,18 @@ use slotcask_replication::wire::{Ack, ImageMark, Upstream};
 use slotcask_shard::{Error, Image, Shard};
 use std::sync::Arc;
 
-/// Access of followers to a store.
+/// The leader's read access to a store, on behalf of its followers.
 pub struct ReplicaReader {
     store: Store,
     identity: StoreIdentity,
     durable: Vec<Arc<DurableCursor>>,
-    /// For a copy, by shard.
+    /// How up to date each shard's durable log is. Used only if this store is itself a follower.
     complete: Vec<Mutex<DurableTime>>,
     holds: CopyHolds,
 }
 
 impl ReplicaReader {
-    /// Creates the access to `store`.
+    /// Creates a reader of `store`.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -119,7 +119,7 @@ impl LeaderStore for ReplicaReader {
     ) -> Result<OpenedImage> {
         let shard = Arc::clone(&self.store.inner.shards[usize::from(shard)]);
         let from = mark.and_then(|mark| {
-            // Keep the log before the check, so that it cannot leave in between.
+            // Retain the log before the check, so that its segments cannot be removed in between.
             self.holds.begin(follower, &shard, mark.sequence);
             let is_kept = shard.log.oldest() <= mark.sequence + 1;
             let history = shard.history.lock();
@@ -225,16 +225,17 @@ impl LogReader for Reader {
 /// Progress of sending live records.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Live {
-    /// Nothing was sent. The first part is sent even without records, because it tells the follower where they end.
+    /// Nothing was sent. The first part is sent even without records, because it tells the follower at which sequence
+    /// the log continues.
     First,
     More,
-    /// All were sent. The log up to this sequence makes the copy of the shard consistent.
+    /// All live records were sent. The follower's shard is consistent once it also has the log up to this sequence.
     Sent(u64),
 }
 
 struct Sending {
     reader: Reader,
-    /// Keeps the log while it exists. `None` if the follower has all live records.
+    /// Retains the log until it is dropped. `None` if the follower has all live records.
     image: Option<Image>,
     live: Live,
     last: u64,
@@ -252,7 +253,8 @@ impl ImageSource for Sending {
                     if more || self.live == Live::First {
                         self.live = Live::More;
                         let shard = &self.reader.shard;
-                        // In this order: an epoch that begins in between is later, and its cut is compared with `end`.
+                        // Read the history before the end. An epoch that begins in between then counts as a later
+                        // epoch, and its cut is compared with `end`.
                         let history = shard.history.lock().clone();
                         let end = shard.lock().last_sequence();
                         let place = image.place();

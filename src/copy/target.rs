@@ -24,7 +24,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A copy that follows: complete, or still being made.
+/// The follower's write access to its copy, which is either complete or still being made.
 pub struct ReplicaWriter {
     pub(super) env: Env,
     /// Directory of the copy, which may not exist yet.
@@ -33,7 +33,7 @@ pub struct ReplicaWriter {
     follower: FollowerId,
     /// The copy is being made.
     is_new: bool,
-    /// Directory of an unfinished newer copy, and the shards that turned out not to need it.
+    /// Directory of an unfinished newer copy, and the shards that can follow the leader without it.
     beside: Mutex<Option<(PathBuf, BTreeSet<u8>)>>,
     pub(super) state: Mutex<State>,
     turned: Condvar,
@@ -46,7 +46,7 @@ pub(super) struct State {
     /// Epochs that all shards of a new copy have reached.
     begun: History,
     turn: Option<CopyOutcome>,
-    /// The leader's epoch in which the history of this copy ended.
+    /// The leader's epoch at which its history diverged from this copy's.
     parted: Option<Epoch>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct ShardCopy {
     pub has_log: bool,
 }
 
-/// Content of a shard.
+/// How much of the leader's shard a copy has received.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) enum ShardProgress {
     #[default]
@@ -81,7 +81,7 @@ pub(super) enum ShardProgress {
     Whole,
 }
 
-/// Reason to stop using a target.
+/// Reason why a [`ReplicaWriter`] stops receiving records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CopyOutcome {
     /// The follower is stopping.
@@ -90,12 +90,12 @@ pub enum CopyOutcome {
     Anew,
     /// All shards of a new copy are complete.
     Complete,
-    /// The leader's history ended earlier than this copy, which must undo its last records.
+    /// The leader lacks the last records of this copy, so the copy must undo them.
     Back,
 }
 
 impl ReplicaWriter {
-    /// A new copy in `root`. It replaces `older`, if there is one.
+    /// Creates the writer for a new copy in `root`. `older` is the id of the copy that it will replace, if any.
     pub(crate) fn vacant(
         env: Env,
         root: PathBuf,
@@ -111,7 +111,8 @@ impl ReplicaWriter {
         Self { env, root, options, follower, is_new: true, beside, state, turned }
     }
 
-    /// An existing copy. The unfinished copy in `beside` is removed once all shards can follow without it.
+    /// Creates the writer for an existing copy. The unfinished copy in `beside` is removed once all shards can follow
+    /// without it.
     pub(crate) fn whole(env: Env, store: &Store, beside: PathBuf) -> slotcask_shard::Result<Self> {
         let (root, options) = (store.path().to_owned(), store.inner.options.clone());
         let identity = store.inner.identity()?;
@@ -133,12 +134,12 @@ impl ReplicaWriter {
         self.is_new
     }
 
-    /// The outcome; `None` while the target is in use.
+    /// Returns the outcome, or `None` while the writer is in use.
     pub fn turned(&self) -> Option<CopyOutcome> {
         self.state.lock().turn
     }
 
-    /// The leader's epoch in which the history of this copy ended.
+    /// Returns the leader's epoch at which its history diverged from this copy's.
     pub(crate) fn parted(&self) -> Option<Epoch> {
         self.state.lock().parted.clone()
     }
@@ -174,8 +175,9 @@ impl ReplicaWriter {
             let Some((store, _)) = state.store.take() else { return Ok(()) };
             (store, state.begun.clone(), state.shards.iter().any(|copy| copy.has_log))
         };
-        // The image lacks rows that were deleted while it was read, so their deletes were logged without effect. Another
-        // copy may still have these rows, and must not follow this part of the log.
+        // Remove the records that came with the image from the log. The image lacks rows that were deleted while it was
+        // read, so their deletes were logged without effect. Another follower may still have these rows, and must not
+        // replay this part of the log.
         if complete && has_log {
             store.rotate()?;
             store.checkpoint()?;
@@ -191,7 +193,7 @@ impl ReplicaWriter {
         Ok(())
     }
 
-    /// Notes that `shard` follows the leader with this copy.
+    /// Records that `shard` follows the leader with this copy.
     fn goes_on(&self, shard: u8) {
         if let Ok(store) = self.store() {
             store.inner.shards[usize::from(shard)].awaits_leader.store(false, Ordering::Release);
@@ -297,7 +299,8 @@ impl ReplicaWriter {
         self.mark(at, mark, bytes)
     }
 
-    /// Ends the live records of a shard, if it still receives them. Its log continues after `up_to`.
+    /// Marks the live records of a shard as complete, unless that was done before. The shard's log continues after
+    /// sequence `up_to`.
     fn end_live(&self, store: &Store, shard: u8, up_to: u64) -> slotcask_shard::Result<()> {
         if self.part(shard) != ShardProgress::Live {
             return Ok(());
@@ -315,7 +318,8 @@ impl ReplicaWriter {
     }
 }
 
-/// Identity of a copy for its leader. It stays the same over restarts, and differs for a copy of the directory.
+/// Returns the id under which the leader knows this follower. The id survives restarts, but changes if the directory is
+/// copied.
 pub(crate) fn follower_of(store: &Store) -> slotcask_shard::Result<FollowerId> {
     let node = store.inner.identity()?.node;
     let lock = store.inner.env.disk.stat(&store.inner.root.join(LOCK))?;
@@ -372,7 +376,7 @@ impl FollowerStore for ReplicaWriter {
         self.part(shard) == ShardProgress::Whole
     }
 
-    /// Values expire by the clock of this machine. They are removed when the leader removes them.
+    /// Ignores the leader's time. Values expire by this machine's clock, and are removed when the leader removes them.
     fn heard(&self, shard: u8, _time_ms: u64) {
         self.goes_on(shard);
     }

@@ -82,7 +82,7 @@ impl ReplicaWriter {
         let last = store.inner.shards[at].lock().last_sequence();
         let mut part = ShardProgress::Log;
         let mark = match copy.part {
-            // Each live record has taken a sequence. Before `mark.sequence`, some may still be missing.
+            // Each live record consumes a sequence, so a shard below `mark.sequence` may still lack some.
             ShardProgress::Live if last < mark.sequence => {
                 part = ShardProgress::Live;
                 mark
@@ -99,14 +99,16 @@ impl ReplicaWriter {
         Ok(Some(mark))
     }
 
-    /// Notes the position in the image after `bytes` more of live records, and saves it now and then.
+    /// Updates the position in the image after `bytes` more of live records. Saves it every `SAVE_BYTES`, and when the
+    /// stage changes.
     pub(super) fn mark(&self, shard: usize, mark: Option<ImageMark>, bytes: u64) -> Result<()> {
         let is_due = {
             let mut state = self.state.lock();
             let copy = &mut state.shards[shard];
             copy.mark = mark;
             copy.unsaved += bytes;
-            // In the log, the last sequence of the shard is the position, so only changes of the stage are saved.
+            // Once the shard receives the log, its last sequence is its position. So only a change of stage or epoch
+            // must be saved.
             let stage = |mark: &ImageMark| (mark.place.is_some(), mark.epoch);
             copy.unsaved >= SAVE_BYTES || copy.saved.as_ref().map(stage) != mark.as_ref().map(stage)
         };

@@ -1,5 +1,5 @@
-//! Servers that follow each other in a circle would have no leader. So a store that leads first asks its new leader
-//! whether that one follows it.
+//! Detects replication cycles, in which no server would lead. Before a leader's store becomes a follower, it asks its
+//! new leader whether that server follows this store.
 
 use super::{Follower, FollowerOptions};
 use slotcask_directory::{Found, look};
@@ -14,7 +14,7 @@ use slotcask_shard::{Error, Result};
 use std::path::Path;
 use std::time::Duration;
 
-/// A server reports that it follows until its promotion is complete, so ask again for this time.
+/// How long to repeat the question. A server reports that it follows until its promotion is complete.
 const PROMOTED_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -22,14 +22,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LeaderAnswer {
-    /// The server has this store, or follows it directly or through others. If the store followed the server, none of
-    /// them would lead.
+    /// The server serves this same store, or follows it directly or indirectly. Following the server would form a cycle
+    /// without a leader.
     Circle,
     /// The server does not follow this store. It may refuse for another reason, which [`Follower::status`] reports.
     Free,
     /// The server does not answer.
     Away,
-    /// The address is that of a server's port for clients.
+    /// The address is the server's client port, not its replication port.
     ForClients,
 }
 
@@ -52,7 +52,7 @@ impl Follower {
     }
 }
 
-/// Returns an error if the store in `path` leads and `client`'s leader follows it.
+/// Returns an error if the store in `path` is a leader's, and the server that `client` names follows it.
 pub(super) fn refuse(path: &Path, client: &ClientOptions) -> Result<()> {
     let env = Env::system(OsOptions::default());
     // Other faults of the directory are reported when it is opened.

@@ -16,8 +16,8 @@ use slotcask_shard::{Error, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The copies of a follower. The caller takes the copy that should follow from [`CopyDir::target`], and reports its
-/// outcome to [`CopyDir::turned`].
+/// Manages the copies of a follower. The caller gets the writer for the leader's records from [`CopyDir::target`], and
+/// reports its outcome to [`CopyDir::turned`].
 pub struct CopyDir {
     pub(super) env: Env,
     pub(super) root: PathBuf,
@@ -36,7 +36,7 @@ pub(super) struct Copies {
     pub store: Option<Store>,
     /// The leader cannot continue from the copy, so a new one is made.
     pub copying: bool,
-    /// The leader's epoch in which the history of the copy ended.
+    /// The leader's epoch at which its history diverged from the copy's.
     pub parted: Option<Epoch>,
     /// Directory of the newest records that were set aside.
     pub aside: Option<PathBuf>,
@@ -85,7 +85,7 @@ impl CopyDir {
         shards.map(|shard| shard.lock().last_sequence()).collect()
     }
 
-    /// Returns the copy that should follow: the existing one, or a new one.
+    /// Returns the writer for the leader's records. It writes to the existing copy or to a new one.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -108,12 +108,13 @@ impl CopyDir {
             store => store,
         };
         let next = self.root.join(NEXT);
-        // With the same identity, so that the leader replaces its data about the old copy.
+        // Reuse the old copy's id, so that the leader replaces its entry for this follower.
         let older = store.as_ref().map(follower_of).transpose()?;
         Ok(Arc::new(ReplicaWriter::vacant(self.env.clone(), next, self.options.clone(), older)))
     }
 
-    /// Deletes the old copy. Keeps it if it has records that the leader lacks and that cannot be set aside without it.
+    /// Deletes the old copy, after setting aside the records that the leader lacks. If these cannot be set aside, keeps
+    /// and returns the copy.
     fn drop_old(&self, store: Store) -> Result<Option<Store>> {
         let parted = self.state.lock().parted.clone();
         if let Some(epoch) = parted
@@ -248,7 +249,7 @@ impl CopyDir {
         Ok(store)
     }
 
-    /// Refuses a directory that has no first copy yet. A copy that is closed for a moment passes.
+    /// Refuses a directory that has no first copy yet. Accepts a copy that is only closed temporarily.
     pub fn check_begun(&self) -> Result<()> {
         let is_there = || matches!(look(&self.env, &self.root), Ok(Found::Store(..)));
         if self.store().is_some() || is_there() { Ok(()) } else { Err(no_copy()) }

@@ -16,17 +16,17 @@ pub enum PromotionLoss {
     /// The whole store is being copied again. A promotion now would use the older copy, which the new one is to
     /// replace.
     Copying,
-    /// The leader has not answered since the follower started, or since one between them started.
+    /// The leader has not answered since this follower, or an intermediate follower in the chain, started.
     Unknown,
     /// The leader had at least this number of additional records when it last answered.
     Records(u64),
-    /// The leader has not announced its end, and its last message has this age. It may have acknowledged more writes
-    /// since, or may still accept them behind a broken network.
+    /// The leader did not announce a shutdown, and has been silent for this long. It may have acknowledged more writes
+    /// since, or may still accept writes behind a network partition.
     Silent(Duration),
-    /// The copy has no leader to ask.
+    /// The copy is closed, so no leader can be asked.
     NoLeader,
-    /// The leader was shut down this long ago, and the copy has all its records up to then. It may have been started
-    /// again since, where this follower does not reach it.
+    /// The leader was shut down this long ago, and the copy has all its records up to then. The leader may have
+    /// restarted since, out of this follower's reach.
     Stopped(Duration),
 }
 
@@ -75,12 +75,12 @@ impl fmt::Display for PromotionLoss {
 /// Maximum time for a leader to confirm that it has no more records. It does so after a second without writes.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(3);
 
-/// Interval between two looks at a follower that waits for an answer of its leader.
+/// Polling interval while waiting for the leader's answer.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 impl Follower {
-    /// As [`FollowerStatus::promotion_loss`], but a leader that did not announce its end has to answer a new question,
-    /// which takes a second or two. So a link that was cut a moment ago does not count as one that works.
+    /// As [`FollowerStatus::promotion_loss`], but waits for a fresh answer from the leader, unless the leader announced
+    /// its shutdown. This takes a second or two, and detects a link that was cut a moment ago.
     #[must_use]
     pub fn promotion_loss(&self) -> Option<PromotionLoss> {
         let clock = &self.shared.dir.env.clock;
@@ -93,7 +93,7 @@ impl Follower {
             let loss = status.promotion_loss();
             let may_answer = match loss {
                 None if status.shards.iter().all(has_answered) => return None,
-                // A leader that stays silent becomes a loss by itself.
+                // If the leader stays silent, the status soon reports a loss.
                 None => true,
                 Some(PromotionLoss::Silent(_)) => status.state == FollowerState::Following,
                 Some(_) => false,
@@ -108,10 +108,10 @@ impl Follower {
 
 impl FollowerStatus {
     /// Possible loss if this follower is promoted. `None` if the copy has everything that the leader reported, and the
-    /// leader still answers or has announced its end: it was shut down in the last 10 seconds, or handed over.
+    /// leader still answers or has handed over, or was shut down cleanly in the last 10 seconds.
     ///
-    /// A connection that ended proves neither: a leader that crashed, or was cut off, may have acknowledged writes that
-    /// it had not sent.
+    /// A closed connection proves nothing: a leader that crashed, or was cut off, may have acknowledged writes that it
+    /// had not sent.
     #[must_use]
     pub fn promotion_loss(&self) -> Option<PromotionLoss> {
         if self.state == FollowerState::Copying {
@@ -126,7 +126,7 @@ impl FollowerStatus {
         }
         let age = |at: &FollowerShard| match at.connected {
             _ if at.is_end_final => None,
-            // On a slow link, the leader may have written more than its last answer had.
+            // On a slow link, the leader may have written more since its last answer.
             true => (at.behind > Duration::ZERO && !at.is_confirmed).then_some(at.behind),
             false => Some(at.heard.map_or(at.behind, |heard| heard.max(at.behind))),
         };

@@ -1,4 +1,4 @@
-//! Measures the records that a copy gets from its leader, for [`super::FollowerStatus`].
+//! Measures the lag and progress of a follower, for [`super::FollowerStatus`].
 
 use crate::copy::ReplicaWriter;
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use slotcask_replication::wire::{ImageMark, Upstream};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Number of records for the estimate of their size. Each time it is reached, the weight of older records is halved.
+/// Number of recent records from which the average record size is estimated. At this count, the totals are halved.
 const RECORDS_LATELY: u64 = 1 << 16;
 
 /// Maximum age of an answer on a link that counts as prompt. A slower answer may hide records that the leader has.
@@ -22,10 +22,10 @@ const PROMPT: Duration = Duration::from_millis(100);
 /// After a late answer, a link counts as slow for this time: its next answer may be late as well.
 const SLOW_FOR: Duration = Duration::from_secs(5);
 
-/// Two clocks diverge by at most a second in this number of seconds.
+/// Assumed maximum drift between two clocks: one second per `DRIFT` seconds.
 const DRIFT: u32 = 2000;
 
-/// An age that grows.
+/// An age that keeps growing with the monotonic clock.
 #[derive(Debug, Clone, Copy)]
 struct Age {
     then: Duration,
@@ -43,7 +43,7 @@ fn newest(ages: [Option<Age>; 2], now: Duration) -> Option<Age> {
     ages.into_iter().flatten().min_by_key(|age| age.at(now))
 }
 
-/// Figures of a shard. They continue over sessions and over replaced copies.
+/// Measurements of a shard. They persist across sessions and replaced copies.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Gauge {
     /// Number of recent records of the log.
@@ -52,12 +52,12 @@ pub(super) struct Gauge {
     bytes: u64,
     /// Bytes of the copy that is being made.
     pub(super) copied: u64,
-    /// Maximum age of the newest state of the leader that the shard has completely. While a new copy is made, it is that
-    /// of the older one.
+    /// The shard has all writes of the leader that are older than this. While a new copy is made, this refers to the
+    /// old copy.
     age: Option<Age>,
-    /// Last sequence of the state in the leader's last answer, and the age of that state.
+    /// The last sequence that the leader's last answer reported, and the age of that report.
     answer: Option<(u64, Age)>,
-    /// Age that the leader's last complete answer had when it was applied.
+    /// Age of the leader's last answer at the time when the shard had caught up with it.
     pub(super) delay: Duration,
     /// Time of the last late answer, by the monotonic clock.
     late: Option<Duration>,
@@ -73,7 +73,7 @@ pub(super) struct Gauge {
     pub(super) is_end_final: bool,
     /// Port on which the leader serves its own clients.
     pub(super) leader_client_port: Option<u16>,
-    /// State of the leading server, if this copy follows another one.
+    /// State of the leader at the top of the chain, if this copy follows another follower.
     pub(super) upstream: Option<Upstream>,
     /// Number of ended sessions of earlier clients.
     pub(super) ended: u64,
@@ -92,8 +92,8 @@ impl Gauge {
         self.leader_client_port = client.leader_client_port.or(self.leader_client_port);
     }
 
-    /// The shard has all records of the leader's last answer, whose newest ones have the age `flushed`. A leader that is a
-    /// copy may have fallen behind, so earlier answers do not count.
+    /// Records that the shard has caught up with the leader's last answer. `flushed` is the age of the newest records.
+    /// Earlier answers are ignored, because a leader that is itself a follower may have fallen behind since.
     fn complete(&mut self, now: Duration, flushed: Option<Age>) {
         self.age = newest([self.answer.map(|(_, age)| age), flushed], now);
         self.delay = self.age.map_or(Duration::ZERO, |age| age.at(now));
@@ -109,7 +109,7 @@ impl Gauge {
     }
 }
 
-/// Figures of all shards.
+/// Measurements of all shards.
 pub(super) struct Meter {
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
@@ -142,8 +142,8 @@ impl LeaderClock {
         self.time_ms.saturating_add(millis(since + since / DRIFT))
     }
 
-    /// The clock showed `time_ms` at most `error` ago. A newer estimate replaces an older one if it is better, or if the
-    /// clock was set.
+    /// Updates the estimate: the leader's clock showed `time_ms` at most `error` ago. The older estimate is replaced if
+    /// the new one is tighter, or if the clock has jumped.
     fn update(older: Option<Self>, time_ms: u64, now: Duration, error: Duration) -> Self {
         let latest = Self { time_ms: time_ms.saturating_add(millis(error)), at: now, error };
         let is_valid = |older: &Self| (time_ms..=latest.time_ms).contains(&older.at(now));
@@ -170,7 +170,7 @@ impl Meter {
         change(self.state.lock().gauge(usize::from(shard)));
     }
 
-    /// The leader has described its state as of `since` or later.
+    /// Records a report of the leader, which describes its state at `since` or later.
     fn reported(&self, shard: u8, since: Duration, report: &LeaderReport) {
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
@@ -187,7 +187,7 @@ impl Meter {
     fn received(&self, shard: u8, (records, last): (u64, u64), bytes: u64, time_ms: u64) {
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
-        // If the records are newer than the estimate of the clock, it was set.
+        // Records newer than the estimate mean that the leader's clock has jumped forward.
         let clock = state.leader_clock.map(|clock| match clock.at(now) < time_ms {
             true => LeaderClock::update(None, time_ms, now, clock.error),
             false => clock,
@@ -210,7 +210,7 @@ impl Meter {
         }
     }
 
-    /// The leader has no more records than the shard.
+    /// Records that the leader has confirmed that the shard is up to date.
     fn confirmed(&self, shard: u8) {
         let now = self.clock.monotonic();
         self.note(shard, |gauge| {
@@ -219,7 +219,7 @@ impl Meter {
         });
     }
 
-    /// The estimated time of the server that leads, in milliseconds since 1970, and how far it may be ahead.
+    /// Returns the estimated time of the leader in milliseconds since 1970, and by how much the estimate may be ahead.
     pub(super) fn leader_time(&self) -> (u64, Duration) {
         let clock = self.state.lock().leader_clock;
         let estimate = |clock: LeaderClock| (clock.at(self.clock.monotonic()), clock.error);
@@ -257,7 +257,7 @@ impl Meter {
             let gauge = state.gauge(at);
             gauge.hear(shard);
             gauge.ended += shard.ended;
-            // If the shard was still following, the follower ends the session and not the leader.
+            // If the shard was still following, the follower ended the session itself; the link did not fail.
             gauge.is_closed_by_leader |= shard.following;
         }
     }
@@ -272,14 +272,14 @@ impl Meter {
         *gauge
     }
 
-    /// Returns the time since the leader's last answer for a shard, and the maximum age of the newest state of the leader
-    /// that the shard has completely. Each is `None` until it is known.
+    /// Returns the time since the leader's last answer for a shard, and the shard's lag in time. Each is `None` until
+    /// it is known.
     pub(super) fn ages(&self, gauge: &Gauge) -> (Option<Duration>, Option<Duration>) {
         let now = self.clock.monotonic();
         (gauge.heard.map(|heard| now.saturating_sub(heard)), gauge.age.map(|age| age.at(now)))
     }
 
-    /// Returns whether an answer was late a moment ago.
+    /// Returns whether an answer was late within the last `SLOW_FOR`.
     pub(super) fn is_slow(&self, gauge: &Gauge) -> bool {
         let now = self.clock.monotonic();
         gauge.late.is_some_and(|late| now.saturating_sub(late) < SLOW_FOR)
@@ -439,7 +439,7 @@ mod tests {
         }
     }
 
-    /// Each message takes 0.7 seconds, and has the records up to the moment in which the leader sent it.
+    /// Each message takes 0.7 seconds, and contains all records written before it was sent.
     #[test]
     fn a_link_that_was_slow_from_the_start_hides_no_lag() {
         let (meter, clock) = meter();

@@ -2,8 +2,8 @@
 //! undone.
 //!
 //! If neither a checkpoint nor a merge was committed since, the log still ends with these records, and slots and data
-//! files do not depend on them. The history of epochs is then enough to undo them: an opening ends each log where a
-//! later epoch says so. Otherwise the whole store is copied.
+//! files do not depend on them. Adding the leader's epoch to the history then undoes them, because recovery truncates
+//! each log at the cut of a later epoch. Otherwise the whole store is copied.
 
 use super::{CopyDir, Error, Result, Store, aside};
 use slotcask_format::history::{Epoch, History};
@@ -44,7 +44,7 @@ impl CopyDir {
         Ok(false)
     }
 
-    /// Saves the records after `cuts` in a separate store. Returns false if they have left the log.
+    /// Saves the records after `cuts` in a separate store. Returns false if the log no longer has them.
     pub(super) fn keep_end(&self, store: &Store, cuts: &[u64]) -> Result<bool> {
         if mutants::active("forget_aside") {
             return Ok(true);
@@ -87,7 +87,7 @@ fn hindrance(store: &Store, epoch: &Epoch) -> Option<String> {
     None
 }
 
-/// [`Error`] of a name that is none of what was kept.
+/// The [`Error`] for a name under which no records were set aside.
 pub(super) fn no_such(name: &str) -> Error {
     Error::NotAStore {
         path: name.into(),

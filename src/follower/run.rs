@@ -1,4 +1,4 @@
-//! The thread of a follower, which lets one copy after the other follow.
+//! The follower's main thread: runs the sessions of the current copy, and starts a new copy when needed.
 
 use super::meter::{Meter, Metered};
 use super::{ClientOptions, Condvar, CopyDir, Error, Mutex, ReplicationClient, Result};
@@ -105,7 +105,7 @@ impl Shared {
         }
         let turn = target.wait();
         if turn != CopyOutcome::Stop {
-            // The outcome ends the sessions, so it does not count as an error of them.
+            // The sessions end because of the outcome, so do not report their end as an error.
             self.state.lock().session = None;
             self.meter.ended(&client.status());
         }

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 impl Follower {
     /// As [`Follower::promote`], but first fetches missing records from other followers, so that each shard ends with
-    /// the last record that any of them has. Useful if writes wait for some followers but not for all: then different
-    /// followers may have the last writes of different shards.
+    /// the last record that any of them has. This is useful if writes wait for only some of the followers, because
+    /// different followers may have the last writes of different shards.
     ///
     /// `siblings` are the addresses on which other followers serve their own copies (a [`crate::Leader`] of their
-    /// store). `timeout` is the maximum time without a new record from one of them.
+    /// store). `timeout` limits the wait for each next record from a sibling.
     ///
     /// # Errors
     /// [`Error::Replication`] when a sibling does not answer, or its log no longer reaches back to the end of this
@@ -32,7 +32,7 @@ impl Follower {
     }
 }
 
-/// Lets the copy in `dir` follow a sibling until it has all its records.
+/// Makes the copy in `dir` follow a sibling until it has all the sibling's records.
 fn take_from(dir: &CopyDir, client: ClientOptions, timeout: Duration) -> Result<()> {
     let taken = dir.store().ok_or_else(nothing_here).and_then(|_| {
         let target = dir.target()?;
@@ -85,8 +85,8 @@ fn has_all(shard: &ShardStatus) -> bool {
     lacks(shard) == Some(0) || shard.following && shard.applied >= shard.leader_end
 }
 
-/// If the session ended because this copy has more records than the leader, returns the number of the leader's records
-/// that it lacks.
+/// Returns how many of the leader's records this copy lacks, if the session ended because the copy is ahead of the
+/// leader. Otherwise returns `None`.
 pub(super) fn lacks(shard: &ShardStatus) -> Option<u64> {
     let end = shard.last_end.as_ref().filter(|_| shard.stopped);
     let Some(SessionEnd::Told(error) | SessionEnd::Refused(error)) = end else { return None };

@@ -10,8 +10,8 @@ use slotcask_replication::store::{FollowerStore, StoreError};
 use slotcask_replication::wire::{ErrorCode, Upstream};
 use std::time::Duration;
 
-/// A leader that was shut down counts as stopped for this time. It may be started again where this follower does not reach
-/// it, and no failed attempt to connect excludes that.
+/// How long the last sequence of a stopped leader counts as final. The leader may restart out of this follower's reach,
+/// and failed connection attempts cannot rule that out.
 const FINAL_FOR: Duration = Duration::from_secs(10);
 
 impl Shared {
@@ -76,8 +76,8 @@ impl Shared {
         }
     }
 
-    /// Last known state of the leading server, for the followers of this copy, and the time up to which the copy has all
-    /// records of `shard`, if it is known.
+    /// Returns the data that this copy passes on to its own followers: the last known state of the leader and, if
+    /// known, the time up to which this copy has all records of `shard`.
     pub(crate) fn upstream(&self, shard: usize) -> Option<(Upstream, Option<Complete>)> {
         let state = self.state.lock();
         // While a new copy is made, followers follow the older one.
@@ -85,7 +85,7 @@ impl Shared {
         let at = store.inner.shards.get(shard)?;
         let held = at.lock().last_sequence();
         let shards = state.session.as_ref().map(|(_, client)| client.status()).unwrap_or_default();
-        // The time is read before the lag, so that the copy is not taken for newer than it is.
+        // Read the time before the lag, so that the copy never looks newer than it is.
         let (time_ms, ahead) = self.meter.leader_time();
         let status = self.shard_status(shard, shards.get(shard), Some(held));
         let upstream = Upstream {
@@ -95,7 +95,7 @@ impl Shared {
             is_end_exact: status.is_confirmed || status.is_end_final,
             is_end_final: status.is_end_final,
         };
-        // Followers compare the time with later estimates of the clock, which may be less far ahead.
+        // Add the error of the estimate: followers compare this time with later estimates, which may be more accurate.
         let lag = status.lag.map(|lag| if lag.is_zero() { lag } else { lag + ahead });
         let lag_ms = lag.and_then(|lag| u64::try_from(lag.as_micros().div_ceil(1000)).ok());
         // The sequence is read after the lag, so that it includes all records that the lag counts.
@@ -127,10 +127,10 @@ impl Shared {
         let upstream = gauge.upstream;
         let end = end.map(|end| end.max(upstream.map_or(0, |upstream| upstream.end)));
         let missing = end.unwrap_or_default().saturating_sub(applied);
-        // The leader answers at least once in this time.
+        // Maximum interval between two answers of the leader.
         let due = limits.heartbeat + limits.heartbeat / 4 + gauge.delay;
         let is_heard = connected && missing == 0 && heard.is_some_and(|heard| heard <= due);
-        // It would have answered at once if it had more records.
+        // A prompt leader would already have sent any further records.
         let is_current =
             is_heard && !self.meter.is_slow(&gauge) && age.is_some_and(|age| age <= due);
         let is_confirmed =
@@ -140,7 +140,8 @@ impl Shared {
             && (heard.is_some_and(|heard| heard <= FINAL_FOR)
                 || client.is_some_and(ShardStatus::is_to_lead));
         let is_end_final = match upstream {
-            // The follower in between must still say so, or must have ended itself.
+            // In a chain, the intermediate follower must still be connected to confirm this, or must have shut down
+            // cleanly itself.
             Some(upstream) => upstream.is_end_final && (connected || is_final),
             None => is_final,
         };

@@ -1,4 +1,4 @@
-//! Measures the copies of the whole store that followers get.
+//! Measures the progress of full copies (images) sent to followers.
 
 use crate::copy::ReplicaReader;
 use crate::store::Store;
@@ -47,7 +47,7 @@ pub(super) struct Counted {
     images: Images,
 }
 
-/// Progress of the current images. `elapsed` has their starting time.
+/// Progress of the current images. The stored `elapsed` is the start time; `list` converts it.
 #[derive(Debug, Clone)]
 pub(super) struct Images {
     clock: Arc<dyn Clock>,

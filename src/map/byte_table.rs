@@ -1,4 +1,4 @@
-//! Access of typed maps to their tables.
+//! Implements the byte-level access that typed maps need from their tables.
 
 use super::FIXED_ROW_MAX;
 use super::table::{MapTable, either};

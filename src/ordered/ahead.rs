@@ -1,11 +1,11 @@
 //! Read-ahead for scans of cask tables.
 //!
-//! Neighbouring keys have their records anywhere in the files. With one read per key, a scan would wait for the disk
+//! The records of neighbouring keys are scattered over the files. With one read per key, a scan would wait for the disk
 //! each time. A scan that needs the disk twice in a row reads a batch instead:
 //!
-//!  1. take the places of the next 16 keys from the keydir, except those with a value in memory;
-//!  2. sort the places by file and offset, and read near records together, with the gaps between them. Several threads
-//!     share the reads of a large batch. Records that are not on disk yet are copied from the log's memory;
+//!  1. take the locations of the next 16 keys from the keydir, except those with a value in memory;
+//!  2. sort the locations by file and offset, and read near records together, with the gaps between them. Several
+//!     threads share the reads of a large batch. Records that are not on disk yet are copied from the log's memory;
 //!  3. use each record when the scan arrives at its key, if the keydir still points to it. Its checksum, table, key and
 //!     sequence are verified then, as a get does.
 //!
@@ -26,19 +26,19 @@ use slotcask_shard::{RecordReader, Result};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Keys of the first batch, and of the largest.
+/// Number of keys in the first batch, and maximum number in any batch.
 const KEYS_FIRST: usize = 16;
 const KEYS_MAX: usize = 65_536;
-/// A batch ends when its records have this many bytes together.
+/// Maximum total size of the records in a batch, in bytes.
 const BYTES_MAX: usize = 16 << 20;
 /// Larger records are read one by one.
 const RECORD_MAX: usize = 256 << 10;
 /// Bytes of the longest read.
 const RUN_MAX: usize = NEAR_MAX + RECORD_MAX + 2 * BLOCK_SIZE;
-/// Threads that read a batch, and the fewest reads for each of them.
+/// Maximum number of threads that read a batch, and minimum number of reads per thread.
 const THREADS_MAX: usize = 8;
 const READS_MIN: usize = 8;
-/// So many values within a batch may have to be read one by one before another batch takes its place.
+/// Number of misses after which a batch is replaced, even if the scan has not reached its end.
 const MISSED_MAX: usize = 16;
 /// Keydir entries and records are prefetched this many keys ahead.
 const PREFETCHED: usize = 6;
@@ -46,7 +46,7 @@ const PREFETCHED: usize = 6;
 /// The read-ahead of one scan.
 #[derive(Debug, Default)]
 pub struct Ahead {
-    /// One more than the number, in the scan, of the last key whose value was found nowhere in memory.
+    /// One plus the scan index of the last key whose value was not in memory. Detects two misses in a row.
     missed: usize,
     batch: Option<Box<Batch>>,
 }
@@ -54,23 +54,23 @@ pub struct Ahead {
 /// Records that were read together.
 #[derive(Debug, Default)]
 struct Batch {
-    /// Keys that were asked for.
+    /// Number of keys that the batch was meant to cover.
     keys: usize,
-    /// The last of them; none if the scan ends within the batch.
+    /// The last covered key; `None` if the scan ends within the batch.
     last: Option<Vec<u8>>,
-    /// Records that the scan has not come to, by the hash of their key.
+    /// Records that the scan has not reached yet, by key hash.
     rows: HashMap<u64, Row, ByHash>,
-    /// Records that there were at first, and those that the scan has used.
+    /// Number of records read, and number of those that the scan has used.
     count: usize,
     used: usize,
-    /// Its values may evict others from pages.
+    /// Caching these values may evict other values from the table's pages.
     evicts: bool,
-    /// Values that the scan found neither here nor in the cache.
+    /// Number of values that the scan found neither in this batch nor in the cache.
     missed: usize,
     bytes: Vec<u8>,
 }
 
-/// Place of a record on disk, and where its bytes begin in the batch.
+/// Location of a record on disk, and its offset in the batch's buffer.
 #[derive(Debug, Clone, Copy)]
 struct Row {
     at: Location,
@@ -91,14 +91,14 @@ struct Wanted {
     is_past: bool,
 }
 
-/// Records that are read together, and the room for them in the batch.
+/// Records that are fetched by one read, and their part of the batch's buffer.
 struct Run<'a> {
     wanted: &'a [Wanted],
     room: &'a mut [u8],
 }
 
 impl Ahead {
-    /// Copies the value of the key that the scan stands at; false when there is none.
+    /// Copies the value of the scan's current key. Returns false if there is no value.
     pub(super) fn copy_value(
         &mut self,
         table: &CaskTable,
@@ -122,8 +122,8 @@ impl Ahead {
         }
     }
 
-    /// The record at `at`, to which the keydir points for the key that the scan stands at. None if it is to be read by itself. Reads the next batch when it
-    /// is due.
+    /// Returns the record of the scan's current key, which the keydir locates at `at`. Reads the next batch if one is
+    /// due. Returns `None` if the caller must read the record itself.
     pub(super) fn record(
         &mut self,
         table: &CaskTable,
@@ -141,8 +141,8 @@ impl Ahead {
         batch.take(table, route, at)
     }
 
-    /// As [`Ahead::record`], for the record that a snapshot sees. That one never changes, so it needs no comparison with the
-    /// keydir. For a key that was added since, returns a newer record.
+    /// As [`Ahead::record`], for the record that a snapshot sees. That record never changes, so it is not compared with
+    /// the keydir. For a key that was added since, returns a newer record.
     pub(super) fn record_at(
         &mut self,
         table: &CaskTable,
@@ -160,7 +160,7 @@ impl Ahead {
         batch.take_any(table, route)
     }
 
-    /// Number of keys of the next batch, if one is due for the value that was found nowhere.
+    /// Counts a miss. If a new batch is due, returns its number of keys.
     fn keys_due(&mut self, scan: &Cursor) -> Option<usize> {
         let number = scan.number();
         let is_second = number > 0 && self.missed == number;
@@ -180,7 +180,7 @@ impl Ahead {
 }
 
 impl Batch {
-    /// Reads the records of the next keys of a scan, but for those that are cached.
+    /// Reads the records of the next keys of a scan, except cached ones.
     fn read(table: &CaskTable, scan: &Cursor, keys: usize, snapshot: Option<&Snapshot>) -> Self {
         let mut batch = Self { keys, evicts: scan.is_short(), ..Self::default() };
         let mut held = HeldFiles::new();
@@ -199,7 +199,7 @@ impl Batch {
         batch
     }
 
-    /// Lists the records that stand on disk, and copies those that are not there yet.
+    /// Lists the records to read from disk, and copies unflushed records from memory.
     fn find(
         &mut self,
         table: &CaskTable,
@@ -271,7 +271,7 @@ impl Batch {
         }
     }
 
-    /// Takes out the record of a key, if the keydir still points to it.
+    /// Removes and returns the record of a key, if the keydir still points to it.
     fn take(&mut self, table: &CaskTable, route: CaskRoute, at: Location) -> Option<CachedRecord> {
         let row = self.rows.remove(&route.hash.stored)?;
         if row.at != at && !mutants::active("ahead_trusts_old_place") {
@@ -282,7 +282,7 @@ impl Batch {
         Some(record)
     }
 
-    /// Takes out the record of a key, also if it was replaced.
+    /// Removes and returns the record of a key, even if it has been replaced.
     fn take_any(&mut self, table: &CaskTable, route: CaskRoute) -> Option<CachedRecord> {
         let row = self.rows.remove(&route.hash.stored)?;
         let record = self.decode(table, route, row)?;
@@ -292,7 +292,7 @@ impl Batch {
         Some(record)
     }
 
-    /// The record in a row, if it is one of the key.
+    /// Decodes a buffered record. Returns `None` if it is invalid or belongs to another key.
     fn decode(&mut self, table: &CaskTable, route: CaskRoute, row: Row) -> Option<CachedRecord> {
         let reader = &table.store.shelves[route.shard];
         let bytes = &self.bytes[row.start..row.start + row.at.size_max()];
@@ -307,7 +307,7 @@ impl Batch {
     }
 }
 
-/// Groups sorted records that stand near each other.
+/// Groups records, sorted by location, into runs that one read can fetch.
 fn runs_of<'a>(mut wanted: &'a [Wanted], mut room: &'a mut [u8]) -> Vec<Run<'a>> {
     let mut runs = Vec::new();
     while let Some(first) = wanted.first() {
@@ -339,14 +339,14 @@ fn read_all(table: &CaskTable, mut runs: Vec<Run<'_>>, held: &HeldFiles) {
     side_by_side(parts, |runs: &mut [Run<'_>]| {
         let mut buf = AlignedBuf::with_capacity(RUN_MAX);
         for run in runs {
-            // A get reads again what could not be read, and reports the error.
+            // Ignore errors: the scan falls back to a get, which reports them.
             let _ = run.read(&table.store.shelves, held, &mut buf);
         }
     });
 }
 
 impl Run<'_> {
-    /// Copies the records to their room; none if the disk does not give them.
+    /// Reads the records into their part of the buffer. Returns `None` if the read fails.
     fn read(
         &mut self,
         readers: &[Arc<RecordReader>],
@@ -361,7 +361,7 @@ impl Run<'_> {
         };
         let block = BLOCK_SIZE as u64;
         let start = first.at.offset() / block * block;
-        // Sizes in places are rounded up, which can reach beyond the end of the file.
+        // Locations store rounded-up sizes, so the end may lie beyond the end of the file.
         let end = (last.at.offset() + last.at.size_max() as u64).next_multiple_of(block);
         let end = end.min(file.size().ok()? / block * block);
         buf.set_len(usize::try_from(end.checked_sub(start)?).ok()?);

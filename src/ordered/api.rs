@@ -1,4 +1,4 @@
-//! What ordered tables have beside what all tables have; the same for both kinds.
+//! Methods of ordered tables, shared by fixed tables and cask tables.
 
 use crate::cask::CaskTable;
 use crate::options::WriteOptions;
@@ -12,7 +12,7 @@ use std::ops::RangeBounds;
 macro_rules! ordered {
     ($table:ty, $table_ref:path) => {
         impl $table {
-            /// All pairs, by their keys. Only ordered tables have it and what follows.
+            /// Returns all pairs, sorted by key. This and the following methods require an ordered table.
             ///
             /// # Errors
             /// [`crate::Error::NotOrdered`], [`crate::Error::TableDropped`], [`crate::Error::Closed`].
@@ -20,8 +20,8 @@ macro_rules! ordered {
                 self.prefix([])
             }
 
-            /// The pairs whose keys lie within `bounds`, by their keys. The bounds of a fixed table may have any length. A
-            /// range that ends before it begins has no keys.
+            /// Returns the pairs whose keys lie within `bounds`, sorted by key. The bounds may have any length, even
+            /// for a fixed table. A range that ends before it begins is empty.
             ///
             /// # Errors
             /// As `scan`.
@@ -32,7 +32,7 @@ macro_rules! ordered {
                 Range::new(self, bounds)
             }
 
-            /// The pairs whose keys begin with `prefix`, by their keys.
+            /// Returns the pairs whose keys begin with `prefix`, sorted by key.
             ///
             /// # Errors
             /// As `scan`.
@@ -40,7 +40,7 @@ macro_rules! ordered {
                 Range::of_prefix(self, prefix.as_ref())
             }
 
-            /// The pair with the lowest key.
+            /// Returns the pair with the lowest key.
             ///
             /// # Errors
             /// As `scan`, and as `get`.
@@ -48,7 +48,7 @@ macro_rules! ordered {
                 self.scan()?.expect(1).next().transpose()
             }
 
-            /// The pair with the highest key.
+            /// Returns the pair with the highest key.
             ///
             /// # Errors
             /// As `scan`, and as `get`.
@@ -56,7 +56,7 @@ macro_rules! ordered {
                 self.scan()?.descending().expect(1).next().transpose()
             }
 
-            /// Removes the pair with the lowest key, and gives it. Of all who do so at the same time each gets another one.
+            /// Removes and returns the pair with the lowest key. Concurrent callers get different pairs.
             ///
             /// # Errors
             /// As `scan`, and as `delete`.
@@ -73,7 +73,7 @@ macro_rules! ordered {
                 remove::pop(self, self.scan()?, options, remove::pair)
             }
 
-            /// Removes the pair with the highest key, and gives it; otherwise as `pop_first`.
+            /// Removes and returns the pair with the highest key; otherwise as `pop_first`.
             ///
             /// # Errors
             /// As `pop_first`.
@@ -90,12 +90,14 @@ macro_rules! ordered {
                 remove::pop(self, self.scan()?.descending(), options, remove::pair)
             }
 
-            /// Removes the pairs within `bounds` for which `keep` answers false, and gives their number. They go in groups, so that readers
-            /// and a crash may find some of them gone and others there. A pair that somebody changes meanwhile is looked at again: `keep` sees the
-            /// new value, and only a pair that it has seen as it is goes.
+            /// Removes the pairs within `bounds` for which `keep` returns false, and returns their number.
+            ///
+            /// The removal is not atomic: pairs are removed in groups, so a concurrent read or a crash may see only
+            /// some of them removed. If another writer changes a pair meanwhile, `keep` is called again with the new
+            /// value. A value that `keep` has not seen is never removed.
             ///
             /// # Errors
-            /// As `scan`, and as `delete`. What was removed before stays removed.
+            /// As `scan`, and as `delete`. Pairs removed before the error stay removed.
             pub fn retain<K: AsRef<[u8]>>(
                 &self,
                 bounds: impl RangeBounds<K>,
@@ -117,9 +119,11 @@ macro_rules! ordered {
                 remove::retain(self, self.range(bounds)?, options, keep)
             }
 
-            /// Takes the pairs within `bounds` out for which `take` answers true, by their keys. They are removed as the iterator goes on, some
-            /// hundred at a time, and given when that is as durable as the options ask: whoever drops it early may lose the rest of a group. Otherwise
-            /// as `retain`.
+            /// Returns an iterator that removes and yields the pairs within `bounds` for which `take` returns true,
+            /// sorted by key. Otherwise as `retain`.
+            ///
+            /// The iterator removes a few hundred pairs at a time, and yields them once the removal has the requested
+            /// durability. Dropping the iterator early loses the pairs that were removed but not yet yielded.
             ///
             /// # Errors
             /// As `retain`.
@@ -137,15 +141,17 @@ macro_rules! ordered {
                 remove::extract_if(self, self.range(bounds)?, options, take)
             }
 
-            /// Removes all keys within `bounds`: on each shard by one record of the log, so that after a crash all of them are gone
-            /// from the shard or none is. Gives the number of keys removed, without those whose value had vanished. Holds the lock of a shard in proportion to the keys that it removes there. After an error the range
-            /// may be gone from some shards.
+            /// Removes all keys within `bounds`, and returns their number, not counting expired ones.
+            ///
+            /// The removal is atomic per shard, also across a crash: each shard logs it as one record. After an error,
+            /// the range may be gone from only some shards. Each shard is locked for a time proportional to the number
+            /// of its removed keys.
             ///
             /// # Errors
-            /// As `delete`; [`crate::Error::NotOrdered`]; [`crate::Error::RangeTooLarge`] when a shard has more keys of the range than
-            /// a record can name (1.6 million in a cask table, 4 million in a fixed one, fewer where segments of the log are small), or keys of a
-            /// gibibyte together;
-            /// [`crate::Error::KeyTooLong`] when a bound is longer than any key can be.
+            /// As `delete`; [`crate::Error::NotOrdered`]; [`crate::Error::RangeTooLarge`] when a shard has more keys in
+            /// the range than one log record can list (1.6 million in a cask table, 4 million in a fixed one, fewer
+            /// with small log segments), or more than 1 GiB of such keys; [`crate::Error::KeyTooLong`] when a bound is
+            /// longer than any key can be.
             pub fn delete_range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<u64> {
                 self.delete_range_with(bounds, &WriteOptions::default())
             }

@@ -1,11 +1,11 @@
-//! Range deletes: one record a shard, which names the keys that it removed.
+//! Range deletes. Each shard logs one record, which lists the removed keys.
 
 use crate::options::WriteOptions;
 use crate::ordered::tables::OrderedTable;
 use crate::write::WriteTable;
 use slotcask_shard::{KeyRange, Result, TableRef, WaitPolicy};
 
-/// Removes a range from all shards of a table; gives the number of keys whose values had not expired.
+/// Removes a range from all shards of a table. Returns the number of keys whose values had not expired.
 pub(crate) fn delete_range<T: OrderedTable + WriteTable>(
     table: &T,
     shared: TableRef<'_>,

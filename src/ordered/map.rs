@@ -1,4 +1,4 @@
-//! Ranges of typed maps.
+//! Ranges of a `FixedMap`.
 
 use crate::fixed_map::{FixedKey, FixedMap, FixedValue};
 use crate::ordered::range::Range;
@@ -8,7 +8,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
 
-/// The pairs of a range of a typed map; see [`Range`].
+/// Iterator over a range of a [`FixedMap`]; see [`Range`].
 pub struct MapRange<K, V> {
     range: Range<Table>,
     types: PhantomData<fn() -> (K, V)>,
@@ -21,8 +21,9 @@ impl<K, V> fmt::Debug for MapRange<K, V> {
 }
 
 impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
-    /// The pairs whose keys lie within `bounds`, in the order of the bytes of the keys: of integers that is their own only if they are
-    /// big endian (`zerocopy::big_endian`). Only ordered tables have it: see [`crate::TableOptions::ordered`].
+    /// Returns the pairs whose keys lie within `bounds`, sorted by the bytes of the keys. Integers sort by value only
+    /// if they are big endian (`zerocopy::big_endian`). Requires an ordered table; see
+    /// [`crate::TableOptions::ordered`].
     ///
     /// # Errors
     /// [`crate::Error::NotOrdered`], [`crate::Error::TableDropped`], [`crate::Error::Closed`].
@@ -32,7 +33,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
         Ok(MapRange { range: self.table().range(bounds)?, types: PhantomData })
     }
 
-    /// The pair with the lowest key.
+    /// Returns the pair with the lowest key.
     ///
     /// # Errors
     /// As [`FixedMap::range`].
@@ -40,7 +41,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
         self.range(..)?.next().transpose()
     }
 
-    /// The pair with the highest key.
+    /// Returns the pair with the highest key.
     ///
     /// # Errors
     /// As [`FixedMap::range`].
@@ -59,14 +60,14 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
 }
 
 impl<K: FixedKey, V: FixedValue> MapRange<K, V> {
-    /// From the other end: the highest key first.
+    /// Reverses the order: the highest key comes first.
     #[must_use]
     pub fn descending(mut self) -> Self {
         self.range = self.range.descending();
         self
     }
 
-    /// Behind `key`, in the direction of the scan; so say the direction first. The key need not be there.
+    /// Starts after `key` in the direction of the scan, so call `descending` first. The key need not exist.
     #[must_use]
     pub fn after(mut self, key: &K) -> Self {
         self.range = self.range.after(key.as_bytes());

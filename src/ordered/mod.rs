@@ -1,4 +1,4 @@
-//! Ordered tables: ranges, pages of them, range deletes.
+//! Ordered tables: range scans, pagination and range deletes.
 
 mod ahead;
 mod api;

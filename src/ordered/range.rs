@@ -13,10 +13,11 @@ const AHEAD: usize = 8;
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// The pairs of an ordered table whose keys lie in a range, in the order of the bytes of the keys.
+/// Iterator over a key range of an ordered table, sorted by the bytes of the keys.
 ///
-/// Weakly consistent: each pair was there at some moment of the scan; what is put or deleted meanwhile may or may not show; no key
-/// comes twice. No lock is held between two calls. Values that have vanished do not show.
+/// The scan is weakly consistent: each returned pair existed at some moment of the scan, and concurrent puts and
+/// deletes may or may not be seen. No key is returned twice, and expired values are skipped. No lock is held between
+/// two calls.
 #[derive(Debug)]
 pub struct Range<T: OrderedTable> {
     table: T,
@@ -27,7 +28,7 @@ pub struct Range<T: OrderedTable> {
     pub(crate) ended: ErrorFuse,
 }
 
-/// A pair, and what was made of its key before its value was read.
+/// A pair with its shard. `before` was computed from the key before the value was read.
 pub(super) struct Seen<'a, S> {
     pub shard: usize,
     pub before: S,
@@ -35,19 +36,19 @@ pub(super) struct Seen<'a, S> {
     pub value: &'a [u8],
 }
 
-/// The keys of a range, without reading values; see [`Range::keys`].
+/// Iterator over the keys of a range, which reads no values; see [`Range::keys`].
 #[derive(Debug)]
 pub struct Keys<T: OrderedTable> {
     range: Range<T>,
 }
 
-/// Some pairs of a range, and where to go on; see [`Range::page`].
+/// One page of a range, and the cursor for the next page; see [`Range::page`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
     /// The pairs, in the order of the scan.
     pub pairs: Vec<Pair>,
-    /// Where the next page begins, for [`Range::after`]: the last key of this one. `None` when the range has no more;
-    /// a page with as many pairs as were asked for may be the last all the same.
+    /// The last key of this page: pass it to [`Range::after`] to get the next page. `None` if the range has ended. A
+    /// full page always has a key here, even if the next page turns out to be empty.
     pub next: Option<Vec<u8>>,
 }
 
@@ -66,35 +67,36 @@ impl<T: OrderedTable> Range<T> {
         Self::new::<Vec<u8>>(table, (Bound::Included(prefix.to_vec()), end))
     }
 
-    /// From the other end: the highest key first.
+    /// Reverses the order: the highest key comes first.
     #[must_use]
     pub fn descending(mut self) -> Self {
         self.cursor.turn();
         self
     }
 
-    /// Behind `key`, in the direction of the scan; so say the direction first. The key need not be there.
+    /// Starts after `key` in the direction of the scan, so call `descending` first. The key need not exist.
     #[must_use]
     pub fn after(mut self, key: impl AsRef<[u8]>) -> Self {
         self.cursor.skip_to(key.as_ref());
         self
     }
 
-    /// Says that so many pairs will do, most likely; fewer than a short scan has.
+    /// Hints that only `count` pairs will be read. For counts below the size of a short scan.
     pub(super) fn expect(mut self, count: usize) -> Self {
         self.cursor.expect(count);
         self
     }
 
-    /// The keys only. Of fixed tables no slot is read, unless they have room for deadlines; of cask tables no record is read.
+    /// Returns only the keys. A cask table then reads no records, and a fixed table reads no slots unless it stores
+    /// expiry times.
     #[must_use]
     pub fn keys(mut self) -> Keys<T> {
         self.cursor.copy_values(false);
         Keys { range: self }
     }
 
-    /// The next `limit` pairs, and where the page behind them begins: a position that writes do not disturb, and that outlives
-    /// the store's handle.
+    /// Returns the next `limit` pairs, and the cursor for the next page. The cursor is a key, so it stays valid across
+    /// writes and restarts.
     ///
     /// # Errors
     /// As [`crate::Table::get`] and [`crate::CaskTable::get`].
@@ -110,7 +112,7 @@ impl<T: OrderedTable> Range<T> {
         Ok(Page { pairs, next })
     }
 
-    /// The next pair, lent: no allocation for each.
+    /// Returns the next pair by reference, without allocation.
     ///
     /// # Errors
     /// As [`crate::Table::get`] and [`crate::CaskTable::get`].
@@ -119,7 +121,7 @@ impl<T: OrderedTable> Range<T> {
         Ok(self.next_after(|_, _| ())?.map(|seen| (seen.key, seen.value)))
     }
 
-    /// The next pair, with its shard and with what `before` makes of the key before its value is read.
+    /// Returns the next pair with its shard. Calls `before` for the key before the value is read.
     #[inline]
     pub(super) fn next_after<S>(
         &mut self,
@@ -139,7 +141,7 @@ impl<T: OrderedTable> Range<T> {
             let hit = self.cursor.hit();
             return Ok(Some(Seen { shard: hit.shard, before, key: hit.key, value }));
         }
-        // An ended snapshot returns no keys: report it.
+        // The cursor also runs dry when its snapshot has ended. Report that as an error.
         self.table.check_readable()?;
         Ok(None)
     }
@@ -171,7 +173,7 @@ impl<T: OrderedTable> Keys<T> {
         }
     }
 
-    /// The next key, lent: no allocation for each.
+    /// Returns the next key by reference, without allocation.
     ///
     /// # Errors
     /// As [`Range::next_ref`].
@@ -184,7 +186,7 @@ impl<T: OrderedTable> Keys<T> {
                 return Ok(Some(cursor.key()));
             }
         }
-        // An ended snapshot returns no keys: report it.
+        // The cursor also runs dry when its snapshot has ended. Report that as an error.
         table.check_readable()?;
         Ok(None)
     }

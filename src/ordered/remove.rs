@@ -1,7 +1,8 @@
-//! Removing pairs that a program chooses by looking at them: from the ends, or out of a range.
+//! Removals that depend on the pairs read: `pop`, `retain` and `extract_if`.
 //!
-//! What was read is removed only if it is still what stands there; otherwise the program is asked again. So nothing is lost that somebody writes
-//! meanwhile, and of all who remove at the same time only one gets a pair. A value that a merge has moved is the same value: the program is asked once.
+//! A pair is removed only if its value has not changed since it was read; otherwise the caller's closure runs again. So
+//! no concurrent write is lost, and each pair goes to only one of several concurrent removers. A value that a merge has
+//! moved counts as unchanged.
 
 use crate::cask::CaskTable;
 use crate::conditional;
@@ -20,17 +21,17 @@ use std::ops::Bound;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Pairs that are removed under one holding of a shard's lock.
+/// Maximum number of pairs removed per acquisition of the shard lock.
 const GROUP: usize = 256;
-/// Keys that a pop looks at: the first, and that of the next pop, which finds its memory in the processor's cache.
+/// Number of keys that a pop reads: the first one, and the next one to prefetch its memory for the following pop.
 const POPPED: usize = 2;
-/// Bytes of keys and values that a group holds before it is removed early.
+/// Size in bytes of keys and values at which a group is removed before it is full.
 const GROUP_BYTES: usize = 4 << 20;
 
-/// A table of which many pairs can be removed at once.
+/// A table that supports removing many pairs at once.
 pub(crate) trait RemoveMany: OrderedTable + WriteTable {
-    /// The stamp of the key that a scan stands at, taken before its value is read. It tells later whether the value still is the one
-    /// that was read. `None` when there is no value.
+    /// Returns the stamp of the scan's current key, or `None` if it has no value. Take the stamp before reading the
+    /// value; comparing it later shows whether the value has changed.
     fn stamp(&self, scan: &Cursor) -> Option<Stamp>;
 }
 
@@ -39,7 +40,7 @@ pub(crate) trait RemoveMany: OrderedTable + WriteTable {
 pub(crate) enum Stamp {
     /// For a value in a slot or a page.
     Sequence(u64),
-    /// For other values. No place ever holds another record.
+    /// For other values. A location is never reused for another record.
     Place(Location),
 }
 
@@ -62,7 +63,7 @@ impl RemoveMany for Table {
     }
 }
 
-/// Removes a key under the lock of its shard if its stamp still holds; gives the sequence.
+/// Removes a key under the shard lock if its stamp is unchanged. Returns the sequence of the delete.
 fn remove_stamped(
     table: &impl WriteTable,
     guard: &mut ShardGuard<'_>,
@@ -89,7 +90,7 @@ fn remove_stamped(
     guard.write(row, &Change::remove(key, RecordKind::Delete)).map(Some)
 }
 
-/// Removes the first pair of a range, and returns the result of `read` for it. A pair that `read` refuses stays.
+/// Removes the first pair of a range, and returns the result of `read` for it. If `read` fails, the pair stays.
 pub(crate) fn pop<T: RemoveMany, A>(
     table: &T,
     range: Range<T>,
@@ -102,7 +103,7 @@ pub(crate) fn pop<T: RemoveMany, A>(
     while let Some(key) = keys.next_ref()?.map(<[u8]>::to_vec) {
         keys.prepare_next();
         let taken = conditional::take(table, &key, deadline, |value| read(&key, value))?;
-        // If another caller has taken the key, the next one is the first.
+        // If another caller has taken the key, try the next one.
         if taken.answer.is_some() {
             return taken.finish(store, options, deadline);
         }
@@ -119,7 +120,7 @@ pub(crate) fn pair(key: &[u8], value: &[u8]) -> Result<Pair> {
 struct Staged {
     shard: usize,
     stamp: Option<Stamp>,
-    /// Hash of the value that the program saw.
+    /// Hash of the value that the closure saw.
     value_hash: u64,
     pair: Pair,
     state: State,
@@ -129,21 +130,21 @@ struct Staged {
 enum State {
     Staged,
     Removed,
-    /// Another value stands there by now, or none.
+    /// The value was replaced or deleted since it was read.
     Changed,
 }
 
-/// Goes through a range, and removes the pairs for which a closure answers true.
+/// Scans a range, and removes the pairs for which a closure returns true.
 struct Removal<T: RemoveMany, F> {
     table: T,
     range: Range<T>,
     take: F,
     options: WriteOptions,
     hash_seed: u64,
-    /// Values are kept until somebody has them.
+    /// Keep the removed values, to return them to the caller.
     gives_values: bool,
     staged: Vec<Staged>,
-    /// The last removal of each shard that nobody has waited for.
+    /// Sequence of the last removal whose durability has not been awaited yet, by shard.
     accepted: BTreeMap<usize, u64>,
 }
 
@@ -157,7 +158,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
         Ok(Self { table, range, take, options, hash_seed, gives_values: false, staged, accepted })
     }
 
-    /// Removes the next group; false when the range has no more.
+    /// Removes the next group. Returns false at the end of the range.
     fn next_group(&mut self) -> Result<bool> {
         self.staged.clear();
         let (mut bytes, mut has_more) = (0, true);
@@ -209,7 +210,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
         Ok(())
     }
 
-    /// Asks again about a key whose value changed after it was read.
+    /// Calls the closure again for a key whose value changed after it was read.
     fn remove_changed(&mut self, at: usize, deadline: Option<Duration>) -> Result<()> {
         loop {
             let key = self.staged[at].pair.0.clone();
@@ -232,7 +233,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
         }
     }
 
-    /// Waits for what was removed, if the options ask for that.
+    /// Waits until the removals are durable, if the options ask for that.
     fn finish(&mut self) -> Result<()> {
         let store = self.table.store();
         let deadline = store.deadline(&self.options);
@@ -242,7 +243,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
     }
 }
 
-/// Removes the pairs of a range for which `keep` answers false; gives their number.
+/// Removes the pairs of a range for which `keep` returns false, and returns their number.
 pub(crate) fn retain<T: RemoveMany>(
     table: &T,
     range: Range<T>,
@@ -263,7 +264,7 @@ pub(crate) fn retain<T: RemoveMany>(
     Ok(removed)
 }
 
-/// Takes the pairs out of a range for which `take` answers true. They are removed as the iterator goes on, a group at a time.
+/// Returns an iterator that removes and yields the pairs for which `take` returns true, one group at a time.
 pub(crate) fn extract_if<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool>(
     table: &T,
     range: Range<T>,

@@ -1,4 +1,4 @@
-//! What scans ask of the two kinds of tables.
+//! The interface between range scans and the two kinds of tables.
 
 use crate::cask::{CaskRoute, CaskTable};
 use crate::ordered::ahead::Ahead;
@@ -10,14 +10,14 @@ use slotcask_format::mutants;
 use slotcask_shard::scan::{Copied, Cursor, Hit, Source};
 use slotcask_shard::{Error, Result};
 
-/// The value of the key that a scan stands at.
+/// Result of fetching the value of a scan's current key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fetched {
     /// The key has no value any more.
     Nothing,
-    /// It is in the caller's buffer.
+    /// The value is in the caller's buffer.
     Copied,
-    /// The cursor has copied it along with the key.
+    /// The cursor copied the value along with the key.
     InCursor,
 }
 
@@ -31,26 +31,26 @@ mod sealed {
     use super::{Ahead, Cursor, Fetched, Hit, Result, Source};
 
     pub trait Sealed: Clone {
-        /// Values lie beside their keys.
+        /// Whether values are stored in the tree's pages, beside their keys.
         const HAS_PAGES: bool;
-        /// The orders of the shards that have keys of the table.
+        /// Returns the sorted key index of each shard that holds a part of the table.
         fn sources(&self) -> Result<Vec<(usize, Source)>>;
         fn check_readable(&self) -> Result<()>;
         /// Prefetches the slot or the keydir entry of a key.
         fn prefetch_hit(&self, hit: Hit<'_>);
-        /// Finds the value of the key that a scan stands at. Values of the next keys may be read along.
+        /// Fetches the value of the scan's current key. May read ahead the values of the next keys.
         fn fetch(&self, scan: &Cursor, ahead: &mut Ahead, value: &mut Vec<u8>) -> Result<Fetched>;
-        /// Finds out whether the key that a scan stands at has a value.
+        /// Returns whether the scan's current key has a value.
         fn is_there(&self, scan: &Cursor) -> Result<bool>;
     }
 }
 
-/// The orders of the shards that have keys of a table.
+/// Returns the sorted key index of each shard that holds a part of the table.
 pub(crate) fn sources(table: &impl OrderedTable) -> Result<Vec<(usize, Source)>> {
     table.sources()
 }
 
-/// A table that may know the order of its keys: [`Table`] or [`CaskTable`], or a [`TableView`] of either.
+/// A table that supports ranges if it was created as ordered: [`Table`], [`CaskTable`], or a [`TableView`] of either.
 pub trait OrderedTable: sealed::Sealed {}
 
 impl OrderedTable for Table {}
@@ -91,7 +91,8 @@ impl sealed::Sealed for Table {
         if let Some(meta) = hit.slot.and_then(|slot| reader.get_in(slot, hit.key, value)) {
             return Ok(Fetched::Copied.when(!self.is_over(&meta)));
         }
-        // The key was deleted since it was copied, and may have come back in another slot; or it is being written.
+        // The key is being written, or was deleted since the cursor copied it and may be back in another slot. Look it
+        // up again.
         let route = self.route(hit.key);
         let again = reader.get(route.hash, hit.key, value);
         Ok(Fetched::Copied.when(again.is_some_and(|(_, meta)| !self.is_over(&meta))))
@@ -246,8 +247,9 @@ impl sealed::Sealed for TableView<CaskTable> {
 }
 
 impl TableView<CaskTable> {
-    /// Returns whether the row that a scan has copied was live, if the snapshot sees that row. A row that was current
-    /// after the snapshot, and written before it, was current in between.
+    /// Returns whether the row that the scan copied is live at the snapshot, or `None` if the snapshot does not see
+    /// that row. A row that was written before the snapshot, and was still current after it, was also current at the
+    /// snapshot.
     #[inline]
     fn sees_copy(&self, scan: &Cursor) -> Option<bool> {
         let Copied { row, moment } = scan.copied();

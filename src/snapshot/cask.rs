@@ -37,8 +37,7 @@ impl TableView<CaskTable> {
         self.copy_with(route, key, value, || None)
     }
 
-    /// As `copy_to`. If the cache does not have the record, `ahead` is asked for the one that the snapshot sees before the disk
-    /// is read.
+    /// As `copy_to`. On a cache miss, tries to get the record from `ahead` before reading the disk.
     pub(crate) fn copy_with(
         &self,
         route: CaskRoute,
@@ -89,7 +88,7 @@ impl TableView<CaskTable> {
             if self.snapshot.sees(route.shard, record.sequence()) {
                 return Ok(copy(record.image()));
             }
-            // The current record is no older than this one, so it need not be read.
+            // This record is newer than the snapshot, so the current record is too, and need not be read.
             is_replaced = true;
         }
         if !is_replaced

@@ -1,10 +1,10 @@
-//! Iterates over all pairs of an ordered table as they were at the beginning.
+//! Iterates over all pairs of an ordered table as they were when the iteration began.
 
 use crate::ordered::{OrderedTable, Pair, Range};
 use crate::snapshot::{Snapshot, TableView};
 use slotcask_shard::{Error, Result};
 
-/// The iterator. If its snapshot ends, it continues with the current pairs.
+/// Iterator over a whole ordered table. If its snapshot ends, it continues with the current pairs.
 #[derive(Debug)]
 pub struct Whole<T>
 where

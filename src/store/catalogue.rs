@@ -1,4 +1,4 @@
-//! The catalogue: the tables of a store, and the logged changes of the list.
+//! The catalogue: the list of a store's tables, and the logging of changes to it.
 //!
 //! Every shard logs each change, under the same number. A change is acknowledged once it is durable on all shards. If
 //! an opening finds it on some shards only, it completes the change before the store is used.
@@ -19,7 +19,7 @@ use slotcask_shard::{
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Last ids of the catalogue.
+/// The last table id and change number that the catalogue has assigned.
 #[derive(Debug, Default)]
 pub(crate) struct Catalogue {
     pub table_last: u32,
@@ -32,7 +32,7 @@ impl StoreInner {
     /// Lists all tables by name.
     pub(crate) fn table_infos(&self) -> Vec<TableInfo> {
         let names = self.names.read().clone();
-        // On a copy of the names, because measuring the memory of a table takes other locks.
+        // Work on a clone of the names, because measuring the memory of a table takes other locks.
         let seen = names.values().filter(|shared| !is_reserved(&shared.schema.name));
         seen.map(NamedTable::info).collect()
     }
@@ -69,9 +69,9 @@ impl StoreInner {
         self.create_with(schema, true, &mut |_| {})
     }
 
-    /// As [`StoreInner::create`], for calls that open a table or create it. In a store with one shard, the table becomes
-    /// durable with the next flush, so no later than its first row. `logged` gets the id of the table before the wait, and
-    /// what it writes becomes durable together with the table.
+    /// As [`StoreInner::create`], for calls that open a table or create it. In a store with one shard, the table
+    /// becomes durable with the next flush, so no later than its first row. `logged` is called with the table's id
+    /// before any wait, so its writes become durable together with the table.
     pub(crate) fn create_soon(
         &self,
         schema: TableSchema,
@@ -111,7 +111,7 @@ impl StoreInner {
         Ok(table)
     }
 
-    /// The caller holds the lock of the catalogue.
+    /// Checks that a table with this schema can be created. The caller holds the catalogue lock.
     fn check_new(&self, schema: &TableSchema) -> Result<()> {
         let name = &schema.name;
         if self.names.read().contains_key(name) {
@@ -207,8 +207,9 @@ impl StoreInner {
         self.change_with(catalogue, ddl, new, true, &mut |_| {})
     }
 
-    /// Like [`StoreInner::change`]. Without `awaits`, waits only if there are several shards: an opening can complete the
-    /// newest change, but none before it. `logged` as in [`StoreInner::create_soon`].
+    /// Like [`StoreInner::change`]. If `awaits` is false, a store with one shard does not wait for durability. Several
+    /// shards must always wait, because recovery can complete only the newest change. For `logged`, see
+    /// [`StoreInner::create_soon`].
     fn change_with(
         &self,
         catalogue: &mut Catalogue,

@@ -14,8 +14,8 @@ pub(crate) struct EpochState {
     pub pending: Option<EpochKind>,
 }
 
-/// Bytes to borrow for a new file if its own size is not enough: xfs creates no file, not even an empty one, with less
-/// than about 150 KiB free.
+/// Bytes to borrow from the merge reserve if the file's own size was not enough. xfs needs about 150 KiB of free space
+/// to create even an empty file.
 const LENT_FOR_A_FILE: u64 = 256 << 10;
 
 impl Store {
@@ -74,7 +74,7 @@ impl StoreInner {
             }
             guard.state().epoch_open = true;
         }
-        // Last, because writers of a shard without the new epoch return here while `pending` is set.
+        // Clear this last: while it is set, writers of a shard that lacks the new epoch come here and wait.
         state.pending = None;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Tables by name, and the parts of each shard that their handles share.
+//! Tables by name, and the per-shard parts that all handles of a table share.
 
 use crate::store::{Store, refuse_in_update, visible};
 use slotcask_cask::Keydir;
@@ -63,7 +63,7 @@ fn other_kind(head: &TableHead, expected: &'static str, found: &'static str) -> 
 }
 
 impl Store {
-    /// Finds a table by name. Hides the tables of the engine.
+    /// Finds a table by name. Internal tables are reported as missing.
     pub(crate) fn named(&self, name: &str) -> Result<NamedTable> {
         refuse_in_update()?;
         self.inner.check_open()?;

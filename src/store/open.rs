@@ -51,7 +51,7 @@ impl Options {
                 "it is empty; give the directory of the store, or \".\" for the current one";
             return Err(Error::Options { option: "path", reason: reason.to_owned() });
         }
-        // Name the opening in errors about a full disk, because the caller did not write.
+        // Errors about a full disk should name the opening as the refused operation, not a write.
         Store::open_with(env, path.as_ref(), self)
             .map_err(|error| error.refusing("the opening of the store"))
     }
@@ -153,8 +153,8 @@ impl Store {
         if store.inner.options.promote
             && !slotcask_format::mutants::active("promote_at_first_write")
         {
-            // Begin the epoch now, even without writes. It tells followers that have more records than this copy that
-            // their history has ended.
+            // Begin the epoch now, even without writes. Followers that are ahead of this copy learn from the epoch that
+            // they must undo their extra records.
             store.inner.begin_epoch()?;
         }
         if store.inner.options.background && !store.inner.read_only {

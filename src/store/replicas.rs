@@ -35,7 +35,7 @@ impl Replicas {
         *self.wait.write() = None;
     }
 
-    /// Waits until enough followers have `sequence` of `shard` durable.
+    /// Waits until `sequence` of `shard` is durable on enough followers.
     #[inline]
     pub(crate) fn wait(&self, shard: usize, sequence: u64) -> Result<()> {
         if self.wanted.load(Ordering::Acquire) { self.wait_now(shard, sequence) } else { Ok(()) }

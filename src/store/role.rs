@@ -32,7 +32,7 @@ pub(crate) struct Role {
     follows: AtomicBool,
     /// Address of the leader, for the error that refuses writes.
     leader: RwLock<Arc<str>>,
-    /// Node id of the leader, and those of the leaders that it follows itself.
+    /// Node ids of the leader and of all servers above it in the chain.
     #[cfg(feature = "replication")]
     leaders: Mutex<Vec<[u8; 16]>>,
     /// The follower that keeps this copy up to date.
@@ -43,7 +43,7 @@ pub(crate) struct Role {
     heir: Mutex<Option<(FollowerId, u32)>>,
     /// Prepared parts of new tables, by table and shard, for shards that have not applied the creation yet.
     pub coming: Mutex<BTreeMap<(u32, usize), Option<NewTable>>>,
-    /// Durable position of each shard, for followers. Empty before the first leader.
+    /// Durable position of each shard, for followers. Empty until a `Leader` is started.
     pub durable: Mutex<Vec<Arc<DurableCursor>>>,
     /// Followers that writes wait for.
     pub replicas: Replicas,
@@ -79,7 +79,7 @@ impl Role {
         *self.follower.lock() = follower;
     }
 
-    /// Last known state of the leading server, for the followers of this copy.
+    /// Last known state of the leader at the top of the chain, for the followers of this copy.
     #[cfg(feature = "replication")]
     pub(crate) fn upstream(&self, shard: usize) -> Option<(Upstream, Option<Complete>)> {
         let follower = self.follower.lock().upgrade();

@@ -105,7 +105,8 @@ impl WriteTable for Table {
                     let delete = Change::remove(key, RecordKind::Delete);
                     Ok((true, guard.write(row, &delete)?))
                 }
-                // A delete of a missing key is durable once all records that it saw are.
+                // Deleting a missing key writes nothing, but must wait for all earlier records: one of them may have
+                // removed the key.
                 _ => Ok((false, guard.last_sequence())),
             }
         })?;

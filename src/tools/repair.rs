@@ -1,4 +1,4 @@
-//! Repairs damage for which the store has all data.
+//! Repairs damage that can be fixed without losing data.
 
 use crate::options::Options;
 use crate::store::Store;
@@ -28,9 +28,10 @@ pub struct RepairPlan {
 /// that would need this is listed in `beyond_repair`. Keeps the store locked until the end.
 ///
 /// # Errors
-/// [`Error::Locked`], at once, when the store is open; a plan only needs that it is not open for writing. Also for a
-/// plan without write permission, if the store was written to during the check. [`Error::LockMissing`]. Errors when
-/// there is no store, or the disk fails.
+/// [`Error::Locked`], without waiting, if the store is open; with `plan_only`, only if it is open for writing. A plan
+/// made without write permission also returns this error if the store was written to during the check.
+///
+/// [`Error::LockMissing`], and errors when there is no store or the disk fails.
 pub fn repair(env: &Env, root: &Path, plan_only: bool) -> Result<RepairPlan> {
     let held = if plan_only {
         keep_closed(env, root)?

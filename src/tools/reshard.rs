@@ -27,10 +27,10 @@ pub struct ReshardReport {
     pub rows: u64,
 }
 
-/// Copies the store in `root` to the directory `to`, which is empty or missing, as a store with `shards` shards. Tables
-/// keep their options, values their expiry times and leases, maps their types. Tables that are pinned to a shard that
-/// the copy lacks go to shard 0. The copy has its own identity, so followers and watch positions of the source cannot
-/// continue on it.
+/// Copies the store in `root` to the directory `to`, which is empty or missing, as a store with `shards` shards. Table
+/// options, expiry times, leases and the types of maps are preserved. Tables that are pinned to a shard that the copy
+/// lacks go to shard 0. The copy has its own identity, so followers and watch positions of the source cannot continue
+/// on it.
 ///
 /// The source does not change, and is locked for writers until the end. The copy cannot be opened before it is
 /// complete.
@@ -56,7 +56,8 @@ pub fn reshard(env: &Env, root: &Path, to: &Path, shards: u32) -> Result<Reshard
     Ok(report)
 }
 
-/// Options of the copy. Its log has the size of the source's log, unless the larger segments need more.
+/// Options of the copy. Its log is as large as the source's log, or larger if each shard's minimum number of segments
+/// needs more.
 fn like(options: Options, source: &Superblock, shards: u32) -> Options {
     let block = slotcask_format::BLOCK_SIZE as u64;
     let (shards, segment) = (u64::from(shards), source.segment_size.get());

@@ -66,8 +66,8 @@ fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
         report.rows +=
             found.give(&catalogue, &mut |records| copy.apply(number, records, Sequences::Own))?;
         let last = found.last_sequence().max(copy.inner.shards[number].lock().last_sequence());
-        // Watches and followers that were at the end of the damaged store must start again, because they may have rows
-        // that this store lacks.
+        // Skip a sequence. Watches and followers that were at the end of the damaged store must start again, because
+        // they may have rows that this store lacks.
         let last = last + 1;
         copy.end_live(number, last)?;
         sequences.push(last);

@@ -1,4 +1,4 @@
-//! Reads of transactions, and their comparison at the commit without disk access.
+//! Reads of transactions, and the conflict check at the commit, which needs no disk access.
 
 use super::TransactionBackend;
 use crate::batch::BatchTable;
@@ -24,7 +24,7 @@ enum What {
     Slot { table: Table, hash: u64, key: Vec<u8>, sequence: Option<u64> },
     /// A key of a cask table, and the location of its record. If a merge moves the record, the transaction runs again.
     Record { table: CaskTable, route: CaskRoute, at: Option<Location>, deadline_ms: Option<u64> },
-    /// The first keys of a range in reading order, and whether these were all.
+    /// The first keys of a range in reading order, and whether the read reached the end of the range.
     Keys { range: Range, keys: Vec<Vec<u8>>, is_whole: bool },
 }
 
@@ -191,7 +191,7 @@ transacted!(Table);
 transacted!(CaskTable);
 
 impl Table {
-    /// Calls `f` with the value of a key, and returns the read for the comparison.
+    /// Calls `f` with the value of a key. Also returns the `Read` to check at the commit.
     pub(crate) fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
         self.check_readable()?;
         let (route, mut value) = (self.route(key), vec![0; self.shared.layout.value_len]);
@@ -208,7 +208,7 @@ impl Table {
 }
 
 impl CaskTable {
-    /// Calls `f` with the value of a key, and returns the read for the comparison.
+    /// Calls `f` with the value of a key. Also returns the `Read` to check at the commit.
     pub(crate) fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
         self.check_readable()?;
         let route = self.route(key);

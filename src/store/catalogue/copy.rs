@@ -14,7 +14,7 @@ impl StoreInner {
         let ddl = Ddl::decode(record.value)
             .map_err(|reason| Error::corrupt(&self.root, record.sequence, reason.to_string()))?;
         self.prepare_ddl(&ddl)?;
-        // Keep the entry until the shard has the table. Other shards look for the table in either place.
+        // Keep the entry until the shard has the table. Other shards look for the table both here and in the shard.
         let taken = self.role.coming.lock().get_mut(&(ddl.table, shard)).and_then(Option::take);
         let at = &self.shards[shard];
         {
@@ -41,8 +41,8 @@ impl StoreInner {
         Ok(())
     }
 
-    /// Prepares a change when the first shard applies it, or an opening finds it on some shards. A new table gets
-    /// handles as soon as one shard has it, and a dropped one loses them as soon as one shard has dropped it.
+    /// Prepares a change when the first shard applies it, or an opening finds it on some shards. A new table can be
+    /// opened as soon as one shard has created it. Handles to a table fail as soon as one shard has dropped it.
     pub(crate) fn prepare_ddl(&self, ddl: &Ddl) -> Result<()> {
         let mut catalogue = self.catalogue.lock();
         catalogue.ddl_last = catalogue.ddl_last.max(ddl.number);
