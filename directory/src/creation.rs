@@ -14,7 +14,7 @@ const LOG_PART_OF_DISK: u64 = 8;
 /// Default size of a store's log in bytes; less on a small disk.
 pub const LOG_SIZE_DEFAULT: u64 = 256 << 20;
 
-/// Values that a copy takes over from its source.
+/// Values that a copy inherits from its source.
 #[derive(Debug, Clone)]
 pub struct Origin {
     /// Id of the store.
@@ -38,7 +38,7 @@ pub struct Creation {
     pub segment_size: Option<u64>,
     /// Write pages to the double-write area first.
     pub torn_page_protection: Option<bool>,
-    /// The caller puts the superblock in its place when the contents are complete.
+    /// Leave the superblock under its temporary name. The caller renames it when the contents are complete.
     pub is_unfinished: bool,
     /// Source, if the store is created as a copy.
     pub origin: Option<Arc<Origin>>,

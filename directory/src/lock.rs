@@ -39,8 +39,8 @@ fn attempts(
         let left = timeout.saturating_sub(now.saturating_sub(started));
         let pause = left.min(ATTEMPT_EVERY);
         std::thread::sleep(pause);
-        // A simulated clock stands still during the sleep, and no other thread runs that could release the lock: give
-        // up.
+        // A simulated clock does not advance during the sleep, and no other thread could release the lock. Give up in
+        // that case.
         if left.is_zero() || env.clock.monotonic().saturating_sub(now) < pause / 2 {
             return Err(Error::Locked { path: root.to_owned() });
         }
@@ -105,18 +105,18 @@ impl FileLock for SharedLock {
     }
 }
 
-/// Returns `env` with a disk that refuses access by name once the locked directory was moved or replaced; and that
-/// disk.
+/// Wraps the disk of `env` so that it refuses access by path once the locked directory was moved or replaced. Returns
+/// the new environment and the wrapped disk.
 pub fn guarded(env: Env, lock: &dyn FileLock) -> (Env, Arc<GuardedDisk>) {
     let disk = Arc::new(GuardedDisk::new(Arc::clone(&env.disk), lock));
     (Env { disk: disk.clone(), ..env }, disk)
 }
 
 /// Poisons the logs of all shards when the store loses its directory. Open files still belong to the store, but the
-/// next segment would be created in the directory of another one.
+/// next segment would be created in another store's directory.
 pub fn poison_when_lost(disk: &GuardedDisk, shards: &[Arc<Shard>]) {
-    // Weak, because shards hold the disk. Not the store: dropping its last handle here would close it in the middle of
-    // a disk call.
+    // Use weak references, because the shards own the disk. Do not hold the store: dropping its last handle here would
+    // close it in the middle of a disk call.
     let shards: Vec<Weak<Shard>> = shards.iter().map(Arc::downgrade).collect();
     disk.when_lost(move |error| {
         for shard in shards.iter().filter_map(Weak::upgrade) {

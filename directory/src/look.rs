@@ -123,14 +123,14 @@ pub fn look(env: &Env, root: &Path) -> Result<Found> {
     Ok(Found::HalfCreated)
 }
 
-/// Lists a store's directory, without the directory that the file system keeps at its mount point.
+/// Lists a store's directory, except `lost+found`.
 pub(super) fn entries_of(env: &Env, root: &Path) -> Result<Vec<DirEntry>> {
     let mut entries = env.disk.list(root)?;
     entries.retain(|entry| !(entry.stat.is_dir && entry.name == LOST_AND_FOUND));
     Ok(entries)
 }
 
-/// Where the repair tools of ext4 and xfs put files without names. It is created with the file system.
+/// Directory in which the repair tools of ext4 and xfs put orphaned files. It exists at the root of a new file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Names under which a creation writes files before it renames them.
@@ -154,7 +154,7 @@ fn read_epochs(env: &Env, path: &Path) -> Result<Option<u32>> {
 /// directory safely.
 pub fn look_before_lock(env: &Env, root: &Path) -> Result<Option<Found>> {
     let found = look(env, root);
-    // Check for the lock file after the look: a creation that began before it has made its lock file by now.
+    // Check for the lock file after the look: any creation that began earlier has made its lock file by now.
     if matches!(env.disk.stat(&root.join(LOCK)), Ok(Some(_))) {
         return Ok(None);
     }

@@ -16,7 +16,7 @@ fn temporary_in(root: &Path) -> PathBuf {
     root.join(format!("{SUPERBLOCK}{TEMPORARY}"))
 }
 
-/// Writes the superblock under its temporary name: without [`place_superblock`] the directory is no store.
+/// Writes the superblock under its temporary name. The directory is not a store until [`place_superblock`] is called.
 pub fn prepare_superblock(env: &Env, root: &Path, superblock: &Superblock) -> Result<()> {
     let temporary = temporary_in(root);
     if env.disk.stat(&temporary)?.is_some() {
@@ -28,7 +28,7 @@ pub fn prepare_superblock(env: &Env, root: &Path, superblock: &Superblock) -> Re
     Ok(())
 }
 
-/// Gives a prepared superblock its name.
+/// Renames a prepared superblock to its final name, durably.
 pub fn place_superblock(env: &Env, root: &Path) -> Result<()> {
     env.disk.rename(&temporary_in(root), &root.join(SUPERBLOCK))?;
     env.disk.sync_dir(root)?;
@@ -43,7 +43,7 @@ pub fn lock_identity(env: &Env, root: &Path) -> Result<Option<u64>> {
 /// Name of the superblock while a backup is written.
 pub(crate) const UNFINISHED: &str = "store.unfinished";
 
-/// Renames the superblock of an open store, so that no program takes the directory for a store if this one is
+/// Renames the superblock of an open store, so that the directory cannot be opened as a store if this process is
 /// interrupted.
 ///
 /// # Errors
@@ -53,7 +53,7 @@ pub fn mark_unfinished(env: &Env, root: &Path) -> Result<()> {
     Ok(env.disk.sync_dir(root)?)
 }
 
-/// Undoes [`mark_unfinished`]; no-op without it. The next sync of the directory makes this durable.
+/// Undoes [`mark_unfinished`]; no-op if the store is not marked. The next sync of the directory makes this durable.
 ///
 /// # Errors
 /// Errors of the disk.

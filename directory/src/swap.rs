@@ -35,13 +35,13 @@ pub fn is_vacant(env: &Env, root: &Path) -> Result<bool> {
     Ok(env.disk.list(root)?.iter().all(|entry| is_left(&entry.name)))
 }
 
-/// True for entries beside the store's own files.
+/// True for directory entries that are not part of the store's own data.
 fn is_left(name: &str) -> bool {
     [LOCK, NEXT, OLD].contains(&name) || name.starts_with(ASIDE)
 }
 
-/// Removes the closed store in `root`, but not the entries beside it. Moves the superblock first; without it, the
-/// directory holds no store.
+/// Removes the closed store in `root`, except the entries that `is_left` accepts. Moves the superblock first; without
+/// it, the directory holds no store.
 ///
 /// With `empties`, truncates the files before their removal. This frees their space even if closed handles keep them
 /// open. None of the files may be mapped.
@@ -139,7 +139,7 @@ pub fn finish(env: &Env, root: &Path) -> Result<()> {
             env.disk.remove(&from)?;
         }
     }
-    // Make the removed names durable. One that came back after a power loss would replace a current file by its first
+    // Make the removals durable. A name that came back after a power loss would replace a current file with its first
     // version.
     env.disk.sync_dir(&install)?;
     Ok(())

@@ -32,7 +32,7 @@ pub fn undisturbed<T>(env: &Env, root: &Path, read: impl FnOnce() -> Result<T>) 
     }
 }
 
-/// Everything that a write changes, one line for each part.
+/// Describes all parts of the store that a write can change, one line per part.
 fn fingerprint(env: &Env, root: &Path) -> Vec<String> {
     let mut lines = vec![listing(env, root)];
     let limits = [(SUPERBLOCK, SUPERBLOCK_FILE_SIZE as u64), (HISTORY, HISTORY_FILE_SIZE_MAX)];

@@ -1,7 +1,8 @@
-//! The lessor alone with a million leases: grants, renewals in random order, ticks in which nothing is due, and the end of all; beside a map of deadlines that
-//! is looked through, which is how time to live is often done. Nothing is written to a disk.
+//! Benchmarks the lessor with a million leases: grants, renewals in random order, ticks with nothing due, and the
+//! expiry of all leases. The baseline scans a map of deadlines, a common way to implement a time to live. Nothing is
+//! written to disk.
 //!
-//! `cargo bench -p slotcask-lease`; with the tests it runs with a thousand.
+//! Run it with `cargo bench -p slotcask-lease`. Under `cargo test` it uses a thousand leases.
 
 #![forbid(unsafe_code)]
 
@@ -24,7 +25,7 @@ fn random(state: &mut u64) -> u64 {
     word ^ (word >> 31)
 }
 
-/// Times `count` steps; gives nanoseconds a step.
+/// Times `count` steps, and returns the nanoseconds per step.
 fn time(name: &str, count: u64, mut step: impl FnMut(u64)) -> f64 {
     let clock = SystemClock::new();
     (0..count).for_each(&mut step);
@@ -66,8 +67,8 @@ fn main() {
         assert_eq!(due.count(), 0);
     });
     println!("{:<42}{:>14.0} times", "a tick is faster by", scan / tick);
-    // The lease that was due first has just been renewed: all queues are looked at for the next one.
-    // No other ends in that second.
+    // Worst case: the first lease due has just been renewed, so the tick scans all queues for the next one. No other
+    // lease expires in that second.
     let (probe, moment) = (LeaseId::new(LeaseId::MAX).expect("an id"), Duration::from_micros(100));
     time("renewal of the first due, and a tick", TICKS, |step| {
         let now = now + moment * step as u32;

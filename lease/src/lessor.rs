@@ -18,7 +18,7 @@ use std::time::Duration;
 /// A live lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
-    /// Its id.
+    /// Id of the lease.
     pub id: LeaseId,
     /// Time to live granted by each renewal.
     pub ttl: Duration,
@@ -38,7 +38,7 @@ pub enum Cause {
 /// An ended lease whose values must be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ended {
-    /// Its id.
+    /// Id of the lease.
     pub id: LeaseId,
     /// Reason for its end.
     pub cause: Cause,
@@ -57,7 +57,7 @@ struct Entry {
     id: LeaseId,
     ttl: Duration,
     state: State,
-    /// Writes in progress that attach a value to it.
+    /// Number of writes in progress that attach a value to this lease.
     pins: u32,
 }
 
@@ -157,7 +157,7 @@ impl Lessor {
             match self.take_at(at) {
                 Some(ended) => taken.push(ended),
                 None if self.is_over(at) => self.over.push_back(at),
-                // [`Lessor::take_one`] took it.
+                // [`Lessor::take_one`] has already taken this lease.
                 None => {}
             }
         }
@@ -192,7 +192,7 @@ impl Lessor {
         self.places.contains_key(&id)
     }
 
-    /// A live lease.
+    /// Returns a lease if it is live.
     #[must_use]
     pub fn get(&self, id: LeaseId, now: Duration) -> Option<Lease> {
         self.lease_at(*self.places.get(&id)?, now)
@@ -215,7 +215,7 @@ impl Lessor {
         if is_waiting { Some(Duration::ZERO) } else { self.queues.look_at() }
     }
 
-    /// Index of a live lease. A lease whose time has passed is moved to the ended ones here.
+    /// Returns the index of a live lease. If the lease has expired, marks it as ended instead.
     fn live(&mut self, id: LeaseId, now: Duration) -> Option<u32> {
         let at = *self.places.get(&id)?;
         match self.entries[at as usize].state {

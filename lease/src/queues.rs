@@ -16,7 +16,7 @@ const PART_BITS: u32 = 6;
 pub(crate) struct Queues {
     links: Vec<Link>,
     queues: Vec<Queue>,
-    /// Lower bound of all deadlines. Renewals do not recompute it, so it may lie before the first deadline.
+    /// No deadline is earlier than this. Renewals do not recompute it, so it may lie before the first deadline.
     quiet_until: Duration,
     count: usize,
 }
@@ -139,7 +139,7 @@ mod tests {
         for at in 0..6 {
             queues.put(at, ms(100), ms(100 + u64::from(at)));
         }
-        // First, last, middle.
+        // Remove the first, the last and a middle entry.
         queues.remove(0);
         queues.remove(5);
         queues.remove(2);

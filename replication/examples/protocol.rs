@@ -1,7 +1,8 @@
 //! Writes the golden frames, their dumps, and the rendered parts of `docs/PROTOCOL.md`:
 //! `cargo run -p slotcask-replication --example protocol`.
 //!
-//! It changes only what differs and names it. A change to the bytes of a released version is a mistake: add a version instead.
+//! It rewrites only files that differ, and prints their names. The bytes of a released version must never change: add a
+//! version instead.
 
 #![allow(clippy::disallowed_methods, reason = "a tool that writes source files uses std::fs")]
 

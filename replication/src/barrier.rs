@@ -1,7 +1,7 @@
 //! Barriers: points in the logs that a follower's shard passes only after all its shards have reached them.
 //!
-//! With barriers, a follower can be reopened and promoted at any time: no shard is behind the history of the store, and
-//! each table exists on all shards, unless it was missing on some of the leader's shards too.
+//! With barriers, a follower can be reopened and promoted at any time: no shard lacks records from before the store's
+//! newest epoch, and each table exists on all shards, unless it was missing on some of the leader's shards too.
 
 use slotcask_format::history::Epoch;
 use slotcask_format::mutants;
@@ -44,7 +44,7 @@ pub struct Barriers {
 pub enum Passage {
     /// The shard continues.
     Open,
-    /// The shard continues after the epoch was added to the store's history: it is the first to pass.
+    /// The shard is the first to pass. It must add the epoch to the store's history, and then continues.
     Begin,
     /// The shard waits for other shards.
     Closed,
@@ -122,8 +122,9 @@ impl Barriers {
     }
 
     /// Avoids a deadlock. If the leader stopped during a change of the catalogue, that change comes before an epoch on
-    /// some shards and after it on others, so they would wait for each other forever. When all shards wait and none may
-    /// pass, the lowest change passes, as it did on the leader. The next opening completes it on the other shards.
+    /// some shards and after it on others, so they would wait for each other forever. When all shards are blocked, the
+    /// change with the lowest number is allowed to pass, as it did on the leader. The next opening completes it on the
+    /// other shards.
     fn release(&mut self) {
         if mutants::active("change_never_gives_way") {
             return;

@@ -17,7 +17,7 @@ use zerocopy::FromBytes;
 /// Time limit for sending the last frame of a session and for the peer's reply.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
 
-/// Longest pause of a write, as a multiple of the longest pause within a received frame. A slow link takes data in large
+/// Timeout for a stalled write, as a multiple of the timeout for a stalled read. A slow link accepts data in large
 /// pieces, after long pauses.
 const WRITE_STALLS: u32 = 6;
 
@@ -26,12 +26,13 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_RETRIES: u32 = 3;
 
-/// A frame of up to this length fits into the buffers of the peer's system, which confirms it even while the peer is busy.
+/// Maximum length of a frame that fits in the peer's socket buffer, so that the peer's kernel acknowledges it even
+/// while the peer is busy.
 #[cfg(target_os = "linux")]
 const SHORT: usize = 4 << 10;
 
-/// Maximum bytes that wait in the socket for a slow link. With more, a writer would wait until a third of the socket's
-/// buffer is free, and take a slow peer for a stalled one.
+/// Maximum unsent bytes in the socket (`TCP_NOTSENT_LOWAT`). Without this limit, a write would block until a third of
+/// the socket buffer is free, and a slow peer would look stalled.
 #[cfg(target_os = "linux")]
 const UNSENT_MAX: u32 = 64 << 10;
 
@@ -55,11 +56,11 @@ pub(crate) struct Channel {
 pub(super) struct Wire {
     stream: TcpStream,
     clock: Arc<dyn Clock>,
-    /// On the monotonic clock. Each transferred byte extends it.
+    /// Deadline of the current operation, on the monotonic clock. Each transferred byte extends it.
     deadline: Duration,
     /// Maximum time without any transferred byte.
     stall: Duration,
-    /// Time limit of the system for the peer's confirmations.
+    /// Current `TCP_USER_TIMEOUT`: how long the kernel waits for the peer's acknowledgements.
     #[cfg(target_os = "linux")]
     confirmed_within: Duration,
     /// Called when bytes have arrived.
@@ -134,8 +135,8 @@ impl Channel {
         self.receive_noting(payload_len_max, within, |_, _| ())
     }
 
-    /// As [`Channel::receive`]; `begun` gets the length of a SlotBatch and the leader's end before the records come. No
-    /// checksum has verified them yet.
+    /// As [`Channel::receive`], but calls `begun` with the length of a SlotBatch and the leader's last sequence before
+    /// the records arrive. These values are not verified by the checksum yet.
     pub(crate) fn receive_noting(
         &mut self,
         payload_len_max: usize,
@@ -186,7 +187,7 @@ impl Channel {
         }
     }
 
-    /// Answers a peer that speaks another protocol in its own words.
+    /// Sends a refusal to a peer that speaks another protocol. `text` is in that protocol.
     pub(crate) fn decline(mut self, text: &str) {
         self.wire.begin(FAREWELL_TIME);
         if self.wire.write(text.as_bytes()).is_ok() {
@@ -206,20 +207,21 @@ fn disconnected(error: std::io::Error) -> SessionEnd {
 }
 
 impl Wire {
-    /// Limits the following calls to `within` without progress, and to that and the transfer time of their bytes in
-    /// total.
+    /// Sets the timeouts of the following calls: each pause may last `within`, and all calls together `within` plus the
+    /// transfer time of their bytes.
     fn begin(&mut self, within: Duration) {
         self.stall = within;
         self.deadline = self.clock.monotonic().saturating_add(within);
     }
 
-    /// Lets the system close the connection if the peer's system confirms nothing for some time, before or after a frame
-    /// of `len` bytes. This limit also replaces that of the keepalive probes (`TCP_USER_TIMEOUT` in tcp(7)).
+    /// Sets `TCP_USER_TIMEOUT` for a frame of `len` bytes: the kernel closes the connection if the peer acknowledges
+    /// nothing for that long. This timeout also overrides that of the keepalive probes; see tcp(7).
     #[cfg(target_os = "linux")]
     fn limit_confirmation(&mut self, len: usize, stall: Duration) -> Result<(), SessionEnd> {
         let within = match len {
             ..=SHORT => KEEPALIVE_IDLE + KEEPALIVE_INTERVAL * KEEPALIVE_RETRIES,
-            // A peer that is busy has no room for more. `Wire::left` ends such a stall first.
+            // A busy peer may have no buffer space for a long frame. Allow enough time for `Wire::left` to time out
+            // first.
             _ => stall * WRITE_STALLS + KEEPALIVE_IDLE,
         };
         if std::mem::replace(&mut self.confirmed_within, within) == within {
@@ -293,7 +295,7 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::mpsc;
 
-    /// Only a peer that receives a long frame may be silent for long.
+    /// Only a long frame extends the time for which the peer may be silent.
     #[cfg(target_os = "linux")]
     #[test]
     fn an_idle_peer_that_died_is_noticed_soon() {
@@ -310,7 +312,7 @@ mod tests {
         }
     }
 
-    /// 16 KiB arrive each second, so the frame takes longer than any pause may, without one.
+    /// 16 KiB arrive each second, so the whole frame takes longer than the stall limit, but no single pause does.
     #[test]
     fn a_frame_that_comes_slowly_is_no_silence() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -27,7 +27,7 @@ pub struct ClientOptions {
     pub leader: String,
     /// The shared secret. Without one, the leader must be on this machine.
     pub secret: Option<Secret>,
-    /// Timeout for connecting. Stopping waits for it.
+    /// Timeout for connecting. Stopping the client may block for this long.
     pub connect_timeout: Duration,
     /// Port on which this server accepts clients, reported to the leader. `None` reports nothing.
     pub client_port: Option<u16>,
@@ -54,31 +54,31 @@ pub struct ShardStatus {
     pub applied: u64,
     /// Last known durable sequence of the leader.
     pub leader_end: u64,
-    /// The leader has reported its end since the client was started.
+    /// The leader has reported its last sequence since the client was started.
     pub is_end_known: bool,
-    /// When the leader last reported its end, on the follower's monotonic clock.
+    /// When the leader last reported its last sequence, on the follower's monotonic clock.
     pub heard: Option<Duration>,
-    /// An answer with records is on its way: the leader has more than it last said.
+    /// An answer with records is being received, so the leader has more than it last reported.
     pub is_receiving: bool,
-    /// Last durable sequence of the leader, by the beginning of that answer.
+    /// Last durable sequence of the leader, according to the header of that answer.
     pub coming_end: u64,
     /// When the pending request was sent, or the last bytes of its answer came, on the same clock.
     pub asked: Option<Duration>,
     /// The leader closed the last session after it had answered, so it was running until then.
     pub is_closed_by_leader: bool,
-    /// The leader was stopped normally, and `leader_end` is its final end.
+    /// The leader was stopped normally, and `leader_end` is its final sequence.
     pub is_end_final: bool,
     /// Port on which the leader accepts clients, if it has reported one.
     pub leader_client_port: Option<u16>,
-    /// State of the leading server, if this follower follows another one.
+    /// State of the leader at the top of the chain, if this follower follows another follower.
     pub upstream: Option<Upstream>,
     /// Number of ended sessions.
     pub ended: u64,
     /// Reason for the end of the last session.
     pub last_end: Option<SessionEnd>,
-    /// The store has failed, and has taken no records since, though the leader has more.
+    /// The store failed, and has accepted no records since, although the leader has more.
     pub is_stuck: bool,
-    /// The shard does not reconnect. `last_end` tells what to do first.
+    /// The shard has stopped reconnecting. `last_end` has the reason and the remedy.
     pub stopped: bool,
 }
 
@@ -210,7 +210,7 @@ impl Drop for ReplicationClient {
 }
 
 impl Shared {
-    /// Starts the missing threads for shards.
+    /// Starts a thread for each shard that has none yet.
     fn follow(shared: &Arc<Self>, shard_count: u8) -> Result<(), String> {
         let mut state = shared.state.lock();
         while state.shards.len() < usize::from(shard_count) && !state.stop {
@@ -237,7 +237,7 @@ impl Shared {
 
     /// Logs when the connection to the leader is established or lost, once for all shards.
     fn tell(&self, state: &mut State, shard: u8) {
-        // A shard that cannot write connects again and again.
+        // A shard that cannot write reconnects in a loop, so it does not count as connected.
         let linked = state.shards.iter().all(|at| at.following && !at.is_stuck);
         let leader = &self.options.leader;
         let end = state.shards[usize::from(shard)].last_end.as_ref();
@@ -273,7 +273,7 @@ impl Shared {
     }
 }
 
-/// Reports a panic of a shard's thread. Otherwise the shard would seem to follow forever.
+/// Guard that reports a panic of a shard's thread. Without it, the shard would appear to follow forever.
 struct Watched<'a>(&'a Shared, u8);
 
 impl Drop for Watched<'_> {

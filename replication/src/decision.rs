@@ -1,4 +1,4 @@
-//! The leader's decision about a connecting follower: a table of cases, of which the first match counts.
+//! The leader's decision about a connecting follower: a table of cases, where the first match wins.
 
 use crate::divergence::Divergence;
 use crate::position::{EpochId, FollowerId, Position, StoreIdentity};
@@ -19,14 +19,14 @@ pub struct Facts {
     pub kept: Kept,
     /// The leader's time in milliseconds since 1970.
     pub time_ms: u64,
-    /// Nodes that it follows itself, directly and through others, the nearest first; none when it leads, or has not
-    /// heard its leader.
+    /// The servers above this leader in the chain, nearest first. Empty if it is not a follower itself, or has not
+    /// reached its own leader.
     pub leaders: Vec<[u8; 16]>,
-    /// The follower that it has handed over to, until that leads.
+    /// The follower that this leader has handed over to, until that follower leads.
     pub heir: Option<FollowerId>,
 }
 
-/// How the leader goes on.
+/// The leader's response to a follower's request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
     /// Serve the follower.
@@ -139,14 +139,14 @@ fn knows(leader: &Facts, epoch: EpochId) -> bool {
     epoch == EpochId::default() || epochs.any(|own| EpochId::of(own) == epoch)
 }
 
-/// State of the end of the follower's log in the leader's history.
+/// Whether the follower's last record is part of the leader's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// It is part of the history.
+    /// The record is part of the history.
     Held,
-    /// A promotion discarded it.
+    /// A promotion discarded the record.
     Void,
-    /// The leader had it and lost it.
+    /// The leader once had the record, and lost it.
     Lost,
 }
 
@@ -186,7 +186,7 @@ pub(crate) fn follow_each_other() -> ErrorFrame {
     ErrorFrame::new(ErrorCode::FollowEachOther, text)
 }
 
-/// The order to lead, for a follower that has all records of its leader up to `end`.
+/// Creates the frame that tells a follower to take over. The follower has all records of the leader, up to `end`.
 pub(crate) fn handed_over(end: u64) -> ErrorFrame {
     let text = "the leader has handed over to this follower, which has everything: promote it";
     ErrorFrame::new(ErrorCode::HandedOver, text).about(end, 1)
@@ -224,7 +224,7 @@ pub(crate) fn refusal(code: ErrorCode, asks: &SyncRequest, leader: &Facts) -> Er
         )
         .about(leader.history.last().into(), asks.position.epoch.number.into()),
         _ => {
-            // An epoch that began without all records tells when they were lost.
+            // Find the epoch that began without these records; its start is the time of the loss.
             let is_lost = |epoch: &&Epoch| {
                 epoch.number > asks.position.epoch.number
                     && epoch.kind != EpochKind::Promoted

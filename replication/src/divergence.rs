@@ -3,7 +3,7 @@
 use crate::wire::{ErrorCode, ErrorFrame};
 use std::fmt;
 
-/// The records of a shard that each side has alone.
+/// The records of a shard that only one of the two sides has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Divergence {
     pub(crate) shard: u8,
@@ -13,13 +13,14 @@ pub(crate) struct Divergence {
     pub(crate) follower: u64,
     /// Last sequence of the leader.
     pub(crate) leader: u64,
-    /// Time at which the first epoch that only one side has began, in milliseconds since 1970. `None` if both have the
-    /// same epochs.
+    /// Start time of the first epoch that only one side has, in milliseconds since 1970. `None` if both have the same
+    /// epochs.
     pub(crate) since_ms: Option<u64>,
 }
 
 impl Divergence {
-    /// The error with both remedies. It also has the leader's last sequence and the last common one.
+    /// Creates the error frame. Its text describes both remedies; its numbers are the leader's last sequence and the
+    /// last common one.
     pub(crate) fn error(&self, code: ErrorCode) -> ErrorFrame {
         ErrorFrame::new(code, self.to_string()).about(self.leader, self.common)
     }

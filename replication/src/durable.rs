@@ -1,4 +1,4 @@
-//! The durable end of a shard, for which sessions wait.
+//! The last durable sequence of a shard, which sessions can wait on.
 
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -5,7 +5,7 @@ use crate::wire::{ErrorCode, ErrorFrame, FrameError, FrameKind};
 use slotcask_format::{Reason, StoreId};
 use std::net::SocketAddr;
 
-/// The purpose in [`SessionEnd::WrongPort`] of a port that speaks the Redis protocol.
+/// Value of `is` in [`SessionEnd::WrongPort`] for a port that speaks the Redis protocol.
 pub const FOR_CLIENTS: &str = "for clients (--listen)";
 
 /// The reason for the end of a session.
@@ -24,7 +24,7 @@ pub enum SessionEnd {
     /// The received data is not a frame of this protocol.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// Other shards of this follower are connected to another node: the leader's name refers to several nodes.
+    /// Other shards of this follower are connected to another node: the leader's host name resolves to several nodes.
     #[error(
         "this shard was led to node {found}, another one follows node {follows}: let the name of the leader stand for one node"
     )]
@@ -39,10 +39,10 @@ pub enum SessionEnd {
     Unreachable {
         /// Name and port.
         address: String,
-        /// What went wrong.
+        /// Why the connection failed.
         reason: String,
     },
-    /// The address leads to another port of a server.
+    /// The address is a port of the server, but not its replication port.
     #[error(
         "{address} is a port {is}: give the follower the leader's port for followers (--replicate)"
     )]
@@ -125,7 +125,7 @@ impl SessionEnd {
                 Some(ErrorFrame::new(code, reason.to_string()))
             }
             Self::Store(error) => {
-                // The peer retries in both cases, because this store may be repaired.
+                // The peer retries even after a permanent error, because this store may be repaired.
                 Some(ErrorFrame::new(ErrorCode::Unavailable, error.to_string()))
             }
             Self::Stopping => {

@@ -55,7 +55,7 @@ enum Expects {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Image {
     None,
-    /// `parted` is the epoch with which the leader's history diverged, if it did.
+    /// An image is needed. `parted` is the epoch at which the leader's history diverged, if it did.
     Wanted {
         parted: Option<Arc<Epoch>>,
     },
@@ -63,7 +63,7 @@ enum Image {
     Resuming {
         log: u64,
     },
-    /// `log` is the end of the received log.
+    /// The image is being received. `log` is the last sequence of the log received so far.
     Receiving {
         log: u64,
     },
@@ -79,7 +79,7 @@ pub struct FollowerSession {
     shard: u8,
     limits: FollowerLimits,
     expects: Expects,
-    /// The follower's store. If it has none, the store from the leader's first answer.
+    /// Identity of the follower's store; for an empty follower, the identity from the leader's first answer.
     own: Option<StoreIdentity>,
     seed: Seed,
     held: Held,
@@ -109,12 +109,12 @@ pub struct FollowerSession {
     /// Port on which this server accepts clients; `None` after it was sent.
     client_port: Option<u16>,
     leader_client_port: Option<u16>,
-    /// Node id of this copy, and of its leader with those above it.
+    /// Node id of this copy, and the ids of all servers above it in the chain.
     node: [u8; 16],
     leaders: Vec<[u8; 16]>,
     /// State of a leader that is a copy itself.
     upstream: Option<Upstream>,
-    /// Time for which the leader may hold the last request.
+    /// How long the leader may delay its answer to the last request.
     wait: Duration,
     /// State of the leader in the last frame.
     report: Option<LeaderReport>,
@@ -166,13 +166,14 @@ impl FollowerSession {
         self.leader_client_port
     }
 
-    /// Node ids of the leader and of those that it follows itself, the nearest first; none before it has answered.
+    /// Node ids of the leader and of the servers above it in the chain, nearest first. Empty before the leader has
+    /// answered.
     #[must_use]
     pub fn leaders(&self) -> &[[u8; 16]] {
         &self.leaders
     }
 
-    /// State of the leading server, if the leader is a copy itself and has answered a request.
+    /// State of the leader at the top of the chain, if the direct leader is a copy itself and has answered a request.
     #[must_use]
     pub const fn upstream(&self) -> Option<Upstream> {
         self.upstream
@@ -183,7 +184,7 @@ impl FollowerSession {
         self.report.take()
     }
 
-    /// True after the leader has answered a request. The next connection attempt can then follow soon.
+    /// True after the leader has answered a request. The reconnect delay is then reset.
     #[must_use]
     pub const fn is_healthy(&self) -> bool {
         self.healthy
@@ -201,7 +202,7 @@ impl FollowerSession {
         self.leader_end.unwrap_or_default()
     }
 
-    /// True after the leader has reported its end.
+    /// True after the leader has reported its last sequence.
     #[must_use]
     pub const fn is_following(&self) -> bool {
         self.leader_end.is_some()
@@ -273,8 +274,8 @@ impl FollowerSession {
                 self.proceed()
             }
             (Expects::Passed(_), FollowerEvent::Passed(false)) => match self.image {
-                // Requests more log for the image, so that the leader need not keep it until the other shards are
-                // ready.
+                // Extend the finished image with more log records, so that the leader need not retain them until the
+                // other shards are ready.
                 Image::Finished(_) => self.ask(),
                 _ => self.keep_alive(),
             },

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const WRONG_SECRET: &str = "leader and follower have different shared secrets, or speak different versions: give both the same";
 
-/// The leader's side. The follower must begin, and must have the secret.
+/// Runs the leader's side of the key exchange. The follower must send first, and must know the secret.
 pub(crate) fn accept(
     channel: &mut Channel,
     secret: &Secret,
@@ -33,7 +33,7 @@ pub(crate) fn accept(
     Ok(())
 }
 
-/// The follower's side.
+/// Runs the follower's side of the key exchange.
 pub(crate) fn offer(
     channel: &mut Channel,
     secret: &Secret,
@@ -54,8 +54,8 @@ pub(crate) fn offer(
     }
 }
 
-/// Before the key exchange, anyone on the network can forge an error. So it may delay a follower, but must never stop
-/// it.
+/// Before the key exchange, anyone on the network can forge an error. Such an error may delay a follower, but must
+/// never stop it, so it is marked as retryable.
 fn unproven(error: ErrorFrame) -> ErrorFrame {
     ErrorFrame { retry: true, ..error }
 }

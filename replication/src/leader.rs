@@ -40,9 +40,9 @@ pub struct LeaderSession {
     limits: LeaderLimits,
     expects: Expects,
     request: Option<SyncRequest>,
-    /// The leader's end and time at the last event that reported them.
+    /// The leader's last sequence and time, from the last event that reported them.
     now: LeaderNow,
-    /// For a copy: times up to which its log is complete.
+    /// If this leader is itself a follower: the times up to which its log is complete.
     complete: Completeness,
     /// Newest epoch that the follower knows.
     epoch: u32,
@@ -54,7 +54,7 @@ pub struct LeaderSession {
     image: Option<bool>,
     /// The next part is the first one of a resumed image.
     resumed: bool,
-    /// A part of the image that is sent after the follower has learned of a new epoch.
+    /// A part of the image that is held back until a new epoch has been announced to the follower.
     part: Option<ImagePart>,
     /// Port on which this server accepts clients; 0 for none.
     client_port: u16,
@@ -347,7 +347,7 @@ impl LeaderSession {
             None => ack.applied,
         };
         let mut leaders = self.now.leaders.clone();
-        // Older versions know of none above their own.
+        // Protocol versions before 3 cannot carry the chain of leaders.
         leaders.truncate(if self.protocol() >= 3 { LEADERS_MAX } else { 0 });
         self.batch(SlotBatch { last, time_ms, leaders, ..SlotBatch::default() })
     }

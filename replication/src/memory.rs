@@ -36,7 +36,7 @@ struct Inner {
     history: Arc<History>,
     shards: Vec<MemoryShard>,
     time_ms: u64,
-    /// Undo discarded records at the end of the log instead of copying everything.
+    /// Undo records that the leader has discarded, instead of copying the whole store.
     undoes: bool,
     /// Number of such undos.
     undone: usize,
@@ -189,7 +189,7 @@ impl MemoryStore {
         seed.checksum_of_parts(inner.state(shard).live.values().map(Vec::as_slice))
     }
 
-    /// Number of former contents of `shard` that were kept aside.
+    /// Number of former contents of `shard` that were set aside.
     #[must_use]
     pub fn kept_aside(&self, shard: u8) -> usize {
         self.inner.lock().shards.get(usize::from(shard)).map_or(0, |shard| shard.aside.len())

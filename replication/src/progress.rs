@@ -30,7 +30,7 @@ pub struct FollowerProgress {
     pub connected: bool,
 }
 
-/// Too few followers have a write durable.
+/// A write is durable on too few followers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{have} followers have sequence {sequence} of shard {shard} durable, {wanted} were asked for"
@@ -55,20 +55,20 @@ pub struct Progress {
 
 #[derive(Debug, Default)]
 struct State {
-    /// With the number of the session that reported the progress.
+    /// Progress by follower and shard, with the number of the session that reported it.
     followers: BTreeMap<(FollowerId, u8), (u64, FollowerProgress)>,
     waiters: Waiters,
 }
 
 impl State {
-    /// Number of connected followers that have `sequence` of `shard` durable.
+    /// Number of connected followers on which `sequence` of `shard` is durable.
     fn count(&self, shard: u8, sequence: u64) -> usize {
         let has =
             |one: &FollowerProgress| one.shard == shard && one.connected && one.durable >= sequence;
         self.followers.values().filter(|(_, one)| has(one)).count()
     }
 
-    /// Removes and returns the waiters whose condition the progress of `shard` fulfills.
+    /// Removes and returns the waiters of `shard` that now have enough followers.
     fn take_ready(&mut self, shard: u8) -> Vec<Waker> {
         if self.waiters.is_empty() {
             return Vec::new();
@@ -94,7 +94,7 @@ impl Progress {
         self.state.lock().count(shard, 0)
     }
 
-    /// Number of connected followers that have all of these sequences durable. Each sequence is given with its shard.
+    /// Number of connected followers on which all these sequences are durable. Each sequence is given with its shard.
     #[must_use]
     pub fn count(&self, sequences: &[(u8, u64)]) -> usize {
         let state = self.state.lock();
@@ -107,13 +107,13 @@ impl Progress {
         followers.iter().filter(|follower| sequences.iter().all(|at| has(follower, at))).count()
     }
 
-    /// A future that completes when `wanted` connected followers have `sequence` of `shard` durable. It occupies no
+    /// A future that completes when `sequence` of `shard` is durable on `wanted` connected followers. It occupies no
     /// thread and has no timeout.
     pub fn replicated(self: &Arc<Self>, shard: u8, sequence: u64, wanted: usize) -> Replicated {
         Replicated::new(Arc::clone(self), shard, sequence, wanted)
     }
 
-    /// Waits until `wanted` connected followers have `sequence` of `shard` durable, or until the timeout.
+    /// Waits until `sequence` of `shard` is durable on `wanted` connected followers, or until the timeout.
     ///
     /// # Errors
     /// [`NotEnoughReplicas`]. The write remains on the leader, and followers may still receive it.

@@ -70,8 +70,8 @@ impl Secret {
         self.exchange_for(&protocol, entropy, follower)
     }
 
-    /// Begins a key exchange for another protocol, which both sides must name alike. `initiator` selects the side that
-    /// writes first.
+    /// Begins a key exchange for another protocol, for which both sides must pass the same `protocol`. `initiator`
+    /// selects the side that writes first.
     #[doc(hidden)]
     pub fn exchange_for(
         &self,

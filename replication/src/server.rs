@@ -25,7 +25,7 @@ use std::time::Duration;
 const ENDINGS_MAX: usize = 64;
 /// Stack size of a connection's thread in bytes. Small, because its buffers are on the heap.
 const STACK_SIZE: usize = 512 << 10;
-/// Grace period of a stopping server, in which each session tells its follower where the leader ends.
+/// Grace period of a stopping server, in which each session tells its follower the leader's last sequence.
 const GOODBYE: Duration = Duration::from_secs(1);
 /// Pause of the listener after a failed accept, for example for lack of descriptors.
 const REST: Duration = Duration::from_millis(100);

@@ -9,7 +9,8 @@ use slotcask_format::StoreId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The lock is held while an epoch begins, so that it begins only once.
+/// State shared by the sessions of a follower's shards. Its lock is held while an epoch begins, so that the epoch
+/// begins only once.
 pub(crate) struct ShardBarrier {
     state: Mutex<State>,
     moved: Condvar,

@@ -71,18 +71,18 @@ pub struct Kept {
 pub enum ImagePart {
     /// Live records in any order, with sequences up to `up_to`.
     Live {
-        /// S0: the last durable sequence at the start of the image.
+        /// The last durable sequence at the start of the image, called S0.
         up_to: u64,
-        /// The end of these records, if the leader can resume the image there.
+        /// The position after these records, if the leader can resume the image there.
         place: Option<ImagePlace>,
         /// Encoded records.
         records: Vec<u8>,
     },
-    /// The log after S0, in order. The last run ends at S1.
+    /// The log after the start of the image (S0), in order. The last run ends at the image's last sequence (S1).
     Log(Run),
     /// End of the image: the receiver has the shard as of `sequence`.
     Complete {
-        /// S1.
+        /// The last sequence of the image, called S1.
         sequence: u64,
         /// Newest catalogue change up to S1, 0 for none.
         catalogue: u64,
@@ -161,19 +161,19 @@ pub trait LeaderStore: Send + Sync {
     /// The time that decides about expiry, in milliseconds since 1970.
     fn time_ms(&self) -> u64;
 
-    /// For a copy: the last known state of the leading server, and the time up to which this copy has all records of
-    /// `shard`, by the clock of that server. `None` for a store that leads.
+    /// If this store is a follower: the last known state of the leader at the top of the chain, and the time up to
+    /// which this copy has all records of `shard`, by that leader's clock. Otherwise `None`.
     fn upstream(&self, _shard: u8) -> Option<(Upstream, u64)> {
         None
     }
 
-    /// Nodes that the store follows, when it is a copy that has heard its leader: that one first, then those that it
-    /// follows itself.
+    /// The servers above this store in the chain, nearest first. Empty unless the store is a follower that has reached
+    /// its leader.
     fn leaders(&self) -> Vec<[u8; 16]> {
         Vec::new()
     }
 
-    /// The follower that the store was handed over to, until that leads.
+    /// The follower that the store was handed over to, until that follower leads.
     fn heir(&self) -> Option<FollowerId> {
         None
     }
@@ -202,16 +202,16 @@ pub struct ImageEnd {
     pub epochs: Vec<Epoch>,
 }
 
-/// The state of the leader, as far as an answer to the follower describes it. The leader read it after it had received
-/// the request, so the state is at most as old as the request.
+/// The leader's state as described by one of its answers. The leader read the state after it received the request, so
+/// the state is no older than the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LeaderReport {
     /// Minimum time for which the leader held the request before it read its state.
     pub held_for: Duration,
-    /// Time of the server that leads, in milliseconds since 1970; `None` if the answer does not have it.
+    /// Time of the leader at the top of the chain, in milliseconds since 1970; `None` if the answer does not have it.
     pub time_ms: Option<u64>,
-    /// If the answer completes the copy of the shard: its last sequence, and the age that the state already had on a
-    /// leader that is a copy itself.
+    /// Set if the answer brings the shard up to date: the last sequence, and the leader's own lag if it is itself a
+    /// follower.
     pub complete: Option<(u64, Duration)>,
 }
 
@@ -234,7 +234,7 @@ pub trait FollowerStore: Send + Sync {
     /// Errors of the store.
     fn create(&self, leader: &StoreIdentity) -> Result<()>;
 
-    /// Notes the nodes that this copy follows: its leader first, then those that it follows itself.
+    /// Records the servers above this copy in the chain, nearest first.
     fn led_by(&self, _leaders: &[[u8; 16]]) {}
 
     /// All epochs known to this copy.
@@ -249,8 +249,8 @@ pub trait FollowerStore: Send + Sync {
     /// Progress of `shard`.
     fn held(&self, shard: u8) -> Held;
 
-    /// True if `shard` was complete at some time, even if it was empty, and needs only newer records. A shard without
-    /// an epoch that returns false needs an image.
+    /// True if `shard` has been a complete copy at some time, even an empty one, so that it needs only newer records.
+    /// If false, a shard without an epoch needs an image.
     fn is_whole(&self, shard: u8) -> bool {
         self.held(shard) != Held::default()
     }
@@ -263,13 +263,14 @@ pub trait FollowerStore: Send + Sync {
     /// Errors of the store.
     fn apply(&self, shard: u8, run: Run) -> Result<()>;
 
-    /// Notes the state of the leader in an answer, before its records are applied. The state is from `since` or later,
-    /// by the follower's monotonic clock.
+    /// Receives the leader's state from an answer, before the answer's records are applied. The state is from `since`
+    /// or later, by the follower's monotonic clock.
     fn reported(&self, _shard: u8, _since: Duration, _report: &LeaderReport) {}
 
     /// Reports the leader's time when `shard` has all of the leader's records: values with an expiry up to `time_ms`
-    /// have expired. If the leader is a copy, it is the time up to which that one has all records. A follower must not expire values earlier, or by its own clock, because a record in transit may
-    /// extend their lifetime.
+    /// have expired. If the leader is itself a follower, `time_ms` is the time up to which it has all records. A
+    /// follower must not expire values earlier, or by its own clock, because a record in transit may extend their
+    /// lifetime.
     fn heard(&self, shard: u8, time_ms: u64);
 
     /// Makes all applied records durable. Returns the last durable sequence.
@@ -278,14 +279,16 @@ pub trait FollowerStore: Send + Sync {
     /// Errors of the store.
     fn sync(&self, shard: u8) -> Result<u64>;
 
-    /// Begins to receive an image of `shard`. The current contents stay readable. An unfinished older image is deleted;
-    /// a finished one is kept until this one is finished, because other shards may have passed a barrier due to it. If
-    /// the leader's history diverged with the epoch `parted`, [`FollowerStore::install_image`] keeps the current
-    /// contents under another name. If only the end of the log is affected, the store may undo it instead, and return
-    /// an error: the next session then needs no image.
+    /// Begins to receive an image of `shard`. The current contents stay readable. An unfinished older image is deleted.
+    /// A finished one is kept until the new one is finished, because other shards may have relied on it to pass a
+    /// barrier.
     ///
-    /// Returns the mark of an unfinished image from `leader` and resumes it, if there is one. Without `leader`, the
-    /// image begins anew.
+    /// `parted` is the epoch at which the leader's history diverged, if it did. [`FollowerStore::install_image`] then
+    /// keeps the current contents under another name. If only the end of the log is affected, the store may instead
+    /// undo that end and return an error; the next session then needs no image.
+    ///
+    /// If an unfinished image from `leader` exists, resumes it and returns its mark. Without `leader`, the image starts
+    /// from the beginning.
     ///
     /// # Errors
     /// Errors of the store.
@@ -315,9 +318,9 @@ pub trait FollowerStore: Send + Sync {
     /// Replaces the contents of the shard by the finished image. All shards have reached the image's epoch and
     /// catalogue.
     ///
-    /// An opening must do the same if the history contains all epochs of the image. Before that, the current contents
-    /// may be behind the history or ahead of it, and must not be served. A promotion at this point adds the epochs of
-    /// the image, and then its own epoch, to the history.
+    /// Recovery must also install a finished image, if the history contains all its epochs. Until the image is
+    /// installed, the current contents may not match the history, and must not be served. A promotion at this point
+    /// adds the image's epochs to the history, and then its own epoch.
     ///
     /// # Errors
     /// Errors of the store.

@@ -86,7 +86,7 @@ impl LeaderWork {
                 let none = || StoreError::Failed("no image was begun".into());
                 let part = self.image.as_mut().ok_or_else(none).and_then(|image| image.next(max));
                 if let Ok(ImagePart::Complete { .. }) = part {
-                    // Dropped at once, because the store keeps its log while an image is open.
+                    // Drop the image at once, because the store retains its log while an image is open.
                     self.image = None;
                 }
                 read(part, |part| LeaderEvent::Image(part, self.now()))
@@ -123,7 +123,7 @@ impl LeaderWork {
     fn facts(&self, shard: u8) -> Facts {
         let store = &self.store;
         let identity = store.identity();
-        // The end is read before the history. So the cut of an epoch that begins in between cannot be below it.
+        // Read the end before the history, so that the cut of an epoch that begins in between is not below the end.
         let kept = if shard < identity.shard_count { store.kept(shard) } else { Kept::default() };
         let (history, leaders, heir) = (store.history(), store.leaders(), store.heir());
         let upstream = (shard < identity.shard_count).then(|| store.upstream(shard)).flatten();
@@ -217,12 +217,13 @@ impl FollowerWork {
         }
     }
 
-    /// The leader has reported its state, which is from `since` or later by the follower's monotonic clock.
+    /// Passes a report of the leader to the store. It describes the state at `since` or later, by the follower's
+    /// monotonic clock.
     pub fn reported(&self, shard: u8, since: Duration, report: &LeaderReport) {
         self.store.reported(shard, since, report);
     }
 
-    /// The leader says which nodes it follows itself.
+    /// Passes the chain of leaders to the store.
     pub fn led_by(&self, leaders: &[[u8; 16]]) {
         self.store.led_by(leaders);
     }

@@ -1,5 +1,5 @@
-//! What comes to the port of a leader and is no follower, and what a follower finds that is no leader: a named error each, and nobody else
-//! notices.
+//! Bad peers: clients on a leader's port that are not followers, and servers that are not leaders. Each gets a specific
+//! error, and other sessions are not affected.
 
 mod common;
 
@@ -19,7 +19,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connects and sends; the leader ends that for the reason that `is` knows.
+/// Connects and sends `bytes`. Expects the leader to end the session for a reason that `is` accepts.
 fn refused(
     server: &ReplicationServer,
     bytes: &[u8],
@@ -43,7 +43,7 @@ fn told(mut stream: TcpStream) -> ErrorCode {
     }
 }
 
-/// Why shard 0 does not follow.
+/// Waits for the first session of shard 0 to end, and returns the reason.
 fn end_of(client: &ReplicationClient) -> SessionEnd {
     assert!(client.wait(PATIENCE, |status| status[0].ended > 0), "{:?}", client.status());
     client.status()[0].last_end.clone().expect("a session ended")
@@ -63,7 +63,7 @@ fn what_is_no_frame_is_named_and_followers_go_on() {
     refused(&server, b"GET / HTTP/1.1\r\n", frame(|error| *error == FrameError::Http));
     refused(&server, &[0x16, 3, 1, 2, 0, 1], frame(|error| *error == FrameError::Tls));
     refused(&server, b"garbage!", frame(|error| matches!(error, FrameError::Foreign { .. })));
-    // 4 GiB in a header that is otherwise right: nothing is allocated for it.
+    // An otherwise valid header that claims 4 GiB. The leader must not allocate that.
     let mut huge = Frame::Handshake(Vec::new()).encode();
     huge[8..12].copy_from_slice(&u32::MAX.to_le_bytes());
     let is_range =
@@ -107,7 +107,7 @@ fn a_byte_now_and_then_does_not_keep_a_connection() {
     let mut stream = TcpStream::connect(server.address()).expect("room");
     let silent = |end: &SessionEnd| matches!(end, SessionEnd::Silent);
     let ended = Frame::Handshake(vec![0; 256]).encode().into_iter().any(|byte| {
-        // The leader may have closed it by now.
+        // The leader may have closed the connection by now.
         let _ = stream.write_all(&[byte]);
         server.wait_for_ending(Duration::from_millis(10), silent).is_some()
     });
@@ -120,7 +120,7 @@ fn a_peer_that_stops_reading_is_given_up() {
     let mut options = loopback();
     options.limits.stall = Duration::from_millis(50);
     let server = serve(&store, options);
-    // More than the system's buffers take.
+    // A value larger than the socket buffers.
     store.write(0, &[(1, b"large", Some(&vec![1; 15 << 20]))]);
     store.flush(0);
     let request = SyncRequest {
@@ -157,7 +157,7 @@ fn another_store_another_history_and_a_better_copy_are_refused_for_good() {
     let server = serve(&store, loopback());
     let other = MemoryStore::create(StoreId([5; 16]), [2; 16], 2);
     let shards = MemoryStore::create(common::STORE, [3; 16], 3);
-    // Both began an epoch 2 of their own.
+    // Each side begins its own epoch 2.
     let (forked, ahead) = (follower(4), follower(5));
     for copy in [&forked, &ahead] {
         let client = follow(copy, server.address(), None);
@@ -183,7 +183,7 @@ fn another_store_another_history_and_a_better_copy_are_refused_for_good() {
 
 #[test]
 fn a_leader_that_is_not_there_is_named_and_tried_again_with_a_wait() {
-    // No part of a name is that long, so nobody is asked for it; nothing can listen on port 0.
+    // The label is too long for DNS, so no query is sent. Nothing can listen on port 0.
     let unresolvable = format!("{}.invalid:7070", "a".repeat(64));
     for address in [&*unresolvable, "127.0.0.1:0", "no port"] {
         let client = follow_with(&follower(1), ClientOptions::new(address));

@@ -1,4 +1,4 @@
-//! The table by which a leader decides: a position for each row, and no row without one.
+//! Tests the leader's decision table, with at least one follower position for each row.
 
 use slotcask_format::StoreId;
 use slotcask_format::history::{Epoch, EpochKind, History};
@@ -15,7 +15,7 @@ fn id(number: u32) -> EpochId {
     EpochId { number, id: [number as u8; 16] }
 }
 
-/// Shard 0 was cut at 100 by a promotion, at 150 by a recovery, and ends at 200; the log begins behind 50.
+/// A leader whose shard 0 was cut at 100 by a promotion and at 150 by a recovery. Its log has the records 51 to 200.
 fn leader() -> Facts {
     let epoch = |number: u32, kind, cut| {
         let cuts = vec![cut, 0];
@@ -62,7 +62,7 @@ fn every_row_decides_something() {
     use Decision::{Refuse, Serve};
     let position = |epoch, sequence| at(id(epoch), sequence);
     let forked = EpochId { number: 3, id: [9; 16] };
-    // An image that waits for other shards, made by a leader that went another way.
+    // A finished image that waits for other shards, received from a leader with a diverged history.
     let forked_image =
         SyncRequest { position: Position { epoch: forked, sequence: 120 }, ..position(1, 0) };
     let empty = SyncRequest { store: None, ..at(EpochId::default(), 0) };
@@ -88,7 +88,7 @@ fn every_row_decides_something() {
         (position(2, 100), Serve(Verdict::Compare)),
         (position(3, 151), Refuse(ErrorCode::FollowerAhead)),
         (position(1, 101), Serve(Verdict::AsideThenImage)),
-        // The recovery lost nothing of what the promotion had left out.
+        // The promotion had already discarded these records, so the later recovery did not lose them.
         (position(1, 180), Serve(Verdict::AsideThenImage)),
         (position(4, 201), Refuse(ErrorCode::FollowerAhead)),
         (position(4, 49), Serve(Verdict::Image)),

@@ -1,4 +1,4 @@
-//! A follower gets what its leader has: an image first, then the log, and goes on where it was after every interruption.
+//! A follower receives an image and then the log, and resumes from its position after every interruption.
 
 mod common;
 
@@ -58,7 +58,7 @@ fn a_follower_that_was_away_goes_on_where_it_was() {
     let client = follow(&copy, server.address(), None);
     caught_up(&client, &store, &copy, 2);
     assert_eq!(epochs(&copy), epochs(&store));
-    // It had all of it, so no image took the place of its log.
+    // The log still had all missing records, so no image replaced the follower's log.
     assert_eq!(copy.kept(0).oldest, 100);
 }
 
@@ -101,7 +101,7 @@ fn an_epoch_that_begins_in_a_session_reaches_idle_shards() {
     let client = follow(&copy, server.address(), None);
     caught_up(&client, &store, &copy, 3);
     store.lead(EpochKind::Reopened, [2; 16]);
-    // Only one shard has records of it; the others let it pass all the same.
+    // Only one shard has records of the new epoch. The others must still pass its barrier.
     fill(&store, 1, 0, 10);
     caught_up(&client, &store, &copy, 3);
     assert_eq!(epochs(&copy), epochs(&store));
@@ -129,7 +129,7 @@ fn a_change_that_a_stop_of_the_leader_cut_short_does_not_stop_the_follower() {
     let client = follow(&copy, server.address(), None);
     caught_up(&client, &store, &copy, 2);
     client.stop();
-    // It stands before the new epoch on one shard and behind it on the other.
+    // The change comes before the new epoch on one shard, and after it on the other.
     store.change_catalogue(1, 1, DdlAction::Clear, &[0]);
     store.lead(EpochKind::Recovered, [2; 16]);
     store.change_catalogue(1, 1, DdlAction::Clear, &[1]);
@@ -147,7 +147,7 @@ fn an_old_leader_keeps_aside_what_the_promoted_one_does_not_have() {
     caught_up(&client, &old, &new, 2);
     drop(client);
     drop(server);
-    // Nobody got these.
+    // No follower receives these records.
     fill(&old, 1, 50, 10);
     new.lead(EpochKind::Promoted, [9; 16]);
     fill(&new, 2, 100, 50);
@@ -177,12 +177,12 @@ fn an_idle_follower_hears_the_time_of_its_leader() {
     let client = follow_with(&copy, options);
     caught_up(&client, &store, &copy, 1);
     store.set_time_ms(1_767_225_600_000);
-    // The session goes on, and with each heartbeat there is an Ack that somebody may wait for.
+    // The session continues, and each heartbeat wakes the threads that wait for a status.
     let heard = |_: &[ShardStatus]| copy.time_ms() == 1_767_225_600_000;
     assert!(client.wait(PATIENCE, heard), "{}", copy.time_ms());
 }
 
-/// The heartbeat is later than the patience of this test.
+/// The heartbeat interval exceeds the test's timeout, so the leader must notice the closed connection itself.
 #[test]
 fn a_quiet_leader_notices_that_its_follower_has_left() {
     let (store, copy) = (leader(1), follower(1));

@@ -1,4 +1,4 @@
-//! Golden frames, both directions, and the page that is rendered from the code.
+//! Checks the golden frames by encoding and decoding them, and checks that `docs/PROTOCOL.md` matches the code.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the golden files with std::fs")]
 
@@ -25,7 +25,7 @@ fn this_build_writes_and_reads_the_same_frames() {
     }
 }
 
-/// The values themselves: a field that both sides swap would pass above.
+/// Compares the decoded values. A round trip alone would pass if encoder and decoder swapped the same two fields.
 #[test]
 fn the_files_say_what_the_samples_say() {
     let decoded = |at: usize| Frame::decode(&read(&samples::all()[at], "bin")).expect("valid").0;

@@ -1,4 +1,4 @@
-//! Replication with a shared secret: encrypted and authenticated, and closed to whoever does not have it.
+//! Replication with a shared secret is encrypted and authenticated, and refuses peers without the secret.
 
 mod common;
 
@@ -31,10 +31,11 @@ fn first_end(client: &ReplicationClient) -> (ErrorCode, bool) {
     }
 }
 
-/// Looks at bytes that pass, and may change them.
+/// Callback that inspects forwarded bytes, and may change them.
 type See = Box<dyn FnMut(&mut [u8]) + Send>;
 
-/// Passes bytes between a follower and its leader, and hands out what went by, with `true` for what the follower sent. `change` may alter what the follower sends.
+/// Starts a proxy between a follower and its leader. Returns its address and a channel with the forwarded bytes, marked
+/// `true` if the follower sent them. `change` may alter the follower's bytes.
 fn between(
     server: &ReplicationServer,
     change: fn(usize, &mut [u8]),
@@ -98,7 +99,7 @@ fn without_the_secret_nobody_follows() {
     assert_eq!(first_end(&none), (ErrorCode::SecretRequired, true));
     let wrong = Secret::new(b"another secret, as long").expect("long enough");
     let wrong = follow(&follower(2), server.address(), Some(wrong));
-    // Whoever stands between them could have said so: the follower goes on trying.
+    // The error is unauthenticated and could be forged, so the follower keeps retrying.
     assert_eq!(first_end(&wrong), (ErrorCode::WrongSecret, false));
     let open = serve(&store, loopback());
     let needless = follow(&follower(3), open.address(), Some(SECRET.clone()));
@@ -115,7 +116,7 @@ fn a_handshake_that_is_sent_again_opens_nothing() {
     caught_up(&client, &store, &copy, 1);
     client.stop();
     let followers = server.progress().list().len();
-    // All that the follower said, once more.
+    // Replay everything that the follower sent.
     let said = seen.iter().filter(|(follower, _)| *follower);
     let recorded: Vec<u8> = said.flat_map(|(_, bytes)| bytes).collect();
     let (first, size) = Frame::decode(&recorded).expect("a frame");
@@ -131,7 +132,7 @@ fn a_handshake_that_is_sent_again_opens_nothing() {
 fn a_changed_byte_ends_the_session() {
     let (store, copy) = (leader(1), follower(1));
     let server = serve_with_secret(&store);
-    // Behind the handshake of the follower: 16 bytes of header, 48 of message.
+    // Damage the data after the follower's handshake, which has 16 bytes of header and 48 of message.
     let (address, _seen) = between(&server, |sent, bytes| {
         if (64..).contains(&sent) {
             bytes[10] ^= 1;

@@ -53,7 +53,7 @@ impl<K, Q: AsKey<K>> KeyRange<K> for (Bound<Q>, Bound<Q>) {
     note = "give the first parts of a tuple as a tuple, `&(7,)`, or the beginning of a text"
 )]
 pub trait KeyPrefix<K> {
-    /// Appends the common first bytes of these keys.
+    /// Appends the encoded prefix that all matching keys share.
     fn write_prefix(&self, out: &mut Vec<u8>);
 }
 

@@ -15,13 +15,13 @@ pub trait ReadRows {
     type Error;
     /// Iterator over rows in key order.
     type Scan: Iterator<Item = Result<(Vec<u8>, Vec<u8>), Self::Error>>;
-    /// Number of rows, or the result of counting them.
+    /// Result of `len`: a number, or a `Result` if counting can fail.
     type Count;
 
     /// Number of rows.
     fn len(&self) -> Self::Count;
 
-    /// Converts the error for a row that does not have the types of the map.
+    /// Converts a decoding error into the table's error type.
     fn malformed(&self, error: Malformed) -> Self::Error;
 
     /// Calls `f` with the value of `key`.
@@ -43,7 +43,7 @@ pub trait ReadRows {
     /// As `get_with`.
     fn scan(&self, span: Span, descending: bool) -> Result<Self::Scan, Self::Error>;
 
-    /// Iterates over all rows, if possible as they are now.
+    /// Iterates over all rows, at a snapshot if the table supports that.
     ///
     /// # Errors
     /// As `get_with`.
@@ -77,7 +77,7 @@ pub trait Rows: ReadRows<Count = u64> {
         self.len() == 0
     }
 
-    /// Converts the error for a value that cannot be stored.
+    /// Converts an encoding error into the table's error type.
     fn unstorable(&self, error: Malformed) -> Self::Error {
         self.malformed(error)
     }
@@ -120,7 +120,8 @@ pub trait Rows: ReadRows<Count = u64> {
         options: &Self::Options,
     ) -> Result<bool, Self::Error>;
 
-    /// Removes a row and returns its value decoded by `read`, to exactly one caller. A row that `read` refuses stays.
+    /// Removes a row and returns its value, decoded by `read`. Only one of several concurrent callers gets the value.
+    /// If `read` fails, the row stays.
     ///
     /// # Errors
     /// As `get_with`, and those of `read`.
@@ -131,7 +132,8 @@ pub trait Rows: ReadRows<Count = u64> {
         read: impl FnMut(&[u8]) -> Result<T, Self::Error>,
     ) -> Result<Option<T>, Self::Error>;
 
-    /// Removes the first or last row and returns it decoded by `read`, to exactly one caller. A row that `read` refuses stays.
+    /// Removes the first or last row and returns it, decoded by `read`. Concurrent callers get different rows. If
+    /// `read` fails, the row stays.
     ///
     /// # Errors
     /// As `get_with`, and those of `read`.
@@ -141,7 +143,7 @@ pub trait Rows: ReadRows<Count = u64> {
         read: impl FnMut(&[u8], &[u8]) -> Result<T, Self::Error>,
     ) -> Result<Option<T>, Self::Error>;
 
-    /// Atomically replaces a value with the result of `f`. Without options the expiry time stays.
+    /// Atomically replaces a value with the result of `f`. Without `options`, the value keeps its expiry time.
     ///
     /// # Errors
     /// As `get_with`, and those of `f`.
@@ -176,7 +178,7 @@ pub trait Rows: ReadRows<Count = u64> {
     /// As `get_with`.
     fn expiry(&self, key: &[u8]) -> Result<Option<Self::Expiry>, Self::Error>;
 
-    /// Expires a value after `ttl`, or removes its expiry time. Returns the previous one.
+    /// Sets the time to live of a key; `None` removes its expiry time. Returns the previous expiry.
     ///
     /// # Errors
     /// As `get_with`.

@@ -18,7 +18,7 @@ pub enum Place {
 pub struct Malformed {
     /// Name of the requested type.
     pub expected: String,
-    /// Reason.
+    /// Why the bytes are invalid.
     pub reason: String,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
-/// A type of keys. Encoded keys sort in the order of their values.
+/// A type that can be the key of a map. Encoded keys sort in the order of their values.
 ///
 /// | type | order |
 /// | --- | --- |
@@ -126,7 +126,7 @@ pub(crate) const fn len_of_all(parts: &[Option<usize>]) -> Option<usize> {
     Some(sum)
 }
 
-/// Takes the first `N` bytes.
+/// Removes the first `N` bytes from `bytes` and returns them.
 pub(crate) fn take<const N: usize>(
     bytes: &mut &[u8],
     expected: impl FnOnce() -> String,

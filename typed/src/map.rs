@@ -121,9 +121,10 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     #[doc(alias = "insert")]
-    /// Stores `value` under `key` without an expiry time. [`Map::update`] keeps the expiry time of the previous value.
+    /// Stores `value` under `key` without an expiry time. To keep the expiry time of the previous value, use
+    /// [`Map::update`].
     ///
-    /// A key may have 65,535 bytes, and a value 16 MiB.
+    /// A key may have up to 65,535 bytes, and a value up to 16 MiB.
     pub fn put<Q, W>(&self, key: &Q, value: &W) -> Result<(), R::Error>
     where
         Q: AsKey<K> + ?Sized,
@@ -166,7 +167,7 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.storable(done)?
     }
 
-    /// Stores many pairs and waits once for all of them. Each pair is atomic by itself.
+    /// Stores many pairs with a single wait for durability. Each pair is atomic by itself.
     pub fn put_many<Q: AsKey<K>, W: AsValue<V>>(&self, pairs: &[(Q, W)]) -> Result<(), R::Error> {
         self.put_many_with(pairs, &R::Options::default())
     }
@@ -186,7 +187,8 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.table.put_many(&self.storable(rows)?, options)
     }
 
-    /// Stores `value` if the map does not contain `key`. Returns true if it was stored, to exactly one of several concurrent callers.
+    /// Stores `value` if the map does not contain `key`. Returns whether it was stored. Only one of several concurrent
+    /// callers succeeds.
     pub fn put_if_absent<Q, W>(&self, key: &Q, value: &W) -> Result<bool, R::Error>
     where
         Q: AsKey<K> + ?Sized,
@@ -211,7 +213,7 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.storable(done)?
     }
 
-    /// Removes `key` and returns its value, to exactly one of several concurrent callers.
+    /// Removes `key` and returns its value. Only one of several concurrent callers gets the value.
     #[doc(alias = "delete")]
     pub fn remove<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, R::Error> {
         self.remove_with(key, &R::Options::default())
@@ -226,8 +228,8 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         key.lend(|key| self.table.take(key, options, |value| self.typed(V::of_value(value))))
     }
 
-    /// Atomically replaces the value of `key` with the result of `f`, and returns that. `None` means an absent key, both as argument and as result. The expiry time
-    /// stays.
+    /// Atomically replaces the value of `key` with the result of `f`, and returns the new value. `None` means an absent
+    /// key, both as argument and as result. The value keeps its expiry time.
     ///
     /// `f` runs under a lock, possibly more than once. It must be short, and calls to the store inside it are refused.
     pub fn update<Q: AsKey<K> + ?Sized>(
@@ -358,7 +360,7 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         key.lend(|key| self.table.expiry(key))
     }
 
-    /// Expires the value of `key` after `ttl`. Returns the previous expiry time.
+    /// Sets the time to live of `key` to `ttl`. Returns the previous expiry, or `None` if the key is absent.
     pub fn expire_in<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,

@@ -70,7 +70,7 @@ unsigned!(u8 u16 u32 u64 u128);
 signed!(i8, u8; i16, u16; i32, u32; i64, u64; i128, u128;);
 float!(f32, u32; f64, u64;);
 
-/// Arrays sort by their first element, then the second, ... Arrays of `u8` are with the bytes, in `text`.
+/// Arrays sort by their first element, then the second, ... Arrays of `u8` are implemented in `text`.
 macro_rules! arrays {
     ($($type:ty)*) => {$(
         impl<const N: usize> AsKey<Self> for [$type; N] {

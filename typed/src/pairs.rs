@@ -10,11 +10,11 @@ use std::marker::PhantomData;
 /// Iterator over the pairs of a range, in key order. Each item is a `Result`, so that an error is not mistaken for the end:
 /// `for pair in &map { let (key, value) = pair?; .. }`.
 ///
-/// [`Map::iter`](crate::Map::iter) returns the pairs as they were when the first one was asked for. A range of a map that is written to is weakly consistent: each pair existed at some moment
-/// of the iteration, and no key is returned twice.
+/// [`Map::iter`](crate::Map::iter) returns the pairs as they were at the first call of `next`. Under concurrent writes,
+/// a range is only weakly consistent: each pair existed at some moment of the iteration, and no key is returned twice.
 pub struct Pairs<K, V, R: ReadRows> {
     table: R,
-    /// None for all pairs.
+    /// The key range; `None` for all pairs.
     span: Option<Span>,
     descending: bool,
     scan: Option<R::Scan>,

@@ -43,7 +43,7 @@ pub trait TransactionBackend {
 /// A table of bytes on a [`TransactionBackend`].
 #[allow(clippy::type_complexity)]
 pub trait BackendTable<G: TransactionBackend> {
-    /// Converts the error for a row that does not have the requested types.
+    /// Converts a decoding error into the backend's error type.
     fn malformed(&self, error: Malformed) -> G::Error;
 
     /// Returns the transaction's own write to a key: `Some(None)` for a delete.
@@ -52,8 +52,8 @@ pub trait BackendTable<G: TransactionBackend> {
     /// Returns the transaction's own writes to the table.
     fn writes(&self, backend: &G) -> Writes;
 
-    /// The own writes that the first `limit` rows of a range need: those in `span`, in the given direction, at least up to
-    /// put number `limit`.
+    /// Returns the transaction's own writes in `span`, which the first `limit` rows of the range need. May stop after
+    /// `limit` puts in the given direction.
     fn writes_in(&self, backend: &mut G, span: &Span, _descending: bool, _limit: usize) -> Writes {
         let mut writes = self.writes(backend);
         writes.retain(|key, _| span.contains(key));
@@ -66,7 +66,8 @@ pub trait BackendTable<G: TransactionBackend> {
     /// Errors of the table.
     fn look(&self, backend: &mut G, key: &[u8]) -> Result<(Option<Vec<u8>>, G::Read), G::Error>;
 
-    /// Returns the expiry time of a key, including that of the transaction's own writes; `None` for an absent key. There is a token if the table was read.
+    /// Returns the expiry time of a key, including that of the transaction's own writes; `None` for an absent key. Also
+    /// returns a read token if it read the table.
     ///
     /// # Errors
     /// Errors of the table.
@@ -76,7 +77,7 @@ pub trait BackendTable<G: TransactionBackend> {
         key: &[u8],
     ) -> Result<(Option<G::Expiry>, Option<G::Read>), G::Error>;
 
-    /// Calls `f` with the keys of a range, in order, until `f` stops.
+    /// Calls `f` with the keys of a range, in order, until `f` returns false.
     ///
     /// # Errors
     /// Errors of the table and of `f`.
@@ -131,8 +132,8 @@ type Item<G, T> = <<T as TransactTable<G>>::Value as Value>::Item;
 type Pair<G, T> = (<T as TransactTable<G>>::Key, Item<G, T>);
 type Pairs<G, T> = Vec<Pair<G, T>>;
 
-/// A transaction: reads and writes that take effect together. Besides the errors of its table, every method may return an error that reports a conflict. The
-/// closure must return it, and then runs again.
+/// A transaction: reads and writes that take effect together. Besides the errors of its table, every method may return
+/// an error that reports a conflict. The closure must pass that error on; the store then runs the closure again.
 pub struct Transaction<G: TransactionBackend> {
     state: RefCell<State<G>>,
 }
@@ -249,8 +250,8 @@ impl<G: TransactionBackend> Transaction<G> {
         Ok(expiry)
     }
 
-    /// Returns the first `limit` pairs with keys in `range`, including the transaction's own writes. A key that another writer adds to the range read is a
-    /// conflict. The table must be ordered and lie on one shard.
+    /// Returns the first `limit` pairs with keys in `range`, including the transaction's own writes. If another writer
+    /// adds a key to the part that was read, the transaction conflicts. The table must be ordered and lie on one shard.
     pub fn range<T: TransactTable<G>>(
         &self,
         table: &T,
@@ -270,7 +271,8 @@ impl<G: TransactionBackend> Transaction<G> {
         self.pairs(table, &range.span(), limit, true)
     }
 
-    /// As [`Transaction::range`], of the keys with a prefix: the first parts of a tuple, `&(7,)`, or the beginning of a text.
+    /// As [`Transaction::range`], for the keys with a prefix: the first parts of a tuple, `&(7,)`, or the beginning of
+    /// a text.
     pub fn prefix<T: TransactTable<G>, P: KeyPrefix<T::Key> + ?Sized>(
         &self,
         table: &T,

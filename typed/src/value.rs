@@ -2,8 +2,8 @@
 
 use crate::key::{AsKey, Key, Malformed};
 
-/// A type of values in the declaration of a map. Methods of the map take and return its `Item`: the type itself for all types of keys, the inner type for
-/// [`Plain`](crate::Plain) and `Serde`.
+/// A type that can be declared as the value of a map. The map's methods take and return its `Item`. That is the type
+/// itself for all key types, and the inner type for [`Plain`](crate::Plain) and `Serde`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a value type",
     note = "all key types are value types (numbers, String, Vec<u8>, tuples, ...)",

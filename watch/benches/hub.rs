@@ -1,8 +1,9 @@
-//! Cost of an event with 100,000 watchers of a key and 10,000 watchers of a prefix, each event matching one of both; and the rate at which one watcher reads
-//! history.
+//! Measures the cost of an event with 100,000 key watchers and 10,000 prefix watchers, where each event matches one of
+//! each kind. Also measures how fast one watcher reads past changes.
 //!
-//! `cargo bench -p slotcask-watch` prints the figures; under `cargo test` the same runs with few of everything. The log is in memory (`tests/common`), so that the hub alone is
-//! measured: decoding records, finding the watchers, copying key and value once, two queues.
+//! `cargo bench -p slotcask-watch` prints the figures; `cargo test` runs a small version. The log is in memory
+//! (`tests/common`), so that the hub alone is measured: decoding records, finding the watchers, copying key and value
+//! once, and pushing to two queues.
 
 #[path = "../tests/common/mod.rs"]
 mod common;
@@ -12,7 +13,7 @@ use slotcask_io::{Clock, SystemClock};
 use slotcask_watch::{Ask, KeyRange, Scope, Watcher};
 use std::time::Duration;
 
-/// Runs of the log between two looks of the watchers.
+/// Number of hub steps per timed round. The watchers empty their queues between rounds.
 const TOLD_AT_ONCE: u32 = 50_000;
 
 fn main() {

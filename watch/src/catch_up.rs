@@ -1,4 +1,5 @@
-//! Watchers that are behind: each reads the log by itself until it reaches the shared read.
+//! Catch-up for watchers that are behind. The hub reads the log separately for each of them, until the watcher reaches
+//! the shared read that serves all live watchers.
 
 use crate::change::{Change, What, next_unit};
 use crate::event::{CancelReason, EventKind};
@@ -10,16 +11,17 @@ use slotcask_format::{Reason, mutants};
 
 /// State of a watcher on a shard after one read.
 enum Caught<R> {
-    /// It is still behind and continues from here.
+    /// The watcher is still behind, and continues from here.
     Behind(Behind<R>),
-    /// Its queue is full.
+    /// The watcher's queue is full.
     Refused(Behind<R>),
-    /// It has reached the shared read.
+    /// The watcher has reached the shared read.
     Up,
 }
 
 impl<S: Source> Hub<S> {
-    /// Reads one run for a watcher on each shard where it is behind. Returns false if there was nothing to read.
+    /// Reads one run of records for a watcher on each shard where it is behind. Returns false if there was nothing to
+    /// read.
     pub(crate) fn catch_up(&mut self, id: u32) -> bool {
         let mut done = false;
         let shards = self.watching(id).map(|at| at.behind.iter().map(|behind| behind.shard));
@@ -132,7 +134,7 @@ impl<S: Source> Hub<S> {
         Ok(if behind.next >= live { Caught::Up } else { Caught::Behind(behind) })
     }
 
-    /// Ends a watch whose next records are gone, with the oldest position that can be read.
+    /// Ends a watch whose next records were removed from the log. Its last event has the oldest readable position.
     fn compact(&mut self, id: u32, lost: Behind<S::Reader>) {
         let Some(watching) = &self.watchers[id as usize] else { return };
         let place = |shard: u8| {

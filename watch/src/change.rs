@@ -22,7 +22,7 @@ pub(crate) struct Change<'a> {
     pub what: What<'a>,
     key: OnceCell<Arc<[u8]>>,
     value: OnceCell<Arc<[u8]>>,
-    /// The event for all watchers that do not ask for previous values.
+    /// The event shared by all watchers that did not ask for previous values.
     told: OnceCell<Arc<Told>>,
 }
 
@@ -86,8 +86,8 @@ impl<'a> Change<'a> {
         matches!(self.what, What::Put { .. } | What::Delete | What::Expire)
     }
 
-    /// Event of a change that names its key, for a watcher of the key with `filter`, without the previous value. All such watchers share
-    /// it: `told` makes it from its kind.
+    /// Returns the shared event of a single-key change, without the previous value, or `None` if `filter` excludes it.
+    /// The first call builds the event with `told`; later watchers reuse it.
     pub(crate) fn shared_for(
         &self,
         filter: &Filter,
@@ -111,7 +111,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Event of a change that names its key; `None` of any other.
+    /// Returns the event kind of a single-key change, or `None` for any other change.
     fn kind_of_key(&self, previous: Previous) -> Result<Option<EventKind>, Reason> {
         Ok(Some(match self.what {
             What::Put { deadline_ms } => {

@@ -20,7 +20,8 @@ pub enum WatchError {
         /// Oldest position from which a watch can start.
         oldest: Position,
     },
-    /// The history of the store lacks the position: a copy without it was promoted, or the store was restored from a backup.
+    /// The position is not part of the store's history: a follower that had not reached it was promoted, or the store
+    /// was restored from a backup.
     #[error(
         "the store lost changes that this position has seen; read the state anew, or watch from where its history parted"
     )]
@@ -33,7 +34,7 @@ pub enum WatchError {
         "the position belongs to store {found}, this one is {expected}; watch the store that gave it, or begin without a position"
     )]
     ForeignPosition {
-        /// This store.
+        /// Id of this store.
         expected: slotcask_format::StoreId,
         /// Store of the position.
         found: slotcask_format::StoreId,

@@ -28,9 +28,9 @@ pub enum EventKind {
     Created,
     /// A key has a new value.
     Put {
-        /// Key.
+        /// The key that was written.
         key: Arc<[u8]>,
-        /// Value.
+        /// The new value.
         value: Arc<[u8]>,
         /// Expiry time, in milliseconds since 1970.
         deadline_ms: Option<u64>,
@@ -39,23 +39,23 @@ pub enum EventKind {
     },
     /// A key was deleted.
     Delete {
-        /// Key.
+        /// The deleted key.
         key: Arc<[u8]>,
         /// The previous value.
         previous: Previous,
     },
     /// The value of a key expired and was removed.
     Expire {
-        /// Key.
+        /// The expired key.
         key: Arc<[u8]>,
         /// The value that expired.
         previous: Previous,
     },
-    /// A row left a table that serves as a cache, to make room for others.
+    /// A row was evicted from a table that serves as a cache.
     Evict {
-        /// Key.
+        /// The evicted key.
         key: Arc<[u8]>,
-        /// The value that it had.
+        /// The evicted value.
         previous: Previous,
     },
     /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among them.
@@ -79,7 +79,7 @@ pub enum EventKind {
     },
     /// The watch has ended.
     Canceled {
-        /// Reason.
+        /// Why the watch has ended.
         reason: CancelReason,
     },
 }
@@ -91,7 +91,8 @@ pub enum CancelReason {
     /// The table was dropped.
     #[error("the table was dropped")]
     TableDropped,
-    /// The store was closed. After it is opened again, here or on another copy, a watch from the last position continues.
+    /// The store was closed. A new watch can continue from the last position, on the reopened store or on another copy
+    /// of it.
     #[error("the store was closed; watch from the last position when it is open again")]
     StoreClosed,
     /// The history of the store no longer contains the position of the watch.

@@ -1,4 +1,5 @@
-//! The hub reads each shard once for all live watchers, and separately for each watcher that is behind.
+//! The hub reads each shard's log once for all watchers that are up to date (the shared read of the live watchers), and
+//! separately for each watcher that is behind.
 //!
 //! Invariants
 //!  - a live watcher of a shard has received every event before [`Live::next`];
@@ -22,8 +23,8 @@ use std::time::Duration;
 
 /// Bytes of records per read; a larger batch is read whole.
 pub(crate) const RUN_SIZE: usize = 256 << 10;
-/// Number of records whose watchers are found before the first of them gets its event. Meanwhile the memory of all these watchers is
-/// fetched together.
+/// Number of records that are matched to their watchers before any is delivered, so that the memory of these watchers
+/// can be prefetched together.
 const GROUP: usize = 16;
 
 /// Delivers changes to watchers. It has no thread: [`Hub::advance`] does the work.
@@ -104,7 +105,7 @@ impl<S: Source> Hub<S> {
     pub fn advance(&mut self) -> bool {
         self.read_mail();
         if self.is_empty() {
-            // Without readers the log keeps no flushes in memory.
+            // Drop the readers, so that the log need not keep flushes in memory for them.
             self.live.iter_mut().for_each(|live| live.reader = None);
             return false;
         }
@@ -177,7 +178,7 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Removes a watcher. Its number is reused only after its receiver was dropped.
+    /// Removes a watcher. Its id is reused only after its receiver was dropped.
     fn remove(&mut self, id: u32) {
         let Some(watching) = self.watchers[id as usize].take() else { return };
         self.ready.remove(&id);
@@ -201,7 +202,7 @@ impl<S: Source> Hub<S> {
         for (shard, live) in self.live.iter_mut().enumerate() {
             let sequence = self.source.durable(shard as u8);
             let place = Place { epoch: self.source.epoch(None), sequence };
-            // With this reader the log keeps its newest flushes in memory.
+            // While this reader exists, the log keeps its newest flushes in memory.
             let reader = self.source.reader(shard as u8, sequence + 1).ok();
             *live = Live { next: sequence + 1, place, reader };
         }
@@ -282,7 +283,7 @@ impl<S: Source> Hub<S> {
         self.tell_group(&mut group, &mut found, head)
     }
 
-    /// Delivers single records to the watchers that were `found` for them: pairs of a position in `group` and a number.
+    /// Delivers single records to their watchers. `found` has pairs of an index into `group` and a watcher id.
     fn tell_group(
         &mut self,
         group: &mut Vec<Change<'_>>,
@@ -321,7 +322,8 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Delivers a unit to a watcher, unless it is behind. `is_found` is set for a single record whose key the watcher watches.
+    /// Delivers a batch or single record to a watcher, unless the watcher is behind. `is_found` means that the index
+    /// has already matched the record's key to this watcher.
     fn tell_live(&mut self, id: u32, unit: Unit<'_>, is_found: bool) -> Result<(), Reason> {
         let Some(watching) = &mut self.watchers[id as usize] else { return Ok(()) };
         if !watching.is_live(unit.shard) {
@@ -353,7 +355,8 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Turns all live watchers into ones that are behind, after the log discarded records that the hub had not read.
+    /// Marks all live watchers of a shard as behind. Called when the log has discarded records that the hub had not
+    /// read.
     fn fall_behind(&mut self, shard: u8) -> bool {
         let live = &mut self.live[usize::from(shard)];
         let (next, place) = (live.next, live.place);

@@ -6,7 +6,7 @@ use crate::scope::KeyRange;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Ranges with the numbers of their watchers.
+/// Ranges with the ids of their watchers.
 #[derive(Debug, Default)]
 pub(crate) struct Intervals {
     root: Tree,
@@ -38,7 +38,7 @@ impl Intervals {
 
     pub(crate) fn remove(&mut self, range: &KeyRange, id: u32) {
         let (left, rest) = split(self.root.take(), &range.start, id);
-        // Split after this entry, at the next number.
+        // Split right after this entry, at the next id.
         let (_, right) = match id.checked_add(1) {
             Some(next) => split(rest, &range.start, next),
             None => split(rest, &[&range.start, &[0][..]].concat(), 0),
@@ -46,13 +46,13 @@ impl Intervals {
         self.root = join(left, right);
     }
 
-    /// Calls `found` with the number of each range that contains `key`.
+    /// Calls `found` with the watcher id of each range that contains `key`.
     #[inline]
     pub(crate) fn containing(&self, key: &[u8], found: &mut impl FnMut(u32)) {
         containing(&self.root, key, found);
     }
 
-    /// Calls `found` with the number of each range that overlaps a range.
+    /// Calls `found` with the watcher id of each range that overlaps `start..end`.
     pub(crate) fn overlapping(
         &self,
         start: &[u8],
@@ -95,7 +95,8 @@ fn overlapping(tree: &Tree, start: &[u8], end: Option<&[u8]>, found: &mut impl F
     }
 }
 
-/// SplitMix64 (Steele, Lea, Flood 2014) of the number. Users cannot choose the numbers, so they cannot unbalance the tree.
+/// SplitMix64 (Steele, Lea, Flood 2014) of the watcher id. Users cannot choose the ids, so they cannot unbalance the
+/// tree.
 fn priority_of(id: u32) -> u64 {
     let word = u64::from(id).wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -12,13 +12,13 @@ const VERSION: u8 = 1;
 /// Identifies an epoch by its number and the first half of its random id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct EpochMark {
-    /// Number; 0 before the first epoch.
+    /// Number of the epoch; 0 before the first one.
     pub number: u32,
     /// First half of its id.
     pub id: [u8; 8],
 }
 
-/// Position in the log of one shard: after a record.
+/// Position in the log of one shard, just after a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Place {
     /// Epoch whose history contains the record.
@@ -34,7 +34,8 @@ pub struct Place {
 pub struct Position {
     store: StoreId,
     places: Arc<[Place]>,
-    /// Newer place of one shard. Successive events mostly come from the same shard, so `places` is rarely copied.
+    /// Overrides the entry of one shard in `places`. Successive events mostly come from the same shard, so `places` is
+    /// rarely copied.
     moved: Option<(u8, Place)>,
 }
 

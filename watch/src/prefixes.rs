@@ -1,4 +1,4 @@
-//! Index of watched prefixes: one hash lookup per distinct prefix length, independent of their number.
+//! Index of watched prefixes: one hash lookup per distinct prefix length, regardless of the number of prefixes.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -19,14 +19,14 @@ pub(crate) struct Mailbox {
     ring: Box<dyn Fn() + Send + Sync>,
 }
 
-/// A message about a watcher, identified by its number.
+/// A message about a watcher, identified by its id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Letter {
-    /// Its receiver was dropped.
+    /// The watcher's receiver was dropped.
     Dropped(u32),
-    /// Its queue refused events and has room again.
+    /// The watcher's queue refused events earlier, and has room again.
     Drained(u32),
-    /// It requests a progress event.
+    /// The watcher requests a progress event.
     Progress(u32),
 }
 
@@ -222,7 +222,7 @@ impl Queue {
         };
         state.bytes -= item.size();
         if state.items.is_empty() {
-            // Releases the memory that a burst needed.
+            // Release the memory that a burst of events needed.
             state.items.shrink_to(16);
         }
         Taken::Item(item)

@@ -18,13 +18,13 @@ use std::time::Duration;
 
 /// Default limit of queued events per watcher.
 pub const EVENTS_MAX_DEFAULT: usize = 1024;
-/// Limit of their size, in bytes.
+/// Default limit of a watcher's queued events in bytes.
 pub const BYTES_MAX_DEFAULT: usize = 1 << 20;
 
 /// Request for a watch.
 #[derive(Debug, Clone)]
 pub struct Ask {
-    /// Number of the table.
+    /// Id of the table.
     pub table: u32,
     /// Watched keys.
     pub scope: Scope,
@@ -44,7 +44,7 @@ pub struct Ask {
     pub progress: Option<Duration>,
     /// Limit of queued events. Further events are read from the log once there is room.
     pub events_max: usize,
-    /// Limit of their size, in bytes.
+    /// Limit of queued events in bytes.
     pub bytes_max: usize,
 }
 
@@ -146,7 +146,8 @@ impl<S: Source> Hub<S> {
                     (next, place, next > live.next)
                 }
                 None => {
-                    // Writes that were accepted before the call and are not durable yet are not reported. A later watch from this position may report them.
+                    // Skip writes that were accepted before this call but are not durable yet. A later watch from this
+                    // position may report them.
                     let accepted = self.source.accepted(shard);
                     let sequence = accepted.min(live.place.sequence);
                     (accepted + 1, Place { sequence, ..live.place }, false)

@@ -1,4 +1,4 @@
-//! Previous values for a watcher that reads history: the newest value of each key that it has passed.
+//! Previous values for a watcher that reads past changes: it remembers the newest value of each key that it has seen.
 
 use crate::change::{Change, What};
 use crate::event::Previous;
@@ -10,7 +10,8 @@ use std::sync::Arc;
 /// Limit of keys and values kept for a watcher, in bytes.
 const SIZE_MAX: usize = 1 << 20;
 
-/// Newest value of each key passed; `None` for deleted keys. An unknown value is reported as unavailable.
+/// Newest value of each key seen; `None` for deleted keys. For other keys, the previous value is reported as
+/// unavailable.
 #[derive(Debug, Default)]
 pub(crate) struct Remembered {
     values: HashMap<Arc<[u8]>, Option<Arc<[u8]>>>,
@@ -26,7 +27,7 @@ impl Remembered {
         }
     }
 
-    /// Records a change that the watcher has passed, whether or not it was reported.
+    /// Records a change that the watcher has read, whether or not it was reported.
     pub(crate) fn pass(&mut self, change: &Change<'_>, scope: &Scope) {
         let value = match &change.what {
             What::Put { .. } | What::Delete | What::Expire

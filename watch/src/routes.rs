@@ -20,7 +20,7 @@ pub(crate) struct Routes {
     of_prefixes: Intervals,
     /// All other ranges.
     ranges: Intervals,
-    /// Numbers of the watchers of ranges.
+    /// Ids of the watchers of ranges.
     of_ranges: BTreeSet<u32>,
 }
 
@@ -105,7 +105,8 @@ impl Routes {
         }
     }
 
-    /// Calls `found` with each watcher that may match a key hash: the key may lie in any range.
+    /// Calls `found` with each watcher of the single key with this hash. Watchers of ranges are not included, because a
+    /// hash cannot be matched to a range.
     pub(crate) fn of_hash(&self, hash: KeyHash, found: &mut impl FnMut(u32)) {
         if let Some(watched) = self.keys.get(&hash) {
             watched.by.iter().for_each(|id| found(*id));

@@ -12,8 +12,9 @@ pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
 const RUN_SIZE: usize = 256 << 10;
 
-/// Converts `pairs`, each of which existed at some moment after `from`, to the state at `to`, by applying the changes between both from the log. `from` and `to`
-/// have one sequence per shard. Values that expire by `now_ms` are left out.
+/// Brings `pairs` to the state at `to`, by applying the logged changes between `from` and `to`. Each pair must have
+/// existed at some moment after `from`. Both positions have one sequence per shard. Values that expire by `now_ms` are
+/// left out.
 ///
 /// # Errors
 /// [`ReadError`].

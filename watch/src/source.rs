@@ -38,14 +38,14 @@ pub enum ReadError {
     Failed(String),
 }
 
-/// Relation of a place to the history of a shard.
+/// Whether a watch can continue from a position in a shard's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// The records after it can be read, or will be written.
+    /// The following records can be read, or are yet to be written.
     Kept,
-    /// The records after it are gone.
+    /// The following records were removed from the log.
     Gone,
-    /// The histories of the shard and the place diverge after this sequence.
+    /// The position belongs to a history that diverges from the shard's after this sequence.
     Parted(u64),
 }
 
@@ -69,7 +69,7 @@ pub trait Source {
     /// Identifies an epoch, the newest one if `number` is `None`.
     fn epoch(&self, number: Option<u32>) -> EpochMark;
 
-    /// Relation of a place to the history of a shard.
+    /// Returns whether a watch can continue from `place` on a shard.
     fn standing(&self, shard: u8, place: Place) -> Standing;
 
     /// Creates a reader that starts at sequence `from`.
@@ -92,7 +92,7 @@ pub trait Source {
     /// Returns the value replaced by a put, a delete or an expiry.
     fn previous(&self, shard: u8, record: &Record<'_>) -> Previous;
 
-    /// Reports the number of watchers of a table, and of those that request previous values.
+    /// Tells the store how many watchers a table has, and how many of them request previous values.
     fn watched(&self, table: u32, watchers: usize, previous: usize);
 
     /// Monotonic time.

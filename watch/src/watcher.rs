@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// A watch, which ends when it is dropped. It does not keep the store open.
 ///
-/// The methods of [`Receiver`] take events; `for event in watcher` waits for each. Untaken events need bounded memory: beyond the limit they are read again
-/// from the log.
+/// The methods of [`Receiver`] take events; `for event in watcher` waits for each. Pending events use bounded memory:
+/// when the queue is full, further events are read from the log later.
 #[derive(Debug)]
 pub struct Watcher {
     receiver: Receiver,
@@ -114,7 +114,7 @@ impl Receiver {
             return None;
         }
         if !self.process.is_this() {
-            // At the fork a thread of the parent may have held the lock of the queue.
+            // Do not touch the queue: a thread of the parent may have held its lock during the fork.
             self.ended = true;
             return Some(
                 self.event(Reached::Same, EventKind::Canceled { reason: CancelReason::Forked }),
@@ -127,7 +127,7 @@ impl Receiver {
                 None
             }
             Taken::Item(item) => {
-                // The last watcher takes the content, the others share keys and values.
+                // The last watcher takes over the event. The others clone it, which shares keys and values.
                 let (more, told) = (item.more, Arc::unwrap_or_clone(item.told));
                 let event = self.event(told.at, told.kind);
                 self.ended = event.is_last();

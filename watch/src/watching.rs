@@ -10,25 +10,27 @@ use slotcask_format::{Reason, mutants};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first fields, which each event needs, lie in one cache line: there may be many thousands of watchers.
+/// State of a watcher. The fields that every event needs come first and share one cache line, because there may be many
+/// thousands of watchers.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct Watching<R> {
     pub queue: Arc<Queue>,
-    /// Shards on which it does not take part in the shared read.
+    /// Shards on which the watcher is not served by the shared read.
     pub behind: Vec<Behind<R>>,
     pub table: u32,
-    /// Shard that holds all its keys, if it is a single one.
+    /// Shard that holds all watched keys, if it is a single one.
     pub only: Option<u8>,
     pub previous: bool,
     pub filter: Filter,
     pub progress: Option<Duration>,
-    /// Number of shards on which the table still exists for it.
+    /// Number of shards on which the watcher has not seen a drop of the table.
     pub shards_left: usize,
     pub remembered: Remembered,
 }
 
-/// Position of a watcher that reads by itself, or that waits for the shared read to reach its start.
+/// Position of a watcher that is not served by the shared read: it is catching up, or waits for the shared read to
+/// reach its start.
 #[derive(Debug)]
 pub(crate) struct Behind<R> {
     pub shard: u8,
@@ -36,7 +38,7 @@ pub(crate) struct Behind<R> {
     pub next: u64,
     /// Last position seen.
     pub place: Place,
-    /// Its start lay beyond the end of the shard.
+    /// The watcher's start position was beyond the end of the shard's log.
     pub ahead: bool,
     pub reader: Option<R>,
 }
@@ -66,7 +68,7 @@ impl<R> Watching<R> {
         is_its && self.behind.iter().all(|behind| behind.shard != shard)
     }
 
-    /// Delivers a record that names its key, which the index has found for this watcher. Returns false if it does not fit into the queue.
+    /// Delivers a single-key record that the index has matched to this watcher. Returns false if the queue is full.
     pub(crate) fn tell_found(
         &mut self,
         unit: Unit<'_>,

@@ -268,8 +268,8 @@ fn check_segments(
     }
 }
 
-/// Adds the damaged places of a file. `end` has the end of its flushes, and for a log segment its full size. Returns
-/// false if there are none.
+/// Adds the damaged places of a file to the report. Returns false if there are none. `end` is the end of the file's
+/// flushes; `segment_size` is set for a log segment.
 fn add_places(
     context: &ShardContext,
     number: u8,
@@ -301,7 +301,7 @@ struct Places<'a> {
 
 impl Finder for Places<'_> {
     fn record(&mut self, _: &Record<'_>, _: u64) -> Result<bool> {
-        // Records after the end of the log are no damage.
+        // Records after the end of the log do not count as damage.
         Ok(false)
     }
 

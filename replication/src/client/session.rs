@@ -13,7 +13,7 @@ use slotcask_io::Env;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 
-/// Most payload of an answer without records.
+/// Maximum payload of an answer without records.
 const HEARTBEAT_MAX: usize = BatchHeader::SIZE + UpstreamHeader::SIZE + LEADERS_MAX * 16;
 
 /// Connects and follows until the session ends. Returns whether the leader had answered, and the reason for the end.
@@ -23,7 +23,7 @@ pub(super) fn run(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
         && error.code == ErrorCode::FollowEachOther
         && error.node() != [0; 16]
     {
-        // Servers that follow this one learn that it has no leader.
+        // Record the leader's id, so that this server's own followers learn of the cycle.
         shared.work.led_by(&[error.node()]);
     }
     (healthy, named(end, &shared.options.leader))
@@ -50,7 +50,7 @@ pub fn ask(
     answer().map_err(|end| named(end, &options.leader))
 }
 
-/// Names the purpose of a port that is not for followers.
+/// Turns an error about a foreign protocol into one that says which port the address belongs to.
 fn named(end: SessionEnd, address: &str) -> SessionEnd {
     let is = match end {
         SessionEnd::Frame(FrameError::Redis) => FOR_CLIENTS,
@@ -62,7 +62,8 @@ fn named(end: SessionEnd, address: &str) -> SessionEnd {
 
 fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
     let (mut session, mut effect) = FollowerSession::new(shard, shared.options.limits);
-    // The leader answers an introduction at once, so that its state is known from the beginning.
+    // The leader answers an introduction at once, so the follower learns the leader's state without waiting for a
+    // heartbeat.
     session.introduce(shared.options.client_port.unwrap_or(0));
     let keep = |socket| shared.keep(shard, Some(socket));
     let mut channel = match connect(&shared.env, &shared.options, keep) {
@@ -112,7 +113,7 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
                 status.leader_end = session.leader_end();
                 let port = session.leader_client_port().filter(|port| *port > 0);
                 status.leader_client_port = port.or(status.leader_client_port);
-                // An empty shard counts as followed only after the leader has answered a request.
+                // An empty shard counts as following only after the leader has answered a request.
                 status.following = session.is_healthy() || status.leader_end > 0;
                 if session.is_healthy() {
                     status.upstream = session.upstream();
@@ -124,7 +125,7 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
     }
 }
 
-/// Connects to the leader. `keep` gets the socket, and says whether to go on.
+/// Connects to the leader. `keep` receives the socket, and returns false to abort.
 fn connect(
     env: &Env,
     options: &ClientOptions,
@@ -211,7 +212,8 @@ fn perform(
     }
 }
 
-/// A leader that refuses a connection sends the reason and closes it, possibly before the follower has sent anything.
+/// Tries to read the reason why the leader closed the connection. A leader that refuses a connection sends the reason
+/// and closes it, possibly before the follower has sent anything.
 fn last_word(channel: &mut Channel, end: SessionEnd) -> SessionEnd {
     let payload_len_max = FrameKind::Error.payload_len_max();
     match channel.receive(payload_len_max, std::time::Duration::from_secs(1)) {

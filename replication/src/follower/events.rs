@@ -28,7 +28,8 @@ impl Default for FollowerLimits {
 }
 
 impl FollowerLimits {
-    /// Silence that ends a session. A leader that begins an image can be busy for some time.
+    /// Returns the duration of silence that ends a session. It is long because a leader can be busy for some time when
+    /// it begins an image.
     #[must_use]
     pub const fn silence(&self) -> Duration {
         self.heartbeat.saturating_mul(15)
@@ -52,7 +53,7 @@ pub struct Own {
     pub history: Arc<History>,
     /// Progress of the shard.
     pub held: Held,
-    /// The shard was complete at some time.
+    /// The shard has been a complete copy at some time.
     pub whole: bool,
     /// A finished image that has not replaced the shard yet.
     pub image: Option<ImageEnd>,
@@ -109,7 +110,7 @@ pub enum FollowerEffect {
     },
     /// Begin to receive an image, or resume one.
     BeginImage {
-        /// The epoch with which the leader's history diverged. The current contents are then kept aside.
+        /// The epoch at which the leader's history diverged, if it did. The current contents are then set aside.
         parted: Option<Arc<Epoch>>,
         /// Node id of the leader, if it can resume an image that it has sent.
         leader: Option<[u8; 16]>,

@@ -5,12 +5,12 @@ use crate::position::beyond;
 use crate::wire::{ErrorCode, ErrorFrame};
 use slotcask_format::history::{Epoch, EpochKind, History};
 
-/// Checks whether the leader's history is the valid one. It is if its part after the fork begins with a promotion. The
-/// follower's own records then come from a former leader. `ends` are the last sequences of both in `shard`, the follower's
-/// first.
+/// Checks that the leader's history is the valid one. That is the case if its first epoch after the fork is a
+/// promotion: the follower's extra records then come from a former leader. `ends` has the last sequences of `shard` on
+/// the follower and on the leader.
 ///
 /// # Errors
-/// The number of records that each side has alone, with the remedies, when the follower may have the better copy.
+/// If the follower may have the better copy. The error says how many records only one side has, and lists the remedies.
 pub(super) fn judge(
     own: &History,
     leader: &History,
@@ -57,7 +57,8 @@ mod tests {
         assert_eq!(code(&restarted.epochs[..2]), Err(ErrorCode::FollowerAhead));
     }
 
-    /// The follower was promoted by mistake at sequence 100, and its leader has written more than it has since.
+    /// The follower was promoted by mistake at sequence 100, and since then its former leader has written more records
+    /// than the follower.
     #[test]
     fn both_sides_learn_how_much_each_has_alone() {
         let first = epoch(1, 1, EpochKind::Created);

@@ -6,8 +6,8 @@ use crate::decision::follow_each_other;
 use crate::position::beyond;
 use slotcask_format::mutants;
 
-/// Maximum time that the leader waits for new records after a finished image. Then the follower checks again whether
-/// the image may replace the shard.
+/// Maximum time that the leader waits for new records while the follower has a finished image. The follower then checks
+/// again whether the image may replace the shard.
 const IMAGE_WAIT: Duration = Duration::from_millis(250);
 
 impl FollowerSession {
@@ -82,8 +82,8 @@ impl FollowerSession {
         self.expect(Expects::Joined, FollowerEffect::Join(info))
     }
 
-    /// Adds epochs that the leader announces. Their content is the leader's decision; this only checks that they belong
-    /// to the same store.
+    /// Adds epochs that the leader announces. The follower trusts their content, and only checks that they belong to
+    /// the same store.
     pub(super) fn learn(&mut self, info: &ShardInfo) -> Result<(), SessionEnd> {
         self.check(info)?;
         self.report = Some(LeaderReport { time_ms: Some(info.time_ms), ..LeaderReport::default() });
@@ -170,12 +170,12 @@ impl FollowerSession {
         }
     }
 
-    /// The state of the leader in an answer from its log.
+    /// Extracts the leader's state from an answer that is not part of an image.
     fn report(&self, batch: &SlotBatch) -> LeaderReport {
         // A heartbeat has a time if the follower has all records. The leader sends it after the whole wait.
         let is_idle = batch.records.is_empty() && batch.time_ms > 0;
         let (time_ms, age_ms) = match batch.upstream {
-            // The copy in between was complete at `time_ms`.
+            // The intermediate follower had all records up to `time_ms`.
             Some(upstream) => {
                 let age_ms = upstream.time_ms.saturating_sub(batch.time_ms);
                 (Some(upstream.time_ms), Some(age_ms).filter(|_| batch.time_ms > 0))
@@ -252,8 +252,8 @@ impl FollowerSession {
         Ok((piece.catalogue > self.passed).then_some(Barrier::Catalogue(piece.catalogue)))
     }
 
-    /// The shard's progress at `barrier`. An image can be beyond several epochs and changes at once. It reports them
-    /// all at the first barrier, so that no other shard waits for it there.
+    /// The shard's progress at `barrier`. An image may have passed several epochs and catalogue changes at once. The
+    /// shard reports them all at the first barrier, so that no other shard waits for it at the later ones.
     fn reached(&self, at: Held, barrier: &Barrier) -> Reached {
         let catalogue = match barrier {
             Barrier::Epoch(_) => at.catalogue,
@@ -272,7 +272,8 @@ impl FollowerSession {
     pub(super) fn ask(&mut self) -> Step {
         let (held, wait) = match self.image {
             Image::None => (self.held, self.limits.heartbeat),
-            // The image is not durable in place of the shard yet. The other shards may soon be ready.
+            // Report nothing as durable, because the image has not replaced the shard yet. Wait only briefly: the other
+            // shards may soon be ready.
             Image::Finished(held) => (Held { durable: 0, ..held }, IMAGE_WAIT),
             // A shard that will be replaced by an image does not count as a replica.
             _ => (Held::default(), self.limits.heartbeat),

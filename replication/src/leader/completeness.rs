@@ -1,23 +1,24 @@
-//! Times up to which parts of a copy's log are complete.
+//! Tracks how up to date each part of a follower's log is, when that follower serves followers of its own.
 //!
-//! The flushes of a copy have the time at which they were received. A copy that was away for an hour receives the records
-//! of that hour in seconds, so these times would make its followers look more up to date than they are.
+//! A follower's flushes carry the time at which it received the records. After an hour offline, it receives that hour's
+//! records within seconds. Passing these times on would make its own followers look more up to date than they are.
 
 use std::collections::VecDeque;
 
-/// Maximum number of remembered ends. Beyond it, every second one is forgotten, so that later records get earlier times.
+/// Maximum number of remembered entries. At the limit every second entry is dropped, which can only make records look
+/// older.
 const ENDS_MAX: usize = 64;
 
-/// Ends that the log had while the copy was known to be complete up to some time.
+/// Pairs of a sequence and a time: the log up to that sequence has all writes made up to that time.
 #[derive(Debug, Default)]
 pub(super) struct Completeness {
     ends: VecDeque<(u64, u64)>,
-    /// Time of the last end that was sent.
+    /// Time of the last entry that was sent.
     sent_ms: u64,
 }
 
 impl Completeness {
-    /// The log up to `end` has everything up to `time_ms`.
+    /// Records that the log up to `end` has all writes made up to `time_ms`.
     pub(super) fn note(&mut self, end: u64, time_ms: u64) {
         if self.ends.back().is_some_and(|(last, _)| *last == end) {
             self.ends.pop_back();
@@ -32,7 +33,7 @@ impl Completeness {
         self.ends.push_back((end, time_ms));
     }
 
-    /// Time up to which a follower is complete once it has `sequence`; 0 if unknown.
+    /// Returns the time up to which a follower has all writes once it has `sequence`; 0 if unknown.
     pub(super) fn time_of(&mut self, sequence: u64) -> u64 {
         while let Some((_, time_ms)) = self.ends.front().filter(|(end, _)| *end <= sequence) {
             self.sent_ms = *time_ms;

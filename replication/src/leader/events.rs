@@ -37,17 +37,17 @@ impl Default for LeaderLimits {
     }
 }
 
-/// The leader's end and time.
+/// The leader's last durable sequence and current time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeaderNow {
     /// The durable end of the shard, and the newest epoch.
     pub end: DurableEnd,
-    /// The leader's time in milliseconds since 1970. For a copy, the time up to which the shard is complete, by the clock
-    /// of the server that leads.
+    /// The leader's time in milliseconds since 1970. If it is itself a follower: the time up to which the shard has all
+    /// writes, by the clock of the top leader.
     pub time_ms: u64,
-    /// State of a copy; `None` for a store that leads.
+    /// State of the leader at the top of the chain; `None` if this store is that leader.
     pub upstream: Option<Upstream>,
-    /// Nodes that it follows itself, the nearest first.
+    /// The servers above this leader in the chain, nearest first.
     pub leaders: Vec<[u8; 16]>,
 }
 
@@ -92,7 +92,7 @@ pub enum LeaderEffect {
     Note(FollowerId, u8, Ack),
     /// Read records after a sequence.
     Read {
-        /// The sequence.
+        /// Last sequence that the follower has.
         after: u64,
         /// Approximate maximum of bytes.
         max: usize,

@@ -78,7 +78,7 @@ impl FollowerStore for MemoryStore {
             return Err(StoreError::Unavailable("the end of the log was undone".into()));
         }
         let own = &mut inner.shards[usize::from(shard)];
-        // The contents that an earlier image was to keep aside are still in place.
+        // If an earlier image was to set the current contents aside, this image must do so instead.
         let keep_aside =
             parted.is_some() || own.finished.as_ref().is_some_and(|image| image.keep_aside);
         if let Some(image) = &mut own.incoming

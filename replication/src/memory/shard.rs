@@ -9,7 +9,7 @@ use slotcask_format::schema::{Ddl, DdlAction};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Live records by table and key. Entries with table 0 are the changes that created tables, by their number.
+/// Live records by table and key. Entries under table 0 are the records that created tables, keyed by table id.
 pub(super) type Live = BTreeMap<(u32, Vec<u8>), Vec<u8>>;
 
 /// The result of applying records.
@@ -54,7 +54,7 @@ impl State {
 pub(super) struct Entry {
     pub(super) sequence: u64,
     pub(super) epoch: u32,
-    /// False within a batch.
+    /// True for the last record of a batch, and for a record outside any batch.
     pub(super) ends_batch: bool,
     pub(super) bytes: Vec<u8>,
 }
@@ -79,7 +79,7 @@ pub(super) fn entries(seed: Seed, run: &Run) -> Vec<Entry> {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Incoming {
     pub(super) keep_aside: bool,
-    /// Adds log records to the finished image.
+    /// This part extends a finished image with log records.
     pub(super) extends: bool,
     /// Progress of the image, if its leader can resume it.
     pub(super) mark: Option<ImageMark>,

@@ -44,7 +44,7 @@ impl Waiters {
     }
 }
 
-/// A future that completes when enough connected followers have a sequence durable: see [`Progress::replicated`].
+/// A future that completes when a sequence is durable on enough connected followers; see [`Progress::replicated`].
 #[derive(Debug)]
 #[must_use = "a future does nothing unless it is polled"]
 pub struct Replicated {
@@ -73,7 +73,7 @@ impl Future for Replicated {
             return Poll::Ready(());
         }
         let former = state.waiters.wakers.insert(self.key, context.waker().clone());
-        // Dropped without the lock, because the waker may run code that calls this again.
+        // Drop the old waker after the lock, because dropping it may run code that calls back here.
         drop(state);
         drop(former);
         Poll::Pending

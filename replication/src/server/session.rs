@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Interval at which a session that waits for records checks whether its follower has left.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// For clients that connect where followers do.
+/// Replies to Redis and HTTP clients that connect to the replication port.
 const FOR_FOLLOWERS_REDIS: &str =
     "-WRONGPORT this port is for followers (--replicate): clients connect to that of --listen\r\n";
 const FOR_FOLLOWERS_HTTP: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port is for followers (--replicate): metrics are at that of --metrics\n";
@@ -70,7 +70,7 @@ fn run(shared: &Shared, number: u64, channel: &mut Channel) -> (SessionEnd, Opti
     let sequence = shell.work.now().end.sequence;
     let frame = SessionEnd::Stopping.frame().map(|frame| match session.request() {
         Some(request) if shared.store.heir() == Some(request.follower) => handed_over(sequence),
-        // A stopping leader accepts no more writes, so this tells the follower whether it has all records.
+        // A stopping leader accepts no more writes, so its last sequence tells the follower whether it has all records.
         Some(_) => frame.about(sequence, 1),
         None => frame,
     });

@@ -28,7 +28,7 @@ pub struct Ack {
     pub wait_ms: u32,
 }
 
-/// Marks that the field holds a port. Earlier releases ignore the field in this case.
+/// Flag in `wait_ms`: the field holds a port. Earlier releases ignore the field in this case.
 const PORT_MARK: u32 = 1 << 31;
 
 impl Ack {

@@ -18,12 +18,12 @@ pub const BATCH_IMAGE_COMPLETE: u16 = 8;
 const BATCH_PLACE: u16 = 16;
 /// The image continues as requested by the follower's Resume.
 pub const BATCH_RESUMED: u16 = 32;
-/// Node ids stand in the place of the records. [`SlotBatch::leaders`] has them.
+/// The payload has node ids instead of records; see [`SlotBatch::leaders`].
 const BATCH_LEADERS: u16 = 64;
 /// An [`Upstream`] precedes the records or node ids. Set according to [`SlotBatch::upstream`].
 const BATCH_UPSTREAM: u16 = 128;
 
-/// Most leaders above each other that a heartbeat names.
+/// Maximum number of servers in the chain of leaders that a heartbeat lists.
 pub const LEADERS_MAX: usize = 64;
 
 layout! {
@@ -50,8 +50,10 @@ pub struct SlotBatch {
     /// Last durable sequence of the leader.
     pub end: u64,
     /// The leader's time when it flushed the last record. Without records, its current time, or 0 if the follower does
-    /// not have all records. In milliseconds since 1970. A leader that is a copy gives the time up to which the follower
-    /// is then complete, by the clock of the server that leads, or 0 if that is unknown.
+    /// not have all records. In milliseconds since 1970.
+    ///
+    /// A leader that is itself a follower sends the time up to which the receiver then has all writes, by the top
+    /// leader's clock, or 0 if that is unknown.
     pub time_ms: u64,
     /// Newest catalogue change in a complete image.
     pub catalogue: u64,
@@ -59,17 +61,17 @@ pub struct SlotBatch {
     pub epoch: u32,
     /// [`BATCH_MORE`] and the other flags.
     pub flags: u16,
-    /// Place of live records, if the leader can resume the image there.
+    /// Position after these live records, if the leader can resume the image there.
     pub place: Option<ImagePlace>,
-    /// Node ids of the servers that the leader follows, the nearest first: in heartbeats alone, 64 at most.
+    /// Node ids of the servers above the leader in the chain, nearest first. Only in heartbeats, and at most 64.
     pub leaders: Vec<[u8; 16]>,
-    /// State of a leader that is a copy itself; never in an image.
+    /// State of the top leader, if the sender is itself a follower. Never set in an image.
     pub upstream: Option<Upstream>,
     /// Encoded records.
     pub records: Vec<u8>,
 }
 
-/// Marks that the field holds a port instead of a sequence.
+/// Flag in `last`: the field holds a port instead of a sequence.
 const PORT_MARK: u64 = 1 << 63;
 
 impl SlotBatch {

@@ -132,7 +132,7 @@ impl ErrorFrame {
         self
     }
 
-    /// The same error with the node id of the sender, in the place of the two numbers.
+    /// Stores the sender's node id in place of the two numbers.
     #[must_use]
     pub fn by(self, node: [u8; 16]) -> Self {
         let (first, second) = node.split_at(8);
@@ -140,7 +140,7 @@ impl ErrorFrame {
         self.about(number(first), number(second))
     }
 
-    /// The node id of [`ErrorFrame::by`].
+    /// Returns the node id that [`ErrorFrame::by`] stored.
     #[must_use]
     pub fn node(&self) -> [u8; 16] {
         let mut node = [0; 16];

@@ -70,7 +70,7 @@ impl FrameKind {
             Self::SyncRequest => SyncPayload::SIZE,
             Self::ShardInfo => BATCH_LEN_MAX,
             Self::Ack => AckPayload::SIZE,
-            // Nothing else that precedes the records is longer than a place.
+            // An `ImagePlace` is the longest optional part before the records.
             Self::SlotBatch => BatchHeader::SIZE + ImagePlace::SIZE + BATCH_LEN_MAX,
             Self::Error => ErrorHeader::SIZE + ERROR_TEXT_LEN_MAX,
             Self::Handshake => HANDSHAKE_LEN_MAX,

@@ -34,9 +34,10 @@ pub struct ImageMark {
     pub leader: [u8; 16],
     /// Newest epoch at `sequence`.
     pub epoch: EpochId,
-    /// S0 while live records are received; afterwards the end of the log received so far.
+    /// While live records are received: the sequence at which the image began. Afterwards: the end of the log received
+    /// so far.
     pub sequence: u64,
-    /// Place of the last live records; `None` after all of them were received.
+    /// Position after the last received live records; `None` once all were received.
     pub place: Option<ImagePlace>,
 }
 

@@ -48,7 +48,7 @@ pub enum Verdict {
     Stream = 1,
     /// Send an image first.
     Image = 2,
-    /// The follower keeps its contents under another name, and gets an image.
+    /// The follower sets its contents aside, and gets an image.
     AsideThenImage = 3,
     /// Sent during a session: new epochs have begun, and nothing else changes.
     GoOn = 4,
@@ -63,7 +63,7 @@ pub struct ShardInfo {
     pub protocol: u16,
     /// The decision.
     pub verdict: Verdict,
-    /// Shard.
+    /// Number of the shard.
     pub shard: u8,
     /// Identity of the store and of the leader's copy.
     pub identity: StoreIdentity,

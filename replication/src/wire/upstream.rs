@@ -1,4 +1,4 @@
-//! State of the leading server, as a copy reports it to its own followers.
+//! State of the leader at the top of a chain, as a follower reports it to its own followers.
 
 use crate::wire::frame::front;
 use slotcask_format::{Reason, layout};
@@ -19,18 +19,18 @@ layout! {
     }
 }
 
-/// State of the leading server, as a copy reports it to its own followers.
+/// State of the leader at the top of a chain, as a follower reports it to its own followers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Upstream {
-    /// Estimated time of the server that leads, in milliseconds since 1970.
+    /// Estimated time of the top leader, in milliseconds since 1970.
     pub time_ms: u64,
-    /// Last durable sequence of the server that leads, as last reported.
+    /// Last durable sequence of the top leader, as last reported.
     pub end: u64,
     /// Whether `end` was reported since the sender started.
     pub is_end_known: bool,
     /// Whether `end` is up to date.
     pub is_end_exact: bool,
-    /// Whether the server that leads was shut down cleanly at `end`.
+    /// Whether the top leader was shut down cleanly at `end`.
     pub is_end_final: bool,
 }
 

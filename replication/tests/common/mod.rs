@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No test waits that long unless something is broken.
+/// Timeout that only a broken test reaches.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 pub const STORE: StoreId = StoreId(*b"a-store-of-tests");
 
@@ -63,7 +63,7 @@ pub fn fill(store: &MemoryStore, shards: u8, from: u64, count: u64) {
     }
 }
 
-/// Waits until `follower` has what `leader` has durable.
+/// Waits until `follower` has all durable records of `leader`.
 pub fn caught_up(
     client: &ReplicationClient,
     leader: &MemoryStore,

@@ -1,4 +1,4 @@
-//! The frames that stand in `replication/golden/`: one of each kind, with values that are easy to see in a dump.
+//! The frames in `replication/golden/`: one of each kind, with values that are easy to see in a dump.
 //!
 //! Shared by the tests and by `examples/protocol.rs`, which writes the files.
 
@@ -29,9 +29,9 @@ const TIME_MS: u64 = 1_767_225_600_000;
 
 /// One golden file.
 pub struct Golden {
-    /// Name without version and ending.
+    /// Name without version and file extension.
     pub name: &'static str,
-    /// What the file shows.
+    /// Description of the file's content.
     pub about: &'static str,
     /// Its bytes.
     pub bytes: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The parts of `docs/PROTOCOL.md` that code states.
+//! Renders the parts of `docs/PROTOCOL.md` that are generated from the code.
 
 use super::{Golden, dump, markers};
 use slotcask_replication::decision::{CASES, Decision};
@@ -8,10 +8,10 @@ use slotcask_replication::reconnect::{RECONNECT_MAX, RECONNECT_MIN};
 use slotcask_replication::wire::{ErrorCode, FrameKind, Verdict, tables};
 use std::fmt::Write;
 
-/// `page` with every rendered part rendered anew.
+/// Returns `page` with all generated parts updated.
 ///
 /// # Errors
-/// What is wrong with the markers.
+/// A description of the problem if the markers are invalid.
 pub fn render(page: &str, goldens: &[Golden]) -> Result<String, String> {
     let mut parts = vec![
         ("decisions".to_owned(), decisions()),

@@ -1,4 +1,4 @@
-//! A leader that says anything: frames that are right on their own, in any order, with any numbers.
+//! A faulty leader that sends well-formed frames in random order and with random numbers.
 
 use crate::link::{Link, Time};
 use crate::net::Rng;
@@ -9,7 +9,7 @@ use slotcask_replication::memory::MemoryStore;
 use slotcask_replication::store::{FollowerStore, LeaderStore, Read, Run};
 use slotcask_replication::wire::{ErrorCode, ErrorFrame, Frame, ShardInfo, SlotBatch, Verdict};
 
-/// A number that is right now and then.
+/// Returns a random number that is sometimes the correct one.
 fn number(rng: &Rng) -> u64 {
     [0, 1, 2, 3, 5, 9, 10, 11, u64::MAX][rng.below(9)]
 }
@@ -63,7 +63,7 @@ fn batch(rng: &Rng, leader: &MemoryStore) -> Frame {
     })
 }
 
-/// One follower hears it for a while; whatever it does, it neither panics nor takes what does not verify.
+/// Runs one follower against the faulty leader. The follower must neither panic nor accept invalid records.
 pub fn listen(seed: u64) -> usize {
     let rng = Rng::new(seed);
     let leader = MemoryStore::create(slotcask_format::StoreId([1; 16]), [1; 16], 2);
@@ -83,7 +83,7 @@ pub fn listen(seed: u64) -> usize {
                 _ => batch(&rng, &leader),
             };
             let bytes = frame.encode();
-            // What is no frame ends a session before the state machine sees it.
+            // Skip invalid frames: they would end the session before the state machine sees them.
             if Frame::decode(&bytes).is_ok() {
                 link.down.send(&rng, now, &bytes);
             }

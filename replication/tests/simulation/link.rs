@@ -1,4 +1,4 @@
-//! One follower's session about one shard: both state machines, polled one effect at a time.
+//! One follower's session for one shard. Both state machines are polled one effect at a time.
 
 use crate::net::{Arrival, Pipe, Rng};
 use slotcask_replication::barrier::{Barriers, Passage};
@@ -21,7 +21,7 @@ use std::time::Duration;
 #[derive(Clone, Copy)]
 pub struct Time {
     pub now: u64,
-    /// Percent.
+    /// Speed of the clock in percent.
     pub rate: u64,
 }
 
@@ -35,22 +35,22 @@ impl Time {
 /// Bugs that the simulation has to find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
-    /// The follower says that it has synced, and has not.
+    /// The follower reports a sync that it did not do.
     SyncLies,
     /// A shard does not wait for the others before a new epoch.
     BarrierOpen,
 }
 
 pub struct Link {
-    /// Last sequence that the leader heard to be durable.
+    /// Last sequence that the follower has acknowledged as durable.
     pub acknowledged: u64,
-    /// Images that went on where an older one was interrupted.
+    /// Number of images that resumed an interrupted one.
     pub resumed: u64,
     bug: Option<Bug>,
     shard: u8,
     follower: FollowerSession,
     leader: LeaderSession,
-    /// What each side does next, and by when if it has to wait.
+    /// The next effect of each side, and its deadline.
     follower_next: Option<(FollowerEffect, u64)>,
     leader_next: Option<(LeaderEffect, u64)>,
     image: Option<Box<dyn ImageSource>>,
@@ -76,7 +76,7 @@ fn gone() -> SessionEnd {
 impl Link {
     pub fn new(shard: u8, time: Time, bug: Option<Bug>) -> Self {
         let mut limits = FollowerLimits::default();
-        // Small answers: more of them, and images in several parts.
+        // Use small answers, so that there are more of them and images have several parts.
         limits.room = 400;
         let (follower, first) = FollowerSession::new(shard, limits);
         let (leader, receive) = LeaderSession::new(LeaderLimits::default());
@@ -96,7 +96,7 @@ impl Link {
         }
     }
 
-    /// Does the leader's next effect if that can be done now.
+    /// Executes the leader's next effect, if it is ready.
     pub fn poll_leader(&mut self, rng: &Rng, time: Time, store: &MemoryStore) {
         let Some((effect, due)) = self.leader_next.take() else { return };
         let shard = self.shard;
@@ -166,7 +166,7 @@ impl Link {
         self.leader_next = Some((next, due));
     }
 
-    /// Does the follower's next effect if that can be done now; returns how the session ended once it has.
+    /// Executes the follower's next effect, if it is ready. Returns the outcome once the session has ended.
     pub fn poll_follower(
         &mut self,
         rng: &Rng,

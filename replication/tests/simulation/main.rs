@@ -1,7 +1,8 @@
-//! Sessions over a simulated network: bytes that come late, are lost, or end anywhere; nodes that pause, stop, go by clocks of their own, and
-//! take over from each other. Whatever happens, each follower is a prefix of its leader's history, and gets the rest when the faults end.
+//! Sessions over a simulated network. Bytes are delayed, lost or cut off; nodes pause, stop, have skewed clocks, and
+//! take over from each other. Each follower must always hold a prefix of its leader's history, and must catch up when
+//! the faults end.
 //!
-//! A failure names its seed; `SLOTCASK_SEED=N` runs that one alone, and `SLOTCASK_SEEDS=N` more of them.
+//! A failure prints its seed. `SLOTCASK_SEED=N` runs only that seed; `SLOTCASK_SEEDS=N` sets the number of seeds.
 
 mod liar;
 mod link;
@@ -67,7 +68,7 @@ fn planted_bugs_are_found() {
 #[test]
 fn a_leader_that_says_anything_harms_nobody() {
     let most = (0..2000).map(liar::listen).max();
-    // Some of it is right.
+    // Some frames must have been valid, or the test proves nothing.
     assert!(most > Some(0));
 }
 

@@ -6,7 +6,7 @@ use slotcask_io::sim::SimEntropy;
 use slotcask_replication::wire::{Frame, FrameError};
 use std::collections::VecDeque;
 
-/// Seeded numbers.
+/// Seeded random number generator.
 pub struct Rng(SimEntropy);
 
 impl Rng {
@@ -24,13 +24,13 @@ impl Rng {
         (self.next() % end as u64) as usize
     }
 
-    /// True once in `of` times.
+    /// Returns true with a probability of 1 in `of`.
     pub fn one_in(&self, of: usize) -> bool {
         self.below(of) == 0
     }
 }
 
-/// What a reader finds.
+/// Result of reading from a pipe.
 pub enum Arrival {
     Frame(Frame),
     Nothing,
@@ -44,7 +44,7 @@ pub struct Pipe {
     arrived: Vec<u8>,
     last_due: u64,
     closed: bool,
-    /// What is sent goes nowhere, and nobody is told.
+    /// Sent bytes are dropped silently.
     pub lost: bool,
 }
 
@@ -56,14 +56,14 @@ impl Pipe {
         let mut rest = bytes;
         while !rest.is_empty() {
             let (piece, later) = rest.split_at(1 + rng.below(rest.len()));
-            // Bytes stay in order, as those of a connection do.
+            // Bytes stay in order, as in TCP.
             self.last_due = self.last_due.max(now + rng.below(100_000) as u64);
             self.on_the_way.push_back((self.last_due, piece.to_vec()));
             rest = later;
         }
     }
 
-    /// Ends it at any byte of those that are on the way.
+    /// Closes the pipe at a random byte of the data in transit.
     pub fn cut(&mut self, rng: &Rng) {
         let keep = rng.below(self.on_the_way.len() + 1);
         self.on_the_way.truncate(keep);
@@ -73,7 +73,7 @@ impl Pipe {
         self.closed = true;
     }
 
-    /// Ends it behind what was sent.
+    /// Closes the pipe after the data that was sent.
     pub fn close(&mut self) {
         self.closed = true;
     }

@@ -1,4 +1,5 @@
-//! Three nodes with two shards each: one leads, the others follow, and everything that may happen to them does.
+//! A simulated cluster of three nodes with two shards each. One node leads, the others follow, and faults are injected
+//! at random.
 
 use crate::link::{Bug, Link, Time};
 use crate::net::Rng;
@@ -18,7 +19,7 @@ const TABLE: u32 = 1;
 struct Node {
     store: MemoryStore,
     barriers: Barriers,
-    /// Does nothing until then.
+    /// The node is paused until this time.
     paused_until: u64,
     rate: u64,
 }
@@ -26,11 +27,11 @@ struct Node {
 struct Follows {
     link: Option<Link>,
     reconnect: Reconnect,
-    /// When it connects again.
+    /// Time of the next connection attempt.
     at: u64,
 }
 
-/// How often things happened, so that a run which tests nothing is seen.
+/// Counts of events, to detect a run that tests nothing.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Counts {
     pub applied: u64,
@@ -54,7 +55,7 @@ pub struct World {
     catalogue: u64,
     bug: Option<Bug>,
     pub counts: Counts,
-    /// Checksum over all that happened.
+    /// Checksum of all events of the run.
     pub trace: u64,
 }
 
@@ -95,13 +96,13 @@ impl World {
         &self.nodes[self.leader].store
     }
 
-    /// What the leader holds now is what a follower holds at that sequence.
+    /// Records the leader's current digest as the expected state of followers at this sequence.
     fn learn(&mut self, shard: u8) {
         let (end, digest) = (self.leader().held(shard).applied, self.leader().digest(shard));
         self.truth[usize::from(shard)].insert(end, digest);
     }
 
-    /// All followers begin anew with this leader.
+    /// Starts new sessions from all followers to the current leader.
     fn connect_all(&mut self) {
         self.links.clear();
         let leader = self.leader;
@@ -114,7 +115,7 @@ impl World {
         }
     }
 
-    /// The node's process begins: it knows what its store knows.
+    /// Simulates the start of a node's process: rebuilds its barriers from its store.
     fn start(&mut self, node: usize) {
         let store = &self.nodes[node].store;
         if FollowerStore::identity(store).is_some() {
@@ -124,7 +125,7 @@ impl World {
         }
     }
 
-    /// One step of one side of one session.
+    /// Runs one step of one side of a random session.
     pub fn step(&mut self) {
         self.now += self.rng.below(4_000) as u64;
         let at = self.rng.below(self.links.len());
@@ -173,7 +174,7 @@ impl World {
         }
     }
 
-    /// All shards of a follower connect anew.
+    /// Reconnects all shards of a follower.
     fn restart_sessions(&mut self, node: usize) {
         for shard in 0..SHARDS {
             let follows = self.links.get_mut(&(node, shard)).expect("a follower");
@@ -183,7 +184,7 @@ impl World {
         self.start(node);
     }
 
-    /// A follower is a prefix of its leader's history.
+    /// Checks that a follower holds a prefix of its leader's history.
     fn check(&mut self, node: usize, shard: u8) {
         let store = &self.nodes[node].store;
         let (applied, digest) = (store.held(shard).applied, store.digest(shard));
@@ -192,7 +193,8 @@ impl World {
         self.trace ^= digest;
     }
 
-    /// The follower can be opened at any moment: no shard is behind the history, unless a finished image waits to take its place.
+    /// Checks that the follower could be reopened now: each shard has reached the cuts of all epochs in the history, or
+    /// has a finished image waiting to replace it.
     fn check_history(&self, node: usize) {
         let store = &self.nodes[node].store;
         for epoch in &FollowerStore::history(store).epochs {
@@ -207,7 +209,7 @@ impl World {
         }
     }
 
-    /// Somebody writes, or something goes wrong.
+    /// Performs a random write or injects a random fault.
     pub fn happen(&mut self) {
         let shard = self.rng.below(SHARDS.into()) as u8;
         match self.rng.below(64) {
@@ -242,7 +244,7 @@ impl World {
 
     fn change_catalogue(&mut self) {
         self.catalogue += 1;
-        // The leader may stop before it stands on all shards; then it is completed in a new epoch.
+        // The leader may stop before all shards have logged the change. A new epoch then completes it.
         let first = self.rng.below(SHARDS.into()) as u8;
         self.leader().change_catalogue(self.catalogue, TABLE, DdlAction::Clear, &[first]);
         self.learn(first);
@@ -262,7 +264,7 @@ impl World {
         }
     }
 
-    /// The leader's process stops and starts again, without what was not durable.
+    /// Crashes and restarts the leader, which loses its data that was not durable.
     fn restart_leader(&mut self) {
         self.links.clear();
         self.leader().crash();
@@ -298,8 +300,8 @@ impl World {
         self.start(node);
     }
 
-    /// Another node leads from now on, and the leader follows. Not when somebody knows an epoch that it does not know: that history forks,
-    /// which is refused by name.
+    /// Promotes another node, and makes the leader a follower. Skipped if any node knows an epoch that the candidate
+    /// lacks: the histories would fork, which the protocol refuses.
     fn promote(&mut self) {
         let next = (self.leader + 1 + self.rng.below(NODES - 1)) % NODES;
         let history = |node: usize| FollowerStore::history(&self.nodes[node].store);
@@ -314,7 +316,7 @@ impl World {
         self.lead(EpochKind::Promoted);
     }
 
-    /// Something happens to a connection.
+    /// Injects a fault into a random connection.
     fn disturb(&mut self) {
         let at = self.rng.below(self.links.len());
         let follows = self.links.values_mut().nth(at).expect("counted");
@@ -329,7 +331,7 @@ impl World {
         }
     }
 
-    /// Nothing goes wrong any more: all followers get what the leader has.
+    /// Stops all faults, and runs until all followers have caught up with the leader.
     pub fn heal(&mut self) {
         self.nodes.iter_mut().for_each(|node| node.paused_until = 0);
         let ends: Vec<u64> = (0..SHARDS).map(|shard| self.leader().flush(shard)).collect();
@@ -356,7 +358,7 @@ impl World {
     }
 }
 
-/// Where the log of a copy begins, also before it is one.
+/// Reads the start of a copy's log, even if the copy has not been created yet.
 struct LeaderStoreOf<'a>(&'a MemoryStore);
 
 impl LeaderStoreOf<'_> {

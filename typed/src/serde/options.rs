@@ -1,5 +1,5 @@
-//! Refuses values that could not be read again: options that MessagePack cannot tell apart, because `Some(None)` and `Some(())` have the bytes of `None`, and
-//! values that are nested deeper than the reader follows.
+//! Refuses values that could not be decoded again. MessagePack encodes `Some(None)` and `Some(())` like `None`, and the
+//! decoder limits the depth of nesting.
 
 use serde::Serialize;
 use serde::ser::{
@@ -7,13 +7,13 @@ use serde::ser::{
     SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
-/// Levels of lists, maps and structs that can be read again: one less than rmp-serde's default limit.
+/// Maximum nesting depth of lists, maps and structs: one less than rmp-serde's default limit.
 const LEVELS_MAX: u16 = 1023;
 
 /// Serializes a value as it is, or fails if it could not be read again.
 pub struct Readable<'a, T: ?Sized> {
     value: &'a T,
-    /// Levels that may follow.
+    /// Remaining levels of nesting.
     levels: u16,
 }
 
@@ -39,12 +39,12 @@ impl<T: Serialize + ?Sized> Serialize for Inside<'_, T> {
     }
 }
 
-/// A serializer that passes everything on, with the values inside wrapped again.
+/// A serializer that forwards to `inner`, and wraps nested values so that they are checked too.
 struct Checked<S> {
     inner: S,
-    /// The value is that of a `Some`.
+    /// The value is directly inside a `Some`.
     is_some: bool,
-    /// Levels that may follow.
+    /// Remaining levels of nesting.
     levels: u16,
 }
 

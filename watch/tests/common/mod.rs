@@ -1,4 +1,4 @@
-//! An in-memory store behind the `Source` interface, with its true history.
+//! An in-memory store behind the `Source` interface, which records its full history for comparison.
 
 #![allow(dead_code)]
 
@@ -63,7 +63,7 @@ pub struct Entry {
 
 #[derive(Debug, Default)]
 pub struct Log {
-    /// The record of sequence 1 is the first.
+    /// Entry 0 has sequence 1.
     pub entries: Vec<Entry>,
     pub durable: u64,
     pub oldest: u64,
@@ -73,7 +73,7 @@ pub struct Log {
 #[derive(Debug)]
 pub struct World {
     pub logs: Vec<Log>,
-    /// Last sequences before each epoch, from the first on.
+    /// For each epoch, the last sequence of each shard before it began.
     pub cuts: Vec<Vec<u64>>,
     pub follows: bool,
     pub now: Duration,
@@ -117,7 +117,7 @@ impl Store {
         }
     }
 
-    /// Appends a batch to a shard; gives its last sequence.
+    /// Appends a batch to a shard, and returns its last sequence.
     pub fn append(&self, shard: u8, batch: &[(u32, Done)]) -> u64 {
         let mut world = self.0.lock();
         let epoch = world.cuts.len() as u32;
@@ -145,7 +145,7 @@ impl Store {
         let mut world = self.0.lock();
         for log in &mut world.logs {
             let mut end = log.durable.saturating_sub(lost).max(log.oldest - 1) as usize;
-            // A batch is there or not.
+            // Keep or drop each batch as a whole.
             while end > 0 && log.entries[end - 1].batch.1 as usize > end {
                 end -= 1;
             }
@@ -167,7 +167,7 @@ impl Log {
             Done::Put(key, value) => self.values.insert((table, key.clone()), value.clone()),
             Done::Delete(key) | Done::Expire(key) => self.values.remove(&(table, key.clone())),
             Done::ExpireUnnamed(keys) => {
-                // Tests have one.
+                // In these tests, an expiry names only one key.
                 keys.iter().find_map(|key| self.values.remove(&(table, key.clone())))
             }
             Done::DeleteRange(start, end) => {
@@ -287,7 +287,7 @@ impl Source for Store {
         while next <= log.durable {
             let (first, last) = log.entries[next as usize - 1].batch;
             let epoch = log.entries[next as usize - 1].epoch;
-            // Runs of some records.
+            // End runs early, so that a read returns only a few batches.
             if run.is_some_and(|run| run.epoch != epoch || run.last % 5 == 0) {
                 break;
             }

@@ -19,14 +19,14 @@ macro_rules! ensure {
 pub struct Client {
     pub ask: Ask,
     pub watcher: Option<Watcher>,
-    /// Everything before was told, by shard.
+    /// Next sequence to be reported, by shard.
     next: Vec<u64>,
     position: Position,
     pub told: u64,
     pub compacted: u64,
     pub diverged: u64,
     pub known_before: u64,
-    /// The table is gone.
+    /// The table was dropped.
     pub over: bool,
 }
 
@@ -58,7 +58,7 @@ impl Client {
         }
     }
 
-    /// Watches again from the text of the last position.
+    /// Starts a new watch from the last position, after converting it to text and back.
     pub fn resume(&mut self, hub: &mut Hub<Store>, store: &Store) -> Checked {
         self.watcher = None;
         let mut from: Position = self.position.to_string().parse().map_err(|_| "a bad token")?;
@@ -103,18 +103,18 @@ impl Client {
         self.shards().iter().any(|shard| from.place(*shard).sequence + 1 < oldest(*shard))
     }
 
-    /// Takes some events and compares each.
+    /// Takes up to `count` events, and compares each with the recorded history.
     pub fn take(&mut self, store: &Store, random: &mut Random, mut count: u64) -> Checked {
         while let Some(watcher) = &mut self.watcher {
             if count == 0 {
                 break;
             }
-            // One batch of up to 7 records, a sign of progress and the last event may come on top.
+            // The queue may exceed its limit by one batch of up to 7 records, a progress event and the last event.
             let (waiting, bound) = (watcher.waiting(), self.ask.events_max.max(7) + 2);
             ensure!(waiting <= bound, "{waiting} events wait where {bound} may");
             let Some(event) = watcher.try_next() else { break };
             count -= 1;
-            // A batch is there whole.
+            // Always take a batch completely.
             count += u64::from(event.more);
             let must_follow = event.more;
             self.check(store, &event)?;
@@ -170,7 +170,7 @@ impl Client {
         self.check_previous(&entry, &event.kind)
     }
 
-    /// The client's state of each shard.
+    /// Returns the position up to which this client has received events.
     fn told_to(&self) -> Position {
         let mut position = self.position.clone();
         for shard in self.shards() {
@@ -235,7 +235,7 @@ impl Client {
         entry.table == self.ask.table && keys_there && is_asked
     }
 
-    /// Everything durable was told.
+    /// Checks that all durable changes were reported.
     pub fn complete(&self, store: &Store) -> Checked {
         for shard in self.shards() {
             let durable = store.0.lock().logs[usize::from(shard)].durable;

@@ -37,7 +37,7 @@ impl Life {
         Self { random: Random(seed), store, hub, clients: Vec::new(), told: [0; 4] }
     }
 
-    /// A change of a key of `shard`, or of all that it has.
+    /// Returns a random change to one key, a range or a whole table on `shard`.
     fn change(&mut self, shard: u8) -> (u32, Done) {
         let random = &mut self.random;
         let table = 1 + random.below(TABLES) as u32;
@@ -110,7 +110,7 @@ impl Life {
         Ok(())
     }
 
-    /// Old records leave the log.
+    /// Removes old records from the log.
     fn compact(&mut self) {
         for log in &mut self.store.0.lock().logs {
             let to = log.durable.saturating_sub(self.random.below(60)).max(1);
@@ -137,7 +137,7 @@ impl Life {
                 }
             }
             37 if self.random.below(12) == 0 => {
-                // The shards hear of it one after the other.
+                // The drop reaches the shards one after the other.
                 let drop_table = [(3, Done::Drop)];
                 for shard in 0..SHARDS {
                     self.store.append(shard, &drop_table);

@@ -10,7 +10,7 @@ use slotcask_format::schema::Ddl;
 use slotcask_shard::Result;
 use std::path::PathBuf;
 
-/// First pass: notes the newest record of each key and slot.
+/// First pass: finds the newest record of each key and slot.
 pub struct First<'a> {
     pub found: &'a mut Salvage,
     pub at: u32,

@@ -1,11 +1,11 @@
 //! Finds the intact records in a damaged log segment or data file.
 //!
-//! A valid flush header gives the place of the next one, and each record has its own checksums. So damage costs only
-//! the records that it touches. After a damaged header, the search tries every place up to the next valid header.
+//! A valid flush header gives the offset of the next one, and each record has its own checksums. So damage costs only
+//! the records that it touches. After a damaged header, the search tries every offset up to the next valid header.
 //!
-//! A reused log segment has old records after its last flush. There, a record counts only if its sequence and its epoch
-//! are newer than the records before it. The epoch excludes records that a later opening voided, which have high
-//! sequences.
+//! A reused log segment has old records after its last flush. A record there is accepted only if its sequence and its
+//! epoch are newer than the records before it. The epoch excludes records that a later opening discarded, which may
+//! have high sequences.
 
 use slotcask_format::checksum::Seed;
 use slotcask_format::flush::{BATCH_LEN_MAX, FLUSH_RESTART, FlushHeader};
@@ -37,13 +37,13 @@ pub struct Frames<'a> {
 
 /// Receives the records of a file.
 pub trait Finder {
-    /// Takes an intact record and its offset. Returns false if the record does not count.
+    /// Receives an intact record and its offset. Returns false if the record is ignored.
     fn record(&mut self, record: &Record<'_>, offset: u64) -> Result<bool>;
     /// Notes damage at an offset.
     fn damage(&mut self, offset: u64, reason: &str);
 }
 
-/// End of a sequence of flushes. Later records are newer than it.
+/// The last sequence and the epoch at the end of some flushes. Records that follow must be newer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct End {
     pub last: u64,
@@ -64,8 +64,8 @@ impl End {
 pub struct Told {
     /// First sequence of the first flush.
     pub first: Option<u64>,
-    /// Set if the first flush comes from an opening, which rewrote the records that it accepted. Older records from
-    /// this sequence on are void.
+    /// Set if the first flush was written by recovery, which rewrote the records that it accepted. Records in older
+    /// files are invalid from this sequence on.
     pub restart: Option<u64>,
     /// Highest sequence that was known to be durable.
     pub durable: u64,
@@ -221,8 +221,8 @@ impl Frames<'_> {
         Ok(())
     }
 
-    /// Lists the damaged places in the records of a flush, with the reasons. A record whose header is damaged hides the
-    /// beginning of the next one: these count as one place.
+    /// Lists the damaged places in the records of a flush, with the reasons. A damaged record header hides the start of
+    /// the next record, so everything up to the next valid header counts as one place.
     fn damaged(&self, records: &[u8]) -> Vec<(u64, Reason)> {
         let (mut at, mut places, mut is_lost) = (0, Vec::new(), false);
         while at < records.len() {
@@ -239,8 +239,8 @@ impl Frames<'_> {
         places
     }
 
-    /// Passes the intact records in `bytes` that are newer than `before` to `finder`. Returns true if any of them
-    /// counts.
+    /// Passes the intact records in `bytes` that are newer than `before` to `finder`. Returns true if the finder
+    /// accepted any.
     fn pieces(
         &self,
         bytes: &[u8],

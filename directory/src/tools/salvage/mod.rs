@@ -1,7 +1,7 @@
 //! Reads the intact records of a store that cannot be opened.
 //!
-//! The newest intact record of each key counts. If the newest record is damaged, an older value may come back, or a
-//! deleted key. The findings list the damaged places.
+//! Each key gets its newest intact record. If the newest record is damaged, an older value or a deleted key may come
+//! back. The findings list the damaged places.
 
 mod finders;
 pub(super) mod frames;
@@ -53,7 +53,7 @@ struct Opened {
     end: u64,
     is_log: bool,
     before: End,
-    /// A later opening voided the records from this sequence on.
+    /// A later opening discarded the records from this sequence on.
     limit: u64,
 }
 
@@ -62,7 +62,7 @@ struct Opened {
 pub struct Tables {
     /// Number of the newest change of the catalogue.
     pub number: u64,
-    /// Earlier changes whose records are lost.
+    /// Number of earlier changes whose records are lost.
     pub lost: u64,
     /// Highest table id ever used, dropped tables included.
     pub table_last: u32,
@@ -105,7 +105,7 @@ pub fn history_of(env: &Env, root: &Path, superblock: &Superblock) -> (History, 
 }
 
 impl Salvage {
-    /// An unreadable shard. The other shards know its tables.
+    /// Creates the empty result for an unreadable shard. Its tables are taken from the other shards.
     #[must_use]
     pub fn nothing(context: ShardContext, number: u8) -> Self {
         Self::of(context, number, false, ManifestState::default())
@@ -199,7 +199,7 @@ impl Salvage {
         }
     }
 
-    /// False if a promotion or restore removed the record. Records of epochs after the end of the history count.
+    /// False if a promotion or restore removed the record. Records of epochs newer than the history are kept.
     fn holds(&self, epoch: u32, sequence: u64) -> bool {
         let history = &self.context.history;
         self.has_no_history || epoch > history.last() || history.holds(self.number, epoch, sequence)
@@ -262,8 +262,8 @@ impl Salvage {
         }
     }
 
-    /// Reads the headers of the log: finds the end of each segment, the records that later segments void, and missing
-    /// records.
+    /// Reads the headers of the log: finds the end of each segment, the records that later segments invalidate, and
+    /// missing records.
     fn read_heads(&mut self, manifest_path: &Path, manifest_sequence: u64) {
         // Records before the floor have left the log, and data files need not have them any more.
         let mut end = End { last: self.manifest.floor_sequence.saturating_sub(1), epoch: 0 };
@@ -369,7 +369,7 @@ impl Salvage {
         }
     }
 
-    /// Notes the state of a key or slot, unless a newer one is known.
+    /// Stores the state of a key or slot, unless a newer one is known.
     fn note<K: std::hash::Hash + Eq>(states: &mut HashMap<K, Newest>, key: K, newest: Newest) {
         let known = states.entry(key).or_insert(newest);
         if newest.sequence > known.sequence {
