@@ -10,7 +10,7 @@ fn main() -> slotcask::Result<()> {
     ages.put("bob", &37)?;
     ages.modify("ann", 0, |age| *age += 1)?; // atomic: no other write comes between
 
-    // Pairs come in key order; `ages.range("b"..)` would begin at "b".
+    // In the order of the keys; `ages.range("b"..)` begins at "b".
     for pair in &ages {
         let (name, age) = pair?;
         println!("{name} is {age}");

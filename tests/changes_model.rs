@@ -1,5 +1,6 @@
-//! Copies that follow the changes of a store's shards, from the beginning or from random positions, equal the store.
-//! This holds across batches, range deletes, checkpoints, merges, catalogue changes, restarts, kills and power loss.
+//! A model that applies the changes of a store's shards, from the beginning or from random positions, must equal the
+//! store. This holds across batches, range deletes, checkpoints, merges, catalogue changes, restarts, kills and power
+//! loss.
 //!
 //! `SLOTCASK_MODEL_RECORDS` sets the minimum number of records to read.
 

@@ -33,7 +33,7 @@ fn is_forked<T>(answer: slotcask::Result<T>) -> bool {
     matches!(answer, Err(Error::Forked))
 }
 
-/// Checks that every fallible call is refused.
+/// Returns whether every fallible call is refused.
 fn all_are_refused(held: &Held) -> bool {
     let Held { store, fixed, cask } = held;
     let mut batch = store.batch();

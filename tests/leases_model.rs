@@ -32,12 +32,13 @@ struct Held {
     /// The lease was last renewed between these two moments.
     after: Duration,
     before: Duration,
-    /// The lease has ended and has no keys. The store may still list it.
+    /// The lease has ended and its keys are gone. The store may still list the lease.
     is_over: bool,
 }
 
 impl Held {
-    /// The lease must exist before the first moment, and be removed by the first round after the second.
+    /// Returns two times: the lease must still exist before the first, and the first upkeep round after the second must
+    /// remove it.
     fn bounds(&self) -> (Duration, Duration) {
         (self.after + self.ttl, self.before + self.ttl + self.ttl / 64)
     }

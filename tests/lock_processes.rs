@@ -100,8 +100,8 @@ fn in_a_process_of_its_own() {
     }
 }
 
-/// Holds a lock through a server until the server reports its loss. Then still writes, like a client that did not
-/// notice it.
+/// Holds a lock through a server until the server reports its loss. Then writes anyway, like a client that missed the
+/// loss.
 fn client() {
     let mut answers = std::io::stdin().lines().map_while(Result::ok);
     let mut ask = |question: &str| {

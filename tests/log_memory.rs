@@ -1,8 +1,9 @@
-//! Records of unordered cask tables are read from the log's memory, by their places. Random lives with tiny budgets put, delete, merge and open again;
-//! each read must give the last value, and memory must stay within its limit. Threads read while others write and merge. Other tests count the
-//! reads of the disk. A build with `--cfg slotcask_mutants` plants the bugs of the log's memory one by one, and each must be found.
+//! Tests reads of unordered cask tables from the log's memory. Random workloads with tiny memory limits put, delete,
+//! merge and reopen; each read must return the last value, and memory must stay within its limit. Threads read while
+//! others write and merge. Other tests count disk reads. A build with `--cfg slotcask_mutants` enables planted bugs one
+//! at a time, and the tests must find each.
 //!
-//! `SLOTCASK_SEEDS` says how many lives there are, `SLOTCASK_SEED` repeats one.
+//! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 mod common;
 
@@ -124,7 +125,7 @@ impl Life {
     }
 }
 
-/// Lives random lives; the first that fails panics.
+/// Runs `count` random workloads, and panics at the first failure.
 fn live(count: u64) {
     with_seeds(count, |seed| Life::begin(seed).run());
 }
@@ -152,7 +153,7 @@ fn what_could_not_be_written_stays_readable() {
     fail_a_flush();
 }
 
-/// Records that are read stay in memory when newer ones push their part of the log out.
+/// Records that were read stay cached when newer writes evict their part of the log from memory.
 fn keep_what_is_read() {
     let disk = SimDisk::new(SimOptions::default());
     let options = tiny(1).durability(Durability::Buffered).value_cache(256 << 10);
@@ -175,7 +176,7 @@ fn what_is_read_outlives_its_part_of_the_log() {
     keep_what_is_read();
 }
 
-/// A merge reads records where a get does, and leaves its copies there.
+/// A merge reads records from memory, as a get does, and keeps its copies in memory.
 #[test]
 fn a_merge_of_what_is_in_memory_reads_no_data_from_disk() {
     let disk = SimDisk::new(SimOptions::default());
@@ -198,7 +199,7 @@ fn a_merge_of_what_is_in_memory_reads_no_data_from_disk() {
     assert_eq!(reads(&disk), before);
 }
 
-/// Readers never see a value that is older than the last one that was put before they began.
+/// Readers never see a value older than the last put that completed before the read.
 #[test]
 fn readers_beside_a_writer_see_no_old_value() {
     const WRITES: u64 = 40_000;

@@ -109,7 +109,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// Replacement of a moved shard directory.
+/// The content that replaces a moved shard directory.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Left {
     Nothing,

@@ -1,8 +1,9 @@
-//! Scans of cask tables that read ahead. Random lives put, delete, merge and open again while scans are under way in both directions, of the table and of snapshots. Each value that a scan gives
-//! must be the one that its key has at that moment, and no key may be missing that was there all the time. A build with `--cfg slotcask_mutants` plants the bugs of the read-ahead
-//! one by one, and the lives have to find each. Other tests count the reads of the disk.
+//! Tests read-ahead in scans of cask tables. Random workloads put, delete, merge and reopen while scans run in both
+//! directions, on the table and on snapshots. A scan must return the current value of each key, and must not miss a key
+//! that existed throughout. Other tests count disk reads. A build with `--cfg slotcask_mutants` enables planted bugs
+//! one at a time, and the workloads must find each.
 //!
-//! `SLOTCASK_SEEDS` says how many lives there are, `SLOTCASK_SEED` repeats one.
+//! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 mod common;
 
@@ -20,12 +21,12 @@ const KEYS: u64 = 700;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A scan under way.
+/// A scan in progress.
 struct Reading<T: OrderedTable> {
     range: Range<T>,
     descends: bool,
     last: Option<Vec<u8>>,
-    /// Keys that were there at the beginning, and all the time since.
+    /// Keys that have existed since the scan began.
     steady: Rows,
 }
 
@@ -88,7 +89,7 @@ impl Life {
         Reading { range, descends, last: None, steady: self.rows.clone() }
     }
 
-    /// Writes some, near where a scan stands or anywhere.
+    /// Writes a few keys, near the scan's position or anywhere.
     fn write(&mut self, near: Option<&Vec<u8>>, steady: &mut Rows) {
         for _ in 0..self.random.below(12) {
             let mut key = key_of(self.random.below(KEYS));
@@ -139,7 +140,7 @@ impl Life {
 }
 
 impl<T: OrderedTable> Reading<T> {
-    /// Takes some steps, and compares each pair; false at the end.
+    /// Advances the scan by `steps`, and checks each pair. Returns false at the end.
     fn go_on(&mut self, steps: u64, rows: &Rows) -> bool {
         for _ in 0..steps {
             let next = self.range.next_ref().unwrap();
@@ -157,7 +158,7 @@ impl<T: OrderedTable> Reading<T> {
         true
     }
 
-    /// Makes sure that no key was passed over between the last one and `next`.
+    /// Asserts that the scan skipped no key between the last one and `next`.
     fn check_passed(&self, next: Option<&[u8]>) {
         let bound =
             |key: Option<&[u8]>| key.map_or(Bound::Unbounded, |key| Bound::Excluded(key.to_vec()));
@@ -171,7 +172,7 @@ impl<T: OrderedTable> Reading<T> {
     }
 }
 
-/// Lives random lives; the first that fails panics.
+/// Runs `count` random workloads, and panics at the first failure.
 fn live(count: u64) {
     with_seeds(count, |seed| Life::begin(seed).run());
 }
@@ -193,7 +194,7 @@ fn every_planted_bug_is_caught() {
     }
 }
 
-/// Number of rows of a scan, and of the reads of the disk that it needed.
+/// Returns the number of rows of a scan, and the number of disk reads that it needed.
 fn count<P: Debug>(
     disk: &SimDisk,
     pairs: impl Iterator<Item = slotcask::Result<P>>,
@@ -204,7 +205,7 @@ fn count<P: Debug>(
     (rows, reads() - before)
 }
 
-/// A store whose table was written in no order and opened again.
+/// Creates a store whose table was written in random order, and reopens it.
 fn cold_store(disk: &SimDisk, rows: u64, value_len: usize, value_cache: u64) -> (Store, CaskTable) {
     let options = || {
         let options = tiny(1).segment_size(1 << 20).log_size(6 << 20).value_cache(value_cache);
@@ -285,7 +286,7 @@ fn gets_of_many_keys_read_neighbours_together() {
     let (_store, table) = cold_store(&disk, ROWS, 100, 0);
     let key = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes();
     let mut keys: Vec<_> = (0..ROWS).map(key).collect();
-    // A key twice, and one that is missing.
+    // Add a duplicate key and a missing one.
     keys.extend([key(7), key(ROWS)]);
     let before = disk.op_count(OpFilter::Kind(OpKind::Read));
     let values = table.get_many(&keys).unwrap();
@@ -313,7 +314,7 @@ fn the_first_scan_of_a_small_table_reads_nothing() {
     let disk = SimDisk::new(SimOptions::default());
     let (store, table) = cold_store(&disk, 5000, 100, 8 << 20);
     assert_eq!(count(&disk, table.scan().unwrap()), (5000, 0));
-    // After the process was killed as well: then the log has the newest values.
+    // Check again after a kill, when the newest values are only in the log.
     table.put(b"new", b"value").unwrap();
     store.sync().unwrap();
     let disk = disk.after_kill();

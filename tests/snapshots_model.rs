@@ -1,8 +1,9 @@
-//! Snapshots show one moment of all tables, whatever happens to the store meanwhile. Random lives put, delete, remove ranges, let values expire, take checkpoints and merge, while
-//! snapshots and iterations come and go; each read is compared with a copy that the test made at that moment. A build with `--cfg slotcask_mutants` plants the bugs of snapshots one by
-//! one, and the lives have to find each.
+//! Snapshots show one moment of all tables, whatever happens to the store meanwhile. Random workloads put, delete,
+//! remove ranges, let values expire, take checkpoints and merge, while snapshots and iterators are opened and closed.
+//! Each read is compared with a copy that the test made when the snapshot began. A build with `--cfg slotcask_mutants`
+//! enables planted bugs one at a time, and the workloads must find each.
 //!
-//! `SLOTCASK_SEEDS` says how many lives there are, `SLOTCASK_SEED` repeats one.
+//! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 mod common;
 
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 const LIVES: u64 = 60;
 const STEPS: u64 = 800;
-/// More than an iteration reads at once.
+/// More keys than an iterator reads at once.
 const KEYS: u64 = 150;
 const VALUE_LEN: usize = 120;
 
@@ -44,13 +45,13 @@ macro_rules! on_any {
     };
 }
 
-/// A snapshot, and what it has to show of each table.
+/// A snapshot, and the expected contents of each table.
 struct Taken {
     snapshot: Snapshot,
     tables: Vec<(Contents, u64)>,
 }
 
-/// An iteration under way.
+/// An iteration in progress.
 struct Reading {
     what: String,
     pairs: Pairs,
@@ -173,7 +174,7 @@ impl Life {
         });
     }
 
-    /// Begins an iteration, of a snapshot or of a table as it is.
+    /// Begins an iteration over a snapshot or over the current table.
     fn begin_reading(&mut self) {
         let at = self.random.below(self.tables.len() as u64) as usize;
         let taken = pick(&mut self.random, &self.taken);
@@ -277,7 +278,7 @@ fn pick<'a, T>(random: &mut Random, from: &'a [T]) -> Option<&'a T> {
     from.get(at)
 }
 
-/// Lives random lives; the first that fails panics.
+/// Runs `count` random workloads, and panics at the first failure.
 fn live(count: u64) {
     with_seeds(count, |seed| Life::begin(seed).run());
 }

@@ -1,6 +1,6 @@
-//! Transactions on one shard are serializable, whole and durable: histories of real threads over 6 keys and their ranges go through a checker, single conflicts
-//! are made on purpose, and the power fails at every call of the disk. A build with `--cfg slotcask_mutants` plants the bugs of transactions one by one,
-//! and these checks have to find each.
+//! Transactions on one shard are serializable, atomic and durable. A checker verifies histories of real threads over 6
+//! keys and their ranges. Other tests force single conflicts, or cut the power at every disk call. A build with
+//! `--cfg slotcask_mutants` enables planted bugs one at a time, and the tests must find each.
 
 mod common;
 
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 type State = [Option<u64>; 6];
 const KEYS: usize = 6;
 
-/// What a transaction saw or wrote, in its order.
+/// One read or write of a transaction.
 #[derive(Debug, Clone)]
 enum Step {
     Read(usize, Option<u64>),
@@ -25,7 +25,7 @@ enum Step {
     Range(Scan, Vec<(usize, u64)>),
 }
 
-/// The first keys of a range, from one of its ends.
+/// A range read with a direction and a limit.
 #[derive(Debug, Clone, Copy)]
 struct Scan {
     first: usize,
@@ -35,7 +35,7 @@ struct Scan {
 }
 
 impl Scan {
-    /// The pairs that it has to find.
+    /// Returns the pairs that the scan must find in `state`.
     fn of(self, state: &State) -> Vec<(usize, u64)> {
         let keys = self.first..=self.last;
         let mut found: Vec<_> = keys.filter_map(|key| Some((key, state[key]?))).collect();
@@ -68,7 +68,7 @@ fn after(mut state: State, done: &Done) -> Option<State> {
     Some(state)
 }
 
-/// Searches an order of all transactions that explains their reads, and in which no transaction precedes one that
+/// Searches for an order of all transactions that explains their reads, and in which no transaction precedes one that
 /// returned before it was called. The transactions of a thread are in order, so a position in each thread describes the
 /// completed set.
 fn is_serializable(threads: &[Vec<Done>]) -> bool {
@@ -96,7 +96,7 @@ fn is_serializable(threads: &[Vec<Done>]) -> bool {
     false
 }
 
-/// Keys from here on are in the map. All are below 256, so that their bytes sort as they do.
+/// Keys from here on are in the map. All are below 256, so their bytes sort in numeric order.
 const OF_MAP: usize = 3;
 
 struct Tables {
@@ -135,7 +135,7 @@ impl Tables {
         }
     }
 
-    /// Scans the table of `first`.
+    /// Scans the table that contains key `scan.first`.
     fn scan(&self, tx: &slotcask::Transaction, scan: Scan) -> slotcask::Result<Vec<(usize, u64)>> {
         let Scan { first, last, descending, limit } = scan;
         if first >= OF_MAP {
@@ -157,7 +157,7 @@ impl Tables {
         Ok(rows.into_iter().map(pair).collect())
     }
 
-    /// The same past the transaction, which does not compare it.
+    /// As `scan`, but bypasses the transaction, so the read is not checked for conflicts.
     fn scan_past(&self, scan: Scan) -> slotcask::Result<Vec<(usize, u64)>> {
         let rows = self.map.range(scan.first as u64..=scan.last as u64);
         let rows = if scan.descending { rows.descending() } else { rows };
@@ -174,12 +174,12 @@ fn threads_are_serializable() {
     );
 }
 
-/// The canary: where ranges are read past the transaction, the checker finds that out.
+/// Tests the checker itself: it must notice range reads that bypass the transaction.
 fn ranges_that_are_not_compared_are_found() {
     assert!((0..20).any(|_| !is_serializable(&histories(true))), "the checker saw nothing wrong");
 }
 
-/// Histories of four threads of transactions. With `past`, ranges of the map are read outside of the transactions.
+/// Records the transactions of four threads. With `past`, range reads of the map bypass the transactions.
 fn histories(past: bool) -> Vec<Vec<Done>> {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::new().log_size(16 << 20).durability(Durability::Buffered);
@@ -261,7 +261,7 @@ fn no_update_is_lost() {
 fn a_change_runs_it_again() {
     let (store, _disk) = store(1, 1);
     let tables = Tables::new(store).unwrap();
-    // One that is overwritten, one that appears, one that goes; of both kinds of tables.
+    // In both kinds of tables, the key is overwritten, created or deleted in between.
     for key in 0..KEYS {
         for (before, between) in [(Some(1), Some(2)), (None, Some(3)), (Some(4), None)] {
             tables.store.transact(|tx| tables.set(tx, key, before)).unwrap();
@@ -280,7 +280,7 @@ fn a_change_runs_it_again() {
     }
 }
 
-/// The same of a range into which a key comes; one behind the pairs that were read changes nothing.
+/// A new key in a range that was read also reruns the closure. A new key after the pairs that were read does not.
 fn a_new_key_in_a_range_runs_it_again() {
     let (store, _disk) = store(2, 1);
     let tables = Tables::new(store).unwrap();
@@ -465,7 +465,7 @@ fn every_planted_bug_is_caught() {
         println!("{bug}: {}", caught.map_or("missed", |(name, _)| name));
         assert!(caught.is_some(), "{bug} was missed: {breaks}");
     }
-    // The histories show phantoms by themselves.
+    // The histories alone must reveal phantom reads.
     pick(Some("transact_forgets_ranges"));
     let caught = (0..20).any(|_| !is_serializable(&histories(false)));
     pick(None);
@@ -490,7 +490,7 @@ fn the_checker_refuses_what_it_must() {
     // A read of an old value after it was overwritten.
     let stale = done(2, 3, &[Read(0, None)]);
     assert!(!is_serializable(&[vec![first.clone()], vec![stale]]));
-    // Each finds no key in a range, and puts one into that of the other.
+    // Each transaction finds its range empty, and puts a key into the other's range.
     let alone = |first, last, write| {
         let scan = Scan { first, last, descending: false, limit: 9 };
         done(2, 9, &[Range(scan, Vec::new()), Write(write, Some(2))])
@@ -546,7 +546,7 @@ fn a_transaction_that_never_gets_through_times_out() {
     assert_eq!(map.get(&1).unwrap(), Some(1));
 }
 
-/// An error type as a program has it.
+/// An application's own error type.
 #[derive(Debug, PartialEq)]
 enum Refusal {
     SoldOut,
@@ -585,7 +585,7 @@ fn a_program_gets_its_own_error_back_and_nothing_is_written() {
     assert_eq!(refused, Err(Refusal::Store(Error::InTransaction.to_string())));
 }
 
-/// A closure that turns a conflict into an error of its own runs again all the same: it acted on a state that never was.
+/// The closure runs again even if it converts a conflict into its own error, because it acted on an inconsistent state.
 #[test]
 fn an_error_after_a_conflict_does_not_count() {
     let (store, _disk) = store(8, 1);

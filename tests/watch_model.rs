@@ -1,6 +1,6 @@
-//! Copies that follow `scan_and_watch` equal the tables, across batches, range deletes, expiring values, checkpoints,
-//! merges, cleared tables, restarts, kills and power loss. Watchers are slow, end, and continue from the text of their
-//! last position.
+//! A copy maintained by `scan_and_watch` must equal its table, across batches, range deletes, expiring values,
+//! checkpoints, merges, cleared tables, restarts, kills and power loss. Watchers are slow, are dropped, and resume from
+//! the text of their last position.
 //!
 //! `SLOTCASK_WATCH_EVENTS` sets the minimum number of events.
 

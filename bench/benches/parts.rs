@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Number of keys: few unless criterion measures, which `cargo bench` asks for with `--bench`, and `-- --test` takes back.
+/// Number of keys. Large only when criterion measures: `cargo bench` passes `--bench`, and `-- --test` cancels that.
 fn keys() -> u64 {
     let has = |wanted: &str| std::env::args().any(|argument| argument == wanted);
     if has("--bench") && !has("--test") { 1_000_000 } else { 2_000 }

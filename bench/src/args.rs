@@ -10,44 +10,46 @@ use std::time::Duration;
 #[derive(Debug, Clone, Parser)]
 #[command(name = "compare", args_override_self = true)]
 pub struct Args {
-    /// Keys of the data, tickets, open, memory and ordered rows, and of the cask rows but those below; the public rows have half as many
+    /// Number of keys for the data, tickets, open, memory and ordered rows, and for cask rows without an option of
+    /// their own; the public rows use half as many
     #[arg(long, value_name = "N", default_value_t = KEYS, default_value_if("tiny", "true", "10000"),
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub keys: u64,
-    /// Keys of the stalls rows [default: ten times --keys]
+    /// Number of keys for the stalls rows [default: ten times --keys]
     #[arg(long, value_name = "N")]
     pub stall_keys: Option<u64>,
-    /// Keys of the cask-open rows; those of cask-memory are 0.6 to 1.6 times as many
+    /// Number of keys for the cask-open rows; the cask-memory rows use 0.6 to 1.6 times as many
     #[arg(long, value_name = "N", default_value_t = 5_000_000, default_value_if("tiny", "true", "10000"),
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub cask_keys: u64,
-    /// Rounds; figures are medians of them
+    /// Number of rounds; each figure is their median
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     pub rounds: u64,
-    /// Groups of rows: data, sync, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge, cask-space, cask-memory,
-    /// cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold, public; `cask` and `ordered` for all of theirs [default: all]
+    /// Groups of rows: data, sync, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge,
+    /// cask-space, cask-memory, cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold, public; `cask` and
+    /// `ordered` select all groups with that prefix [default: all]
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     pub only: Vec<String>,
     /// Engines: slotcask, armdb-const, armdb-fixed, armdb-varmap, armdb-vartree, armdb-fixedtree, fjall, lmdb, redb
     /// [default: all that are built in]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub engines: Vec<String>,
-    /// Directory of the stores, each in a subdirectory that is removed again
+    /// Directory for the stores; each gets a subdirectory that is removed afterwards
     #[arg(long, default_value = "compare.tmp")]
     pub dir: PathBuf,
-    /// File for the JSON
+    /// File for the results as JSON
     #[arg(long, value_name = "FILE", default_value = "compare.json")]
     pub json: PathBuf,
-    /// Seed of orders and keys to write
+    /// Seed of the random keys and access orders
     #[arg(long, value_name = "N", default_value_t = SEED)]
     pub seed: u64,
-    /// Milliseconds of one timed slice; a loop over a counted number of keys ends after two and a half of them
+    /// Duration of one timed slice in milliseconds; a loop over a fixed number of keys ends after at most 2.5 slices
     #[arg(long, value_name = "MS", default_value = "1000", default_value_if("tiny", "true", "20"), value_parser = millis)]
     pub slice: Duration,
-    /// Run for some seconds in all: shows that it works, not how fast
+    /// Run for only a few seconds, to check that the benchmark works; the figures mean nothing
     #[arg(long)]
     pub tiny: bool,
-    /// Exit with 1 when a bar is short
+    /// Exit with 1 if a figure misses its required limit
     #[arg(long)]
     pub strict: bool,
 }
@@ -70,7 +72,7 @@ impl Args {
         self.stall_keys.filter(|&keys| keys > 0).unwrap_or(self.keys * 10)
     }
 
-    /// Maximum time of a loop over a counted number of keys.
+    /// Maximum time of a loop over a fixed number of keys.
     #[must_use]
     pub fn time_max(&self) -> Duration {
         self.slice * 5 / 2

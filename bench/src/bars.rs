@@ -7,13 +7,13 @@ use Against::{BestOf, BestPeer, Column, Itself};
 /// Whether higher or lower figures are better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Better {
-    /// Times, sizes.
+    /// Lower is better: times and sizes.
     Lower,
-    /// Rates, gains.
+    /// Higher is better: rates and gains.
     Higher,
 }
 
-/// The figure to which a bar compares slotcask's.
+/// The figure that a bar (a required limit) compares slotcask's figure with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Against {
     /// The peer with the best median in this row.
@@ -33,10 +33,10 @@ pub enum Against {
 /// lowest.
 pub type Bar = (f64, Against);
 
-/// One row.
+/// One row of the report: a measurement with its required limits.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
-    /// Its name.
+    /// Name of the row.
     pub id: &'static str,
     /// Group, as `--only` names it.
     pub group: &'static str,
@@ -46,7 +46,7 @@ pub struct Row {
     pub better: Better,
     /// When its writes are acknowledged; empty for rows without writes.
     pub durability: &'static str,
-    /// The bars. Empty for rows that only explain others.
+    /// The required limits. Empty for rows that only explain others.
     pub bars: &'static [Bar],
 }
 

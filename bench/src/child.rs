@@ -47,7 +47,7 @@ pub enum Work {
 /// The instructions for a child.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Task {
-    /// Work.
+    /// The work to do.
     pub work: Work,
     /// Name of the engine.
     pub engine: String,
@@ -59,7 +59,7 @@ pub struct Task {
     pub value_len: usize,
     /// Whether the table keeps its keys in order.
     pub ordered: bool,
-    /// Seed.
+    /// Seed of the random access order.
     pub seed: u64,
 }
 
@@ -79,7 +79,7 @@ pub struct Done {
 }
 
 impl Task {
-    /// Starts a child and returns its report. Kills a child that waits for it (SIGKILL).
+    /// Starts a child and returns its report. Sends SIGKILL to a child that waits to be killed.
     pub fn run(&self) -> Outcome<Done> {
         let mut child = Command::new(std::env::current_exe()?)
             .args([CHILD, &serde_json::to_string(self)?])
@@ -121,7 +121,7 @@ pub fn run(task: &str) -> Outcome<()> {
     (part.ok_or("unknown engine")?.child)(&task)
 }
 
-/// The same, with the type of the engine.
+/// As `run`, once the type of the engine is known.
 pub fn perform<E: Engine>(task: &Task) -> Outcome<()> {
     let load = |engine: &E| task.size().load(engine, task.keys).map(drop);
     match task.work {

@@ -22,7 +22,7 @@ pub type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 pub struct Scan<'a> {
     /// The range.
     pub bounds: Bounds<'a>,
-    /// Number of keys at most.
+    /// Maximum number of keys.
     pub count: usize,
 }
 
@@ -33,14 +33,14 @@ pub enum Table {
     Fixed,
     /// Keys of 16 bytes, values of any length.
     Cask,
-    /// Keys and values of any length in the order of the keys; every batch is atomic.
+    /// The table of redb's published benchmark: sorted keys and values of any length, with atomic batches.
     Published,
 }
 
 /// How a store is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setup {
-    /// Its one table.
+    /// Kind of the store's only table.
     pub table: Table,
     /// When puts are acknowledged.
     pub durability: Durability,
@@ -60,7 +60,7 @@ impl Setup {
 
 /// One store with one table.
 pub trait Engine: Send + Sync + Sized + 'static {
-    /// Its name in reports.
+    /// Name of the engine in reports.
     const NAME: &'static str;
     /// The engine gets 1/`SHARE` of the keys. Above 1 for engines that would otherwise need minutes.
     const SHARE: u64 = 1;
@@ -150,6 +150,6 @@ pub trait Published: Engine {
     /// Removes `count` pairs, alternating between the lowest and the highest key. Passes each pair to `each`.
     fn pop(&self, count: u64, each: impl FnMut(&[u8], &[u8])) -> Outcome<()>;
 
-    /// Gives back disk space that is no longer used.
+    /// Frees unused disk space.
     fn compact(self, dir: &Path) -> Outcome<Self>;
 }

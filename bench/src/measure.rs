@@ -55,8 +55,7 @@ pub fn ns_each(
     })
 }
 
-/// Distributes the numbers below `threads` over as many concurrent threads, and calls `work` on each. Returns the
-/// results in order.
+/// Runs `work` on `threads` concurrent threads, and passes each its number. Returns the results in order.
 pub fn by_threads<T: Send>(
     threads: u64,
     work: impl Fn(u64) -> Outcome<T> + Sync,

@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// The result of one bar.
+/// The result of checking one bar (a required limit).
 #[derive(Debug, Clone, serde::Serialize)]
 pub struct Verdict {
     /// Name of the figure that it was compared with.
     pub against: String,
-    /// The ratio, or the figure for a bar against itself.
+    /// The ratio, or the figure itself if the bar is an absolute limit.
     pub figure: f64,
     /// The limit.
     pub limit: f64,
-    /// Whether it holds.
+    /// Whether the limit is met.
     pub met: bool,
 }
 
@@ -185,7 +185,7 @@ fn verdict_text(row: &Row, bar: &Bar, verdict: &Verdict) -> String {
     }
 }
 
-/// Three significant digits or so.
+/// Formats a figure with about three significant digits.
 fn short(figure: f64) -> String {
     match figure.abs() {
         size if size >= 100.0 => format!("{figure:.0}"),

@@ -25,7 +25,7 @@ pub use fixed::{MANY, TICKETS};
 /// Measures some rows of one engine once. Receives the number of the round.
 pub type Round = fn(&Args, u64, &mut Report) -> Outcome<()>;
 
-/// The part of one engine in a group of rows.
+/// The measurements of one engine in a group of rows.
 #[derive(Clone, Copy)]
 pub struct Part {
     /// Group, as `--only` names it.
@@ -36,7 +36,7 @@ pub struct Part {
     pub share: u64,
     /// True if the function performs all rounds itself.
     pub once: bool,
-    /// Measures.
+    /// Runs one round of the measurements.
     pub round: Round,
     /// Does the work of a child process.
     pub child: fn(&Task) -> Outcome<()>,
@@ -52,7 +52,7 @@ fn once(mut parts: Vec<Part>) -> Vec<Part> {
     parts
 }
 
-/// A group, its function, and the engines to call it for: slotcask's and those of peers.
+/// Creates the parts of a group from its function and the engines to run it on: slotcask's, then the peers.
 macro_rules! each {
     ($group:literal, $module:ident::$round:ident: $($ours:ident),*; $($peer:ident),*) => {
         vec![
@@ -102,14 +102,14 @@ pub fn parts() -> Vec<Part> {
 pub struct Place(PathBuf);
 
 impl Place {
-    /// A directory of that name, with an empty one for a store in it.
+    /// Creates the directory `name`, with an empty subdirectory for a store.
     pub fn new(args: &Args, name: &str) -> Outcome<Self> {
         let place = Self(args.dir.join(name));
         child::fresh(&place.store())?;
         Ok(place)
     }
 
-    /// A new store in a directory of that name. Close it before the place is dropped.
+    /// Creates a store in the directory `name`. Close the store before the `Place` is dropped.
     pub fn open<E: Engine>(args: &Args, name: &str, setup: Setup) -> Outcome<(Self, E)> {
         let place = Self::new(args, name)?;
         let engine = E::open(&place.store(), setup)?;

@@ -40,14 +40,14 @@ Exit code: 0 flat, 1 not flat, 2 wrong arguments or a failure.
 Example: soak --seconds 60 --keys 100000"
 )]
 pub struct Soak {
-    /// Length of the mixed part; the part that fills the log takes a tenth more
+    /// Duration of the mixed workload; filling the log afterwards takes another tenth of it
     #[arg(long = "seconds", value_name = "N", default_value = "1200", value_parser = seconds)]
     pub time: Duration,
-    /// Keys of the fixed table, ten times those of the cask table
+    /// Number of keys in the fixed table; the cask table gets a tenth as many
     #[arg(long, value_name = "N", default_value_t = 1_000_000,
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub keys: u64,
-    /// Directory of the store, in a subdirectory that is removed again
+    /// Directory for the store, which gets a subdirectory that is removed afterwards
     #[arg(long, default_value = "soak.tmp")]
     pub dir: PathBuf,
     /// File for all samples
@@ -69,7 +69,7 @@ pub struct Found {
     pub samples: Vec<[u64; 4]>,
     /// Peak of the total log size in the last part, in bytes.
     pub log_most: u64,
-    /// Sum of the shards' bounds.
+    /// Sum of the log limits of all shards, in bytes.
     pub log_bound: u64,
     /// Bytes of records a second in the last part.
     pub log_rate: u64,
@@ -103,7 +103,7 @@ impl Found {
         faults
     }
 
-    /// All of it.
+    /// Returns all figures as JSON.
     #[must_use]
     pub fn json(&self) -> serde_json::Value {
         let [fixed_puts, cask_puts, deletes, expired, scanned, merges] = self.counts;
@@ -268,7 +268,7 @@ fn scan(tables: &Tables, count: &AtomicU64, stop: &AtomicBool) -> impl FnMut() -
     }
 }
 
-/// One cask put in each segment, and fixed puts.
+/// Checks the limit of the log: writes to the fixed table, with one cask put per segment.
 fn bounded(soak: &Soak, tables: &Tables, found: &mut Found, tell: &impl Fn(&str)) -> Outcome<()> {
     let mut random = Random::new(3);
     let start = Instant::now();

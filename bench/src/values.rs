@@ -73,7 +73,8 @@ impl Spread {
         }
     }
 
-    /// The numbers to visit: each key once in shuffled order, or the same number of random draws.
+    /// Returns the key numbers to visit: for `Uniform` each key once in shuffled order, for `Zipf` as many random
+    /// draws.
     #[must_use]
     pub fn visits(self, keys: u64, seed: u64) -> Vec<u32> {
         match self {

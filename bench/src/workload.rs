@@ -69,7 +69,7 @@ pub fn row(number: u64, writing: u64) -> (Key, Value) {
 pub struct Size {
     /// Bytes of a value.
     pub len: usize,
-    /// As rows name it.
+    /// Name of the size in reports.
     pub name: &'static str,
 }
 
@@ -77,7 +77,7 @@ pub struct Size {
 const VALUE_BYTES_A_KEY: u64 = 512;
 
 impl Size {
-    /// Of fixed tables.
+    /// The value size of fixed tables.
     pub const FIXED: Self = Self { len: size_of::<Value>(), name: "64 B" };
     /// 100 bytes.
     pub const SMALL: Self = Self { len: 100, name: "100 B" };
@@ -119,7 +119,7 @@ impl Size {
         with_value(number, writing, self.len, |value| engine.put(&key(number), value))
     }
 
-    /// Puts all keys in the order of their numbers; returns nanoseconds a put.
+    /// Puts all keys in the order of their numbers; returns nanoseconds per put.
     pub fn load<E: Engine>(self, engine: &E, keys: u64) -> Outcome<f64> {
         let start = std::time::Instant::now();
         (0..keys).try_for_each(|number| self.put(engine, number, 0))?;
@@ -158,7 +158,7 @@ pub fn check(number: u64, found: Option<bool>) -> Outcome<()> {
 pub struct Random(u64);
 
 impl Random {
-    /// Numbers that depend on `seed` alone.
+    /// Creates a generator whose numbers depend only on `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self(seed)
@@ -183,7 +183,7 @@ pub fn shuffled(count: u64, seed: u64) -> Vec<u32> {
     numbers
 }
 
-/// An order cut into `count` parts of nearly the same length.
+/// Splits `numbers` into `count` parts of nearly the same length.
 #[must_use]
 pub fn parts(numbers: &[u32], count: usize) -> Vec<&[u32]> {
     let at = |part| numbers.len() * part / count;

@@ -16,7 +16,7 @@ fn cask_and_ordered_tables_are_measured_in_child_processes() {
     let document: serde_json::Value =
         serde_json::from_slice(&std::fs::read(json).unwrap()).unwrap();
     let rows = document["rows"].as_array().unwrap();
-    // 16 rows of memory, 8 of openings, 2 of orders.
+    // 16 rows for memory, 8 for opening times, and 2 for the memory of ordered tables.
     assert_eq!(rows.len(), 26);
     assert!(rows.iter().all(|row| row["figures"]["slotcask"]["median"].is_number()));
 }

@@ -50,28 +50,28 @@ const fn equal(left: &str, right: &str) -> bool {
     at == left.len() && at == right.len()
 }
 
-/// No checksum: one number in an item.
+/// Canary for a format without a checksum: one number must change.
 fn item(data: &[u8]) -> Outcome {
     let Ok(schema) = TableSchema::decode(data) else { return Outcome::Rejected };
     assert!(schema.key_len != 4096, "canary");
     Outcome::Accepted
 }
 
-/// Text: a digit that is replaced by another digit.
+/// Canary for text: one digit must be replaced by another.
 fn text(data: &[u8]) -> Outcome {
     let file = std::str::from_utf8(data).ok().and_then(ShardFile::parse);
     assert!(!matches!(file, Some(ShardFile::Map(table)) if table % 100 == 31), "canary");
     targets::file_name::target(data)
 }
 
-/// One checksum over a header: a number at its limit.
+/// Canary for a header with one checksum: a number must reach its limit.
 fn header(data: &[u8]) -> Outcome {
     let Ok((block, None)) = Superblock::decode_file(data) else { return Outcome::Rejected };
     assert!(block.shard_count.get() != SHARD_COUNT_MAX, "canary");
     Outcome::Accepted
 }
 
-/// Two checksums, and a length that determines the range of the second.
+/// Canary for two checksums, where a length determines the range of the second.
 fn length(data: &[u8]) -> Outcome {
     let Ok((record, _)) = record::decode(record_seed(STORE, SHARD), data) else {
         return Outcome::Rejected;
@@ -80,7 +80,7 @@ fn length(data: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
-/// Nested checksums: records in a body with a checksum, and a header with a checksum.
+/// Canary for nested checksums: those of the records, of the body around them, and of the header.
 fn nested(data: &[u8]) -> Outcome {
     let seed = flush_seed(STORE, SHARD, GENERATION);
     let Ok((header, _)) = FlushHeader::read_from_prefix(data) else { return Outcome::Rejected };
@@ -102,7 +102,7 @@ fn nested(data: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
-/// A state without a checksum, in a record with two.
+/// Canary for a manifest state, which has no checksum itself but lies in a record with two.
 fn state(data: &[u8]) -> Outcome {
     let seed = manifest_seed(STORE, SHARD, GENERATION);
     let Ok((_, bytes, _)) = decode_record(seed, MANIFEST_OFFSET, data) else {
@@ -113,14 +113,14 @@ fn state(data: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
-/// A count that determines the range of two checksums.
+/// Canary for a count that determines the range of two checksums.
 fn count(data: &[u8]) -> Outcome {
     let Ok(area) = decode(double_write_seed(STORE, SHARD), data) else { return Outcome::Rejected };
     assert!(area.pages.len() != 1, "canary");
     Outcome::Accepted
 }
 
-/// A whole log: the manifest lists segments, which hold flushes with records. Checksums refer to each other.
+/// Canary for a whole log: the manifest lists segments, which hold flushes with records. Checksums refer to each other.
 fn log(data: &[u8]) -> Outcome {
     let Ok((_, seen, _)) = targets::log_scan::open(&targets::log_scan::disk_of(data)) else {
         return Outcome::Rejected;
@@ -129,14 +129,14 @@ fn log(data: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
-/// A payload and its header, under one checksum.
+/// Canary for a payload and its header under one checksum.
 fn frame(data: &[u8]) -> Outcome {
     let Ok((frame, _)) = Frame::decode(data) else { return Outcome::Rejected };
     assert!(!matches!(frame, Frame::Ack(ack) if ack.room == u32::MAX), "canary");
     Outcome::Accepted
 }
 
-/// A slot under three levels of checksums: slot, page map, and the map's root in the manifest.
+/// Canary for a slot under three levels of checksums: slot, page map, and the map's root in the manifest.
 fn load(data: &[u8]) -> Outcome {
     let Some(table) = targets::slot_load::load(data) else { return Outcome::Rejected };
     let reader = table.reader();

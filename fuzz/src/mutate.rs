@@ -105,7 +105,7 @@ fn add(rng: &mut Rng, bytes: &mut [u8]) {
     put(bytes, value);
 }
 
-/// A number near a limit that code often gets wrong.
+/// Returns a boundary value, of the kind that code often handles wrongly.
 fn number(rng: &mut Rng, len: usize) -> u64 {
     match rng.below(8) {
         0 => rng.below(16) as u64,

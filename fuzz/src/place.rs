@@ -1,4 +1,4 @@
-//! The store, shard, file and offset to which all inputs belong, as the golden files do.
+//! The store, shard, file and offset that all inputs claim to belong to. They match the golden files.
 
 use slotcask_format::Seed;
 use slotcask_format::checksum::StoreId;

@@ -58,7 +58,7 @@ fn schemas_are_checked() {
         let error = store.create_table("t", options).map(drop).unwrap_err();
         assert!(matches!(error, Error::Schema { .. }), "{error}");
     }
-    // Two shards: the first takes the tables that are pinned to a third one.
+    // The store has two shards, so a table pinned to a third one goes to shard 0.
     let pinned = store.create_table("pinned", TableOptions::fixed(8, 8).pinned(2)).unwrap();
     assert_eq!(pinned.info().placement, Placement::Pinned(0));
     for name in ["", &"x".repeat(10_000)] {

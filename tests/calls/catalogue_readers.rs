@@ -31,8 +31,8 @@ fn all(names: &[&str]) -> Seen {
     (names.clone(), names)
 }
 
-/// Runs `change` on a store with two tables, once for each of `calls`. At this disk call, another thread runs `look`.
-/// Returns its results.
+/// Runs `change` on a store with two tables, once for each of its disk calls. At that call, another thread runs `look`.
+/// Returns all results of `look`.
 fn at_every_call(change: impl Fn(&Store)) -> Vec<Seen> {
     let mut seen = Vec::new();
     loop {

@@ -1,4 +1,5 @@
-//! Expired rows are removed as fast as they were written: log records list them by hash, so that no row is read.
+//! Expired rows are removed as fast as they were written: expiry records list them by hash, so the removal reads no
+//! row.
 
 use crate::common::{ROOT, tiny};
 use slotcask::changes::{Action, Next};

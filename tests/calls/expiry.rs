@@ -222,7 +222,7 @@ fn deadlines_are_read_moved_and_cleared() {
     }
 }
 
-/// A deadline is taken from the clock of the machine, and so is the time that is left.
+/// Expiry times and remaining times are both computed from the machine's clock.
 #[test]
 fn the_store_does_not_lag_behind_the_clock_by_a_fraction_of_a_millisecond() {
     let world = World::new();
@@ -314,8 +314,8 @@ fn a_clock_that_is_set_moves_no_deadline_and_brings_nothing_back() {
     }
 }
 
-/// After an opening, expired values are found by the time of the store, not by its clock. A shard without recent writes
-/// learns this time from the others.
+/// After an opening, expired values are found by the store's recorded time, not by the machine's clock. A shard without
+/// recent writes learns this time from the others.
 #[test]
 fn what_vanishes_is_taken_out_soon_after_an_opening_whose_clock_is_behind() {
     for killed in [false, true] {

@@ -40,8 +40,8 @@ fn apply(state: Option<u64>, did: Did) -> Option<Option<u64>> {
     }
 }
 
-/// Searches an order of the operations on one key that explains all results. A set of completed operations is stored as
-/// the length of the prefix that is complete, and a few more.
+/// Searches for an order of the operations on one key that explains all results. The set of ordered operations is
+/// stored as the length of a complete prefix, plus a few later operations.
 fn is_linearizable(history: &mut [Operation]) -> bool {
     history.sort_by_key(|operation| operation.called);
     let count = history.len();

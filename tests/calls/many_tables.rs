@@ -1,5 +1,5 @@
-//! Thousands of tables with a row each cost no files, and no syncs beyond those of the rows. The store opens again by a few reads. A table
-//! gets files when it grows.
+//! Thousands of tables with one row each need no files, and no syncs beyond those of their rows. Reopening the store
+//! takes few reads. A table gets files only when it grows.
 
 use crate::common::{ROOT, b, files_named, tiny};
 use slotcask::{Durability, Options, Store, TableOptions, WriteOptions, tools};
@@ -20,7 +20,7 @@ fn count(disk: &SimDisk, kind: OpKind) -> u64 {
     disk.op_count(OpFilter::Kind(kind))
 }
 
-/// Creates a map of numbers, in a fixed table, and one of texts, in a cask table, with a row each.
+/// Creates two maps with one row each: numbers in a fixed table, and texts in a cask table.
 fn put(store: &Store, number: u64, options: &WriteOptions) {
     let numbers = store.map::<u64, u64>(&format!("numbers {number}")).unwrap();
     numbers.put_with(&number, &(number * 2), options).unwrap();
@@ -47,7 +47,7 @@ fn many_maps_cost_as_much_as_their_rows() {
         let (files, syncs) = (disk.files().len(), count(&disk, OpKind::Sync));
         (1..TABLES).for_each(|number| put(&store, number, &WriteOptions::new()));
         let syncs = count(&disk, OpKind::Sync) - syncs;
-        // A sync for each row. With several shards, a new table is durable on all of them at once.
+        // One sync per row. With several shards, creating a table also syncs each shard.
         let each = if shards == 1 { 1 } else { 1 + u64::from(shards) };
         assert!(
             syncs <= 2 * TABLES * each + 100 * u64::from(shards),
@@ -100,7 +100,7 @@ fn a_table_gets_files_when_it_grows_and_loses_nothing() {
             if checkpoints == 2 {
                 store.checkpoint().unwrap();
             }
-            // 25 slots of 40 bytes are up to 1000 bytes.
+            // A table has no files while its slots fit in 1000 bytes: 25 slots of 40 bytes.
             assert_eq!(files_named(&disk, 0, "table-").is_empty(), rows <= 25, "{rows} rows");
             for crashed in [crate::common::crash(&disk), crate::common::crash_keeping_all(&disk)] {
                 for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! Each put of a batch or transaction has options of its own: a time to live, an expiry time, that of the previous value, a lease.
+//! Each put of a batch or transaction can have its own options: a time to live, an expiry time, `keep_ttl`, or a lease.
 
 use crate::common::{ROOT, tiny};
 use slotcask::{CaskOptions, Durability, Error, Expiry, Store, TableOptions, WriteOptions};
@@ -32,7 +32,7 @@ fn left(expiry: Option<Expiry>) -> Option<u64> {
     Some(expiry?.left().map_or(0, |left| left.as_secs()))
 }
 
-/// The same with a table of each kind.
+/// Runs the test with a table of each kind.
 macro_rules! for_both {
     ($world:ident, $table:ident => $body:block) => {
         let $table = $world.store.open_table("f").unwrap();
@@ -53,7 +53,7 @@ fn puts_of_a_batch_expire_each_by_itself() {
         batch.put_with(&table, [1], [1], &ttl(10)).unwrap();
         batch.put_with(&table, [2], [1], &WriteOptions::new()).unwrap();
         batch.put_with(&table, [3], [1], &keep).unwrap();
-        // What this batch wrote before counts for what it keeps.
+        // `keep_ttl` sees the earlier writes of the same batch.
         batch.put_with(&table, [4], [0], &ttl(40)).unwrap();
         batch.put_with(&table, [4], [1], &keep).unwrap();
         batch.put_with(&table, [5], [0], &ttl(40)).unwrap();
@@ -64,7 +64,7 @@ fn puts_of_a_batch_expire_each_by_itself() {
         for (key, seconds) in [(0, 20), (1, 10), (2, 0), (3, 30), (4, 40), (5, 50)] {
             assert_eq!(seen(key), (Some(vec![1]), Some(seconds)), "key {key}");
         }
-        // The time of all of them goes on with a batch that keeps it.
+        // A batch committed with `keep_ttl` keeps the expiry times of all keys.
         let mut batch = world.store.batch();
         for key in 0..7 {
             batch.put(&table, [key], [2]).unwrap();
@@ -87,7 +87,7 @@ fn a_transaction_reads_and_sets_expiry_times() {
             runs += 1;
             let first = tx.expiry(&table, &[1][..])?;
             if runs == 1 {
-                // A new expiry time is a change.
+                // Changing only the expiry time also causes a conflict.
                 let other = || table.expire_in([1], Duration::from_secs(60));
                 std::thread::scope(|scope| scope.spawn(other).join().unwrap())?;
             }
@@ -107,7 +107,7 @@ fn a_transaction_reads_and_sets_expiry_times() {
     });
 }
 
-/// Each put keeps the expiry time of the one before, up to a delete.
+/// Each put with `keep_ttl` inherits the expiry time of the previous put, unless a delete came in between.
 #[test]
 fn a_transaction_keeps_expiry_times_over_several_puts() {
     let world = World::new();
@@ -167,7 +167,7 @@ fn puts_go_with_their_leases() {
         leases.revoke(first).unwrap();
         let there: Vec<bool> = (1..4).map(|key| table.contains([key]).unwrap()).collect();
         assert_eq!(there, [false, true, true]);
-        // Without its lease nothing of a batch is written.
+        // If a lease is missing, no part of the batch is written.
         let mut batch = world.store.batch();
         batch.put(&table, [4], [1]).unwrap();
         batch.put_with(&table, [5], [1], &WriteOptions::new().lease(first)).unwrap();
@@ -196,7 +196,7 @@ fn options_that_a_put_cannot_have_are_refused_at_once() {
     assert!(batch.is_empty());
 }
 
-/// A transaction may take longer than one of its values is valid.
+/// A value may expire before its transaction commits.
 #[test]
 fn a_value_whose_time_passes_before_the_commit_expires_with_it() {
     let world = World::new();
@@ -212,7 +212,7 @@ fn a_value_whose_time_passes_before_the_commit_expires_with_it() {
     });
 }
 
-/// Many writes are found by an index, few are looked through.
+/// A large transaction finds its own writes through an index, a small one by linear search.
 #[test]
 fn large_transactions_read_what_they_wrote() {
     let world = World::new();

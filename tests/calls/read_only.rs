@@ -31,7 +31,8 @@ fn contents(store: &Store) -> Contents {
     all
 }
 
-/// Report and statistics, except for those that change when the end of the log is written again.
+/// Returns the recovery report and statistics, without the fields that change when recovery rewrites the end of the
+/// log.
 fn figures(store: &Store) -> String {
     let report: &RecoveryReport = store.recovery();
     let shards = store.stats().unwrap().shards;

@@ -1,4 +1,4 @@
-//! Snapshots beside real threads, and where they end.
+//! Snapshots with concurrent writers, and the conditions under which a snapshot ends.
 
 use crate::common::{ROOT, assert_says, b, reopen, store, table, tiny, world};
 use slotcask::{CaskOptions, Durability, Error, Options, Snapshot, SnapshotStats, TableOptions};
@@ -39,7 +39,7 @@ fn readers_count_the_same_sum_while_money_moves_between_tables() {
         let mover = scope.spawn(|| {
             let mut moved = 0_u64;
             while !over.load(Ordering::Relaxed) {
-                // From one table to the next, and on to the third.
+                // Transfer an amount from the first table to the second, and on to the third.
                 let (one, two) = (b(moved % ACCOUNTS), b(moved * 7 % ACCOUNTS));
                 let at = |value: Option<Vec<u8>>| number(&value.unwrap());
                 let (from, to) = (at(plain.get(one).unwrap()), at(sorted.get(two).unwrap()));
@@ -108,7 +108,7 @@ fn a_loop_that_writes_sees_each_row_once() {
     for pair in fixed.iter() {
         let (key, value) = pair.unwrap();
         assert_eq!(value, b(0));
-        // It moves to another slot, which comes later.
+        // Reinsert the key, so that it moves to a later slot.
         fixed.delete(&key).unwrap();
         fixed.put(b(1000 + number(&key)), b(1)).unwrap();
         fixed.put(&key, b(1)).unwrap();
@@ -211,7 +211,7 @@ fn the_oldest_snapshot_ends_at_the_limit_and_says_what_to_do() {
     assert!(matches!(pairs.next(), Some(Err(Error::SnapshotOver { .. }))));
     assert!(pairs.next().is_none());
     assert_eq!(table.at(&new).get(b(399)).unwrap(), Some(b(1).to_vec()));
-    // A closed snapshot takes no room.
+    // A closed snapshot holds no memory.
     assert!(store.stats().unwrap().snapshots.bytes > 0);
     drop((old, new));
     assert_eq!(store.stats().unwrap().snapshots, SnapshotStats::default());

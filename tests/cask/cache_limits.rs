@@ -83,8 +83,8 @@ fn limits_hold_after_each_random_write_and_after_a_crash() {
     });
 }
 
-/// Fills a cache while a tenth of the first rows is read again and again. Returns how many of these and of the other
-/// first rows are left.
+/// Fills a cache while reading a tenth of the first rows repeatedly. Returns how many of the read rows and of the
+/// unread first rows are left.
 fn survivors(eviction: Eviction) -> [usize; 2] {
     let (store, _disk) = store(1, 1);
     let table = store.cask("cache").unwrap();
@@ -147,13 +147,13 @@ fn volatile_policies_evict_only_rows_with_a_time_to_live() {
         let lasting =
             (0..100).filter(|number| table.contains(format!("lasting {number}")).unwrap());
         assert_eq!(lasting.count(), 100, "{eviction:?}");
-        // Of the 200 rows that are left, the last 200 expire latest.
+        // 200 rows are left. Count how many of them are among the 200 that expire last.
         let latest = (800..1_000).filter(|number| table.contains(key(*number)).unwrap()).count();
         match eviction {
             Eviction::VolatileRandom => assert!(latest < 150, "{latest}"),
             _ => assert!(latest > 150, "{eviction:?}: {latest}"),
         }
-        // Without rows that may leave, the table grows, and says so.
+        // With no evictable rows, the table exceeds its limit, and `make_room` returns false.
         (0..400).for_each(|number| table.put(format!("more {number}"), "value").unwrap());
         assert_eq!(table.len(), 500, "{eviction:?}");
         assert!(!table.make_room(), "{eviction:?}");
@@ -266,7 +266,7 @@ fn many_writers_stay_within_the_limits() {
             scope.spawn(move || {
                 for number in 0..5_000 {
                     table.put_with(format!("{thread} {number}"), "value", buffered).unwrap();
-                    // Each writer may be about to evict the row that it has put beyond the limit.
+                    // Each writer may have put one row beyond the limit, and not evicted one yet.
                     assert!(table.len() <= 1_004, "{}", table.len());
                 }
             });

@@ -131,7 +131,7 @@ fn nothing_deleted_comes_back_after_merges_in_any_order() {
             store.checkpoint().unwrap();
             store.checkpoint().unwrap();
         };
-        // Enough live bytes that a checkpoint keeps the segment as a data file.
+        // Add enough live bytes for a checkpoint to keep the segment as a data file.
         let ballast = |at: u64| table.put(format!("ballast-{at}"), vec![1; 9000]).unwrap();
         let steps: [&dyn Fn(); 4] = [
             &|| table.put("k", "one").unwrap(),

@@ -16,7 +16,8 @@ thread_local! {
     static DELETES: RefCell<Option<CaskTable>> = const { RefCell::new(None) };
 }
 
-/// Reads of expiring values call the clock between finding and returning a value.
+/// A clock that deletes a key when it is read. A read of an expiring value calls the clock between finding and
+/// returning the value.
 #[derive(Debug)]
 struct DeletingClock;
 

@@ -62,7 +62,7 @@ fn name(path: &Path) -> &str {
     path.file_name().unwrap().to_str().unwrap()
 }
 
-/// Possible replacements of a file.
+/// Returns the faulty contents with which to replace a file.
 fn replacements(ours: &[u8], twin: &[u8], theirs: &[u8]) -> Vec<(&'static str, Option<Vec<u8>>)> {
     let cut = |len: usize| Some(ours[..len.min(ours.len())].to_vec());
     vec![
@@ -179,8 +179,8 @@ fn files_that_the_manifest_does_not_list_are_removed() {
     assert_eq!((files(&disk, ".cask"), files(&disk, ".hint")), before);
 }
 
-/// If a later epoch begins before the end of a data file, the records after that point are void, even if the hint lists
-/// them.
+/// If a later epoch begins before the end of a data file, the records after that point are ignored, even if the hint
+/// lists them.
 #[test]
 fn records_that_a_later_epoch_cut_off_are_left_out() {
     let disk = closed(6, 0);

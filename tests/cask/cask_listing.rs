@@ -1,4 +1,4 @@
-//! The store notes the records of a log segment as it writes them. So the segment can become a data file without being
+//! The store lists the records of a log segment as it writes them. So the segment can become a data file without being
 //! read, and its hint is still correct.
 
 use crate::common::{ROOT, b, files_named, reopen, table, tiny, world};
@@ -131,7 +131,7 @@ fn what_an_opening_wrote_again_is_listed() {
     put(&table, 0..8, 600);
     store.sync().unwrap();
     drop(table);
-    // No later flush proves the last one, so the next opening writes its records again.
+    // No later flush confirms that the last one was durable, so recovery rewrites its records.
     let killed = disk.after_kill();
     std::mem::forget(store);
     let options = Options::new().background(false).huge_pages(false);

@@ -36,7 +36,7 @@ fn writers_are_slowed_down_while_merges_are_behind() {
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     assert_eq!(behind(&store), 0);
     overwrite(&store, &table);
-    // Later segments overwrite half of each one, so that no merge is needed.
+    // Later segments overwrite half of each segment, which is too little to need a merge.
     for key in (0..500).filter(|key| key % 3 == 0) {
         table.delete(b(key)).unwrap();
     }
@@ -107,7 +107,7 @@ fn segments_that_were_left_early_do_not_take_space_for_ever() {
     assert!(used < live * 3 / 2 + 7 * SEGMENT, "{used} bytes for {live}");
 }
 
-/// After an opening, the store must find out again which deletes are no longer needed.
+/// After reopening, the store must work out again which tombstones are no longer needed.
 #[test]
 fn deletes_that_nothing_needs_go_in_a_later_life_too() {
     let segment: u64 = 64 << 10;

@@ -191,7 +191,7 @@ fn a_store_opens_on_a_full_disk_beside_it() {
     }
     fill(&env);
     let store = options().open_in(env, ROOT).unwrap();
-    // The first flush of this opening repeats the deletes. Their segment, the last one, can then be reused.
+    // The first flush of this opening rewrites the deletes, so their old segment can be reused.
     assert!(store.recovery().warnings.is_empty(), "{:?}", store.recovery().warnings);
     assert_eq!(store.open_cask("c").unwrap().len(), FILES * KEYS_EACH / 2);
     store.close().unwrap();
@@ -245,7 +245,7 @@ fn deletes_of_what_it_holds_are_kept() {
     check(&store.open_cask("c").unwrap(), deleted);
 }
 
-/// No checkpoint can remove an unreadable log segment. The thread of the shard can only report it, and must not retry
+/// A checkpoint cannot remove an unreadable log segment. The thread of the shard can only report it, and must not retry
 /// in every round.
 #[test]
 fn a_checkpoint_that_cannot_read_the_log_is_not_taken_in_every_round() {
@@ -362,7 +362,7 @@ fn a_file_that_is_still_open_as_a_segment_is_left_out_too() {
         (0..KEYS_EACH).for_each(|key| put(&table, file * KEYS_EACH + key));
         store.rotate().unwrap();
     }
-    // No descriptor is left, so the store continues to read the segment through the one with which it was written.
+    // No descriptor is left, so the store keeps reading the segment through the descriptor that wrote it.
     let name = ShardFile::Segment(1).name();
     disk.inject(Fault::forever(OpFilter::Kind(OpKind::Open), 0, FaultError::Emfile).on_path(name));
     store.checkpoint().unwrap();
@@ -380,7 +380,7 @@ fn a_file_that_is_still_open_as_a_segment_is_left_out_too() {
     assert!(store.stats().unwrap().shards[0].merges > 0);
 }
 
-/// All content of a hint is also in its data file.
+/// A hint can be rebuilt from its data file.
 #[test]
 fn a_hint_that_cannot_be_read_is_made_anew() {
     let (disk, env, _, store, table) = with_data_files(|_| false);

@@ -12,7 +12,7 @@ fn store(seed: u64) -> (Store, SimDisk) {
     (tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap(), disk)
 }
 
-/// A fixed table with too many rows to stand in the manifest, so it has files.
+/// Creates a fixed table with too many rows to fit in the manifest, so that it has its own files.
 fn table_with_files(store: &Store) -> Table {
     let table = table(store, "f");
     (0..40).for_each(|key| table.put(b(key), b(key)).unwrap());

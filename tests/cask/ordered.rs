@@ -52,7 +52,7 @@ impl Any {
         }
     }
 
-    /// Asserts that all kinds of reads agree with the model.
+    /// Asserts that all kinds of reads match the model.
     fn agree(&self, model: &Map, state: &mut u64) {
         let pairs: Vec<_> = model.clone().into_iter().collect();
         let mut back = pairs.clone();

@@ -1,8 +1,9 @@
-//! The pages of ordered cask tables. Random lives with tiny budgets compare gets, ranges and snapshots with a `BTreeMap`, while
-//! rows are put, deleted, expired, evicted and merged. Threads read rows while a writer splits, packs and evicts their pages. A
-//! build with `--cfg slotcask_mutants` plants the bugs of pages one by one, and these tests have to find each.
+//! Tests of the pages of ordered cask tables. Random workloads with tiny memory limits compare gets, ranges and
+//! snapshots with a `BTreeMap`, while rows are put, deleted, expired, evicted and merged. Threads read rows while a
+//! writer splits, packs and evicts their pages. A build with `--cfg slotcask_mutants` enables planted bugs one at a
+//! time, and these tests must find each.
 //!
-//! `SLOTCASK_SEEDS` says how many lives there are, `SLOTCASK_SEED` repeats one.
+//! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 use crate::common::{ROOT, Random, seed_count, tiny, with_seeds};
 use slotcask::{
@@ -129,7 +130,7 @@ impl Life {
         }
     }
 
-    /// Changes rows that a scan has copied already. It must give their new values.
+    /// Changes rows that a scan has already copied. The scan must return their new values.
     fn write_ahead_of_scan(&mut self, from: &[u8]) {
         let mut range = self.table.range(from..).unwrap();
         for _ in 0..6 {
@@ -220,7 +221,7 @@ fn numbered(number: u64) -> [u8; 8] {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes()
 }
 
-/// Rows leave a table with limits by their hashes, and stay in its pages for a while.
+/// Eviction removes rows by hash, so evicted rows stay in the table's pages for a while.
 fn evict_rows() {
     let disk = SimDisk::new(SimOptions::default());
     let store = options(1, 4 << 20).open_in(env_of(1, &disk), ROOT).unwrap();
@@ -241,8 +242,8 @@ fn evicted_rows_are_gone_from_gets_and_ranges() {
     evict_rows();
 }
 
-/// A writer counts up in some rows, and puts and deletes others between them. Readers must always find the counting rows, with
-/// no lower count than the last finished put had.
+/// A writer increments counters in some rows, and puts and deletes other rows between them. Readers must always find
+/// the counters, with at least the value of the last completed put.
 fn race(puts: u64) {
     const COUNTERS: u64 = 24;
     let disk = SimDisk::new(SimOptions::default());
@@ -292,7 +293,7 @@ fn race(puts: u64) {
             table.put(key, value(count)).unwrap();
             counts[&key].store(count, Ordering::Release);
             let other = numbered(COUNTERS + random.below(1500));
-            // The table grows and shrinks by turns.
+            // The table alternately grows and shrinks.
             match count / 2000 % 2 {
                 0 => table.put(other, value(count)).unwrap(),
                 _ => drop(table.delete(other).unwrap()),

@@ -95,7 +95,8 @@ fn a_scan_sees_what_was_written_before_it_came_there() {
         let mut range = table.range(key(40)..).unwrap();
         let first = range.next_ref().unwrap().map(|(key, _)| key.to_vec());
         assert_eq!(first, Some(key(40)));
-        // The scan has copied the next values with the first one, which must not be returned after a change.
+        // The scan copied the next values along with the first one. It must not return these copies after they have
+        // changed.
         let new = format!("{round}").into_bytes();
         table.put(key(44), &new).unwrap();
         assert!(table.delete(key(46)).unwrap());

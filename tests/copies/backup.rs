@@ -1,4 +1,4 @@
-//! Backups of a store that is written to: each opens at once as a store of its own, whole and exactly as of one moment.
+//! Backups of a store during writes. Each backup opens as an independent store, and shows exactly one moment.
 
 use crate::common::{ROOT, b, crash, tiny};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
@@ -257,7 +257,7 @@ fn backups_beside_a_program_that_creates_and_drops_tables() {
             copy.open_cask(&format!("t{number}")).is_ok_and(|table| table.contains("k").unwrap())
         };
         let rows: Vec<u32> = (0..300).filter(has_row).collect();
-        // One moment: all tables up to some number, or at most the one that was not dropped yet.
+        // The backup shows one moment: all tables up to some number, or at most the one table that was not dropped yet.
         match round % 2 {
             0 => assert!(rows.iter().copied().eq(0..rows.len() as u32), "{rows:?}"),
             _ => assert!(rows.len() <= 1, "{rows:?}"),

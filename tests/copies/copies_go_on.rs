@@ -130,7 +130,7 @@ impl Process {
         run
     }
 
-    /// Handles the outcome of a copy, if there is one, and prepares the next step.
+    /// Handles the outcome of the current copy, if it has one, and prepares the next session.
     fn turn(&mut self) -> Option<CopyOutcome> {
         let turn = self.target.turned()?;
         self.dir.turned(&self.target, turn).unwrap();

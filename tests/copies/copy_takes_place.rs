@@ -1,5 +1,5 @@
 //! A finished copy replaces the store in a directory. After a kill or a power loss at any point, the next opening finds
-//! the old or the new store complete, and a store that is to be kept is never lost.
+//! the old or the new store complete, and a store that should be set aside is never lost.
 
 use crate::common::{ROOT, b, table, tiny, world};
 use slotcask::{Error, Options};

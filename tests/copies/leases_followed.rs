@@ -1,4 +1,5 @@
-//! Leases on a follower. It ends none while it follows. After its promotion, each lease gets its full time again.
+//! Leases on a follower. A follower expires no leases. After its promotion, each lease restarts with its full time to
+//! live.
 
 use slotcask::{
     CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, LeaseId, Lock, Options,
@@ -13,7 +14,7 @@ fn options() -> Options {
     Options::new().shards(2).log_size(64 << 20)
 }
 
-/// Waits until a lease has ended that is granted now in `store`. Gives other stores the same time to end theirs.
+/// Grants a lease in `store` and waits until it expires. This gives other stores the same time to expire theirs.
 fn pass(store: &Store) {
     let table = store.cask("passing").expect("a table");
     let lock = Lock::new(&table, "time", TTL);
@@ -69,7 +70,8 @@ fn a_follower_ends_no_lease_and_a_promoted_one_does() {
     drop((copy, there));
     let promoted = follower.promote().expect("a store");
     let table = promoted.open_cask("c").expect("a table");
-    // Each call needs a round of the promoted store. After the second one, all keys of the first round are removed.
+    // Each call waits for one expiry round of the promoted store. After the second call, the first round has removed
+    // all its keys.
     pass(&promoted);
     pass(&promoted);
     assert_eq!(promoted.leases().keep_alive(id).expect("a lease that lives on"), PATIENCE);

@@ -24,8 +24,8 @@ fn follow(path: &Path, leader: &Leader) -> Follower {
     follower.expect("a follower")
 }
 
-/// A promoted copy is closed and opened before its first write. The new epoch must still void the last records of the
-/// former leader.
+/// A promoted copy is closed and opened before its first write. The new epoch must still invalidate the last records of
+/// the former leader.
 #[test]
 fn a_promotion_is_known_before_the_first_write() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -59,7 +59,7 @@ fn a_promotion_is_known_before_the_first_write() {
     assert_eq!(copy.get("shared").expect("a read").as_deref(), Some(&b"1"[..]));
 }
 
-/// A promoted follower lacks the last writes. It takes them from another follower, which it follows for this purpose.
+/// A promoted follower lacks the last writes. It fetches them by briefly following another follower.
 #[test]
 fn a_promotion_takes_what_other_followers_have() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -158,7 +158,7 @@ fn blocked_link(leader: SocketAddr, room: u64) -> String {
     address
 }
 
-/// The leader no longer has the log that the first follower needs, and the new copy does not get on.
+/// The leader no longer has the log that the first follower needs, and the new copy is stalled.
 #[test]
 fn a_follower_of_a_follower_that_is_copied_anew_is_behind_and_not_leaderless() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -219,7 +219,8 @@ fn a_store_that_was_handed_over_takes_no_writes() {
     assert!(matches!(refused, Err(slotcask::Error::NotLeader { .. })), "{refused:?}");
 }
 
-/// A leader that was shut down and started again may have taken writes when it falls silent.
+/// A leader that was shut down and restarted may have accepted writes, so its later silence must not count as a clean
+/// shutdown.
 #[test]
 fn a_leader_that_came_back_is_not_taken_for_one_that_ended() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! A copy with another number of shards is a store when it is complete, and not before: the power fails at every call of the disk.
+//! A resharded copy can be opened only once it is complete. The test cuts the power at every disk call.
 
 use crate::common::{ROOT, b, table, tiny};
 use slotcask::{Error, Options, tools};

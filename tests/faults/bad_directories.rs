@@ -483,7 +483,7 @@ fn a_shard_that_is_not_there_is_damage() {
     assert_eq!(store.open_table("t").unwrap().get(b(1)).unwrap().unwrap(), b(1));
 }
 
-/// Changes a bit of the first place where a file of shard 0 has these bytes.
+/// Flips a bit in the first occurrence of `bytes` in a file of shard 0.
 fn flip(disk: &SimDisk, file: &str, bytes: &[u8]) {
     for path in files_named(disk, 0, file) {
         let mut content = disk.read_all(&path).unwrap();
@@ -501,7 +501,7 @@ fn a_check_finds_damaged_slots_also_behind_a_damaged_log() {
     let rows = table(&store, "t");
     (0..100).for_each(|n| rows.put(b(n), b(n)).unwrap());
     store.close().unwrap();
-    // Fewer records than cause a checkpoint.
+    // Write too few records to cause a checkpoint.
     let store = reopen(&disk, 1).unwrap();
     let rows = store.open_table("t").unwrap();
     (100..105).for_each(|n| rows.put(b(n), b(n)).unwrap());

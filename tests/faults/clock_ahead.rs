@@ -1,5 +1,5 @@
-//! A clock that was ten years ahead wrote to the store, and is now correct. Every opening and every check warns, until
-//! `reset_time` is used. Values then expire at the right time, and no other data is lost.
+//! The store was written while the clock was ten years ahead, and the clock is now correct. Every opening and every
+//! check warns, until `reset_time` is used. Values then expire at the right time, and no other data is lost.
 
 use crate::common::{ROOT, tiny};
 use slotcask::tools::{Severity, check};

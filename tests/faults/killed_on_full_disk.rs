@@ -188,7 +188,7 @@ fn again_and_again_when_the_space_for_merges_is_gone() {
         }
     };
     assert!(matches!(refused, Error::DiskFull { .. }), "{refused}");
-    // Prove the last flush, so that the next opening does not write its records again.
+    // Let an idle flush confirm the last one, so that the next recovery does not rewrite its records.
     for _ in 0..4 {
         store.poll().unwrap();
     }

@@ -1,5 +1,6 @@
-//! A partial restore may leave an old `history` file, which lacks later epochs. Their records would look like those of
-//! a lost history. So the opening is refused, names the file to restore, and succeeds after that.
+//! A partial restore may leave an old `history` file, which lacks later epochs. The records of these epochs would look
+//! like discarded ones. So the opening fails with an error that names the file to restore, and succeeds once it is
+//! restored.
 
 use crate::common::{ROOT, assert_says, b, picture, reopen, store, table, tiny};
 use slotcask::tools::{Severity, check};

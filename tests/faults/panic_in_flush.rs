@@ -18,7 +18,7 @@ use std::time::Duration;
 struct Trap {
     clock: Arc<dyn Clock>,
     armed: AtomicBool,
-    /// A thread whose reads do not panic.
+    /// A thread that can read the clock without a panic.
     spares: Mutex<Option<ThreadId>>,
 }
 

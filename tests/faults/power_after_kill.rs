@@ -29,8 +29,8 @@ fn open(disk: &SimDisk) -> slotcask::Result<Store> {
     tiny(1).open_in(env_of(2, disk), ROOT)
 }
 
-/// The last flush is the first one of its segment, and no later one proves it, so the next opening writes its record
-/// again. That process is killed too, and the power fails in the third one.
+/// The last flush is the first one of its segment, and no later flush confirms it, so the next recovery rewrites its
+/// record. That process is killed too, and the power fails in the third one.
 #[test]
 fn a_record_that_a_killed_opening_wrote_again_is_kept() {
     let disk = SimDisk::new(SimOptions::default());

@@ -1,5 +1,5 @@
-//! If an opening is refused because of one shard, it has not written to the others. Repairs that a recovery would do
-//! there are still possible.
+//! An opening that is refused because of one shard has written nothing to the others. They can still be recovered
+//! later.
 
 use crate::common::{ROOT, b, crash_keeping_all, files_named, picture, table, tiny, world};
 use slotcask::{Options, TableOptions};

@@ -65,7 +65,7 @@ fn an_older_history_costs_no_rows_and_is_said() {
 
 #[test]
 fn damage_before_the_last_record_of_the_manifest_costs_no_rows() {
-    // The header, and the first record.
+    // Damage the header, then the first record.
     for at in [20, 4200] {
         let (disk, store, cask) = start(1);
         (0..40_u64).for_each(|n| cask.put(n.to_le_bytes(), "value").unwrap());

@@ -19,7 +19,8 @@ type Result<T> = std::result::Result<T, IoError>;
 struct Foreign {
     disk: SimDisk,
     writer_comes: AtomicBool,
-    /// Writes when the manifest of the first shard is opened for the third time, which is the final comparison.
+    /// A table that is written to when the first shard's manifest is opened for the third time, which is the final
+    /// comparison.
     writer: Mutex<Option<Table>>,
     manifests: AtomicU32,
 }
@@ -191,8 +192,8 @@ impl Living {
     }
 }
 
-/// Runs `read` while a writer changes the store at one of its disk calls, for up to 50 of them. Each run must return
-/// `Error::Locked`, or a result for which `is_whole` is true.
+/// Runs `read` up to 50 times, while a writer changes the store at a different disk call each time. Each run must
+/// return `Error::Locked`, or a result for which `is_whole` is true.
 fn at_many_calls<T>(read: impl Fn(&Env) -> slotcask::Result<T>, is_whole: impl Fn(&T) -> bool) {
     let (_living, disk, env) = living(31);
     let before = disk.calls();

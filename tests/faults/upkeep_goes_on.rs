@@ -100,7 +100,7 @@ fn roomy() -> Options {
     tiny(1).segment_size(64 << 10).log_size(6 * (64 << 10)).durability(Durability::Buffered)
 }
 
-/// Rows after which a table has files. Before, it has no pages to run out of.
+/// Number of rows after which a table has files. Until then it has no pages that could run out.
 const FIRST: u64 = 5;
 
 /// Writes the first rows, so that the table gets files.

@@ -17,7 +17,7 @@ pub type Table = Database<'static, Bytes, Bytes>;
 /// Opens the environment in `dir`, which the caller made for it and which no other process uses.
 ///
 /// # Errors
-/// LMDB's.
+/// Errors of LMDB.
 pub fn open(dir: &Path, map_size: usize) -> heed::Result<Env> {
     // SAFETY: the file is memory-mapped, so only LMDB may change it while it is open. The benchmark creates the
     // directory for a single run, opens it once at a time, and touches the file only while no environment is open.
@@ -27,7 +27,7 @@ pub fn open(dir: &Path, map_size: usize) -> heed::Result<Env> {
 /// Removes the pairs of a range for which `take` returns true. Returns their number.
 ///
 /// # Errors
-/// LMDB's.
+/// Errors of LMDB.
 pub fn remove_if(
     table: Table,
     transaction: &mut RwTxn<'_>,

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 const ROUNDS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(300);
-/// Number of threads that write single synced rows, and the duration.
+/// Number of threads that write single synced rows, and how long they run.
 const WRITERS: u64 = 64;
 const TIME: Duration = Duration::from_secs(4);
 const SHARDS: u32 = 2;
@@ -57,7 +57,7 @@ fn catch_up(dir: &Path) -> Outcome<[f64; 2]> {
     Ok([written.as_secs_f64(), copied.as_secs_f64()])
 }
 
-/// The same for a follower of armdb.
+/// Returns the seconds until a new follower of armdb has all rows.
 fn peer(dir: &Path) -> Outcome<f64> {
     type Tree = FixedTree<Key, 64>;
     // With `enable_fsync`, each put on the leader would wait for the disk.

@@ -41,7 +41,7 @@ pub fn buffered() -> WriteOptions {
     WriteOptions::new().durability(Durability::Buffered)
 }
 
-/// Shards of the other stores.
+/// Number of shards, except in the published benchmark.
 const SHARDS: u32 = 2;
 
 /// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
@@ -138,8 +138,8 @@ impl Engine for SlotcaskFixed {
         let mut peak = 0.0_f64;
         let checkpoints_before = self.log_fill()?.1;
         let wanted = 3 * u64::from(self.store.shard_count());
-        // A record of this workload takes 120 bytes of log, so this fills the log about twelve times, which is more
-        // than enough.
+        // A record of this workload takes 120 bytes of log, so this loop fills the log about twelve times, which is
+        // more than enough.
         for update in 0..12 * LOG_SIZE / 120 {
             Size::FIXED.put(self, random.below(keys), update)?;
             if update.is_multiple_of(4096) {

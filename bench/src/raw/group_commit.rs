@@ -2,7 +2,7 @@
 //! writes the buffer with O_DIRECT and syncs it, while the next buffer fills.
 //!
 //! Invariants
-//!  - one flush in flight; `gathering` is its number plus one, or the number of the next flush when none is in flight.
+//!  - at most one flush is in flight. `gathering` is the number of the next flush.
 //!  - a thread waits on the condition variable of its own flush's parity, so the end of a flush wakes only the threads
 //!    of that flush. Before them, one thread of the next flush is woken to lead it.
 
@@ -20,12 +20,12 @@ struct State {
     buffer: AlignedBuf,
     spare: Option<AlignedBuf>,
     used: usize,
-    /// Number of the flush that gathers.
+    /// Number of the flush that is collecting records.
     gathering: u64,
     /// Flushes up to this number are on the device.
     durable: u64,
     flushing: bool,
-    /// Threads that wait for the gathering flush.
+    /// Number of threads that wait for the flush that is collecting records.
     waiting: usize,
     offset: u64,
 }

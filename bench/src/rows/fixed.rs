@@ -31,10 +31,11 @@ const SYNC_THREADS: [(u64, &str); 3] =
 const SYNC_KEYS_MAX: u64 = 100_000;
 /// Number of times that slotcask and the raw loop alternate in a round.
 const TURNS: u32 = 2;
-/// The same in the sync rows.
+/// As `TURNS`, for the sync rows.
 const SYNC_TURNS: u32 = 4;
 
-/// Thousands of gets a second by two threads. `gets` gets half of the numbers, and returns nanoseconds a get.
+/// Returns the rate of two threads, in thousands of gets per second. Each thread calls `gets` with half of the numbers;
+/// `gets` returns nanoseconds per get.
 fn two_threads(numbers: &[u32], gets: impl Fn(&[u32]) -> Outcome<f64> + Sync) -> Outcome<f64> {
     let halves = parts(numbers, 2);
     let nanos = by_threads(2, |thread| gets(halves[thread as usize]))?;
@@ -73,7 +74,8 @@ pub fn data<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
     engine.close()
 }
 
-/// The gain of a second thread, compared with the raw probe, and `get_many` and `put_many`, compared with single calls.
+/// Measures the gain from a second thread, compared with the raw probe. Also compares `get_many` and `put_many` with
+/// single calls.
 pub fn data_beside_raw(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
     let (numbers, size) = (&shuffled(args.keys, args.seed + round), Size::FIXED);
     let setup = Setup::new(Fixed, Buffered);
@@ -157,7 +159,7 @@ pub fn sync<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
     engine.close()
 }
 
-/// The same, alternating with synced writes without an engine: single ones, or a bare group commit.
+/// Synced puts, alternating with synced writes without an engine: single writes, or a bare group commit.
 pub fn sync_beside_raw(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
     let setup = Setup::new(Fixed, Durability::Sync);
     let (place, engine) = Place::open::<SlotcaskFixed>(args, "slotcask-and-raw", setup)?;
@@ -211,7 +213,8 @@ pub fn tickets_beside_puts(args: &Args, round: u64, report: &mut Report) -> Outc
     engine.close()
 }
 
-/// Synced puts by one thread that waits for the oldest of 1024 tickets before it starts the next; thousands of puts a second.
+/// Measures synced puts of one thread that keeps 1024 tickets in flight, and waits for the oldest before the next put.
+/// Returns thousands of puts per second.
 fn tickets(engine: &SlotcaskFixed, keys: u64, seed: u64, time: Duration) -> Outcome<f64> {
     let mut random = Random::new(seed);
     let mut in_flight: VecDeque<slotcask::Ticket> = VecDeque::with_capacity(TICKETS);

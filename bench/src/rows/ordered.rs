@@ -14,9 +14,9 @@ use std::time::Duration;
 
 /// Keys of one range.
 const RANGE: usize = 100;
-/// Ranges of a round at most.
+/// Maximum number of ranges in a round.
 const RANGES: usize = 1 << 20;
-/// Turns of the two sides of a comparison in a round.
+/// Number of times that the two sides of a comparison alternate in a round.
 const TURNS: u32 = 4;
 
 fn setup(size: Size, keys: u64) -> Setup {
@@ -115,7 +115,7 @@ pub fn fixed_beside_hashed(args: &Args, round: u64, report: &mut Report) -> Outc
     beside_hashed::<SlotcaskFixed>(args, round, report, Size::FIXED, "")
 }
 
-/// The same of cask tables.
+/// Puts and gets of cask tables with and without an order.
 pub fn cask_beside_hashed(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
     beside_hashed::<SlotcaskCask>(args, round, report, Size::SMALL, "cask ")
 }

@@ -16,7 +16,7 @@ use std::time::Instant;
 const CACHE: u64 = 4 << 30;
 const SETUP: Setup =
     Setup { ordered: true, cache: Some(CACHE), ..Setup::new(Table::Published, Sync) };
-/// Threads of the first reads.
+/// Number of threads in the first multi-threaded read phase.
 const THREADS: u64 = 4;
 /// Pairs that a range reads.
 const RANGE: usize = 10;
@@ -59,7 +59,7 @@ fn rows(seed: u64, numbers: Range<u64>) -> impl Iterator<Item = (LongKey, [u8; 1
     numbers.map(move |number| (key(seed, number), value(seed, number)))
 }
 
-/// A key after all random keys and after that of the previous number.
+/// Returns a key that sorts after all random keys, and after the key of the previous number.
 fn last_key(number: u64) -> LongKey {
     let mut key = [0xff; 24];
     key[16..].copy_from_slice(&number.swap_bytes().to_le_bytes());
@@ -174,7 +174,7 @@ fn ranges<E: Published>(reader: &E::Reader<'_>, seed: u64, count: u64) -> Outcom
         }
         short += usize::from(seen < RANGE);
     }
-    // These ranges begin with one of the last keys.
+    // A range that begins at one of the last keys may end early.
     if short < RANGE { Ok(()) } else { Err(format!("{short} ranges ended early").into()) }
 }
 

@@ -17,7 +17,7 @@ use std::time::Instant;
 const OVERWRITES: u64 = 3;
 /// Number of times to measure the directory and to ask engines to free space.
 const LOOKS: u64 = 32;
-/// Slices of the overwrites that sync each put.
+/// Number of time slices for the overwrites that sync each put.
 const SYNC_SLICES: u32 = 20;
 /// Number of segments per shard that the bar allows in addition to live data.
 const SEGMENTS_ALLOWED: f64 = 3.0;
@@ -56,7 +56,7 @@ pub fn space<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome
     if E::NAME == OURS { synced(args, round, report) } else { Ok(()) }
 }
 
-/// The same overwrites of slotcask without pauses, and its own statistics afterwards.
+/// Overwrites keys in slotcask without pauses for merges, and reads the store's own statistics afterwards.
 fn without_pause(args: &Args, size: Size, round: u64, report: &mut Report) -> Outcome<()> {
     let (keys, name) = (size.keys(args.keys), size.name);
     let live = size.live_bytes(keys) as f64;

@@ -135,7 +135,7 @@ fn merging<T>(engine: &SlotcaskCask, work: impl FnOnce() -> Outcome<T>) -> Outco
     Ok((result, (moved()? - before) as f64 / start.elapsed().as_secs_f64() / 1e6))
 }
 
-/// Puts a second at full speed, in thousands.
+/// Returns the rate at full speed, in thousands of puts per second.
 fn full_speed<E: Engine>(
     args: &Args,
     engine: &E,

@@ -58,8 +58,8 @@ pub fn open_killed<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outco
     Ok(())
 }
 
-/// Memory at the standard number of keys and at 1.55 times as many, which favours no power of two, and disk usage.
-/// Peers are measured once, after loading.
+/// Measures memory and disk usage at the standard number of keys, and at 1.55 times as many so that no power of two is
+/// favoured. Peers are measured once, after loading.
 pub fn memory<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
     let keys = (args.keys / E::SHARE).max(1);
     let measure = |work, keys| {
@@ -100,7 +100,7 @@ pub fn order_memory(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
 }
 
 /// Memory of cask tables, for four numbers of keys, two key lengths, and values with a time to live; peers only for the
-/// first number of keys. Measured once, because the sizes replace the rounds.
+/// first number of keys. Measured once, because the different sizes take the place of repeated rounds.
 pub fn cask_memory<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
     for (name, part) in MEMORY_KEYS {
         let keys = (args.cask_keys * part / 100 / E::SHARE).max(1);
@@ -127,7 +127,7 @@ pub fn cask_memory<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outco
 /// Opening times of cask tables after a clean close. slotcask is also measured without its hints, and with larger
 /// values.
 pub fn cask_open<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
-    // Larger values get fewer keys, because their row is about the number of bytes.
+    // Larger values get fewer keys, because their row measures the effect of the data size.
     for (size, part) in [(Size::SMALL, 1), (Size::MEDIUM, 4)] {
         let keys = (args.cask_keys / part / E::SHARE).max(64);
         let place = Place::new(args, E::NAME)?;

@@ -148,7 +148,7 @@ pub fn reseal(data: &mut [u8]) {
     repack(data, &files);
 }
 
-/// New checksum of each header by its old one.
+/// Maps the old checksum of each header to its new one.
 type Sums = BTreeMap<u64, u64>;
 
 fn reseal_segment(generation: u64, bytes: &mut [u8], sums: &mut Sums) {

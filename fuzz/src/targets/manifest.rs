@@ -56,7 +56,7 @@ pub fn reseal_record(data: &mut [u8]) {
 pub fn state(data: &[u8]) -> Outcome {
     let Ok(state) = ManifestState::decode(data) else { return Outcome::Rejected };
     let again = state.encode();
-    // Decoding skips optional schema items and unknown fields, so the new encoding may be shorter.
+    // Decoding skips optional schema items and unknown fields, so the new encoding can be shorter.
     assert!(again.len() <= data.len());
     assert!(state.tables.len() * 28 <= data.len());
     assert!(state.tables.is_sorted_by_key(|table| table.table));

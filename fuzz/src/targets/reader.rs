@@ -12,7 +12,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
 }
 
 /// The first eight bytes select calls that read the rest. A successful call consumes exactly the bytes that it returns.
-/// A failed one consumes at most the length or count before them.
+/// A failed call consumes at most the length or count prefix.
 pub fn target(data: &[u8]) -> Outcome {
     let Some((program, bytes)) = data.split_first_chunk::<8>() else { return Outcome::Rejected };
     let mut reader = Reader::new(bytes);

@@ -1,4 +1,5 @@
-//! Power loss at every I/O call, with every legal remainder, and again during the recovery.
+//! Simulates a power loss at every I/O call, with every legal set of surviving writes, and a second one during the
+//! recovery.
 
 use crate::cuts::{Cut, cuts_of, end_of, play};
 use crate::model::Model;
@@ -10,14 +11,14 @@ use slotcask_io::sim::{CrashPlan, NamePlan, Profile, SizePlan, WritePlan};
 use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
-/// Extent of an exploration.
+/// Limits and settings of an exploration.
 #[derive(Debug, Clone, Copy)]
 pub struct Budget {
-    /// Minimum number of distinct states, unless the time is over.
+    /// Minimum number of distinct states, unless the time runs out first.
     pub states: u64,
     /// Maximum time.
     pub time: Duration,
-    /// First seed of random lives.
+    /// First seed of random workloads.
     pub seed: u64,
     /// Unit that the medium writes atomically.
     pub profile: Profile,
@@ -25,7 +26,7 @@ pub struct Budget {
     pub protected: bool,
     /// Index of this thread's part, and the number of parts.
     pub part: (u64, u64),
-    /// Whether lives have a cask table.
+    /// Whether workloads have a cask table.
     pub cask: bool,
 }
 
@@ -34,9 +35,9 @@ pub struct Budget {
 pub struct Tally {
     /// Distinct states that were recovered.
     pub states: u64,
-    /// Number of these that a second crash during the recovery caused.
+    /// Number of those states that came from a second crash during the recovery.
     pub second: u64,
-    /// Number of lives.
+    /// Number of workloads.
     pub lives: u64,
     /// Rows of the recovery table that were hit.
     pub rows: BTreeSet<&'static str>,
@@ -90,8 +91,8 @@ pub(crate) fn plans(disk: &SimDisk, random: &mut Random, profile: Profile) -> Ve
     plans
 }
 
-/// Runs all sequences of up to three operations, and the directed ones, to their end. Then the power fails, and the
-/// rest is checked. Returns the first violation.
+/// Runs all sequences of up to three operations, and the directed ones, to their end. Then cuts the power and checks
+/// the remaining data. Returns the first violation.
 #[must_use]
 pub fn ends(budget: &Budget) -> Option<String> {
     let strings = (0..EXHAUSTIVE).map(|number| script(number, budget.cask));
@@ -146,7 +147,7 @@ pub fn explore(budget: &Budget, mut progress: impl FnMut(&Tally)) -> Tally {
     explorer.tally
 }
 
-/// Explores a script, or a single stop of it with all faults.
+/// Explores a script, or only one of its crash points with all faults.
 #[must_use]
 pub fn reproduce(number: u64, stop: Option<u64>, budget: &Budget) -> Tally {
     let mut explorer = Explorer::new(budget);
@@ -154,18 +155,18 @@ pub fn reproduce(number: u64, stop: Option<u64>, budget: &Budget) -> Tally {
     explorer.tally
 }
 
-/// One of this number of first crashes is followed by crashes during its recovery.
+/// One in `SECOND` crashes is followed by crashes during its recovery.
 const SECOND: u64 = 16;
-/// At one of this number of stops, the process is killed before the power fails.
+/// At one in `KILL` crash points, the process is killed before the power fails.
 const KILL: u64 = 8;
-/// One of this number of recovered stores is closed and opened again.
+/// One in `CLOSE` recovered stores is also closed and reopened.
 const CLOSE: u64 = 8;
 
 struct Explorer<'a> {
     budget: &'a Budget,
     seen: HashSet<(u64, usize, usize)>,
     tally: Tally,
-    /// Kill the process at every stop.
+    /// Kill the process at every crash point.
     kills: bool,
 }
 
@@ -199,7 +200,7 @@ impl<'a> Explorer<'a> {
         if let Err(what) = judge(&image, self.budget.protected, &end.model) {
             return self.violation(script, events, "end of the life", &what);
         }
-        // All lives create the store in the same way, so only the first script covers that.
+        // All workloads create the store in the same way, so only the first script covers that.
         let first = if script.ops.is_empty() { 0 } else { played.founding };
         for (stop, cut) in (0..).zip(&played.cuts) {
             let is_wanted = only.map_or(stop >= first, |only| only == stop);
@@ -264,7 +265,7 @@ impl<'a> Explorer<'a> {
         random: &mut Random,
     ) -> Result<(), String> {
         let disk = before.fork();
-        // The store is not closed, so the last cut is right after the opening.
+        // The store is not closed, so the last crash point is right after the opening.
         let (mut cuts, opened) =
             cuts_of(&disk, model, || verdict::open(&disk, self.budget.protected));
         cuts.push(Cut { disk: disk.fork(), model: model.clone() });

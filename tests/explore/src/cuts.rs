@@ -7,30 +7,30 @@ use slotcask_io::sim::Profile;
 use slotcask_io::{SimDisk, SimOptions};
 use std::sync::{Arc, Mutex};
 
-/// The disk right before an event, with the expected contents.
+/// A crash point: the disk right before an event, with the expected contents.
 #[derive(Debug, Clone)]
 pub struct Cut {
-    /// The disk. It is not used further.
+    /// A frozen copy of the disk.
     pub disk: SimDisk,
-    /// The model.
+    /// The expected contents.
     pub model: Model,
 }
 
 /// Result of running a script to its end.
 #[derive(Debug)]
 pub struct Played {
-    /// A cut before each event, and one after the last.
+    /// A crash point before each event, and one after the last.
     pub cuts: Vec<Cut>,
-    /// Number of events that created the store and its tables. Every life begins with them.
+    /// Number of events that created the store and its tables. Every workload begins with them.
     pub founding: u64,
     /// Number of events before the store began to close.
     pub closing: u64,
-    /// Error of an operation, although there was no fault.
+    /// An error that an operation returned although no fault was injected.
     pub refused: Option<slotcask::Error>,
 }
 
 impl Played {
-    /// The end of the life.
+    /// The crash point after the last event.
     #[must_use]
     pub fn end(&self) -> &Cut {
         self.cuts.last().expect("there is a cut after the last event")
@@ -57,7 +57,7 @@ pub fn play(script: &Script, profile: Profile, protected: bool) -> Played {
     Played { cuts, founding, closing, refused: lived.err() }
 }
 
-/// Runs a script until event `stop`, where the power fails. Returns the same cut as [`play`], but faster.
+/// Runs a script until event `stop`, where the power fails. Returns the same crash point as [`play`], but faster.
 #[must_use]
 pub fn replay(script: &Script, stop: u64, profile: Profile, protected: bool) -> Cut {
     let disk = disk_of(script, profile);
@@ -67,10 +67,10 @@ pub fn replay(script: &Script, stop: u64, profile: Profile, protected: bool) -> 
     Cut { disk, model }
 }
 
-/// Runs a script to its end, and returns the open store with the cut. Dropping the store would close it.
+/// Runs a script to its end, and returns the open store with the final crash point. Dropping the store would close it.
 ///
 /// # Errors
-/// The error of an operation, although there was no fault.
+/// If an operation fails although no fault was injected.
 pub fn end_of(script: &Script, profile: Profile, protected: bool) -> slotcask::Result<(Cut, Life)> {
     let disk = disk_of(script, profile);
     let mut model = Model::new(State::default());
@@ -78,7 +78,7 @@ pub fn end_of(script: &Script, profile: Profile, protected: bool) -> slotcask::R
     Ok((Cut { disk, model }, life))
 }
 
-/// Calls `run`, which uses `disk`, and takes a cut before every event.
+/// Calls `run`, which uses `disk`, and records a crash point before every event.
 pub fn cuts_of<T>(disk: &SimDisk, model: &Model, run: impl FnOnce() -> T) -> (Vec<Cut>, T) {
     let cuts = Arc::new(Mutex::new(Vec::new()));
     let (taken, now) = (Arc::clone(&cuts), model.clone());

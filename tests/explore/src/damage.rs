@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// A closed or killed store, and an earlier state of its disk.
 pub struct Image {
-    /// Last events before the fault.
+    /// Name of the store's state, such as "closed" or "killed".
     pub name: &'static str,
     disk: SimDisk,
     earlier: SimDisk,
@@ -25,7 +25,7 @@ pub struct Image {
     twin: SimDisk,
     state: State,
     report: String,
-    /// File and offset of the last flush, if nothing proves that it was durable.
+    /// File and offset of the last flush, if no later write confirms that it was durable.
     unproven: Option<(PathBuf, u64)>,
 }
 
@@ -46,8 +46,9 @@ pub struct Tally {
     pub silent: Vec<String>,
 }
 
-/// The stores to damage: closed, killed while idle, killed after an unproven flush, killed right after a checkpoint,
-/// and killed with a new segment. Each with fixed tables only, and with a cask table.
+/// Creates the stores to damage: closed, killed while idle, killed after an unconfirmed flush, killed right after a
+/// checkpoint, and killed with a new segment. Each comes in two variants: with fixed tables only, and with a cask
+/// table.
 #[must_use]
 pub fn images(seed: u64) -> Vec<Image> {
     let states = ["closed", "idle", "killed", "checkpointed", "rotated"];
@@ -62,7 +63,7 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
     let mut life = Life::open(&disk, false, seed).ok()?;
     life.furnish(&mut model, cask).ok()?;
     use Op::{Batch, Checkpoint, Delete, Grow, Overwrite, Poll, Put, Reopen, Rotate, Sync};
-    // Create data files of both origins, with dead records and tombstones.
+    // Create data files from both log segments and merges, with dead records and tombstones.
     let before: &[Op] = if cask {
         use Op::{CaskBatch, CaskDelete, CaskFill, CaskOverwrite, CaskPut, CaskRangeDelete, Merge};
         &[
@@ -116,7 +117,7 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
     }
     match name {
         "closed" => life.store.take()?.close().ok()?,
-        // The idle watermark proves the last flush.
+        // The watermark of an idle flush confirms that the last flush was durable.
         "idle" => life.run(Poll, &mut model).ok()?,
         // Acknowledged records in a segment that only the manifest refers to.
         "rotated" => {
@@ -124,7 +125,7 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
                 life.run(op, &mut model).ok()?;
             }
         }
-        // The manifest proves the last flush.
+        // The manifest confirms that the last flush was durable.
         "checkpointed" => {
             if cask {
                 // This record is only in the last flush.
@@ -202,7 +203,7 @@ impl Image {
         }
     }
 
-    /// Returns whether the byte lies in the last flush, if nothing proves that.
+    /// Returns whether the byte lies in an unconfirmed last flush, where damage looks like a torn write.
     fn is_excused(&self, path: &Path, at: u64) -> bool {
         self.unproven.as_ref().is_some_and(|(file, from)| file == path && at >= *from)
     }
@@ -345,7 +346,7 @@ impl Image {
                 format!("{} replaced by another store's", path.display())
             }
         };
-        // A zeroed sector may remove all traces of an unproven flush, which is a legal loss.
+        // A zeroed sector may remove all traces of an unconfirmed flush, which is a legal loss.
         if excused && self.unproven.is_some() {
             let gone = matches!(open(&damaged.fork(), false), Ok(opened) if opened.report.truncated_flushes() == 0);
             if gone {

@@ -24,13 +24,13 @@ use std::time::Duration;
 /// Results of an exploration.
 #[derive(Debug, Default, Clone)]
 pub struct Tally {
-    /// Pairs of operations, each after a life.
+    /// Number of operation pairs that were tried.
     pub trials: u64,
     /// Number of disk calls at which a second operation began.
     pub places: u64,
-    /// Number of these where it had to wait for the first one.
+    /// Number of those calls at which the second operation had to wait for the first.
     pub waited: u64,
-    /// Openings after a power loss.
+    /// Number of recoveries that were checked after a power loss.
     pub judged: u64,
     /// The first violation.
     pub violation: Option<String>,
@@ -38,7 +38,7 @@ pub struct Tally {
 
 /// Operations that do not change the contents.
 const QUIET: [Op; 6] = [Op::Checkpoint, Op::Rotate, Op::Seal, Op::Merge, Op::Poll, Op::Sync];
-/// Lives that give a checkpoint or a merge the most work, each with a pair of operations.
+/// Workloads that give a checkpoint or a merge the most work, each with the pair of operations to interleave.
 const DIRECTED: [(&[Op], First, Op); 16] = {
     use First::{Does, Reads};
     use Op::{
@@ -46,7 +46,7 @@ const DIRECTED: [(&[Op], First, Op); 16] = {
         Poll, Put, Rotate, Seal, Sync,
     };
     [
-        // One segment leaves the log. The active one could be next, if another segment begins at the same time.
+        // One segment leaves the log. The active segment could leave too, if a new one begins at the same time.
         (&[CaskPut, Rotate, CaskPut, Poll], Does(Checkpoint), Rotate),
         (&[CaskFill, Checkpoint], Does(Checkpoint), CaskFill),
         (&[CaskFill, Rotate, CaskFill, Rotate, Checkpoint], Does(Checkpoint), Checkpoint),
@@ -63,7 +63,7 @@ const DIRECTED: [(&[Op], First, Op); 16] = {
         (&[Put, CaskFill, CaskFill, Poll], Does(Checkpoint), CaskFill),
         // Records that leave the log are moved, and overwritten at the same time.
         (&[Put, CaskFill, Rotate, Poll], Does(Checkpoint), CaskFill),
-        // A key is written between two steps of a merge: one has copied it, and the other updates its location.
+        // A key is written after a merge has copied it, and before the merge updates its location.
         (&[CaskFill, Seal, CaskDelete], Does(Merge), CaskOverwrite),
         // The table is dropped between two steps that read one file each.
         (&[CaskFill, Seal, CaskOverwrite, CaskFill, Seal], Does(Merge), CaskDrop),
@@ -77,13 +77,13 @@ const PATIENCE: Duration = Duration::from_millis(10);
 /// The first operation, which the second one interrupts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum First {
-    /// An operation of a life.
+    /// An operation of a workload.
     Does(Op),
     /// A read of all contents.
     Reads,
 }
 
-/// Two operations, and the life before them.
+/// Two operations, and the workload before them.
 struct Trial {
     number: u64,
     script: Script,
@@ -121,8 +121,8 @@ fn trial(number: u64) -> Trial {
     Trial { number, script, first, second }
 }
 
-/// Runs every `step`th trial from `from` on, until at least `places` places were tried. With `only`, runs a single
-/// place of trial `from`.
+/// Runs every `step`th trial from `from` on, until at least `places` disk calls were interrupted. With `only`,
+/// interrupts just that call of trial `from`.
 #[must_use]
 pub fn run(from: u64, step: u64, places: u64, only: Option<u64>) -> Tally {
     let mut tally = Tally::default();
@@ -185,8 +185,8 @@ fn bear(op: Op, done: Result<(), Error>) -> Result<(), String> {
     }
 }
 
-/// Runs an operation that does not change the contents. Most of these acknowledge the writes before them, except a
-/// poll, which does not flush if another thread does.
+/// Runs an operation that does not change the contents. Most such operations make earlier writes durable. A poll does
+/// not, because it skips the flush if another thread is flushing.
 fn quietly(life: &mut Life, op: Op, model: &Model, states: usize) -> Result<(), String> {
     // Use another model, because the operation would also acknowledge the writes that happen during it.
     let mut apart = Model::new(State::default());

@@ -14,28 +14,28 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// Results of an exploration.
 #[derive(Debug, Default, Clone)]
 pub struct Tally {
-    /// Number of lives with a fault.
+    /// Number of workloads with a fault.
     pub lives: u64,
     /// Number of faults that a call hit.
     pub fired: u64,
-    /// Lives in which a shard was poisoned.
+    /// Workloads in which a shard was poisoned.
     pub poisoned: u64,
-    /// Lives in which a write was refused and nothing was lost.
+    /// Workloads in which a write was refused and nothing was lost.
     pub refused: u64,
-    /// Violations, each described.
+    /// Descriptions of the violations.
     pub violations: Vec<String>,
 }
 
 /// Number of deletes that must succeed on a full disk.
 const DELETES: u64 = 20;
 
-/// Number of lives of each script in which syncs fail.
+/// Number of workloads of each script in which syncs fail.
 const DECIMATIONS: usize = 4;
 
 const ERRORS: [FaultError; 4] =
     [FaultError::Eio, FaultError::Enospc, FaultError::Eintr, FaultError::Short];
 
-/// Lives that fill the log, on a disk that is full from some call on. Deletes must still succeed.
+/// Runs workloads that fill the log, on a disk that becomes full at some call. Deletes must still succeed.
 fn full_disk(tally: &mut Tally) {
     let script = Script { seed: 1 << 42, ops: vec![Op::Grow; 8], cask: false };
     let calls = {
@@ -50,8 +50,8 @@ fn full_disk(tally: &mut Tally) {
     }
 }
 
-/// Lives in which a sync fails once, and the process is then killed. The kernel marks the lost pages as clean, so the
-/// next process can read them, but no sync makes them durable.
+/// Runs workloads in which a sync fails once, and the process is then killed. The kernel marks the lost pages as clean,
+/// so the next process can read them, but no sync makes them durable.
 fn dead_syncs(tally: &mut Tally, cask: bool) {
     use Op::{CaskFill, CaskPut, Checkpoint, Poll, Put, Reopen, Rotate, Sync};
     let lives: [&[Op]; 3] = if cask {
@@ -106,7 +106,7 @@ fn after_dead_sync(disk: &SimDisk, model: &Model, cask: bool) -> Result<(), Stri
     Ok(())
 }
 
-/// Fails every call of every `step`th script in turn. First runs the lives that fill the log, and those whose syncs
+/// Fails every call of every `step`th script in turn. First runs the workloads that fill the log, and those whose syncs
 /// fail.
 #[must_use]
 pub fn run(scripts: u64, lives_max: u64, cask: bool) -> Tally {
@@ -139,8 +139,8 @@ pub fn run(scripts: u64, lives_max: u64, cask: bool) -> Tally {
     tally
 }
 
-/// Runs a script. With `probe`, tries deletes after a write was refused for missing space. The flag tells whether it
-/// did.
+/// Runs a script. With `probe`, tries deletes after a write was refused for missing space. The returned flag says
+/// whether deletes were tried.
 fn play(
     script: &Script,
     fault: Option<Fault>,
@@ -164,7 +164,7 @@ fn play(
                 Ok(())
             });
             if let (Err(Error::DiskFull { .. }), Some(store), true) = (&end, &life.store, probe) {
-                // Deletes must still succeed. The model does not include them, so this life ends here.
+                // Deletes must still succeed. The model does not include them, so this workload ends here.
                 if let Ok(table) = store.open_table("b") {
                     // Delete existing keys, so that each delete is logged.
                     let keys =

@@ -31,10 +31,10 @@ const CYCLES_PER_STORE: u64 = 25;
 
 /// Maximum number of lines before a kill. The child prints one for each sync, or for every 16 buffered writes.
 const LINES_MAX: u64 = 200;
-/// A child that prints nothing for this time hangs.
+/// A child that prints nothing for this long counts as hung.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Key whose values only use space.
+/// Key whose values only serve to fill data files.
 const BALLAST: &str = "ballast";
 
 /// Length of a value in the cask table.

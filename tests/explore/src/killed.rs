@@ -1,7 +1,7 @@
 //! Kills several processes in turn while the power stays on, then cuts it. A process must not depend on writes that its
 //! predecessor did not sync.
 //!
-//! A process dies at every call of a short life, and the next one at every call of its recovery. The power fails at
+//! A process dies at every call of a short workload, and the next one at every call of its recovery. The power fails at
 //! every call of both recoveries, and after the last process has worked for a while.
 
 use crate::contents::contents;
@@ -28,11 +28,11 @@ pub struct Tally {
     pub violation: Option<String>,
 }
 
-/// Lives that end with unsynced writes of different kinds.
+/// Workloads that end with unsynced writes of different kinds.
 const LIVES: [&[Op]; 9] = [
     // Creation of the store, from its first call on.
     &[],
-    // A second process, whose restart voids a segment.
+    // A second process, whose recovery invalidates a segment.
     &[Op::Poll, Op::Grow, Op::Clear, Op::Kill, Op::Delete, Op::Rotate],
     &[Op::Put, Op::Sync],
     &[Op::Put, Op::Sync, Op::Poll],
@@ -42,7 +42,7 @@ const LIVES: [&[Op]; 9] = [
     &[Op::Grow, Op::Checkpoint],
     &[Op::Seal, Op::Put, Op::Sync],
 ];
-/// Such lives with a cask table.
+/// As `LIVES`, with a cask table.
 const CASK_LIVES: [&[Op]; 4] = [
     &[Op::CaskPut, Op::Sync],
     &[Op::CaskFill, Op::Seal],
@@ -52,7 +52,8 @@ const CASK_LIVES: [&[Op]; 4] = [
 /// Operations of the last process: it moves the log to data files and writes again.
 const GOES_ON: [Op; 5] = [Op::Overwrite, Op::Seal, Op::Put, Op::Sync, Op::Merge];
 
-/// Explores all lives. Kills a process at every call of the creation and closing of a store, and otherwise at the last
+/// Explores all workloads. Kills a process at every call of the creation and closing of a store, and otherwise at the
+/// last
 /// `calls` calls before the store is closed.
 #[must_use]
 pub fn run(cask: bool, calls: u64) -> Tally {
@@ -130,7 +131,7 @@ impl Hunt {
         let disk = cut.disk.after_kill();
         let mut model = cut.model.snapshot();
         let text = |error: slotcask::Error| error.to_string();
-        // Use other numbers than the life before.
+        // Use other values than the previous process.
         let mut life = Life::open(&disk, false, 900).map_err(text)?;
         let found = contents(life.store.as_ref().expect("it is open"));
         model.recovered(&found.map_err(|refused| format!("{refused:?}"))?);

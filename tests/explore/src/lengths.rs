@@ -1,4 +1,4 @@
-//! Decompresses values with false lengths. Each must be refused, or still return the right value.
+//! Decompresses values with wrong declared lengths. Each must be refused, or still return the right value.
 
 use crate::model::value;
 use slotcask_cask::{compress, decompress};

@@ -1,4 +1,5 @@
-//! A life of a store on the simulated disk: a sequence of operations that ends with the script or a power loss.
+//! A "life": one workload of a store on the simulated disk. It is a sequence of operations that ends with the script or
+//! a power loss.
 
 use crate::contents::contents;
 use crate::model::{Model, State, value};
@@ -35,7 +36,7 @@ pub const ROOT: &str = "/s";
 const A_VALUE: usize = 16;
 const B_VALUE: usize = 300;
 
-/// A running store, and the choices of its life.
+/// A running store, and the state of its workload.
 pub struct Life {
     /// The store, until it is closed.
     pub store: Option<Store>,
@@ -127,7 +128,7 @@ impl Life {
 
     fn cask_fill(&mut self, model: &mut Model) -> Result<()> {
         (0..5).try_for_each(|at| {
-            // These numbers have large values.
+            // Multiples of 5 produce large values.
             self.next = self.next.next_multiple_of(5) + 4;
             self.cask_put(model, 100 + at)
         })
@@ -141,7 +142,8 @@ impl Life {
         table.write_delete(cask_key(key)).map(drop).inspect_err(|_| model.refuse())
     }
 
-    /// Deletes key 2, and most others: all but 0, 1 and those whose lowest byte is high. Their slots lie on many pages.
+    /// Deletes key 2 and most others. Keeps 0, 1 and the keys whose lowest byte is 200 or more. The deleted slots lie
+    /// on many pages.
     fn range_delete(&mut self, model: &mut Model) -> Result<()> {
         let table = self.store()?.open_table("b")?;
         let (from, to) = ([2], [200]);
@@ -264,7 +266,7 @@ impl Life {
     /// Runs one operation.
     ///
     /// # Errors
-    /// Errors of the store. The life is then over, unless a write was refused without an effect.
+    /// Errors of the store. The workload is then over, unless a write was refused without an effect.
     pub fn run(&mut self, op: Op, model: &mut Model) -> Result<()> {
         let fresh = 1000 + self.next;
         match op {

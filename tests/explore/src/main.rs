@@ -19,9 +19,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// From this number of states on, with sectors of 512 bytes, an exploration must hit every row of the recovery table
-/// that a crash can cause. With blocks of 4 KiB it need not, because a small flush is a single block and leaves no
-/// trace if that is garbage.
+/// Number of states from which an exploration with 512-byte sectors must hit every row of the recovery table that a
+/// crash can cause. This is not required with 4 KiB blocks: a small flush is then a single block, which leaves no trace
+/// if it is destroyed.
 const ROWS_FROM: u64 = 50_000;
 
 /// Explores slotcask under power loss, media faults, failing calls and kills. The exit code is 1 if there are
@@ -38,10 +38,10 @@ struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Medium {
-    /// A sector of 512 bytes in flight is old or new.
+    /// A 512-byte sector that is being written keeps either its old or its new content.
     #[value(name = "512")]
     Sector,
-    /// A block of 4096 bytes in flight may be garbage; needs torn page protection.
+    /// A 4096-byte block that is being written may be destroyed; needs torn page protection.
     #[value(name = "4k")]
     Block,
 }
@@ -66,7 +66,7 @@ enum Lives {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Power loss at every I/O call, with every legal remainder, and again during the recovery.
+    /// Power loss at every I/O call, with every legal set of surviving writes, and again during the recovery.
     Crash {
         /// Minimum number of distinct states. All sequences of up to three operations are always explored.
         #[arg(long, default_value_t = 100_000)]
@@ -74,7 +74,7 @@ enum Command {
         /// Maximum time in seconds.
         #[arg(long, default_value_t = 3600)]
         seconds: u64,
-        /// Seed of the random lives.
+        /// Seed of the random workloads.
         #[arg(long, default_value_t = 1)]
         seed: u64,
         /// Number of threads.
@@ -86,7 +86,7 @@ enum Command {
         /// Turn torn page protection on.
         #[arg(long)]
         protected: bool,
-        /// Kind of lives to explore.
+        /// Kind of workloads to explore.
         #[arg(long, value_enum, default_value = "fixed")]
         component: Lives,
         /// Replay SCRIPT:EVENT of a reported violation.
@@ -98,7 +98,7 @@ enum Command {
         /// Number of flipped bits.
         #[arg(long, default_value_t = 10_000)]
         flips: u64,
-        /// Seed.
+        /// Seed of the random choices.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
@@ -107,7 +107,7 @@ enum Command {
         /// Number of faults.
         #[arg(long, default_value_t = 10_000)]
         faults: u64,
-        /// Seed.
+        /// Seed of the random choices.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
@@ -116,10 +116,10 @@ enum Command {
         /// Number of scripts, spread over all sequences of up to three operations.
         #[arg(long, default_value_t = 20)]
         scripts: u64,
-        /// Maximum number of lives.
+        /// Maximum number of workloads.
         #[arg(long, default_value_t = u64::MAX)]
         lives: u64,
-        /// Tables in the lives.
+        /// Tables in the workloads.
         #[arg(long, value_enum, default_value = "fixed")]
         component: Component,
     },
@@ -131,22 +131,22 @@ enum Command {
         /// Tables that the processes write to.
         #[arg(long, value_enum, default_value = "fixed")]
         component: Component,
-        /// Seed.
+        /// Seed of the random choices.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
     /// Simulated processes that die in turn at every call, followed by a power loss.
     Killed {
-        /// Number of last calls of each life, before its store is closed, at which a process dies.
+        /// A process is killed at each of this many last calls before its store is closed.
         #[arg(long, default_value_t = 15)]
         calls: u64,
-        /// Tables in the lives.
+        /// Tables in the workloads.
         #[arg(long, value_enum, default_value = "fixed")]
         component: Component,
     },
     /// Interrupted changes of the catalogue over two shards.
     Catalogue,
-    /// False lengths of compressed values.
+    /// Compressed values with wrong declared lengths.
     Lengths,
     /// Child process of `kill`.
     #[command(hide = true)]
@@ -172,7 +172,7 @@ enum Command {
     },
     /// Log readers during batches, epochs, checkpoints, merges, kills, power loss and failing syncs.
     Reader {
-        /// Number of lives, one for each seed.
+        /// Number of workloads, one for each seed.
         #[arg(long, default_value_t = 1000)]
         seeds: u64,
         /// First seed.
@@ -193,7 +193,7 @@ enum Command {
         /// Number of random scripts.
         #[arg(long, default_value_t = 20)]
         scripts: u64,
-        /// Seed.
+        /// Seed of the random choices.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
@@ -202,13 +202,13 @@ enum Command {
         /// Number of writes.
         #[arg(long, default_value_t = 100_000)]
         writes: u64,
-        /// Seed.
+        /// Seed of the random choices.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
     /// An operation inside another one, at every disk call, with real threads.
     Interleave {
-        /// Minimum number of places.
+        /// Minimum number of disk calls to interrupt.
         #[arg(long, default_value_t = 20_000)]
         places: u64,
         /// First pair. The first pairs are directed, the others random.

@@ -22,7 +22,7 @@ pub struct Tally {
     pub violation: Option<String>,
 }
 
-/// Runs `scripts` random scripts, and truncates the manifest at every record, at one of `step` events.
+/// Runs `scripts` random scripts, and truncates the manifest at every record, at every `step`th event.
 #[must_use]
 pub fn run(scripts: u64, step: usize, seed: u64) -> Tally {
     let mut tally = Tally::default();

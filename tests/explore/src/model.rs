@@ -110,7 +110,8 @@ impl Model {
         self.history().contradiction.get_or_insert(what);
     }
 
-    /// Returns the index of the durable state and the number of states. Together they identify a model within a life.
+    /// Returns the index of the durable state and the number of states. Together they identify a model within a
+    /// workload.
     #[must_use]
     pub fn position(&self) -> (usize, usize) {
         let history = self.history();

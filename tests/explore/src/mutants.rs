@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Result for a planted bug.
 #[derive(Debug, Clone)]
 pub struct Outcome {
-    /// Name.
+    /// Name of the bug.
     pub name: &'static str,
     /// Component with the bug.
     pub component: &'static str,
@@ -22,14 +22,15 @@ pub struct Outcome {
     pub elapsed: Duration,
 }
 
-/// Parts of the exploration, in the order in which they search for a bug without a known catcher. Slow ones come last.
+/// Parts of the exploration, in the order in which they search for a bug that has no assigned part. Slow ones come
+/// last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// The ends of all short lives.
+    /// Power loss at the end of all short workloads.
     Ends,
-    /// As `Ends`, with a cask table and the directed lives.
+    /// As `Ends`, with a cask table and the directed workloads.
     EndsCask,
-    /// False lengths of compressed values.
+    /// Compressed values with wrong declared lengths.
     Lengths,
     /// Changes of the catalogue over two shards.
     Catalogue,
@@ -51,7 +52,7 @@ pub enum Part {
     IoErrorCask,
     /// Power loss at every call.
     Crash,
-    /// As `Crash`, with a cask table and directed lives first.
+    /// As `Crash`, with a cask table and directed workloads first.
     CrashCask,
     /// Power loss that turns blocks into garbage, with torn page protection.
     CrashProtected,
@@ -94,7 +95,7 @@ const PARTS: [Part; 19] = [
 ];
 
 impl Part {
-    /// Returns the command for the same exploration with a larger extent.
+    /// Returns the command that runs a larger version of the same exploration.
     #[must_use]
     pub const fn command(self) -> &'static str {
         match self {
@@ -276,7 +277,7 @@ fn hunt(part: Part, seconds: u64) -> Option<String> {
     };
     let first = |tally: crash::Tally| tally.violations.into_iter().next();
     let crash = |profile, protected, cask| {
-        // Run short sequences first, then long random lives. Each finds bugs that the other misses.
+        // Run short sequences first, then long random workloads. Each finds bugs that the other misses.
         let strings = strings(profile, protected, cask);
         let random = Budget { states: u64::MAX, part: (crash::EXHAUSTIVE, 1), ..strings };
         let directed = Budget { time: Duration::from_secs(seconds), ..strings };

@@ -1,6 +1,6 @@
-//! Operations of lives.
+//! Operations of workloads.
 
-/// An operation in a life.
+/// An operation in a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Op {
     /// A put of a new key, buffered.
@@ -60,7 +60,7 @@ pub enum Op {
     CaskClear,
 }
 
-/// Operations of exhaustive lives with a cask table.
+/// Operations of exhaustive workloads with a cask table.
 pub const CASK_OPS: [Op; 11] = [
     Op::CaskPut,
     Op::CaskOverwrite,
@@ -74,7 +74,7 @@ pub const CASK_OPS: [Op; 11] = [
     Op::Merge,
     Op::Reopen,
 ];
-/// Operations of random lives with a cask table.
+/// Operations of random workloads with a cask table.
 pub const CASK_ALL: [Op; 24] = [
     Op::Seal,
     Op::CaskPut,
@@ -101,7 +101,7 @@ pub const CASK_ALL: [Op; 24] = [
     Op::Reopen,
     Op::Kill,
 ];
-/// Operations of exhaustive lives.
+/// Operations of exhaustive workloads.
 pub const OPS: [Op; 11] = [
     Op::Put,
     Op::Overwrite,
@@ -115,7 +115,7 @@ pub const OPS: [Op; 11] = [
     Op::Drop,
     Op::Reopen,
 ];
-/// Operations of random lives.
+/// Operations of random workloads.
 pub const ALL: [Op; 15] = [
     Op::Put,
     Op::Overwrite,

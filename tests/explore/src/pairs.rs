@@ -19,7 +19,7 @@ use std::time::Duration;
 pub struct Tally {
     /// Number of disk calls at which the second client began.
     pub places: u64,
-    /// Number of these where it had to wait for the first one.
+    /// Number of those calls at which the second client had to wait for the first.
     pub waited: u64,
     /// The first violation.
     pub violation: Option<String>,

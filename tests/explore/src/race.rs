@@ -1,6 +1,6 @@
 //! One thread writes while another merges. Each read must return the last written value.
 //!
-//! The threads are real, so a violation cannot be replayed. The window is a whole merge.
+//! The threads are real, so a violation cannot be replayed. The race window lasts for a whole merge.
 
 use crate::life::options;
 use crate::model::value;

@@ -7,13 +7,13 @@ mod model;
 use crate::random::Random;
 use life::Life;
 
-/// Number of steps in a life.
+/// Number of steps in a workload.
 const STEPS: u64 = 400;
 
 /// Results of an exploration.
 #[derive(Debug, Clone, Default)]
 pub struct Tally {
-    /// Number of lives.
+    /// Number of workloads.
     pub lives: u64,
     /// Number of records that readers got.
     pub records: u64,
@@ -25,7 +25,7 @@ pub struct Tally {
     pub violation: Option<String>,
 }
 
-/// Runs a life for each of `lives` seeds from `seed` on.
+/// Runs a workload for each of `lives` seeds from `seed` on.
 #[must_use]
 pub fn run(lives: u64, seed: u64) -> Tally {
     let mut tally = Tally::default();

@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const KEY: &[u8; 8] = b"the key ";
-/// The range contains the key and another one that merges write again. So the record of a range delete may be needed
-/// for only one of them.
+/// Prefix of the deleted range. It covers the test key and another key that is written again before each merge, so a
+/// range delete's record may be needed for only one of the two.
 const RANGE: &[u8; 4] = b"the ";
 const OTHER: &[u8; 9] = b"the other";
 const FIXED_LEN: usize = 16;

@@ -6,9 +6,9 @@ use crate::random::Random;
 /// A sequence of operations, with the seed for its random choices.
 #[derive(Debug, Clone)]
 pub struct Script {
-    /// Seed.
+    /// Seed of the random choices.
     pub seed: u64,
-    /// Operations.
+    /// The operations, in order.
     pub ops: Vec<Op>,
     /// Whether there is a cask table.
     pub cask: bool,
@@ -17,8 +17,8 @@ pub struct Script {
 /// Number of scripts with up to three operations.
 pub const EXHAUSTIVE: u64 = 1 + 11 + 121 + 1331;
 
-/// Sequences for situations that the other scripts reach late: recoveries that write records again, and records that
-/// leave a data file while an older one has their key.
+/// Directed sequences for situations that the other scripts reach late: recoveries that rewrite records, and records
+/// that leave a data file while an older file still has their key.
 pub const DIRECTED: [&[Op]; 21] = {
     use Op::{
         CaskClear, CaskDelete, CaskDrop, CaskExpire, CaskFill, CaskFlood, CaskOverwrite, CaskPut,
@@ -37,7 +37,8 @@ pub const DIRECTED: [&[Op]; 21] = {
         &[CaskPut, Seal, CaskRangeDelete, CaskOverwrite, Kill, Seal, Merge, Kill],
         &[CaskFill, Seal, CaskOverwrite, Seal, CaskRangeDelete, Seal, CaskPut, Merge, Kill],
         &[Grow, Checkpoint, RangeDelete, Put, Checkpoint, Kill, RangeDelete, Sync, Kill],
-        // A segment that stays and one with a tombstone that it needs leave the log together.
+        // Two segments leave the log together: one becomes a data file, and the other has a tombstone for one of its
+        // keys.
         &[CaskDrop, CaskFill, Rotate, CaskDelete, Put, Rotate, Checkpoint, Checkpoint, Poll, Kill],
         &[CaskFill, Rotate, CaskRangeDelete, Put, Rotate, Checkpoint, Checkpoint, Poll, Kill],
         // One of three consecutive values expires at once, one later, and one never.
@@ -46,7 +47,7 @@ pub const DIRECTED: [&[Op]; 21] = {
         // The last value has lost its expiry time in the first sequence, and has one in the second.
         &[CaskExpire, CaskExpire, CaskExpire, Sync, Kill],
         &[CaskExpire, Sync, Kill],
-        // Two variants of this with an overwrite and a range delete, and one with an expiry.
+        // Variants of the checkpoint during a merge: with an overwrite, a range delete, and an expiry.
         &[CaskPut, Seal, CaskOverwrite, Seal, CaskFlood, Merge, Kill],
         &[CaskPut, Seal, CaskOverwrite, Seal, CaskRangeDelete, CaskFlood, Merge, Kill],
         &[Grow, CaskPut, Seal, CaskExpire, Seal, Put, CaskFlood, Merge, Seal, Merge],
@@ -55,7 +56,7 @@ pub const DIRECTED: [&[Op]; 21] = {
     ]
 };
 
-/// Such sequences without a cask table.
+/// Directed sequences without a cask table.
 pub const DIRECTED_FIXED: [&[Op]; 8] = {
     use Op::{
         Batch, Checkpoint, Clear, Delete, Drop, Expire, Grow, Kill, Put, Reopen, Rotate, Sync,

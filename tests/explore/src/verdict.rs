@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A store that was opened after a fault.
 pub struct Opened {
-    /// Dropped first, because closing the store takes time and its result does not matter.
+    /// Dropped first, to skip the closing of the store: it takes time, and its result does not matter.
     _power: PowerOff,
     /// The store.
     pub store: Store,
@@ -73,7 +73,7 @@ fn read(disk: &SimDisk, protected: bool) -> Result<Option<State>, String> {
     }
 }
 
-/// One of this number of images is also opened for reading.
+/// One in `READ` disk images is also opened read-only.
 const READ: u64 = 4;
 
 /// Reason why the store could not be read.

@@ -1,4 +1,4 @@
-//! A cut from a complete run must equal the disk of a replay that stops at the same event.
+//! A crash point recorded in a complete run must equal the disk of a replay that stops at the same event.
 
 use slotcask_explore::cuts::{Cut, cuts_of, play, replay};
 use slotcask_explore::model::{Model, State};

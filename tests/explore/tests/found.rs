@@ -6,8 +6,8 @@ use std::time::Duration;
 
 #[test]
 fn flushes_without_records_in_a_row_are_void_together() {
-    // A restart without records is followed by a torn flush without records in the next segment. The next opening
-    // continues neither, and is interrupted too.
+    // A recovery writes an empty flush, and a torn empty flush follows in the next segment. The next recovery discards
+    // both, and is itself interrupted.
     let budget = Budget {
         states: 1,
         time: Duration::from_secs(600),
@@ -17,7 +17,7 @@ fn flushes_without_records_in_a_row_are_void_together() {
         part: (0, 1),
         cask: true,
     };
-    // The event of the violation was 191. Changes in the number of disk calls move it.
+    // The violation was found at event 191. Try a range, because changes in the number of disk calls move it.
     let mut second = 0;
     for stop in 184..=204 {
         let tally = reproduce(1_050_058, Some(stop), &budget);

@@ -1,4 +1,5 @@
-//! One process is killed at the last calls of its life, the next one during its recovery, and the third one continues.
+//! One process is killed at the last calls of its workload, the next one during its recovery, and the third one
+//! continues.
 //! `slotcask-explore killed` covers more calls.
 
 use slotcask_explore::killed::run;

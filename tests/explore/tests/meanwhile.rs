@@ -9,9 +9,9 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Maximum wait for an event that must itself wait.
+/// How long to wait for a call that is expected to block.
 const PATIENCE: Duration = Duration::from_millis(4);
-/// Maximum wait for an event that must occur.
+/// Timeout for an event that must occur.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 fn open(disk: &SimDisk) -> Store {
@@ -65,7 +65,7 @@ fn an_iterator_goes_on_when_its_table_is_cleared() {
     of_a.next().unwrap().unwrap();
     of_b.next().unwrap().unwrap();
     void(&store, false);
-    // The pairs as they were when the iteration began.
+    // Iterators return the pairs as they were when the iteration began.
     assert_eq!(of_a.filter(|pair| pair.is_ok()).count(), 4);
     assert_eq!(of_b.filter(|pair| pair.is_ok()).count(), 29);
 }
@@ -177,7 +177,7 @@ fn a_second_close_waits_for_the_first() {
             let _ = done.send(());
             after
         });
-        // The call returns only after this one continues.
+        // `close` blocks until this paused call continues.
         let _ = closed.recv_timeout(PATIENCE);
         sender.send(closing).unwrap();
     });

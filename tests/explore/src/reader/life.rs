@@ -1,4 +1,4 @@
-//! A log with its readers, and the events of its life.
+//! A log with its readers, and the events of its workload.
 
 use super::model::{Model, Written};
 use crate::random::Random;

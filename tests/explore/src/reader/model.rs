@@ -9,8 +9,8 @@ pub struct Written {
     pub epoch: u32,
     /// First and last sequence of its batch.
     pub batch: (u64, u64),
-    /// First bytes of the value. They differ between records with the same sequence, after a power loss removed the
-    /// first one.
+    /// First bytes of the value. They distinguish a record from an earlier one with the same sequence that a power loss
+    /// removed.
     pub mark: u64,
 }
 
@@ -28,7 +28,7 @@ impl Model {
         found.ok_or_else(|| format!("record {sequence} was never written"))
     }
 
-    /// Checks that a run contains the records that follow for a reader that wants `next`.
+    /// Checks that a run contains the right records for a reader at sequence `next`.
     pub fn check(
         &self,
         next: u64,

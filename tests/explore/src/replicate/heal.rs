@@ -10,12 +10,12 @@ use std::time::Duration;
 
 /// Maximum time until all followers are equal to the leader, in microseconds.
 const HEALED_WITHIN: u64 = 30_000_000;
-/// Maximum number of times to help stopped followers. Each time, another one may notice that its history differs from
-/// the leader's.
+/// Maximum number of operator interventions for stopped followers. After each one, another follower may find that its
+/// history differs from the leader's.
 const HELPED_MAX: u32 = 6;
 
 impl World {
-    /// Waits until all stores are equal. Helps stopped followers as documented.
+    /// Waits until all stores are equal. Applies the documented remedy to stopped followers.
     pub fn heal(&mut self) -> Result<(), String> {
         for number in 0..self.machines.len() {
             self.machines[number].paused_until = 0;

@@ -56,11 +56,11 @@ pub struct FollowerEnd {
 
 /// Result of a step of a follower's session.
 pub enum Step {
-    /// It waits for an event.
+    /// The session waits for an event.
     Waits,
-    /// It made progress.
+    /// The session made progress.
     Went,
-    /// It has ended. `healthy` tells whether the leader had answered.
+    /// The session has ended. `healthy` tells whether the leader had answered.
     Ended { healthy: bool, end: SessionEnd },
 }
 

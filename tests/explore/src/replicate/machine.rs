@@ -36,9 +36,10 @@ pub struct Machine {
     pub is_faulty: bool,
     /// An earlier copy of its disk.
     pub saved: Option<SimDisk>,
-    /// It had more records than the leader that replaced it. It must set them aside.
+    /// The machine had more records than the leader that replaced it, and must set them aside.
     pub had_more: bool,
-    /// A write failed while it led. Its store may have this write, which is in no recorded history.
+    /// A write failed while this machine was the leader. Its store may contain that write, which is in no recorded
+    /// history.
     pub may_have_failed_write: bool,
     /// Last acknowledged durable sequence, by shard.
     pub told: Vec<u64>,
@@ -49,7 +50,7 @@ pub struct Machine {
 
 /// The process on a machine.
 pub enum Process {
-    /// No process until this time.
+    /// The process is down until this time.
     Off(u64),
     Leads(Leads),
     Follows(Box<Follows>),
@@ -178,7 +179,8 @@ impl Machine {
             .lock_timeout(Duration::ZERO)
     }
 
-    /// Kills its process, or cuts its power. Effects of the dead process are lost. It starts again at `until`.
+    /// Kills the machine's process, or cuts its power. Pending effects of the process are lost. The process restarts at
+    /// `until`.
     pub fn fail(&mut self, links: &mut Links, random: &mut Random, power: bool, until: u64) {
         let next = if power {
             self.disk.crash(&mut CrashPlan::random(random.word()))
@@ -285,7 +287,7 @@ impl Machine {
     /// Opens or creates its store as a leader.
     pub fn lead(&mut self) -> Result<(), Error> {
         let env = self.env();
-        // A restored disk may have a follower's copy.
+        // A restored disk may contain a follower's copy.
         let store = self.options().promote_copy(true).open_in(env, ROOT)?;
         self.process = Process::Leads(Leads::new(store)?);
         Ok(())

@@ -107,7 +107,7 @@ impl World {
         for machine in &self.machines {
             if let Process::Follows(follows) = &machine.process
                 && follows.dir.store().is_some()
-                // A follower that was never acknowledged may be incomplete.
+                // A follower that never acknowledged a write may be incomplete.
                 && machine.told.iter().all(|told| *told > 0)
                 && !machine.is_faulty
             {

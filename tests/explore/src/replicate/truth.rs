@@ -158,8 +158,8 @@ impl Truth {
     }
 }
 
-/// Returns whether a shard had these contents at `sequence`. Between two recorded sequences there is one change, and
-/// possibly records without an effect.
+/// Returns whether a shard had these contents at `sequence`. Two recorded sequences are separated by one change, and
+/// possibly by records without an effect.
 fn was(digests: &BTreeMap<u64, u64>, sequence: u64, digest: u64) -> bool {
     let before = digests.range(..=sequence).next_back();
     let behind = digests.range(sequence..).next();

@@ -28,7 +28,7 @@ pub struct Counts {
     pub joined: u64,
     /// Number of restored disks.
     pub restores: u64,
-    /// Number of followers that stopped with a known error, and were helped as documented.
+    /// Number of followers that stopped with a known error, and got the documented remedy.
     pub helped: u64,
 }
 
@@ -54,7 +54,7 @@ pub struct World {
     pub(super) links: Links,
     pub(super) truth: Truth,
     writer: Writer,
-    /// In every other simulation, followers do background work, and the leader's disk fails during changes of the
+    /// Set in every second simulation: followers do background work, and the leader's disk fails during changes of the
     /// catalogue.
     is_busy: bool,
     /// Number of followers that must have a write before it is acknowledged.
@@ -326,7 +326,7 @@ impl World {
         for machine in &mut self.machines {
             let Process::Follows(follows) = &machine.process else { continue };
             let Some(running) = &follows.running else { continue };
-            // A former leader has undone its failed write when it follows on all shards.
+            // A former leader has undone its failed write once it follows on all shards.
             machine.may_have_failed_write &= machine.told.contains(&0);
             if machine.may_have_failed_write {
                 continue;
