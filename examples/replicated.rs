@@ -15,12 +15,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = FollowerOptions::new();
     let follower = Follower::start(dir.path().join("copy"), leader.address().to_string(), options)?;
     if !follower.wait_until_current(patience) {
-        return Err(format!("the follower did not come: {:?}", follower.status()).into());
+        return Err(format!("the follower did not catch up: {:?}", follower.status()).into());
     }
     pages.put("/news", "replicated")?;
     leader.wait_replicas(1, patience)?;
 
-    let copy = follower.store().ok_or("there is a copy by now")?;
+    let copy = follower.store().ok_or("the follower has no copy")?;
     for page in copy.open_cask("pages")?.iter() {
         let (path, text) = page?;
         println!("{} {}", String::from_utf8_lossy(&path), String::from_utf8_lossy(&text));

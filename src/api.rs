@@ -54,6 +54,21 @@ macro_rules! table {
 
             /// Builds a watch of the table, which reports durable changes in order. It covers all keys, unless
             /// [`Watch::key`], [`Watch::prefix`] or [`Watch::range`] narrows it.
+            ///
+            /// ```
+            /// # let directory = tempfile::tempdir().unwrap();
+            /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+            /// let users = store.cask("users")?;
+            /// let mut watcher = users.watch().prefix("user:").start()?;
+            /// users.put("user:ann", "admin")?;
+            /// while let Some(event) = watcher.recv() {
+            ///     if let slotcask::watch::EventKind::Put { key, .. } = event.kind {
+            ///         assert_eq!(&key[..], b"user:ann");
+            ///         break;
+            ///     }
+            /// }
+            /// # Ok::<(), slotcask::Error>(())
+            /// ```
             pub fn watch(&self) -> Watch {
                 Watch::new(Arc::new(self.clone()), self.shared.id, &self.shared.schema.placement)
             }
@@ -218,6 +233,16 @@ macro_rules! table {
             }
 
             /// Deletes `key`. Returns whether it existed.
+            ///
+            /// ```
+            /// # let directory = tempfile::tempdir().unwrap();
+            /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+            /// let pages = store.cask("pages")?;
+            /// pages.put("/old", "moved")?;
+            /// assert!(pages.delete("/old")?);
+            /// assert!(!pages.delete("/old")?);
+            /// # Ok::<(), slotcask::Error>(())
+            /// ```
             ///
             /// # Errors
             /// As `put`, and as `get`, because a cask table compares the stored key first.

@@ -261,7 +261,7 @@ impl StoreInner {
         // Begin the epoch now, so that leases end even without writes. If the disk is full, they end after the next
         // successful write.
         if let Err(error) = self.begin_epoch() {
-            tracing::warn!(%error, "leases end from the first write on");
+            tracing::warn!(%error, "could not begin an epoch; leases expire only after the first successful write");
         }
         self.leases.take_in(self.read_leases().map(|leases| leases.into_iter().collect()))
     }

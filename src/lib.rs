@@ -1,4 +1,4 @@
-//! An embedded key-value store: tables in memory or on disk, spread over shards that have a log each.
+//! An embedded key-value store: tables in memory or on disk, spread over shards, each with its own log.
 //!
 //! ```
 //! use slotcask::Store;
@@ -18,10 +18,10 @@
 //! | rows of Rust types, in order | [`Store::map`] |
 //! | bytes of one length, in memory | [`Store::table_or_create`] |
 //! | bytes of any length | [`Store::cask`] |
-//! | writes that happen together | [`Store::transact`], [`Store::batch`] |
+//! | atomic writes to several keys | [`Store::transact`], [`Store::batch`] |
 //! | to choose sizes, memory, durability | [`Options`], [`WriteOptions`] |
-//! | to be told of changes | [`watch`] |
-//! | keys that go with their owner, locks | [`Leases`], [`Lock`] |
+//! | notifications of changes | [`watch`] |
+//! | keys that expire with their owner's lease, locks | [`Leases`], [`Lock`] |
 //! | a live copy on another machine | [`Leader`], [`Follower`] |
 //! | a backup, a check, a repair | [`Store::backup`], [`tools`] |
 //!

@@ -109,7 +109,7 @@ impl Lock {
 
 /// An acquired lock. Dropping it releases the lock.
 #[derive(Debug)]
-#[must_use = "the lock is given back when this is dropped"]
+#[must_use = "the lock is released when this is dropped"]
 pub struct Held {
     leases: Leases,
     lease: LeaseId,

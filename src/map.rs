@@ -23,16 +23,26 @@ use std::borrow::Borrow;
 
 /// An ordered map whose keys and values are Rust types; see [`Store::map`].
 ///
-/// In the signatures of its methods, `R` is the underlying table:
+/// ```
+/// # let directory = tempfile::tempdir().unwrap();
+/// # let store = slotcask::Store::open(directory.path().join("s"))?;
+/// let stock = store.map::<String, u32>("stock")?;
+/// stock.put("desk", &1)?;
+/// stock.put("lamp", &2)?;
+/// assert_eq!(stock.get("lamp")?, Some(2));
 ///
-/// | signature | type |
-/// | --- | --- |
-/// | `R::Error` | [`Error`] |
-/// | `R::Options` | [`WriteOptions`](crate::WriteOptions) |
-/// | `R::Batch` | [`Batch`](crate::Batch) |
-/// | `R::Expiry` | [`Expiry`](crate::Expiry) |
-/// | `R::Ticket` | [`Ticket`](crate::Ticket) |
-/// | `R::Count` | `u64` |
+/// for pair in stock.range("a".."e") {
+///     assert_eq!(pair?, ("desk".to_owned(), 1));
+/// }
+///
+/// stock.expire_in("desk", std::time::Duration::from_secs(3600))?; // time to live
+/// assert_eq!(stock.remove("lamp")?, Some(2));
+/// # Ok::<(), slotcask::Error>(())
+/// ```
+///
+/// The signatures below use this crate's [`Error`], [`WriteOptions`], [`Batch`](crate::Batch),
+/// [`Expiry`](crate::Expiry) and [`Ticket`](crate::Ticket). `Count` is `u64`. `Item` is the type of the values: `V`
+/// itself, or `T` for `Plain<T>` and `Serde<T>`.
 pub type Map<K, V> = slotcask_typed::Map<K, V, MapTable>;
 
 /// Name of the table that records the types of maps. Key: the name of a map. Value: its table id and the names of its

@@ -218,7 +218,7 @@ impl Options {
         self
     }
 
-    /// Asks the kernel for huge pages for slots, indexes, keydirs and the value cache. Default: true.
+    /// Asks the kernel for huge pages for fixed tables, indexes and the value cache. Default: true.
     #[must_use]
     pub fn huge_pages(mut self, yes: bool) -> Self {
         self.huge_pages = yes;
@@ -675,7 +675,7 @@ impl WriteOptions {
             (None, Some(_)) => "timeout",
         };
         let reason =
-            "a batch or transaction has it as a whole; give it to commit_with or transact_with";
+            "it applies to a whole batch or transaction; give it to commit_with or transact_with";
         Err(Error::Options { option, reason: reason.to_owned() })
     }
 

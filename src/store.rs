@@ -133,6 +133,14 @@ impl Drop for ReentryGuard {
 impl Store {
     /// Opens the store in the directory `path` with the default [`Options`], or creates it.
     ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let path = directory.path().join("s");
+    /// let store = slotcask::Store::open(&path)?;
+    /// store.cask("pages")?.put("/", "hello")?;
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
     /// # Errors
     /// [`Error`]; see [`Options::open`].
     pub fn open(path: impl AsRef<Path>) -> Result<Self> {

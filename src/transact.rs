@@ -13,7 +13,11 @@ use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};
 use std::time::Duration;
 
-/// The handle for the reads and writes of a transaction; see [`Store::transact`].
+/// The handle for the reads and writes of a transaction; see [`Store::transact`] for an example.
+///
+/// The signatures below use this crate's [`Error`], [`WriteOptions`] and [`Expiry`]. A table `T` is a
+/// [`Map`](crate::Map), a [`Table`](crate::Table) or a [`CaskTable`](crate::CaskTable); `Key` and `Item` are the types
+/// of its keys and values.
 pub type Transaction = slotcask_typed::Transaction<TransactionBackend>;
 
 /// State of a running transaction: its writes, and its shard once the first key has determined it.

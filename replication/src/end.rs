@@ -26,7 +26,7 @@ pub enum SessionEnd {
     Frame(#[from] FrameError),
     /// Other shards of this follower are connected to another node: the leader's host name resolves to several nodes.
     #[error(
-        "this shard was led to node {found}, another one follows node {follows}: let the name of the leader stand for one node"
+        "this shard reached node {found}, but another shard follows node {follows}: the leader's name must resolve to a single node"
     )]
     OtherLeader {
         /// Node that other shards follow.
@@ -138,5 +138,5 @@ impl SessionEnd {
 
 /// The error for an unexpected frame.
 pub(crate) fn out_of_turn(kind: FrameKind) -> SessionEnd {
-    SessionEnd::Protocol(format!("a {kind:?} came when it was not its turn"))
+    SessionEnd::Protocol(format!("an unexpected {kind:?} frame arrived"))
 }

@@ -256,7 +256,7 @@ impl FollowerSession {
             (Expects::Synced, FollowerEvent::Synced(durable)) => {
                 if durable < self.held.applied {
                     return Err(SessionEnd::Protocol(format!(
-                        "a sync made {durable} durable where {} was applied",
+                        "a sync reached sequence {durable}, but {} was applied",
                         self.held.applied
                     )));
                 }

@@ -58,6 +58,16 @@ pub(crate) struct Found {
 impl CaskTable {
     /// Returns the value of `key`, or `None` if the key is missing or has expired.
     ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+    /// let pages = store.cask("pages")?;
+    /// pages.put("/", "hello")?;
+    /// assert_eq!(pages.get("/")?, Some(b"hello".to_vec()));
+    /// assert_eq!(pages.get("/missing")?, None);
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
     /// # Errors
     /// [`Error::KeyTooLong`], [`Error::TableDropped`], [`Error::Closed`], [`Error::Reentered`]; [`Error::Corrupt`] when
     /// the record on disk is damaged; [`Error::Io`] when it cannot be read. [`Error::Locked`] when a read-only store

@@ -309,7 +309,8 @@ impl ReplicaWriter {
         let found = store.inner.shards[at].lock().last_sequence();
         if found > up_to {
             self.turn(CopyOutcome::Anew);
-            let reason = format!("{found} live records came up to sequence {up_to}");
+            let reason =
+                format!("received {found} live records for an image that ends at sequence {up_to}");
             return Err(Error::Replication { reason });
         }
         store.end_live(at, up_to)?;

@@ -49,7 +49,7 @@ impl fmt::Display for PromotionLoss {
                 "the whole store is being copied anew, and the copy that would lead is an older one",
             ),
             Self::Unknown => f.write_str(
-                "the leader has not answered since this follower, or one between them, was started: what it wrote meanwhile is unknown",
+                "the leader has not answered since this follower, or one between them, was started: it is unknown whether the leader has taken writes since",
             ),
             Self::Records(1) => f.write_str("at least 1 record of the leader is missing here"),
             Self::Records(count) => {
@@ -66,7 +66,7 @@ impl fmt::Display for PromotionLoss {
                 since.as_secs()
             ),
             Self::NoLeader => f.write_str(
-                "the copy has no leader to ask: what that wrote since it was last followed is unknown",
+                "the copy has no leader to ask: it is unknown whether the leader has taken writes since it was last followed",
             ),
         }
     }

@@ -77,7 +77,7 @@ fn follow(
     let Some(late) = shards.iter().position(|shard| !has_all(shard)) else { return Ok(()) };
     let end = shards[late].last_end.as_ref();
     let why = end.map_or_else(|| "it did not answer in time".to_owned(), ToString::to_string);
-    Err(failed(format!("shard {late} does not have all that is there: {why}")))
+    Err(failed(format!("shard {late} has not received all its records: {why}")))
 }
 
 /// Returns whether the copy of a shard has all records of the sibling.

@@ -23,6 +23,17 @@ macro_rules! ordered {
             /// Returns the pairs whose keys lie within `bounds`, sorted by key. The bounds may have any length, even
             /// for a fixed table. A range that ends before it begins is empty.
             ///
+            /// ```
+            /// # let directory = tempfile::tempdir().unwrap();
+            /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+            /// let words = store.cask_or_create("words", slotcask::CaskOptions::new().ordered(true))?;
+            /// words.put_many(&[("ant", "1"), ("bee", "2"), ("cat", "3")])?;
+            /// for pair in words.range("b".."c")? {
+            ///     assert_eq!(pair?, (b"bee".to_vec(), b"2".to_vec()));
+            /// }
+            /// # Ok::<(), slotcask::Error>(())
+            /// ```
+            ///
             /// # Errors
             /// As `scan`.
             pub fn range<K: AsRef<[u8]>>(

@@ -45,7 +45,7 @@ impl StoreInner {
         self.env.entropy.fill(&mut id);
         let cuts = self.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
         let number = state.history.last().checked_add(1).ok_or_else(|| Error::Limit {
-            reason: "the store has used all numbers of epochs".to_owned(),
+            reason: "the store has used all epoch numbers".to_owned(),
         })?;
         let epoch = Epoch { number, kind, id, time_ms: self.env.clock.wall_ms(), cuts };
         let mut history = state.history.clone();

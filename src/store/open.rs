@@ -193,8 +193,8 @@ impl Store {
         })?;
         if file_lock.is_none() {
             report.warnings.push(
-                "the lock file could not be used, for want of the right to write: that nobody wrote to the store while it was \
-                 read was verified"
+                "the lock file could not be used without write permission; the store was checked for concurrent writes \
+                 instead, and none were found"
                     .to_owned(),
             );
         }

@@ -70,7 +70,8 @@ fn mend(env: &Env, root: &Path, plan_only: bool, held: Option<SharedLock>) -> Re
     }
     if let Some(reason) = &damage {
         let path = root.join(SUPERBLOCK);
-        plan.actions.push(format!("write {} again from its whole copy ({reason})", path.display()));
+        plan.actions
+            .push(format!("write {} again from its intact copy ({reason})", path.display()));
         if !plan_only {
             write_superblock(env, root, &superblock)?;
         }

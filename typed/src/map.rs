@@ -53,33 +53,38 @@ impl<K, V, R> Map<K, V, R> {
     }
 }
 
+// The table's associated types are bound to parameters, so that rustdoc shows `Error` instead of
+// `<R as ReadRows>::Error`.
 #[expect(clippy::missing_errors_doc, reason = "the type says once what all methods fail with")]
-impl<K: Key, V: Value, R: ReadRows + Clone> Map<K, V, R> {
+impl<K: Key, V: Value, R, Error, Count> Map<K, V, R>
+where
+    R: ReadRows<Error = Error, Count = Count> + Clone,
+{
     /// Number of keys, including expired ones that are not reclaimed yet.
-    pub fn len(&self) -> R::Count {
+    pub fn len(&self) -> Count {
         self.table.len()
     }
 
-    fn typed<T>(&self, value: Result<T, Malformed>) -> Result<T, R::Error> {
+    fn typed<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
         value.map_err(|error| self.table.malformed(error))
     }
 
     /// Returns the value of `key`.
     #[inline]
-    pub fn get<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, R::Error> {
+    pub fn get<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, Error> {
         let value = key.lend(|key| self.table.get_with(key, V::of_value))?;
         value.map(|value| self.typed(value)).transpose()
     }
 
     /// Returns the values of `keys`, in the same order.
-    pub fn get_many<Q: AsKey<K>>(&self, keys: &[Q]) -> Result<Vec<Option<V::Item>>, R::Error> {
+    pub fn get_many<Q: AsKey<K>>(&self, keys: &[Q]) -> Result<Vec<Option<V::Item>>, Error> {
         let keys: Vec<Vec<u8>> = keys.iter().map(Q::to_bytes).collect();
         let values = self.table.get_many(&keys)?.into_iter();
         values.map(|value| value.map(|value| self.typed(V::of_value(&value))).transpose()).collect()
     }
 
     /// True if the map contains `key`.
-    pub fn contains<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<bool, R::Error> {
+    pub fn contains<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<bool, Error> {
         Ok(key.lend(|key| self.table.get_with(key, |_| ()))?.is_some())
     }
 
@@ -99,19 +104,23 @@ impl<K: Key, V: Value, R: ReadRows + Clone> Map<K, V, R> {
     }
 
     /// Returns the pair with the lowest key.
-    pub fn first(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn first(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.range(..).next().transpose()
     }
 
     /// Returns the pair with the highest key.
-    pub fn last(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn last(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.range(..).descending().next().transpose()
     }
 }
 
 #[expect(clippy::missing_errors_doc, reason = "the type says once what all methods fail with")]
-impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
-    fn storable<T>(&self, value: Result<T, Malformed>) -> Result<T, R::Error> {
+impl<K: Key, V: Value, R, Error, WriteOptions: Default, Batch, Expiry, Ticket> Map<K, V, R>
+where
+    R: Rows<Error = Error, Options = WriteOptions, Batch = Batch, Expiry = Expiry, Ticket = Ticket>
+        + Clone,
+{
+    fn storable<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
         value.map_err(|error| self.table.unstorable(error))
     }
 
@@ -125,16 +134,16 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     /// [`Map::update`].
     ///
     /// A key may have up to 65,535 bytes, and a value up to 16 MiB.
-    pub fn put<Q, W>(&self, key: &Q, value: &W) -> Result<(), R::Error>
+    pub fn put<Q, W>(&self, key: &Q, value: &W) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
     {
-        self.put_with(key, value, &R::Options::default())
+        self.put_with(key, value, &WriteOptions::default())
     }
 
     /// As [`Map::put`], with options.
-    pub fn put_with<Q, W>(&self, key: &Q, value: &W, options: &R::Options) -> Result<(), R::Error>
+    pub fn put_with<Q, W>(&self, key: &Q, value: &W, options: &WriteOptions) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -144,12 +153,12 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     /// As [`Map::put`], but returns at once with a ticket that resolves when the value is durable. Async code can await the ticket.
-    pub fn write<Q, W>(&self, key: &Q, value: &W) -> Result<R::Ticket, R::Error>
+    pub fn write<Q, W>(&self, key: &Q, value: &W) -> Result<Ticket, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
     {
-        self.write_with(key, value, &R::Options::default())
+        self.write_with(key, value, &WriteOptions::default())
     }
 
     /// As [`Map::write`], with options.
@@ -157,8 +166,8 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         &self,
         key: &Q,
         value: &W,
-        options: &R::Options,
-    ) -> Result<R::Ticket, R::Error>
+        options: &WriteOptions,
+    ) -> Result<Ticket, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -168,16 +177,12 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     /// Stores many pairs with a single wait for durability. Each pair is atomic by itself.
-    pub fn put_many<Q: AsKey<K>, W: AsValue<V>>(&self, pairs: &[(Q, W)]) -> Result<(), R::Error> {
-        self.put_many_with(pairs, &R::Options::default())
+    pub fn put_many<Q: AsKey<K>, W: AsValue<V>>(&self, pairs: &[(Q, W)]) -> Result<(), Error> {
+        self.put_many_with(pairs, &WriteOptions::default())
     }
 
     /// As [`Map::put_many`], with options.
-    pub fn put_many_with<Q, W>(
-        &self,
-        pairs: &[(Q, W)],
-        options: &R::Options,
-    ) -> Result<(), R::Error>
+    pub fn put_many_with<Q, W>(&self, pairs: &[(Q, W)], options: &WriteOptions) -> Result<(), Error>
     where
         Q: AsKey<K>,
         W: AsValue<V>,
@@ -189,12 +194,12 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
 
     /// Stores `value` if the map does not contain `key`. Returns whether it was stored. Only one of several concurrent
     /// callers succeeds.
-    pub fn put_if_absent<Q, W>(&self, key: &Q, value: &W) -> Result<bool, R::Error>
+    pub fn put_if_absent<Q, W>(&self, key: &Q, value: &W) -> Result<bool, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
     {
-        self.put_if_absent_with(key, value, &R::Options::default())
+        self.put_if_absent_with(key, value, &WriteOptions::default())
     }
 
     /// As [`Map::put_if_absent`], with options.
@@ -202,8 +207,8 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         &self,
         key: &Q,
         value: &W,
-        options: &R::Options,
-    ) -> Result<bool, R::Error>
+        options: &WriteOptions,
+    ) -> Result<bool, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -215,16 +220,16 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
 
     /// Removes `key` and returns its value. Only one of several concurrent callers gets the value.
     #[doc(alias = "delete")]
-    pub fn remove<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, R::Error> {
-        self.remove_with(key, &R::Options::default())
+    pub fn remove<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, Error> {
+        self.remove_with(key, &WriteOptions::default())
     }
 
     /// As [`Map::remove`], with options.
     pub fn remove_with<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
-        options: &R::Options,
-    ) -> Result<Option<V::Item>, R::Error> {
+        options: &WriteOptions,
+    ) -> Result<Option<V::Item>, Error> {
         key.lend(|key| self.table.take(key, options, |value| self.typed(V::of_value(value))))
     }
 
@@ -236,7 +241,7 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         &self,
         key: &Q,
         f: impl FnMut(Option<V::Item>) -> Option<V::Item>,
-    ) -> Result<Option<V::Item>, R::Error> {
+    ) -> Result<Option<V::Item>, Error> {
         self.update_by(key, None, f)
     }
 
@@ -244,9 +249,9 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     pub fn update_with<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
-        options: &R::Options,
+        options: &WriteOptions,
         f: impl FnMut(Option<V::Item>) -> Option<V::Item>,
-    ) -> Result<Option<V::Item>, R::Error> {
+    ) -> Result<Option<V::Item>, Error> {
         self.update_by(key, Some(options), f)
     }
 
@@ -257,7 +262,7 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         key: &Q,
         start: V::Item,
         mut f: impl FnMut(&mut V::Item),
-    ) -> Result<V::Item, R::Error>
+    ) -> Result<V::Item, Error>
     where
         V::Item: Clone,
     {
@@ -274,9 +279,9 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     fn update_by<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
-        options: Option<&R::Options>,
+        options: Option<&WriteOptions>,
         mut f: impl FnMut(Option<V::Item>) -> Option<V::Item>,
-    ) -> Result<Option<V::Item>, R::Error> {
+    ) -> Result<Option<V::Item>, Error> {
         let mut new = None;
         let mut change = |old: Option<&[u8]>| {
             new = f(old.map(|old| self.typed(V::of_value(old))).transpose()?);
@@ -287,27 +292,27 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     /// Removes and returns the pair with the lowest key. Concurrent callers get different pairs.
-    pub fn pop_first(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn pop_first(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.pop(false)
     }
 
     /// Removes and returns the pair with the highest key. Concurrent callers get different pairs.
-    pub fn pop_last(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn pop_last(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.pop(true)
     }
 
-    fn pop(&self, last: bool) -> Result<Option<(K, V::Item)>, R::Error> {
+    fn pop(&self, last: bool) -> Result<Option<(K, V::Item)>, Error> {
         let pair = |key: &[u8], value: &[u8]| Ok((K::of_bytes(key)?, V::of_value(value)?));
         self.table.pop(last, |key, value| self.typed(pair(key, value)))
     }
 
     /// Removes all keys in `range` and returns their number. The removal is atomic per shard.
-    pub fn delete_range(&self, range: impl KeyRange<K>) -> Result<u64, R::Error> {
+    pub fn delete_range(&self, range: impl KeyRange<K>) -> Result<u64, Error> {
         self.table.delete_range(range.span())
     }
 
     /// Adds a put to a batch.
-    pub fn put_in<Q, W>(&self, batch: &mut R::Batch, key: &Q, value: &W) -> Result<(), R::Error>
+    pub fn put_in<Q, W>(&self, batch: &mut Batch, key: &Q, value: &W) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -318,11 +323,11 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     /// Adds a put with options of its own to a batch: a time to live, an expiry time, a lease, or the expiry time of the previous value.
     pub fn put_in_with<Q, W>(
         &self,
-        batch: &mut R::Batch,
+        batch: &mut Batch,
         key: &Q,
         value: &W,
-        options: &R::Options,
-    ) -> Result<(), R::Error>
+        options: &WriteOptions,
+    ) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -332,11 +337,11 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
 
     fn stage<Q, W>(
         &self,
-        batch: &mut R::Batch,
+        batch: &mut Batch,
         key: &Q,
         value: &W,
-        options: Option<&R::Options>,
-    ) -> Result<(), R::Error>
+        options: Option<&WriteOptions>,
+    ) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -347,16 +352,12 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     /// Adds a delete to a batch.
-    pub fn delete_in<Q: AsKey<K> + ?Sized>(
-        &self,
-        batch: &mut R::Batch,
-        key: &Q,
-    ) -> Result<(), R::Error> {
+    pub fn delete_in<Q: AsKey<K> + ?Sized>(&self, batch: &mut Batch, key: &Q) -> Result<(), Error> {
         key.lend(|key| self.table.stage(batch, key, None, None))
     }
 
     /// Returns the expiry time of `key`; `None` if the map does not contain it.
-    pub fn expiry<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<R::Expiry>, R::Error> {
+    pub fn expiry<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expiry(key))
     }
 
@@ -365,12 +366,12 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         &self,
         key: &Q,
         ttl: Duration,
-    ) -> Result<Option<R::Expiry>, R::Error> {
+    ) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expire(key, Some(ttl)))
     }
 
     /// Removes the expiry time of `key`. Returns the previous one.
-    pub fn persist<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<R::Expiry>, R::Error> {
+    pub fn persist<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expire(key, None))
     }
 }

@@ -156,8 +156,13 @@ fn typed<G: TransactionBackend, T>(
     result.map_err(|error| table.malformed(error))
 }
 
+// The backend's associated types are bound to parameters, so that rustdoc shows `Error` instead of
+// `<G as TransactionBackend>::Error`.
 #[expect(clippy::missing_errors_doc, reason = "the type says once what all methods fail with")]
-impl<G: TransactionBackend> Transaction<G> {
+impl<G, Error, WriteOptions, Expiry> Transaction<G>
+where
+    G: TransactionBackend<Error = Error, Options = WriteOptions, Expiry = Expiry>,
+{
     /// Creates an empty transaction.
     pub const fn new(backend: G) -> Self {
         Self { state: RefCell::new(State { backend, reads: Vec::new() }) }
@@ -170,7 +175,7 @@ impl<G: TransactionBackend> Transaction<G> {
     }
 
     /// Returns the value of `key`, including the transaction's own writes.
-    pub fn get<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Item<G, T>>, G::Error>
+    pub fn get<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Item<G, T>>, Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -183,7 +188,7 @@ impl<G: TransactionBackend> Transaction<G> {
     }
 
     /// Stores `value` under `key`.
-    pub fn put<T, Q, W>(&self, table: &T, key: &Q, value: &W) -> Result<(), G::Error>
+    pub fn put<T, Q, W>(&self, table: &T, key: &Q, value: &W) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -199,8 +204,8 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         key: &Q,
         value: &W,
-        options: &G::Options,
-    ) -> Result<(), G::Error>
+        options: &WriteOptions,
+    ) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -214,8 +219,8 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         key: &Q,
         value: &W,
-        options: Option<&G::Options>,
-    ) -> Result<(), G::Error>
+        options: Option<&WriteOptions>,
+    ) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -228,7 +233,7 @@ impl<G: TransactionBackend> Transaction<G> {
     }
 
     /// Removes `key`; no-op if it is absent.
-    pub fn delete<T, Q>(&self, table: &T, key: &Q) -> Result<(), G::Error>
+    pub fn delete<T, Q>(&self, table: &T, key: &Q) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -238,7 +243,7 @@ impl<G: TransactionBackend> Transaction<G> {
     }
 
     /// Returns the expiry time of `key`, including that of the transaction's own writes; `None` if the table does not contain it.
-    pub fn expiry<T, Q>(&self, table: &T, key: &Q) -> Result<Option<G::Expiry>, G::Error>
+    pub fn expiry<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Expiry>, Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -257,7 +262,7 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         range: impl KeyRange<T::Key>,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &range.span(), limit, false)
     }
 
@@ -267,7 +272,7 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         range: impl KeyRange<T::Key>,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &range.span(), limit, true)
     }
 
@@ -278,7 +283,7 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         prefix: &P,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &prefix_span(prefix), limit, false)
     }
 
@@ -288,7 +293,7 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         prefix: &P,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &prefix_span(prefix), limit, true)
     }
 
@@ -298,30 +303,23 @@ impl<G: TransactionBackend> Transaction<G> {
         span: &Span,
         limit: usize,
         descending: bool,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         let rows = self.state.borrow_mut().range(table.rows(), span, limit, descending)?;
         let pair = |(key, value): Row| Ok((T::Key::of_bytes(&key)?, T::Value::of_value(&value)?));
         rows.into_iter().map(|row| typed::<G, _>(table.rows(), pair(row))).collect()
     }
 
     /// Removes and returns the pair with the lowest key.
-    pub fn pop_first<T: TransactTable<G>>(
-        &self,
-        table: &T,
-    ) -> Result<Option<Pair<G, T>>, G::Error> {
+    pub fn pop_first<T: TransactTable<G>>(&self, table: &T) -> Result<Option<Pair<G, T>>, Error> {
         self.pop(table, false)
     }
 
     /// Removes and returns the pair with the highest key.
-    pub fn pop_last<T: TransactTable<G>>(&self, table: &T) -> Result<Option<Pair<G, T>>, G::Error> {
+    pub fn pop_last<T: TransactTable<G>>(&self, table: &T) -> Result<Option<Pair<G, T>>, Error> {
         self.pop(table, true)
     }
 
-    fn pop<T: TransactTable<G>>(
-        &self,
-        table: &T,
-        last: bool,
-    ) -> Result<Option<Pair<G, T>>, G::Error> {
+    fn pop<T: TransactTable<G>>(&self, table: &T, last: bool) -> Result<Option<Pair<G, T>>, Error> {
         let end = self.pairs(table, &(Bound::Unbounded, Bound::Unbounded), 1, last)?.pop();
         end.map(|(key, value)| self.delete(table, &key).map(|()| (key, value))).transpose()
     }

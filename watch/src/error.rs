@@ -7,14 +7,14 @@ use crate::position::Position;
 #[non_exhaustive]
 pub enum WatchError {
     /// The limit of watchers is reached.
-    #[error("{max} watchers are there, as many as may be; drop some, or raise the limit")]
+    #[error("the limit of {max} watchers is reached; drop some, or raise the limit")]
     TooManyWatchers {
         /// The limit.
         max: usize,
     },
     /// The changes after the position have left the log and its kept history.
     #[error(
-        "what follows this position has gone; read the state anew, or watch from the oldest position"
+        "the changes after this position are no longer kept; read the state again, or watch from the oldest position"
     )]
     Compacted {
         /// Oldest position from which a watch can start.
@@ -23,7 +23,7 @@ pub enum WatchError {
     /// The position is not part of the store's history: a follower that had not reached it was promoted, or the store
     /// was restored from a backup.
     #[error(
-        "the store lost changes that this position has seen; read the state anew, or watch from where its history parted"
+        "the store lost changes from before this position; read the state again, or watch from the last common position"
     )]
     Diverged {
         /// Last position common to both histories.

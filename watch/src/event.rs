@@ -96,13 +96,13 @@ pub enum CancelReason {
     #[error("the store was closed; watch from the last position when it is open again")]
     StoreClosed,
     /// The history of the store no longer contains the position of the watch.
-    #[error("the store lost changes that this watch has seen; read the state anew")]
+    #[error("the store lost changes that this watch has seen; read the state again")]
     Diverged,
     /// The log could not be read.
     #[error("the log could not be read: {0}")]
     Failed(Arc<str>),
     /// This process is a forked child; the store belongs to its parent.
-    #[error("this process was forked while the store was open, which belongs to its parent")]
+    #[error("this process was forked while the store was open; the store belongs to its parent")]
     Forked,
 }
 

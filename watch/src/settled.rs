@@ -35,7 +35,9 @@ pub fn settle<S: Source>(
         while next <= last {
             bytes.clear();
             let Some(run) = source.read(&mut reader, RUN_SIZE, &mut bytes)? else {
-                return Err(ReadError::Failed("the log ends before what is durable".to_owned()));
+                return Err(ReadError::Failed(
+                    "the log ends before its last durable record".to_owned(),
+                ));
             };
             let (mut rest, mut changes) = (&bytes[..], Vec::new());
             while next_unit(&mut rest, &mut changes).map_err(failed)? {

@@ -34,7 +34,7 @@ impl FollowerSession {
         let SlotBatch { epoch, first, last, time_ms, records, catalogue, place, .. } = batch;
         if batch.flags & BATCH_IMAGE != 0 {
             if log != 0 && log != last {
-                let text = "live records of an image came with two ends, or behind its log";
+                let text = "live records of an image changed their end, or followed its log";
                 return Err(SessionEnd::Protocol(text.to_owned()));
             }
             check_live(self.seed, &records, last).map_err(invalid)?;

@@ -58,7 +58,7 @@ impl FollowerSession {
 
     pub(super) fn informed(&mut self, info: Box<ShardInfo>) -> Step {
         if info.protocol == 0 || info.protocol > PROTOCOL_VERSION || info.verdict == Verdict::GoOn {
-            return Err(SessionEnd::Protocol("the leader's first answer is none".to_owned()));
+            return Err(SessionEnd::Protocol("the leader's first answer is invalid".to_owned()));
         }
         self.resumes = (info.protocol >= 2).then_some(info.identity.node);
         self.leaders = vec![info.identity.node];
@@ -90,7 +90,7 @@ impl FollowerSession {
         self.own = self.own.or(Some(info.identity));
         let newest = self.epochs.back().map_or(self.epoch, |epoch| epoch.number);
         if info.epochs.first().is_some_and(|epoch| epoch.number <= newest) {
-            let text = format!("the leader told of epochs up to {newest} again");
+            let text = format!("the leader announced epochs up to {newest} again");
             return Err(SessionEnd::Protocol(text));
         }
         self.epochs.extend(info.epochs.iter().cloned().map(Arc::new));
@@ -100,7 +100,10 @@ impl FollowerSession {
 
     fn check(&self, info: &ShardInfo) -> Result<(), SessionEnd> {
         if info.shard != self.shard {
-            let text = format!("asked for shard {}, was answered about {}", self.shard, info.shard);
+            let text = format!(
+                "requested shard {}, but the leader answered for shard {}",
+                self.shard, info.shard
+            );
             return Err(SessionEnd::Protocol(text));
         }
         let Some(own) = self.own else { return Ok(()) };
@@ -166,7 +169,9 @@ impl FollowerSession {
                 self.pieces = split(self.seed, run, self.held.applied).map_err(invalid)?;
                 self.proceed()
             }
-            _ => Err(SessionEnd::Protocol("an image and the log do not mix".to_owned())),
+            _ => Err(SessionEnd::Protocol(
+                "the leader mixed parts of an image with log records".to_owned(),
+            )),
         }
     }
 
@@ -246,7 +251,7 @@ impl FollowerSession {
         let Some(piece) = self.pieces.front() else { return Ok(None) };
         if piece.run.epoch != self.epoch {
             let (found, known) = (piece.run.epoch, self.epoch);
-            let text = format!("records of epoch {found} came where epoch {known} goes on");
+            let text = format!("received records of epoch {found}, but expected epoch {known}");
             return Err(SessionEnd::Protocol(text));
         }
         Ok((piece.catalogue > self.passed).then_some(Barrier::Catalogue(piece.catalogue)))

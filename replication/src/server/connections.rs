@@ -48,7 +48,7 @@ impl Connections {
             );
         }
         if greetings >= greetings_max {
-            return Err("too many connections have not said who they are: try again");
+            return Err("too many connections have not identified themselves: try again");
         }
         let stream = stream.try_clone().map_err(|_| "the leader has no descriptor left")?;
         open.last += 1;

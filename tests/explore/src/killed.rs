@@ -53,8 +53,7 @@ const CASK_LIVES: [&[Op]; 4] = [
 const GOES_ON: [Op; 5] = [Op::Overwrite, Op::Seal, Op::Put, Op::Sync, Op::Merge];
 
 /// Explores all workloads. Kills a process at every call of the creation and closing of a store, and otherwise at the
-/// last
-/// `calls` calls before the store is closed.
+/// last `calls` calls before the store is closed.
 #[must_use]
 pub fn run(cask: bool, calls: u64) -> Tally {
     let mut hunt = Hunt::default();
