@@ -50,8 +50,8 @@ impl<T> Decided<T> {
     }
 }
 
-/// Result of the closure that [`WriteTable::decide`] calls: an answer, and the sequence of the record if one was written. An
-/// error if the write cannot proceed yet.
+/// Result of the closure that [`WriteTable::decide`] calls: an answer, and the sequence of the record if one was
+/// written. An error if the write cannot proceed yet.
 pub(crate) type Decision<T> = std::result::Result<(T, Option<u64>), WriteBlocked>;
 
 /// Stores a value that keeps the expiry time of the previous one.

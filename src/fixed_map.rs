@@ -21,8 +21,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 /// | type | pitfall |
 /// | --- | --- |
 /// | `u64` and other integers | little endian: 256 sorts before 1. `zerocopy::big_endian::U64` sorts as a number |
-/// | a struct | needs `#[repr(C)]`. Otherwise the compiler chooses the order of the fields, and another version may choose
-/// another order |
+/// | a struct | needs `#[repr(C)]`. Otherwise the order of the fields may change with the compiler's version |
 pub trait FixedKey: FromBytes + IntoBytes + Immutable + KnownLayout + Copy {}
 impl<T: FromBytes + IntoBytes + Immutable + KnownLayout + Copy> FixedKey for T {}
 

@@ -120,8 +120,8 @@ pub struct FollowerShard {
     pub is_end_known: bool,
     /// Whether `leader_end` is up to date: the leader just reported that it has no more records, or has shut down.
     pub is_end_exact: bool,
-    /// Whether the leader's last answer was that it has no more records. If the link is slow, the leader may have written
-    /// since, and `is_end_exact` is false.
+    /// Whether the leader's last answer was that it has no more records. If the link is slow, the leader may have
+    /// written since, and `is_end_exact` is false.
     pub is_confirmed: bool,
     /// Whether the leader is reachable.
     pub connected: bool,

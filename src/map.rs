@@ -81,9 +81,9 @@ impl Store {
     /// Opens the ordered map `name` with keys `K` and values `V`, or creates it. The names of both types are recorded,
     /// and compared at later openings.
     ///
-    /// A new map is durable no later than its first durable row. It gets the kind of table that fits its types. If keys and values have a fixed length and take at most 64
-    /// bytes together, like `u64` and tuples of numbers, it is a fixed table, held in memory. Otherwise it is a cask
-    /// table.
+    /// A new map is durable no later than its first durable row. It gets the kind of table that fits its types. If keys
+    /// and values have a fixed length and take at most 64 bytes together, like `u64` and tuples of numbers, it is a
+    /// fixed table, held in memory. Otherwise it is a cask table.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();

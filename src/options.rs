@@ -299,8 +299,8 @@ impl Options {
         self
     }
 
-    /// Bytes of memory for records of cask tables, over all shards: those written lately, and those read from disk. This
-    /// includes the values in the pages of ordered tables, but not their keys. 0 keeps none. Default: 64 MiB.
+    /// Bytes of memory for records of cask tables, over all shards: those written lately, and those read from disk.
+    /// This includes the values in the pages of ordered tables, but not their keys. 0 keeps none. Default: 64 MiB.
     ///
     /// Values over 1.5 MiB are not cached when they are read from disk. If a shard's share of the cache is less than 4
     /// MiB, this limit is a third of the share instead. Values over a tenth of the limit are cached only at their

@@ -191,8 +191,8 @@ impl Snapshot {
         Some((self.inner.store.shards.get(shard)?, self.inner.open.as_ref()?))
     }
 
-    /// Returns the record that a key of a cask table had before its first change since the snapshot, with its file. `None` if the
-    /// key has not changed.
+    /// Returns the record that a key of a cask table had before its first change since the snapshot, with its file.
+    /// `None` if the key has not changed.
     pub(crate) fn replaced_record(
         &self,
         shard: usize,

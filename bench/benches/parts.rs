@@ -1,4 +1,5 @@
-//! Parts of a fixed table: gets, buffered and synced puts, opening. Keys are visited in random order (seed: `workload::SEED`).
+//! Parts of a fixed table: gets, buffered and synced puts, opening. Keys are visited in random order (seed:
+//! `workload::SEED`).
 
 #![forbid(unsafe_code)]
 #![allow(missing_docs)]

@@ -31,7 +31,8 @@ const RECORD: u64 = 120;
 /// Maximum growth from the first to the second half that still counts as flat.
 const GROWTH_MAX: f64 = 1.05;
 
-/// Overwrites, deletes, expires, scans and merges fixed and cask tables; memory and disk must stay flat, the log within its bound.
+/// Overwrites, deletes, expires, scans and merges fixed and cask tables; memory and disk must stay flat, the log within
+/// its bound.
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "soak",

@@ -46,7 +46,8 @@ pub fn absent_key(number: u64) -> Key {
     key(number | 1 << 40)
 }
 
-/// Value of a key in a fixed table: the key's number, the number of this write, and the last byte of the key's number at the end.
+/// Value of a key in a fixed table: the key's number, the number of this write, and the last byte of the key's number
+/// at the end.
 #[must_use]
 #[inline]
 pub fn value(number: u64, writing: u64) -> Value {

@@ -7,8 +7,9 @@
 //! | over: its values must be removed | [`Lessor::take`] |
 //! | taken: a caller is removing its values | [`Lessor::forget`], [`Lessor::put_back`] |
 //!
-//! A lease that is over is never revived, and no value can be attached to it. A write that attaches a value *pins* the lease until the value is in the table.
-//! A pinned lease is not taken, so the caller that takes a lease finds all its values.
+//! A lease that is over is never revived, and no value can be attached to it. A write that attaches a value *pins* the
+//! lease until the value is in the table. A pinned lease is not taken, so the caller that takes a lease finds all its
+//! values.
 
 use crate::queues::Queues;
 use slotcask_format::{LeaseId, mutants};
@@ -147,7 +148,8 @@ impl Lessor {
         });
     }
 
-    /// Takes up to `count` ended leases, oldest first. The caller removes their values, then calls [`Lessor::forget`], or [`Lessor::put_back`] after an error.
+    /// Takes up to `count` ended leases, oldest first. The caller removes their values, then calls [`Lessor::forget`],
+    /// or [`Lessor::put_back`] after an error.
     pub fn take(&mut self, count: usize) -> Vec<Ended> {
         let mut taken = Vec::new();
         for _ in 0..self.over.len() {

@@ -1,8 +1,9 @@
 //! Deadlines in one queue per time to live.
 //!
-//! A granted or renewed lease expires after all others with the same time to live, so it is appended to their queue, and the heads of the queues are the next
-//! to expire. Times to live that differ by less than a 64th share a queue, which bounds the number of queues. A lease may therefore be found expired up to a
-//! 64th late, behind one with a longer time to live, but never early.
+//! A granted or renewed lease expires after all others with the same time to live, so it is appended to their queue,
+//! and the heads of the queues are the next to expire. Times to live that differ by less than a 64th share a queue,
+//! which bounds the number of queues. A lease may therefore be found expired up to a 64th late, behind one with a
+//! longer time to live, but never early.
 
 use std::time::Duration;
 

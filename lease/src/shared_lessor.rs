@@ -1,7 +1,8 @@
 //! A lessor shared by threads.
 //!
-//! Its lock is held only briefly, never while the values of an ended lease are removed. The caller's `release` closure removes them and may wait for a disk.
-//! The closure must be idempotent: after an error it is called again for the same leases.
+//! Its lock is held only briefly, never while the values of an ended lease are removed. The caller's `release` closure
+//! removes them and may wait for a disk. The closure must be idempotent: after an error it is called again for the same
+//! leases.
 
 use crate::lessor::{Ended, Lease, Lessor};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -10,7 +11,8 @@ use std::time::Duration;
 
 /// Delay before a failed `release` is retried.
 const RETRY: Duration = Duration::from_millis(250);
-/// Longest wait for the next deadline. The clock advances while the machine is suspended, but a waiting thread may not notice.
+/// Longest wait for the next deadline. The clock advances while the machine is suspended, but a waiting thread may not
+/// notice.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A lessor shared by threads.
@@ -73,12 +75,14 @@ impl SharedLessor {
         self.shared.lock().lessor.renew(id, now)
     }
 
-    /// Pins a lease, so that its values are not removed until the pin is dropped; `None` if it has ended or never existed.
+    /// Pins a lease, so that its values are not removed until the pin is dropped; `None` if it has ended or never
+    /// existed.
     pub fn pin(&self, id: LeaseId, now: Duration) -> Option<Pin<'_>> {
         self.shared.lock().lessor.pin(id, now).then_some(Pin { lessor: self, id })
     }
 
-    /// Ends a lease and waits until `release` has removed its values, in this thread or another one. Returns false if there is no such lease.
+    /// Ends a lease and waits until `release` has removed its values, in this thread or another one. Returns false if
+    /// there is no such lease.
     ///
     /// # Errors
     /// Errors of `release`. The lease has ended all the same, and [`SharedLessor::expire`] retries the removal.
@@ -159,7 +163,8 @@ impl SharedLessor {
         self.changed.wait_while_for(&mut shared, |shared| shared.gone == counted, timeout);
     }
 
-    /// Claims the role of the expiry thread, which calls [`SharedLessor::wait_due`]. Returns false if the thread exists or the lessor was stopped.
+    /// Claims the role of the expiry thread, which calls [`SharedLessor::wait_due`]. Returns false if the thread exists
+    /// or the lessor was stopped.
     pub fn claim(&self) -> bool {
         let mut shared = self.shared.lock();
         let is_first = !shared.running && !shared.stopped;

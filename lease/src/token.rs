@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-/// Orders the holders of a lock: each holder has a higher token than all earlier ones, also after restarts and promotions.
+/// Orders the holders of a lock: each holder has a higher token than all earlier ones, also after restarts and
+/// promotions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FencingToken {
-    /// Epoch of the store in which the lock was taken. It is compared first, because a promoted copy may reuse sequences of the former leader.
+    /// Epoch of the store in which the lock was taken. It is compared first, because a promoted copy may reuse
+    /// sequences of the former leader.
     pub epoch: u32,
     /// Sequence of the write that took the lock.
     pub sequence: u64,

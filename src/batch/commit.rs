@@ -157,7 +157,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Calls `f` with each operation and the expiry time of its value. All of them are computed from the same current time.
+    /// Calls `f` with each operation and the expiry time of its value. All of them are computed from the same current
+    /// time.
     fn each<'a, T>(
         &'a self,
         common: &WriteOptions,

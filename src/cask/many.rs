@@ -20,8 +20,8 @@ struct Wanted {
 }
 
 impl CaskTable {
-    /// Returns the values of `keys` in the same order. Faster than single gets: records that lie near each other are read
-    /// together.
+    /// Returns the values of `keys` in the same order. Faster than single gets: records that lie near each other are
+    /// read together.
     ///
     /// # Errors
     /// As [`CaskTable::get`].

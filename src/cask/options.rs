@@ -211,8 +211,8 @@ impl Store {
     /// Opens a cask table. Like [`Store::open_table`], it does not wait for a concurrent creation or drop.
     ///
     /// # Errors
-    /// [`Error::NoSuchTable`], [`Error::TableKind`] when it is a fixed table, [`Error::Compression`] when this build cannot read its values,
-    /// [`Error::Closed`], [`Error::Reentered`].
+    /// [`Error::NoSuchTable`], [`Error::TableKind`] when it is a fixed table, [`Error::Compression`] when this build
+    /// cannot read its values, [`Error::Closed`], [`Error::Reentered`].
     pub fn open_cask(&self, name: &str) -> Result<CaskTable> {
         let shared = self.named(name)?.into_cask()?;
         check_compression(&shared.schema)?;
@@ -227,8 +227,8 @@ impl Store {
         self.cask_or_create(name, CaskOptions::new())
     }
 
-    /// Opens a cask table, or creates it with `options`. An existing table keeps its own options, apart from the limits of
-    /// a cache: if `options` have limits, they apply until the store is closed.
+    /// Opens a cask table, or creates it with `options`. An existing table keeps its own options, apart from the limits
+    /// of a cache: if `options` have limits, they apply until the store is closed.
     ///
     /// # Errors
     /// As [`Store::open_cask`] and [`Store::create_cask`].

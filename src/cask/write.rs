@@ -1,5 +1,5 @@
-//! Writes to cask tables. A conditional write reads the value before it takes the shard lock, and starts again if the key
-//! has changed since.
+//! Writes to cask tables. A conditional write reads the value before it takes the shard lock, and starts again if the
+//! key has changed since.
 
 use crate::cask::shared::CaskTable;
 use crate::conditional::{Decided, Decision, Seen};

@@ -10,8 +10,8 @@
 //!     sequence are verified then, as a get does.
 //!
 //! The next batch has twice as many keys if the scan used most of this one, up to 65,536 keys and 16 MiB of records.
-//! Each scan holds at most one batch. A record that could not be read, or is invalid, is left to a get, which reports the
-//! error.
+//! Each scan holds at most one batch. A record that could not be read, or is invalid, is left to a get, which reports
+//! the error.
 //!
 //! A scan at a snapshot reads the records that the snapshot sees, also those that were replaced since.
 

@@ -6,8 +6,8 @@ use slotcask_shard::{Result, ShardGuard, WaitPolicy, WriteBlocked};
 use std::time::Duration;
 
 impl StoreInner {
-    /// Calls `write` under the lock of a shard, and retries while the write is blocked. Begins the epoch of this opening if
-    /// no write has done so.
+    /// Calls `write` under the lock of a shard, and retries while the write is blocked. Begins the epoch of this
+    /// opening if no write has done so.
     #[inline]
     pub(crate) fn accept<T>(
         &self,

@@ -1,5 +1,6 @@
-//! Reads of the catalogue do not wait for a change of the catalogue, which may itself wait for a merge. At every disk call of a change, another thread lists the tables. It sees a new table only when it is
-//! complete, and a dropped table not at all.
+//! Reads of the catalogue do not wait for a change of the catalogue, which may itself wait for a merge. At every disk
+//! call of a change, another thread lists the tables. It sees a new table only when it is complete, and a dropped table
+//! not at all.
 
 use crate::common::{b, store};
 use slotcask::{CaskOptions, Error, Store, TableOptions};

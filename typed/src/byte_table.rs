@@ -8,7 +8,8 @@ use std::time::Duration;
 /// Function that computes the new bytes of a value. An error leaves the value unchanged.
 pub type Update<'a, E> = &'a mut dyn FnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>, E>;
 
-/// A table of bytes that a [`Map`](crate::Map) can read. Its rows are the encoded keys and values of the map, sorted by key.
+/// A table of bytes that a [`Map`](crate::Map) can read. Its rows are the encoded keys and values of the map, sorted by
+/// key.
 #[expect(clippy::len_without_is_empty, reason = "a count may fail")]
 pub trait ReadRows {
     /// Error type.
@@ -61,7 +62,8 @@ pub trait RowsAt<S> {
     fn at(&self, snapshot: &S) -> Self::Rows;
 }
 
-/// A table of bytes that a [`Map`](crate::Map) can read and write. A store implements this for its tables; programs use the map.
+/// A table of bytes that a [`Map`](crate::Map) can read and write. A store implements this for its tables; programs use
+/// the map.
 pub trait Rows: ReadRows<Count = u64> {
     /// Write options.
     type Options: Default;

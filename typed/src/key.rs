@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::fmt;
 
-/// Position of a part in a key. Text and bytes in the last part are stored unchanged. In other parts they are escaped and terminated, so that a shorter one sorts
-/// first.
+/// Position of a part in a key. Text and bytes in the last part are stored unchanged. In other parts they are escaped
+/// and terminated, so that a shorter one sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// The last part.

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 /// An ordered map from keys `K` to values `V`. It is cheap to clone, and all methods may be called from any thread.
 ///
-/// Keys and values are passed by reference. Borrowed forms are accepted: `str` for `String`, `(7, "a")` for `(u64, String)`. Methods that end in `_with` take
-/// options: a time to live, durability, a timeout.
+/// Keys and values are passed by reference. Borrowed forms are accepted: `str` for `String`, `(7, "a")` for
+/// `(u64, String)`. Methods that end in `_with` take options: a time to live, durability, a timeout.
 ///
-/// Every method returns the errors of its table, and an error that names the type if a row was written with another one.
+/// Every method returns the errors of its table, and an error that names the type if a row was written with another
+/// one.
 pub struct Map<K, V, R> {
     table: R,
     types: PhantomData<fn() -> (K, V)>,
@@ -88,7 +89,8 @@ where
         Ok(key.lend(|key| self.table.get_with(key, |_| ()))?.is_some())
     }
 
-    /// Iterates over all pairs in key order, as `for pair in &map` does. A loop that writes to the map gets each pair once, as it was when the loop began.
+    /// Iterates over all pairs in key order, as `for pair in &map` does. A loop that writes to the map gets each pair
+    /// once, as it was when the loop began.
     pub fn iter(&self) -> Pairs<K, V, R> {
         Pairs::new(self.table.clone(), None)
     }
@@ -98,7 +100,8 @@ where
         Pairs::new(self.table.clone(), Some(range.span()))
     }
 
-    /// Iterates in key order over the pairs with a key prefix: the first parts of a tuple, `&(7,)`, or the beginning of a text.
+    /// Iterates in key order over the pairs with a key prefix: the first parts of a tuple, `&(7,)`, or the beginning of
+    /// a text.
     pub fn prefix<P: KeyPrefix<K> + ?Sized>(&self, prefix: &P) -> Pairs<K, V, R> {
         Pairs::new(self.table.clone(), Some(prefix_span(prefix)))
     }
@@ -152,7 +155,8 @@ where
         self.storable(done)?
     }
 
-    /// As [`Map::put`], but returns at once with a ticket that resolves when the value is durable. Async code can await the ticket.
+    /// As [`Map::put`], but returns at once with a ticket that resolves when the value is durable. Async code can await
+    /// the ticket.
     pub fn write<Q, W>(&self, key: &Q, value: &W) -> Result<Ticket, Error>
     where
         Q: AsKey<K> + ?Sized,
@@ -255,8 +259,8 @@ where
         self.update_by(key, Some(options), f)
     }
 
-    /// Changes the value of `key` in place and returns the new value: `hits.modify("page", 0, |count| *count += 1)`. An absent key starts with `start`. Otherwise
-    /// as [`Map::update`].
+    /// Changes the value of `key` in place and returns the new value: `hits.modify("page", 0, |count| *count += 1)`. An
+    /// absent key starts with `start`. Otherwise as [`Map::update`].
     pub fn modify<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
@@ -320,7 +324,8 @@ where
         self.stage(batch, key, value, None)
     }
 
-    /// Adds a put with options of its own to a batch: a time to live, an expiry time, a lease, or the expiry time of the previous value.
+    /// Adds a put with options of its own to a batch: a time to live, an expiry time, a lease, or the expiry time of
+    /// the previous value.
     pub fn put_in_with<Q, W>(
         &self,
         batch: &mut Batch,

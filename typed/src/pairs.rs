@@ -7,8 +7,8 @@ use crate::value::Value;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Iterator over the pairs of a range, in key order. Each item is a `Result`, so that an error is not mistaken for the end:
-/// `for pair in &map { let (key, value) = pair?; .. }`.
+/// Iterator over the pairs of a range, in key order. Each item is a `Result`, so that an error is not mistaken for the
+/// end: `for pair in &map { let (key, value) = pair?; .. }`.
 ///
 /// [`Map::iter`](crate::Map::iter) returns the pairs as they were at the first call of `next`. Under concurrent writes,
 /// a range is only weakly consistent: each pair existed at some moment of the iteration, and no key is returned twice.

@@ -8,7 +8,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes};
 
 /// Values of type `T`, stored in their memory layout: `map::<u64, Plain<Point>>`, then `put(&1, &point)`.
 ///
-/// `T` has `#[repr(C)]` and derives zerocopy's `FromBytes`, `IntoBytes` and `Immutable`. Adding a field changes the layout; opening the map is refused then.
+/// `T` has `#[repr(C)]` and derives zerocopy's `FromBytes`, `IntoBytes` and `Immutable`. Adding a field changes the
+/// layout; opening the map is refused then.
 #[derive(Debug)]
 pub struct Plain<T>(PhantomData<fn() -> T>);
 

@@ -1,7 +1,8 @@
 //! Reads and writes of a transaction's closure.
 //!
-//! The transaction collects writes, and for each read a token that later shows whether the read is still valid. After each read all earlier reads are validated,
-//! so the closure never acts on an inconsistent state. The [`TransactionBackend`] validates reads and commits writes.
+//! The transaction collects writes, and for each read a token that later shows whether the read is still valid. After
+//! each read all earlier reads are validated, so the closure never acts on an inconsistent state. The
+//! [`TransactionBackend`] validates reads and commits writes.
 
 use crate::bounds::{KeyPrefix, KeyRange, Span, prefix_span};
 use crate::key::{AsKey, Key, Malformed};
@@ -197,8 +198,8 @@ where
         self.stage(table, key, value, None)
     }
 
-    /// As [`Transaction::put`], with options for this value: a time to live, an expiry time, a lease, or the expiry time of the previous value. They replace those
-    /// of the transaction.
+    /// As [`Transaction::put`], with options for this value: a time to live, an expiry time, a lease, or the expiry
+    /// time of the previous value. They replace those of the transaction.
     pub fn put_with<T, Q, W>(
         &self,
         table: &T,
@@ -242,7 +243,8 @@ where
         key.lend(|key| table.rows().stage(backend, key, None, None))
     }
 
-    /// Returns the expiry time of `key`, including that of the transaction's own writes; `None` if the table does not contain it.
+    /// Returns the expiry time of `key`, including that of the transaction's own writes; `None` if the table does not
+    /// contain it.
     pub fn expiry<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Expiry>, Error>
     where
         T: TransactTable<G>,

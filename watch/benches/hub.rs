@@ -37,7 +37,8 @@ fn main() {
         store.append(0, &[(1, put)]);
     }
     store.flush();
-    // Between the timed rounds the watchers empty their queues. The first half is not timed, because each queue allocates its memory then.
+    // Between the timed rounds the watchers empty their queues. The first half is not timed, because each queue
+    // allocates its memory then.
     let (mut rounds, mut told, mut is_done) = (Vec::new(), 0, false);
     while !is_done {
         let (began, before) = (clock.monotonic(), told);

@@ -180,8 +180,8 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Moves the next batch, or the next record outside a batch, from the front of `bytes` to `unit`. Returns false at the end. The log reader has verified the
-/// checksums.
+/// Moves the next batch, or the next record outside a batch, from the front of `bytes` to `unit`. Returns false at the
+/// end. The log reader has verified the checksums.
 pub(crate) fn next_unit<'a>(
     bytes: &mut &'a [u8],
     unit: &mut Vec<Change<'a>>,

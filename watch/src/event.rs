@@ -10,7 +10,8 @@ use std::sync::Arc;
 pub struct Event {
     /// Position after this event. A watch that starts there continues with the next event.
     pub position: Position,
-    /// Time at which the change became durable, in milliseconds since 1970 by the clock of the watched node; 0 for events that are not changes.
+    /// Time at which the change became durable, in milliseconds since 1970 by the clock of the watched node; 0 for
+    /// events that are not changes.
     pub time_ms: u64,
     /// More events of the same atomic batch follow.
     pub more: bool,
@@ -58,7 +59,8 @@ pub enum EventKind {
         /// The evicted value.
         previous: Previous,
     },
-    /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among them.
+    /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among
+    /// them.
     ExpireUnnamed {
         /// Number of these values.
         count: usize,
@@ -133,7 +135,8 @@ impl Event {
         }
     }
 
-    /// True if the event removes `key`. A range delete or a clear removes only the keys of the reporting shard; a key of another shard may have been written since.
+    /// True if the event removes `key`. A range delete or a clear removes only the keys of the reporting shard; a key
+    /// of another shard may have been written since.
     #[must_use]
     pub fn removes(&self, key: &[u8]) -> bool {
         let is_there =

@@ -3,10 +3,12 @@
 //!
 //! Invariants
 //!  - a live watcher of a shard has received every event before [`Live::next`];
-//!  - a watcher that is behind has received every event before its own [`Behind::next`], and receives none from the shared read;
+//!  - a watcher that is behind has received every event before its own [`Behind::next`], and receives none from the
+//!    shared read;
 //!  - a watcher whose full queue refuses a batch is behind from that batch on, so no event is lost or repeated.
 //!
-//! `Routes` finds the watchers of a record by key and by range, so the cost of a record depends on the number of watchers that receive it.
+//! `Routes` finds the watchers of a record by key and by range, so the cost of a record depends on the number of
+//! watchers that receive it.
 
 use crate::change::{Change, What, next_unit};
 use crate::event::{CancelReason, EventKind};
@@ -68,7 +70,8 @@ pub(crate) struct Live<R> {
 }
 
 impl<S: Source> Hub<S> {
-    /// Creates a hub for at most `watchers_max` watchers. The hub calls `ring` from any thread when it has work; `ring` must cause a call of [`Hub::advance`].
+    /// Creates a hub for at most `watchers_max` watchers. The hub calls `ring` from any thread when it has work; `ring`
+    /// must cause a call of [`Hub::advance`].
     pub fn new(source: S, watchers_max: usize, ring: impl Fn() + Send + Sync + 'static) -> Self {
         let shards = source.ident().routing.shard_count;
         let live = || Live { next: 1, place: Place::default(), reader: None };
@@ -101,7 +104,8 @@ impl<S: Source> Hub<S> {
         self.len() == 0
     }
 
-    /// Reads at most one run for each shard and for each watcher that is behind. Returns false if there was nothing to do.
+    /// Reads at most one run for each shard and for each watcher that is behind. Returns false if there was nothing to
+    /// do.
     pub fn advance(&mut self) -> bool {
         self.read_mail();
         if self.is_empty() {
@@ -402,7 +406,8 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Sends a progress event to a watcher that is up to date; returns false if it is not. Periodic progress events are skipped while other events wait.
+    /// Sends a progress event to a watcher that is up to date; returns false if it is not. Periodic progress events are
+    /// skipped while other events wait.
     fn progress(&self, id: u32, is_asked: bool) -> bool {
         let Some(watching) = self.watching(id) else { return true };
         if !watching.behind.is_empty() && !mutants::active("watch_progress_of_those_behind") {

@@ -1,6 +1,7 @@
 //! Interval index: finds the ranges that contain a key, in O(log n + matches).
 //!
-//! It is a treap (Seidel, Aragon 1996) ordered by the start of the ranges. Each node stores the furthest end in its subtree.
+//! It is a treap (Seidel, Aragon 1996) ordered by the start of the ranges. Each node stores the furthest end in its
+//! subtree.
 
 use crate::scope::KeyRange;
 use std::cmp::Ordering;

@@ -1,4 +1,5 @@
-//! Position of a watch: the last record seen of each shard. Its text form is a token that is valid in other processes and for all copies of the store.
+//! Position of a watch: the last record seen of each shard. Its text form is a token that is valid in other processes
+//! and for all copies of the store.
 
 use slotcask_format::StoreId;
 use slotcask_format::checksum::Seed;
@@ -29,7 +30,8 @@ pub struct Place {
 
 /// Position in the changes of a store: all changes before it have been seen, none after it.
 ///
-/// Its text form (`to_string`, `parse`) is an opaque token. The token stays valid for every copy of the store, and after restarts and promotions.
+/// Its text form (`to_string`, `parse`) is an opaque token. The token stays valid for every copy of the store, and
+/// after restarts and promotions.
 #[derive(Clone)]
 pub struct Position {
     store: StoreId,

@@ -41,7 +41,8 @@ impl Watcher {
         Self { receiver: Receiver { queue, position, routing, process, ended: false } }
     }
 
-    /// Requests an event of the kind [`EventKind::Progress`], sent once all changes that are durable now have been reported.
+    /// Requests an event of the kind [`EventKind::Progress`], sent once all changes that are durable now have been
+    /// reported.
     pub fn ask_progress(&self) {
         if self.receiver.process.is_this() {
             self.receiver.queue.mailbox.post(Letter::Progress(self.receiver.queue.id));
@@ -70,12 +71,14 @@ impl DerefMut for Watcher {
 }
 
 impl Receiver {
-    /// Waits for the next event; `None` after the last one. In a store without background threads, another thread must call `Store::poll`.
+    /// Waits for the next event; `None` after the last one. In a store without background threads, another thread must
+    /// call `Store::poll`.
     pub fn recv(&mut self) -> Option<Event> {
         self.take(|queue| queue.wait(None))
     }
 
-    /// Waits for the next event, for `timeout` at most. [`Receiver::has_ended`] distinguishes a timeout from the end of the watch.
+    /// Waits for the next event, for `timeout` at most. [`Receiver::has_ended`] distinguishes a timeout from the end of
+    /// the watch.
     pub fn recv_timeout(&mut self, timeout: Duration) -> Option<Event> {
         self.take(|queue| queue.wait(Some(timeout)))
     }

@@ -86,7 +86,8 @@ impl<R> Watching<R> {
         Ok(items.is_empty() || self.queue.push(items) || mutants::active("watch_drops_when_full"))
     }
 
-    /// Delivers the changes of a unit from sequence `from` on. Returns false, and delivers none, if they do not fit into the queue.
+    /// Delivers the changes of a unit from sequence `from` on. Returns false, and delivers none, if they do not fit
+    /// into the queue.
     pub(crate) fn tell(
         &mut self,
         unit: Unit<'_>,

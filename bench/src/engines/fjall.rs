@@ -1,4 +1,5 @@
-//! fjall 3: one keyspace. Tables of values of any length separate keys and values, so that values from 1 KiB go to blob files.
+//! fjall 3: one keyspace. Tables of values of any length separate keys and values, so that values from 1 KiB go to blob
+//! files.
 
 use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup, Table};
 use fjall::{Database, Guard, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode};

@@ -1,4 +1,5 @@
-//! redb 5: one table. Each put is one commit, with `Durability::None` in buffered rows; each phase of the published benchmark is one transaction.
+//! redb 5: one table. Each put is one commit, with `Durability::None` in buffered rows; each phase of the published
+//! benchmark is one transaction.
 
 use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup};
 use crate::workload::{Key, Value};

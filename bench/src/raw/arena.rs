@@ -1,8 +1,8 @@
 //! The raw arena probe: the memory accesses of a get and nothing else.
 //!
-//! A hash index of 8-byte cells and an arena of page-packed slots, both on huge pages where the kernel gives them. A get
-//! hashes the key, probes cells until the tag matches, compares the key in the slot and copies the value out. There is
-//! no version word, no lock, no shard, no statistics.
+//! A hash index of 8-byte cells and an arena of page-packed slots, both on huge pages where the kernel gives them. A
+//! get hashes the key, probes cells until the tag matches, compares the key in the slot and copies the value out. There
+//! is no version word, no lock, no shard, no statistics.
 
 use crate::engine::Outcome;
 use crate::values::is_value_of;

@@ -61,7 +61,8 @@ impl RawFile {
         Ok(self.file.sync_data()?)
     }
 
-    /// Writes and syncs one block after the other while `goes_on` returns true. Returns the number of blocks and the longest write and sync.
+    /// Writes and syncs one block after the other while `goes_on` returns true. Returns the number of blocks and the
+    /// longest write and sync.
     fn sync_while(&self, mut goes_on: impl FnMut() -> bool) -> Outcome<(u64, Duration)> {
         let mut block = AlignedBuf::zeroed(BLOCK);
         let (mut written, mut longest) = (0_u64, Duration::ZERO);

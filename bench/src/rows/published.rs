@@ -240,8 +240,8 @@ fn large<E: Published>(args: &Args, seed: u64, count: u64, report: &mut Report) 
     if found == Some(true) { Ok(()) } else { Err("a large value is another one".into()) }
 }
 
-/// Scans all rows after an opening with default options and without the page cache: as they were loaded, and again after one
-/// in a hundred was removed and the store was compacted.
+/// Scans all rows after an opening with default options and without the page cache: as they were loaded, and again
+/// after one in a hundred was removed and the store was compacted.
 pub fn cold_scans<E: Published>(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
     let (seed, count, setup) = (args.seed + round, args.keys, Setup { cache: None, ..SETUP });
     let (place, engine) = Place::open::<E>(args, E::NAME, setup)?;

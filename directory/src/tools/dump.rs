@@ -187,8 +187,8 @@ pub fn dump_manifest(
     })
 }
 
-/// Passes the slots that a fixed table had at the last checkpoint to `out`, one per line. Skips slots that were never used. Changes
-/// since the last checkpoint are only in the log.
+/// Passes the slots that a fixed table had at the last checkpoint to `out`, one per line. Skips slots that were never
+/// used. Changes since the last checkpoint are only in the log.
 ///
 /// # Errors
 /// [`Error::TableKind`] for a cask table, and [`Error::Locked`] as [`dump_log`]. Other errors if there is no store or

@@ -14,8 +14,8 @@ use std::time::Duration;
 pub struct LeaderLimits {
     /// Maximum time from the connection to the first request.
     pub greeting: Duration,
-    /// Maximum time between an answer and the follower's next request, in which it applies and syncs the records. A long
-    /// answer, which may still be in transit, adds its maximum transfer time.
+    /// Maximum time between an answer and the follower's next request, in which it applies and syncs the records. A
+    /// long answer, which may still be in transit, adds its maximum transfer time.
     pub patience: Duration,
     /// Maximum pause within a frame. A frame may take an additional second per KiB.
     pub stall: Duration,

@@ -10,10 +10,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 
-/// Values of type `T`, stored as MessagePack with field names: `map::<String, Serde<Session>>`, then `put("a", &session)`.
+/// Values of type `T`, stored as MessagePack with field names: `map::<String, Serde<Session>>`, then
+/// `put("a", &session)`.
 ///
-/// Fields may be reordered. An added field needs `#[serde(default)]`; a removed field is ignored. `Some(None)` and `Some(())` are refused, because
-/// MessagePack writes them as `None`, and so are values with more than 1023 levels of lists, maps and structs inside each other.
+/// Fields may be reordered. An added field needs `#[serde(default)]`; a removed field is ignored. `Some(None)` and
+/// `Some(())` are refused, because MessagePack writes them as `None`, and so are values with more than 1023 levels of
+/// lists, maps and structs inside each other.
 #[derive(Debug)]
 pub struct Serde<T>(PhantomData<fn() -> T>);
 

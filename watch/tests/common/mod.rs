@@ -140,7 +140,8 @@ impl Store {
         last
     }
 
-    /// Simulates a promotion: drops all records that are not durable and `lost` durable records of each shard, then begins a new epoch.
+    /// Simulates a promotion: drops all records that are not durable and `lost` durable records of each shard, then
+    /// begins a new epoch.
     pub fn restart(&self, lost: u64) {
         let mut world = self.0.lock();
         for log in &mut world.logs {

@@ -1,5 +1,6 @@
-//! Random histories with slow watchers, restarts, promotions that lose changes, and discarded history. The test compares the events of each watcher with the
-//! true history. It checks the guarantees that etcd checks of its watches: ordered, unique, atomic, reliable, resumable, bookmarkable, previous value, filter.
+//! Random histories with slow watchers, restarts, promotions that lose changes, and discarded history. The test
+//! compares the events of each watcher with the true history. It checks the guarantees that etcd checks of its watches:
+//! ordered, unique, atomic, reliable, resumable, bookmarkable, previous value, filter.
 //!
 //! `SLOTCASK_WATCH_EVENTS` sets the minimum number of compared events.
 
