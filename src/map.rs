@@ -1,8 +1,8 @@
 //! Opens typed maps.
 //!
 //! The cask table `slotcask.types` has a row for each map: the id of its table and the names of its types. If a table
-//! of the same name is created later, it has another id, so the old row is void. A fixed table with rows but without
-//! such a row is not a map, because its numbers may be little-endian.
+//! of the same name is created later, it has another id, so the old row does not apply to it. A non-empty fixed table
+//! without an entry there is not a map, because its numbers may be little-endian.
 
 mod backend;
 mod byte_table;
@@ -23,20 +23,30 @@ use std::borrow::Borrow;
 
 /// An ordered map whose keys and values are Rust types; see [`Store::map`].
 ///
-/// In the signatures of its methods, `R` is the underlying table:
+/// ```
+/// # let directory = tempfile::tempdir().unwrap();
+/// # let store = slotcask::Store::open(directory.path().join("s"))?;
+/// let stock = store.map::<String, u32>("stock")?;
+/// stock.put("desk", &1)?;
+/// stock.put("lamp", &2)?;
+/// assert_eq!(stock.get("lamp")?, Some(2));
 ///
-/// | signature | type |
-/// | --- | --- |
-/// | `R::Error` | [`Error`] |
-/// | `R::Options` | [`WriteOptions`](crate::WriteOptions) |
-/// | `R::Batch` | [`Batch`](crate::Batch) |
-/// | `R::Expiry` | [`Expiry`](crate::Expiry) |
-/// | `R::Ticket` | [`Ticket`](crate::Ticket) |
-/// | `R::Count` | `u64` |
+/// for pair in stock.range("a".."e") {
+///     assert_eq!(pair?, ("desk".to_owned(), 1));
+/// }
+///
+/// stock.expire_in("desk", std::time::Duration::from_secs(3600))?; // time to live
+/// assert_eq!(stock.remove("lamp")?, Some(2));
+/// # Ok::<(), slotcask::Error>(())
+/// ```
+///
+/// The signatures below use this crate's [`Error`], [`WriteOptions`], [`Batch`](crate::Batch),
+/// [`Expiry`](crate::Expiry) and [`Ticket`](crate::Ticket). `Count` is `u64`. `Item` is the type of the values: `V`
+/// itself, or `T` for `Plain<T>` and `Serde<T>`.
 pub type Map<K, V> = slotcask_typed::Map<K, V, MapTable>;
 
-/// Table with the types of maps. A row has the name of a table as its key, and its id and the names of its types as its
-/// value.
+/// Name of the table that records the types of maps. Key: the name of a map. Value: its table id and the names of its
+/// types.
 pub(crate) const TYPES: &str = "slotcask.types";
 type Types = (u32, String, String);
 
@@ -71,9 +81,9 @@ impl Store {
     /// Opens the ordered map `name` with keys `K` and values `V`, or creates it. The names of both types are recorded,
     /// and compared at later openings.
     ///
-    /// A new map is durable no later than its first durable row. It gets the kind of table that fits its types. If keys and values have a fixed length and take at most 64
-    /// bytes together, like `u64` and tuples of numbers, it is a fixed table, held in memory. Otherwise it is a cask
-    /// table.
+    /// A new map is durable no later than its first durable row. It gets the kind of table that fits its types. If keys
+    /// and values have a fixed length and take at most 64 bytes together, like `u64` and tuples of numbers, it is a
+    /// fixed table, held in memory. Otherwise it is a cask table.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -104,8 +114,8 @@ impl Store {
         }
     }
 
-    /// As [`Store::map`], but a new map is always a cask table with these options. It is ordered in any case. The limits
-    /// of a cache apply to an existing map as well, until the store is closed.
+    /// As [`Store::map`], but a new map is always a cask table with these options. The table is always ordered. Cache
+    /// limits also apply to an existing map, until the store is closed.
     ///
     /// # Errors
     /// As [`Store::map`]; [`Error::SchemaMismatch`] also when `options` pin the map to a shard, and the existing one is
@@ -168,7 +178,7 @@ impl Store {
         if !table.info().ordered {
             return Err(Error::NotOrdered { table: name.to_owned() });
         }
-        // First, so that nothing is recorded for a refused map.
+        // Check this first, so that no types are recorded for a refused map.
         check_placement(&table, self.inner.placement(placement))?;
         self.check_types(&table, K::LEN.zip(V::VALUE_LEN), types())?;
         Ok(Map::new(table))
@@ -220,7 +230,7 @@ impl Store {
                 found,
             })
         };
-        // Fixed tables of other origin may not sort by the order of the typed keys.
+        // A fixed table that was not created as a map may sort its keys differently.
         let unrecorded = || match table {
             MapTable::Fixed(fixed) if !fixed.is_empty() || lens != Some(lens_of(fixed)) => {
                 mismatch("bytes to bytes (a fixed table)".to_owned())
@@ -249,7 +259,8 @@ impl Store {
         }
     }
 
-    /// Refuses a table that a map created. For callers that use its bytes as they are in memory.
+    /// Refuses a table that a map created. For callers that interpret rows by their memory layout, which differs from a
+    /// map's encoding.
     pub(crate) fn check_no_map(&self, table: &MapTable) -> Result<()> {
         match self.types_of(table)? {
             None => Ok(()),

@@ -13,7 +13,11 @@ use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};
 use std::time::Duration;
 
-/// The handle for the reads and writes of a transaction; see [`Store::transact`].
+/// The handle for the reads and writes of a transaction; see [`Store::transact`] for an example.
+///
+/// The signatures below use this crate's [`Error`], [`WriteOptions`] and [`Expiry`]. A table `T` is a
+/// [`Map`](crate::Map), a [`Table`](crate::Table) or a [`CaskTable`](crate::CaskTable); `Key` and `Item` are the types
+/// of its keys and values.
 pub type Transaction = slotcask_typed::Transaction<TransactionBackend>;
 
 /// State of a running transaction: its writes, and its shard once the first key has determined it.
@@ -151,7 +155,7 @@ impl Store {
     }
 
     /// Commits a transaction of [`Store::begin`] with the options given there. Returns false, and writes nothing, if a
-    /// row that it read has changed, or was moved by a merge: evaluate it again in a new transaction.
+    /// row that it read has changed or was moved by a merge. Then repeat the work in a new transaction.
     ///
     /// # Errors
     /// As [`Batch::commit_with`].
@@ -231,8 +235,8 @@ impl slotcask_typed::TransactionBackend for TransactionBackend {
     }
 }
 
-/// The writes of a transaction, without its reads: for callers that exclude other writers themselves, and need no
-/// comparison.
+/// Extracts the writes of a transaction and drops its reads. For callers that exclude other writers themselves, and
+/// need no conflict check.
 impl From<Transaction> for Batch {
     fn from(transaction: Transaction) -> Self {
         transaction.into_parts().0.batch

@@ -7,8 +7,9 @@
 //! | over: its values must be removed | [`Lessor::take`] |
 //! | taken: a caller is removing its values | [`Lessor::forget`], [`Lessor::put_back`] |
 //!
-//! A lease that is over is never revived, and no value can be attached to it. A write that attaches a value *pins* the lease until the value is in the table.
-//! A pinned lease is not taken, so the caller that takes a lease finds all its values.
+//! A lease that is over is never revived, and no value can be attached to it. A write that attaches a value *pins* the
+//! lease until the value is in the table. A pinned lease is not taken, so the caller that takes a lease finds all its
+//! values.
 
 use crate::queues::Queues;
 use slotcask_format::{LeaseId, mutants};
@@ -18,7 +19,7 @@ use std::time::Duration;
 /// A live lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
-    /// Its id.
+    /// Id of the lease.
     pub id: LeaseId,
     /// Time to live granted by each renewal.
     pub ttl: Duration,
@@ -38,7 +39,7 @@ pub enum Cause {
 /// An ended lease whose values must be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ended {
-    /// Its id.
+    /// Id of the lease.
     pub id: LeaseId,
     /// Reason for its end.
     pub cause: Cause,
@@ -57,7 +58,7 @@ struct Entry {
     id: LeaseId,
     ttl: Duration,
     state: State,
-    /// Writes in progress that attach a value to it.
+    /// Number of writes in progress that attach a value to this lease.
     pins: u32,
 }
 
@@ -147,7 +148,8 @@ impl Lessor {
         });
     }
 
-    /// Takes up to `count` ended leases, oldest first. The caller removes their values, then calls [`Lessor::forget`], or [`Lessor::put_back`] after an error.
+    /// Takes up to `count` ended leases, oldest first. The caller removes their values, then calls [`Lessor::forget`],
+    /// or [`Lessor::put_back`] after an error.
     pub fn take(&mut self, count: usize) -> Vec<Ended> {
         let mut taken = Vec::new();
         for _ in 0..self.over.len() {
@@ -157,7 +159,7 @@ impl Lessor {
             match self.take_at(at) {
                 Some(ended) => taken.push(ended),
                 None if self.is_over(at) => self.over.push_back(at),
-                // [`Lessor::take_one`] took it.
+                // [`Lessor::take_one`] has already taken this lease.
                 None => {}
             }
         }
@@ -192,7 +194,7 @@ impl Lessor {
         self.places.contains_key(&id)
     }
 
-    /// A live lease.
+    /// Returns a lease if it is live.
     #[must_use]
     pub fn get(&self, id: LeaseId, now: Duration) -> Option<Lease> {
         self.lease_at(*self.places.get(&id)?, now)
@@ -215,7 +217,7 @@ impl Lessor {
         if is_waiting { Some(Duration::ZERO) } else { self.queues.look_at() }
     }
 
-    /// Index of a live lease. A lease whose time has passed is moved to the ended ones here.
+    /// Returns the index of a live lease. If the lease has expired, marks it as ended instead.
     fn live(&mut self, id: LeaseId, now: Duration) -> Option<u32> {
         let at = *self.places.get(&id)?;
         match self.entries[at as usize].state {

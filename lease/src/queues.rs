@@ -1,8 +1,9 @@
 //! Deadlines in one queue per time to live.
 //!
-//! A granted or renewed lease expires after all others with the same time to live, so it is appended to their queue, and the heads of the queues are the next
-//! to expire. Times to live that differ by less than a 64th share a queue, which bounds the number of queues. A lease may therefore be found expired up to a
-//! 64th late, behind one with a longer time to live, but never early.
+//! A granted or renewed lease expires after all others with the same time to live, so it is appended to their queue,
+//! and the heads of the queues are the next to expire. Times to live that differ by less than a 64th share a queue,
+//! which bounds the number of queues. A lease may therefore be found expired up to a 64th late, behind one with a
+//! longer time to live, but never early.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const PART_BITS: u32 = 6;
 pub(crate) struct Queues {
     links: Vec<Link>,
     queues: Vec<Queue>,
-    /// Lower bound of all deadlines. Renewals do not recompute it, so it may lie before the first deadline.
+    /// No deadline is earlier than this. Renewals do not recompute it, so it may lie before the first deadline.
     quiet_until: Duration,
     count: usize,
 }
@@ -139,7 +140,7 @@ mod tests {
         for at in 0..6 {
             queues.put(at, ms(100), ms(100 + u64::from(at)));
         }
-        // First, last, middle.
+        // Remove the first, the last and a middle entry.
         queues.remove(0);
         queues.remove(5);
         queues.remove(2);

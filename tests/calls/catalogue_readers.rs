@@ -1,5 +1,6 @@
-//! Reads of the catalogue do not wait for a change of the catalogue, which may itself wait for a merge. At every disk call of a change, another thread lists the tables. It sees a new table only when it is
-//! complete, and a dropped table not at all.
+//! Reads of the catalogue do not wait for a change of the catalogue, which may itself wait for a merge. At every disk
+//! call of a change, another thread lists the tables. It sees a new table only when it is complete, and a dropped table
+//! not at all.
 
 use crate::common::{b, store};
 use slotcask::{CaskOptions, Error, Store, TableOptions};
@@ -31,8 +32,8 @@ fn all(names: &[&str]) -> Seen {
     (names.clone(), names)
 }
 
-/// Runs `change` on a store with two tables, once for each of `calls`. At this disk call, another thread runs `look`.
-/// Returns its results.
+/// Runs `change` on a store with two tables, once for each of its disk calls. At that call, another thread runs `look`.
+/// Returns all results of `look`.
 fn at_every_call(change: impl Fn(&Store)) -> Vec<Seen> {
     let mut seen = Vec::new();
     loop {

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 /// An ordered map from keys `K` to values `V`. It is cheap to clone, and all methods may be called from any thread.
 ///
-/// Keys and values are passed by reference. Borrowed forms are accepted: `str` for `String`, `(7, "a")` for `(u64, String)`. Methods that end in `_with` take
-/// options: a time to live, durability, a timeout.
+/// Keys and values are passed by reference. Borrowed forms are accepted: `str` for `String`, `(7, "a")` for
+/// `(u64, String)`. Methods that end in `_with` take options: a time to live, durability, a timeout.
 ///
-/// Every method returns the errors of its table, and an error that names the type if a row was written with another one.
+/// Every method returns the errors of its table, and an error that names the type if a row was written with another
+/// one.
 pub struct Map<K, V, R> {
     table: R,
     types: PhantomData<fn() -> (K, V)>,
@@ -53,37 +54,43 @@ impl<K, V, R> Map<K, V, R> {
     }
 }
 
+// The table's associated types are bound to parameters, so that rustdoc shows `Error` instead of
+// `<R as ReadRows>::Error`.
 #[expect(clippy::missing_errors_doc, reason = "the type says once what all methods fail with")]
-impl<K: Key, V: Value, R: ReadRows + Clone> Map<K, V, R> {
+impl<K: Key, V: Value, R, Error, Count> Map<K, V, R>
+where
+    R: ReadRows<Error = Error, Count = Count> + Clone,
+{
     /// Number of keys, including expired ones that are not reclaimed yet.
-    pub fn len(&self) -> R::Count {
+    pub fn len(&self) -> Count {
         self.table.len()
     }
 
-    fn typed<T>(&self, value: Result<T, Malformed>) -> Result<T, R::Error> {
+    fn typed<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
         value.map_err(|error| self.table.malformed(error))
     }
 
     /// Returns the value of `key`.
     #[inline]
-    pub fn get<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, R::Error> {
+    pub fn get<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, Error> {
         let value = key.lend(|key| self.table.get_with(key, V::of_value))?;
         value.map(|value| self.typed(value)).transpose()
     }
 
     /// Returns the values of `keys`, in the same order.
-    pub fn get_many<Q: AsKey<K>>(&self, keys: &[Q]) -> Result<Vec<Option<V::Item>>, R::Error> {
+    pub fn get_many<Q: AsKey<K>>(&self, keys: &[Q]) -> Result<Vec<Option<V::Item>>, Error> {
         let keys: Vec<Vec<u8>> = keys.iter().map(Q::to_bytes).collect();
         let values = self.table.get_many(&keys)?.into_iter();
         values.map(|value| value.map(|value| self.typed(V::of_value(&value))).transpose()).collect()
     }
 
     /// True if the map contains `key`.
-    pub fn contains<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<bool, R::Error> {
+    pub fn contains<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<bool, Error> {
         Ok(key.lend(|key| self.table.get_with(key, |_| ()))?.is_some())
     }
 
-    /// Iterates over all pairs in key order, as `for pair in &map` does. A loop that writes to the map gets each pair once, as it was when the loop began.
+    /// Iterates over all pairs in key order, as `for pair in &map` does. A loop that writes to the map gets each pair
+    /// once, as it was when the loop began.
     pub fn iter(&self) -> Pairs<K, V, R> {
         Pairs::new(self.table.clone(), None)
     }
@@ -93,25 +100,30 @@ impl<K: Key, V: Value, R: ReadRows + Clone> Map<K, V, R> {
         Pairs::new(self.table.clone(), Some(range.span()))
     }
 
-    /// Iterates in key order over the pairs with a key prefix: the first parts of a tuple, `&(7,)`, or the beginning of a text.
+    /// Iterates in key order over the pairs with a key prefix: the first parts of a tuple, `&(7,)`, or the beginning of
+    /// a text.
     pub fn prefix<P: KeyPrefix<K> + ?Sized>(&self, prefix: &P) -> Pairs<K, V, R> {
         Pairs::new(self.table.clone(), Some(prefix_span(prefix)))
     }
 
     /// Returns the pair with the lowest key.
-    pub fn first(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn first(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.range(..).next().transpose()
     }
 
     /// Returns the pair with the highest key.
-    pub fn last(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn last(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.range(..).descending().next().transpose()
     }
 }
 
 #[expect(clippy::missing_errors_doc, reason = "the type says once what all methods fail with")]
-impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
-    fn storable<T>(&self, value: Result<T, Malformed>) -> Result<T, R::Error> {
+impl<K: Key, V: Value, R, Error, WriteOptions: Default, Batch, Expiry, Ticket> Map<K, V, R>
+where
+    R: Rows<Error = Error, Options = WriteOptions, Batch = Batch, Expiry = Expiry, Ticket = Ticket>
+        + Clone,
+{
+    fn storable<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
         value.map_err(|error| self.table.unstorable(error))
     }
 
@@ -121,19 +133,20 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     #[doc(alias = "insert")]
-    /// Stores `value` under `key` without an expiry time. [`Map::update`] keeps the expiry time of the previous value.
+    /// Stores `value` under `key` without an expiry time. To keep the expiry time of the previous value, use
+    /// [`Map::update`].
     ///
-    /// A key may have 65,535 bytes, and a value 16 MiB.
-    pub fn put<Q, W>(&self, key: &Q, value: &W) -> Result<(), R::Error>
+    /// A key may have up to 65,535 bytes, and a value up to 16 MiB.
+    pub fn put<Q, W>(&self, key: &Q, value: &W) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
     {
-        self.put_with(key, value, &R::Options::default())
+        self.put_with(key, value, &WriteOptions::default())
     }
 
     /// As [`Map::put`], with options.
-    pub fn put_with<Q, W>(&self, key: &Q, value: &W, options: &R::Options) -> Result<(), R::Error>
+    pub fn put_with<Q, W>(&self, key: &Q, value: &W, options: &WriteOptions) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -142,13 +155,14 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.storable(done)?
     }
 
-    /// As [`Map::put`], but returns at once with a ticket that resolves when the value is durable. Async code can await the ticket.
-    pub fn write<Q, W>(&self, key: &Q, value: &W) -> Result<R::Ticket, R::Error>
+    /// As [`Map::put`], but returns at once with a ticket that resolves when the value is durable. Async code can await
+    /// the ticket.
+    pub fn write<Q, W>(&self, key: &Q, value: &W) -> Result<Ticket, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
     {
-        self.write_with(key, value, &R::Options::default())
+        self.write_with(key, value, &WriteOptions::default())
     }
 
     /// As [`Map::write`], with options.
@@ -156,8 +170,8 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         &self,
         key: &Q,
         value: &W,
-        options: &R::Options,
-    ) -> Result<R::Ticket, R::Error>
+        options: &WriteOptions,
+    ) -> Result<Ticket, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -166,17 +180,13 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.storable(done)?
     }
 
-    /// Stores many pairs and waits once for all of them. Each pair is atomic by itself.
-    pub fn put_many<Q: AsKey<K>, W: AsValue<V>>(&self, pairs: &[(Q, W)]) -> Result<(), R::Error> {
-        self.put_many_with(pairs, &R::Options::default())
+    /// Stores many pairs with a single wait for durability. Each pair is atomic by itself.
+    pub fn put_many<Q: AsKey<K>, W: AsValue<V>>(&self, pairs: &[(Q, W)]) -> Result<(), Error> {
+        self.put_many_with(pairs, &WriteOptions::default())
     }
 
     /// As [`Map::put_many`], with options.
-    pub fn put_many_with<Q, W>(
-        &self,
-        pairs: &[(Q, W)],
-        options: &R::Options,
-    ) -> Result<(), R::Error>
+    pub fn put_many_with<Q, W>(&self, pairs: &[(Q, W)], options: &WriteOptions) -> Result<(), Error>
     where
         Q: AsKey<K>,
         W: AsValue<V>,
@@ -186,13 +196,14 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.table.put_many(&self.storable(rows)?, options)
     }
 
-    /// Stores `value` if the map does not contain `key`. Returns true if it was stored, to exactly one of several concurrent callers.
-    pub fn put_if_absent<Q, W>(&self, key: &Q, value: &W) -> Result<bool, R::Error>
+    /// Stores `value` if the map does not contain `key`. Returns whether it was stored. Only one of several concurrent
+    /// callers succeeds.
+    pub fn put_if_absent<Q, W>(&self, key: &Q, value: &W) -> Result<bool, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
     {
-        self.put_if_absent_with(key, value, &R::Options::default())
+        self.put_if_absent_with(key, value, &WriteOptions::default())
     }
 
     /// As [`Map::put_if_absent`], with options.
@@ -200,8 +211,8 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         &self,
         key: &Q,
         value: &W,
-        options: &R::Options,
-    ) -> Result<bool, R::Error>
+        options: &WriteOptions,
+    ) -> Result<bool, Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -211,30 +222,30 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.storable(done)?
     }
 
-    /// Removes `key` and returns its value, to exactly one of several concurrent callers.
+    /// Removes `key` and returns its value. Only one of several concurrent callers gets the value.
     #[doc(alias = "delete")]
-    pub fn remove<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, R::Error> {
-        self.remove_with(key, &R::Options::default())
+    pub fn remove<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, Error> {
+        self.remove_with(key, &WriteOptions::default())
     }
 
     /// As [`Map::remove`], with options.
     pub fn remove_with<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
-        options: &R::Options,
-    ) -> Result<Option<V::Item>, R::Error> {
+        options: &WriteOptions,
+    ) -> Result<Option<V::Item>, Error> {
         key.lend(|key| self.table.take(key, options, |value| self.typed(V::of_value(value))))
     }
 
-    /// Atomically replaces the value of `key` with the result of `f`, and returns that. `None` means an absent key, both as argument and as result. The expiry time
-    /// stays.
+    /// Atomically replaces the value of `key` with the result of `f`, and returns the new value. `None` means an absent
+    /// key, both as argument and as result. The value keeps its expiry time.
     ///
     /// `f` runs under a lock, possibly more than once. It must be short, and calls to the store inside it are refused.
     pub fn update<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
         f: impl FnMut(Option<V::Item>) -> Option<V::Item>,
-    ) -> Result<Option<V::Item>, R::Error> {
+    ) -> Result<Option<V::Item>, Error> {
         self.update_by(key, None, f)
     }
 
@@ -242,20 +253,20 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     pub fn update_with<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
-        options: &R::Options,
+        options: &WriteOptions,
         f: impl FnMut(Option<V::Item>) -> Option<V::Item>,
-    ) -> Result<Option<V::Item>, R::Error> {
+    ) -> Result<Option<V::Item>, Error> {
         self.update_by(key, Some(options), f)
     }
 
-    /// Changes the value of `key` in place and returns the new value: `hits.modify("page", 0, |count| *count += 1)`. An absent key starts with `start`. Otherwise
-    /// as [`Map::update`].
+    /// Changes the value of `key` in place and returns the new value: `hits.modify("page", 0, |count| *count += 1)`. An
+    /// absent key starts with `start`. Otherwise as [`Map::update`].
     pub fn modify<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
         start: V::Item,
         mut f: impl FnMut(&mut V::Item),
-    ) -> Result<V::Item, R::Error>
+    ) -> Result<V::Item, Error>
     where
         V::Item: Clone,
     {
@@ -272,9 +283,9 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     fn update_by<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
-        options: Option<&R::Options>,
+        options: Option<&WriteOptions>,
         mut f: impl FnMut(Option<V::Item>) -> Option<V::Item>,
-    ) -> Result<Option<V::Item>, R::Error> {
+    ) -> Result<Option<V::Item>, Error> {
         let mut new = None;
         let mut change = |old: Option<&[u8]>| {
             new = f(old.map(|old| self.typed(V::of_value(old))).transpose()?);
@@ -285,27 +296,27 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     /// Removes and returns the pair with the lowest key. Concurrent callers get different pairs.
-    pub fn pop_first(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn pop_first(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.pop(false)
     }
 
     /// Removes and returns the pair with the highest key. Concurrent callers get different pairs.
-    pub fn pop_last(&self) -> Result<Option<(K, V::Item)>, R::Error> {
+    pub fn pop_last(&self) -> Result<Option<(K, V::Item)>, Error> {
         self.pop(true)
     }
 
-    fn pop(&self, last: bool) -> Result<Option<(K, V::Item)>, R::Error> {
+    fn pop(&self, last: bool) -> Result<Option<(K, V::Item)>, Error> {
         let pair = |key: &[u8], value: &[u8]| Ok((K::of_bytes(key)?, V::of_value(value)?));
         self.table.pop(last, |key, value| self.typed(pair(key, value)))
     }
 
     /// Removes all keys in `range` and returns their number. The removal is atomic per shard.
-    pub fn delete_range(&self, range: impl KeyRange<K>) -> Result<u64, R::Error> {
+    pub fn delete_range(&self, range: impl KeyRange<K>) -> Result<u64, Error> {
         self.table.delete_range(range.span())
     }
 
     /// Adds a put to a batch.
-    pub fn put_in<Q, W>(&self, batch: &mut R::Batch, key: &Q, value: &W) -> Result<(), R::Error>
+    pub fn put_in<Q, W>(&self, batch: &mut Batch, key: &Q, value: &W) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -313,14 +324,15 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
         self.stage(batch, key, value, None)
     }
 
-    /// Adds a put with options of its own to a batch: a time to live, an expiry time, a lease, or the expiry time of the previous value.
+    /// Adds a put with options of its own to a batch: a time to live, an expiry time, a lease, or the expiry time of
+    /// the previous value.
     pub fn put_in_with<Q, W>(
         &self,
-        batch: &mut R::Batch,
+        batch: &mut Batch,
         key: &Q,
         value: &W,
-        options: &R::Options,
-    ) -> Result<(), R::Error>
+        options: &WriteOptions,
+    ) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -330,11 +342,11 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
 
     fn stage<Q, W>(
         &self,
-        batch: &mut R::Batch,
+        batch: &mut Batch,
         key: &Q,
         value: &W,
-        options: Option<&R::Options>,
-    ) -> Result<(), R::Error>
+        options: Option<&WriteOptions>,
+    ) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
         W: AsValue<V> + ?Sized,
@@ -345,30 +357,26 @@ impl<K: Key, V: Value, R: Rows + Clone> Map<K, V, R> {
     }
 
     /// Adds a delete to a batch.
-    pub fn delete_in<Q: AsKey<K> + ?Sized>(
-        &self,
-        batch: &mut R::Batch,
-        key: &Q,
-    ) -> Result<(), R::Error> {
+    pub fn delete_in<Q: AsKey<K> + ?Sized>(&self, batch: &mut Batch, key: &Q) -> Result<(), Error> {
         key.lend(|key| self.table.stage(batch, key, None, None))
     }
 
     /// Returns the expiry time of `key`; `None` if the map does not contain it.
-    pub fn expiry<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<R::Expiry>, R::Error> {
+    pub fn expiry<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expiry(key))
     }
 
-    /// Expires the value of `key` after `ttl`. Returns the previous expiry time.
+    /// Sets the time to live of `key` to `ttl`. Returns the previous expiry, or `None` if the key is absent.
     pub fn expire_in<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
         ttl: Duration,
-    ) -> Result<Option<R::Expiry>, R::Error> {
+    ) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expire(key, Some(ttl)))
     }
 
     /// Removes the expiry time of `key`. Returns the previous one.
-    pub fn persist<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<R::Expiry>, R::Error> {
+    pub fn persist<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expire(key, None))
     }
 }

@@ -1,7 +1,8 @@
 //! Reads and writes of a transaction's closure.
 //!
-//! The transaction collects writes, and for each read a token that later shows whether the read is still valid. After each read all earlier reads are validated,
-//! so the closure never acts on an inconsistent state. The [`TransactionBackend`] validates reads and commits writes.
+//! The transaction collects writes, and for each read a token that later shows whether the read is still valid. After
+//! each read all earlier reads are validated, so the closure never acts on an inconsistent state. The
+//! [`TransactionBackend`] validates reads and commits writes.
 
 use crate::bounds::{KeyPrefix, KeyRange, Span, prefix_span};
 use crate::key::{AsKey, Key, Malformed};
@@ -43,7 +44,7 @@ pub trait TransactionBackend {
 /// A table of bytes on a [`TransactionBackend`].
 #[allow(clippy::type_complexity)]
 pub trait BackendTable<G: TransactionBackend> {
-    /// Converts the error for a row that does not have the requested types.
+    /// Converts a decoding error into the backend's error type.
     fn malformed(&self, error: Malformed) -> G::Error;
 
     /// Returns the transaction's own write to a key: `Some(None)` for a delete.
@@ -52,8 +53,8 @@ pub trait BackendTable<G: TransactionBackend> {
     /// Returns the transaction's own writes to the table.
     fn writes(&self, backend: &G) -> Writes;
 
-    /// The own writes that the first `limit` rows of a range need: those in `span`, in the given direction, at least up to
-    /// put number `limit`.
+    /// Returns the transaction's own writes in `span`, which the first `limit` rows of the range need. May stop after
+    /// `limit` puts in the given direction.
     fn writes_in(&self, backend: &mut G, span: &Span, _descending: bool, _limit: usize) -> Writes {
         let mut writes = self.writes(backend);
         writes.retain(|key, _| span.contains(key));
@@ -66,7 +67,8 @@ pub trait BackendTable<G: TransactionBackend> {
     /// Errors of the table.
     fn look(&self, backend: &mut G, key: &[u8]) -> Result<(Option<Vec<u8>>, G::Read), G::Error>;
 
-    /// Returns the expiry time of a key, including that of the transaction's own writes; `None` for an absent key. There is a token if the table was read.
+    /// Returns the expiry time of a key, including that of the transaction's own writes; `None` for an absent key. Also
+    /// returns a read token if it read the table.
     ///
     /// # Errors
     /// Errors of the table.
@@ -76,7 +78,7 @@ pub trait BackendTable<G: TransactionBackend> {
         key: &[u8],
     ) -> Result<(Option<G::Expiry>, Option<G::Read>), G::Error>;
 
-    /// Calls `f` with the keys of a range, in order, until `f` stops.
+    /// Calls `f` with the keys of a range, in order, until `f` returns false.
     ///
     /// # Errors
     /// Errors of the table and of `f`.
@@ -131,8 +133,8 @@ type Item<G, T> = <<T as TransactTable<G>>::Value as Value>::Item;
 type Pair<G, T> = (<T as TransactTable<G>>::Key, Item<G, T>);
 type Pairs<G, T> = Vec<Pair<G, T>>;
 
-/// A transaction: reads and writes that take effect together. Besides the errors of its table, every method may return an error that reports a conflict. The
-/// closure must return it, and then runs again.
+/// A transaction: reads and writes that take effect together. Besides the errors of its table, every method may return
+/// an error that reports a conflict. The closure must pass that error on; the store then runs the closure again.
 pub struct Transaction<G: TransactionBackend> {
     state: RefCell<State<G>>,
 }
@@ -155,8 +157,13 @@ fn typed<G: TransactionBackend, T>(
     result.map_err(|error| table.malformed(error))
 }
 
+// The backend's associated types are bound to parameters, so that rustdoc shows `Error` instead of
+// `<G as TransactionBackend>::Error`.
 #[expect(clippy::missing_errors_doc, reason = "the type says once what all methods fail with")]
-impl<G: TransactionBackend> Transaction<G> {
+impl<G, Error, WriteOptions, Expiry> Transaction<G>
+where
+    G: TransactionBackend<Error = Error, Options = WriteOptions, Expiry = Expiry>,
+{
     /// Creates an empty transaction.
     pub const fn new(backend: G) -> Self {
         Self { state: RefCell::new(State { backend, reads: Vec::new() }) }
@@ -169,7 +176,7 @@ impl<G: TransactionBackend> Transaction<G> {
     }
 
     /// Returns the value of `key`, including the transaction's own writes.
-    pub fn get<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Item<G, T>>, G::Error>
+    pub fn get<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Item<G, T>>, Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -182,7 +189,7 @@ impl<G: TransactionBackend> Transaction<G> {
     }
 
     /// Stores `value` under `key`.
-    pub fn put<T, Q, W>(&self, table: &T, key: &Q, value: &W) -> Result<(), G::Error>
+    pub fn put<T, Q, W>(&self, table: &T, key: &Q, value: &W) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -191,15 +198,15 @@ impl<G: TransactionBackend> Transaction<G> {
         self.stage(table, key, value, None)
     }
 
-    /// As [`Transaction::put`], with options for this value: a time to live, an expiry time, a lease, or the expiry time of the previous value. They replace those
-    /// of the transaction.
+    /// As [`Transaction::put`], with options for this value: a time to live, an expiry time, a lease, or the expiry
+    /// time of the previous value. They replace those of the transaction.
     pub fn put_with<T, Q, W>(
         &self,
         table: &T,
         key: &Q,
         value: &W,
-        options: &G::Options,
-    ) -> Result<(), G::Error>
+        options: &WriteOptions,
+    ) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -213,8 +220,8 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         key: &Q,
         value: &W,
-        options: Option<&G::Options>,
-    ) -> Result<(), G::Error>
+        options: Option<&WriteOptions>,
+    ) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -227,7 +234,7 @@ impl<G: TransactionBackend> Transaction<G> {
     }
 
     /// Removes `key`; no-op if it is absent.
-    pub fn delete<T, Q>(&self, table: &T, key: &Q) -> Result<(), G::Error>
+    pub fn delete<T, Q>(&self, table: &T, key: &Q) -> Result<(), Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -236,8 +243,9 @@ impl<G: TransactionBackend> Transaction<G> {
         key.lend(|key| table.rows().stage(backend, key, None, None))
     }
 
-    /// Returns the expiry time of `key`, including that of the transaction's own writes; `None` if the table does not contain it.
-    pub fn expiry<T, Q>(&self, table: &T, key: &Q) -> Result<Option<G::Expiry>, G::Error>
+    /// Returns the expiry time of `key`, including that of the transaction's own writes; `None` if the table does not
+    /// contain it.
+    pub fn expiry<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Expiry>, Error>
     where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
@@ -249,14 +257,14 @@ impl<G: TransactionBackend> Transaction<G> {
         Ok(expiry)
     }
 
-    /// Returns the first `limit` pairs with keys in `range`, including the transaction's own writes. A key that another writer adds to the range read is a
-    /// conflict. The table must be ordered and lie on one shard.
+    /// Returns the first `limit` pairs with keys in `range`, including the transaction's own writes. If another writer
+    /// adds a key to the part that was read, the transaction conflicts. The table must be ordered and lie on one shard.
     pub fn range<T: TransactTable<G>>(
         &self,
         table: &T,
         range: impl KeyRange<T::Key>,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &range.span(), limit, false)
     }
 
@@ -266,17 +274,18 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         range: impl KeyRange<T::Key>,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &range.span(), limit, true)
     }
 
-    /// As [`Transaction::range`], of the keys with a prefix: the first parts of a tuple, `&(7,)`, or the beginning of a text.
+    /// As [`Transaction::range`], for the keys with a prefix: the first parts of a tuple, `&(7,)`, or the beginning of
+    /// a text.
     pub fn prefix<T: TransactTable<G>, P: KeyPrefix<T::Key> + ?Sized>(
         &self,
         table: &T,
         prefix: &P,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &prefix_span(prefix), limit, false)
     }
 
@@ -286,7 +295,7 @@ impl<G: TransactionBackend> Transaction<G> {
         table: &T,
         prefix: &P,
         limit: usize,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         self.pairs(table, &prefix_span(prefix), limit, true)
     }
 
@@ -296,30 +305,23 @@ impl<G: TransactionBackend> Transaction<G> {
         span: &Span,
         limit: usize,
         descending: bool,
-    ) -> Result<Pairs<G, T>, G::Error> {
+    ) -> Result<Pairs<G, T>, Error> {
         let rows = self.state.borrow_mut().range(table.rows(), span, limit, descending)?;
         let pair = |(key, value): Row| Ok((T::Key::of_bytes(&key)?, T::Value::of_value(&value)?));
         rows.into_iter().map(|row| typed::<G, _>(table.rows(), pair(row))).collect()
     }
 
     /// Removes and returns the pair with the lowest key.
-    pub fn pop_first<T: TransactTable<G>>(
-        &self,
-        table: &T,
-    ) -> Result<Option<Pair<G, T>>, G::Error> {
+    pub fn pop_first<T: TransactTable<G>>(&self, table: &T) -> Result<Option<Pair<G, T>>, Error> {
         self.pop(table, false)
     }
 
     /// Removes and returns the pair with the highest key.
-    pub fn pop_last<T: TransactTable<G>>(&self, table: &T) -> Result<Option<Pair<G, T>>, G::Error> {
+    pub fn pop_last<T: TransactTable<G>>(&self, table: &T) -> Result<Option<Pair<G, T>>, Error> {
         self.pop(table, true)
     }
 
-    fn pop<T: TransactTable<G>>(
-        &self,
-        table: &T,
-        last: bool,
-    ) -> Result<Option<Pair<G, T>>, G::Error> {
+    fn pop<T: TransactTable<G>>(&self, table: &T, last: bool) -> Result<Option<Pair<G, T>>, Error> {
         let end = self.pairs(table, &(Bound::Unbounded, Bound::Unbounded), 1, last)?.pop();
         end.map(|(key, value)| self.delete(table, &key).map(|()| (key, value))).transpose()
     }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 pub struct Event {
     /// Position after this event. A watch that starts there continues with the next event.
     pub position: Position,
-    /// Time at which the change became durable, in milliseconds since 1970 by the clock of the watched node; 0 for events that are not changes.
+    /// Time at which the change became durable, in milliseconds since 1970 by the clock of the watched node; 0 for
+    /// events that are not changes.
     pub time_ms: u64,
     /// More events of the same atomic batch follow.
     pub more: bool,
@@ -28,9 +29,9 @@ pub enum EventKind {
     Created,
     /// A key has a new value.
     Put {
-        /// Key.
+        /// The key that was written.
         key: Arc<[u8]>,
-        /// Value.
+        /// The new value.
         value: Arc<[u8]>,
         /// Expiry time, in milliseconds since 1970.
         deadline_ms: Option<u64>,
@@ -39,26 +40,27 @@ pub enum EventKind {
     },
     /// A key was deleted.
     Delete {
-        /// Key.
+        /// The deleted key.
         key: Arc<[u8]>,
         /// The previous value.
         previous: Previous,
     },
     /// The value of a key expired and was removed.
     Expire {
-        /// Key.
+        /// The expired key.
         key: Arc<[u8]>,
         /// The value that expired.
         previous: Previous,
     },
-    /// A row left a table that serves as a cache, to make room for others.
+    /// A row was evicted from a table that serves as a cache.
     Evict {
-        /// Key.
+        /// The evicted key.
         key: Arc<[u8]>,
-        /// The value that it had.
+        /// The evicted value.
         previous: Previous,
     },
-    /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among them.
+    /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among
+    /// them.
     ExpireUnnamed {
         /// Number of these values.
         count: usize,
@@ -79,7 +81,7 @@ pub enum EventKind {
     },
     /// The watch has ended.
     Canceled {
-        /// Reason.
+        /// Why the watch has ended.
         reason: CancelReason,
     },
 }
@@ -91,17 +93,18 @@ pub enum CancelReason {
     /// The table was dropped.
     #[error("the table was dropped")]
     TableDropped,
-    /// The store was closed. After it is opened again, here or on another copy, a watch from the last position continues.
+    /// The store was closed. A new watch can continue from the last position, on the reopened store or on another copy
+    /// of it.
     #[error("the store was closed; watch from the last position when it is open again")]
     StoreClosed,
     /// The history of the store no longer contains the position of the watch.
-    #[error("the store lost changes that this watch has seen; read the state anew")]
+    #[error("the store lost changes that this watch has seen; read the state again")]
     Diverged,
     /// The log could not be read.
     #[error("the log could not be read: {0}")]
     Failed(Arc<str>),
     /// This process is a forked child; the store belongs to its parent.
-    #[error("this process was forked while the store was open, which belongs to its parent")]
+    #[error("this process was forked while the store was open; the store belongs to its parent")]
     Forked,
 }
 
@@ -132,7 +135,8 @@ impl Event {
         }
     }
 
-    /// True if the event removes `key`. A range delete or a clear removes only the keys of the reporting shard; a key of another shard may have been written since.
+    /// True if the event removes `key`. A range delete or a clear removes only the keys of the reporting shard; a key
+    /// of another shard may have been written since.
     #[must_use]
     pub fn removes(&self, key: &[u8]) -> bool {
         let is_there =

@@ -1,11 +1,14 @@
-//! The hub reads each shard once for all live watchers, and separately for each watcher that is behind.
+//! The hub reads each shard's log once for all watchers that are up to date (the shared read of the live watchers), and
+//! separately for each watcher that is behind.
 //!
 //! Invariants
 //!  - a live watcher of a shard has received every event before [`Live::next`];
-//!  - a watcher that is behind has received every event before its own [`Behind::next`], and receives none from the shared read;
+//!  - a watcher that is behind has received every event before its own [`Behind::next`], and receives none from the
+//!    shared read;
 //!  - a watcher whose full queue refuses a batch is behind from that batch on, so no event is lost or repeated.
 //!
-//! `Routes` finds the watchers of a record by key and by range, so the cost of a record depends on the number of watchers that receive it.
+//! `Routes` finds the watchers of a record by key and by range, so the cost of a record depends on the number of
+//! watchers that receive it.
 
 use crate::change::{Change, What, next_unit};
 use crate::event::{CancelReason, EventKind};
@@ -22,8 +25,8 @@ use std::time::Duration;
 
 /// Bytes of records per read; a larger batch is read whole.
 pub(crate) const RUN_SIZE: usize = 256 << 10;
-/// Number of records whose watchers are found before the first of them gets its event. Meanwhile the memory of all these watchers is
-/// fetched together.
+/// Number of records that are matched to their watchers before any is delivered, so that the memory of these watchers
+/// can be prefetched together.
 const GROUP: usize = 16;
 
 /// Delivers changes to watchers. It has no thread: [`Hub::advance`] does the work.
@@ -67,7 +70,8 @@ pub(crate) struct Live<R> {
 }
 
 impl<S: Source> Hub<S> {
-    /// Creates a hub for at most `watchers_max` watchers. The hub calls `ring` from any thread when it has work; `ring` must cause a call of [`Hub::advance`].
+    /// Creates a hub for at most `watchers_max` watchers. The hub calls `ring` from any thread when it has work; `ring`
+    /// must cause a call of [`Hub::advance`].
     pub fn new(source: S, watchers_max: usize, ring: impl Fn() + Send + Sync + 'static) -> Self {
         let shards = source.ident().routing.shard_count;
         let live = || Live { next: 1, place: Place::default(), reader: None };
@@ -100,11 +104,12 @@ impl<S: Source> Hub<S> {
         self.len() == 0
     }
 
-    /// Reads at most one run for each shard and for each watcher that is behind. Returns false if there was nothing to do.
+    /// Reads at most one run for each shard and for each watcher that is behind. Returns false if there was nothing to
+    /// do.
     pub fn advance(&mut self) -> bool {
         self.read_mail();
         if self.is_empty() {
-            // Without readers the log keeps no flushes in memory.
+            // Drop the readers, so that the log need not keep flushes in memory for them.
             self.live.iter_mut().for_each(|live| live.reader = None);
             return false;
         }
@@ -177,7 +182,7 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Removes a watcher. Its number is reused only after its receiver was dropped.
+    /// Removes a watcher. Its id is reused only after its receiver was dropped.
     fn remove(&mut self, id: u32) {
         let Some(watching) = self.watchers[id as usize].take() else { return };
         self.ready.remove(&id);
@@ -201,7 +206,7 @@ impl<S: Source> Hub<S> {
         for (shard, live) in self.live.iter_mut().enumerate() {
             let sequence = self.source.durable(shard as u8);
             let place = Place { epoch: self.source.epoch(None), sequence };
-            // With this reader the log keeps its newest flushes in memory.
+            // While this reader exists, the log keeps its newest flushes in memory.
             let reader = self.source.reader(shard as u8, sequence + 1).ok();
             *live = Live { next: sequence + 1, place, reader };
         }
@@ -282,7 +287,7 @@ impl<S: Source> Hub<S> {
         self.tell_group(&mut group, &mut found, head)
     }
 
-    /// Delivers single records to the watchers that were `found` for them: pairs of a position in `group` and a number.
+    /// Delivers single records to their watchers. `found` has pairs of an index into `group` and a watcher id.
     fn tell_group(
         &mut self,
         group: &mut Vec<Change<'_>>,
@@ -321,7 +326,8 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Delivers a unit to a watcher, unless it is behind. `is_found` is set for a single record whose key the watcher watches.
+    /// Delivers a batch or single record to a watcher, unless the watcher is behind. `is_found` means that the index
+    /// has already matched the record's key to this watcher.
     fn tell_live(&mut self, id: u32, unit: Unit<'_>, is_found: bool) -> Result<(), Reason> {
         let Some(watching) = &mut self.watchers[id as usize] else { return Ok(()) };
         if !watching.is_live(unit.shard) {
@@ -353,7 +359,8 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Turns all live watchers into ones that are behind, after the log discarded records that the hub had not read.
+    /// Marks all live watchers of a shard as behind. Called when the log has discarded records that the hub had not
+    /// read.
     fn fall_behind(&mut self, shard: u8) -> bool {
         let live = &mut self.live[usize::from(shard)];
         let (next, place) = (live.next, live.place);
@@ -399,7 +406,8 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Sends a progress event to a watcher that is up to date; returns false if it is not. Periodic progress events are skipped while other events wait.
+    /// Sends a progress event to a watcher that is up to date; returns false if it is not. Periodic progress events are
+    /// skipped while other events wait.
     fn progress(&self, id: u32, is_asked: bool) -> bool {
         let Some(watching) = self.watching(id) else { return true };
         if !watching.behind.is_empty() && !mutants::active("watch_progress_of_those_behind") {

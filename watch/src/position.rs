@@ -1,4 +1,5 @@
-//! Position of a watch: the last record seen of each shard. Its text form is a token that is valid in other processes and for all copies of the store.
+//! Position of a watch: the last record seen of each shard. Its text form is a token that is valid in other processes
+//! and for all copies of the store.
 
 use slotcask_format::StoreId;
 use slotcask_format::checksum::Seed;
@@ -12,13 +13,13 @@ const VERSION: u8 = 1;
 /// Identifies an epoch by its number and the first half of its random id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct EpochMark {
-    /// Number; 0 before the first epoch.
+    /// Number of the epoch; 0 before the first one.
     pub number: u32,
     /// First half of its id.
     pub id: [u8; 8],
 }
 
-/// Position in the log of one shard: after a record.
+/// Position in the log of one shard, just after a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Place {
     /// Epoch whose history contains the record.
@@ -29,12 +30,14 @@ pub struct Place {
 
 /// Position in the changes of a store: all changes before it have been seen, none after it.
 ///
-/// Its text form (`to_string`, `parse`) is an opaque token. The token stays valid for every copy of the store, and after restarts and promotions.
+/// Its text form (`to_string`, `parse`) is an opaque token. The token stays valid for every copy of the store, and
+/// after restarts and promotions.
 #[derive(Clone)]
 pub struct Position {
     store: StoreId,
     places: Arc<[Place]>,
-    /// Newer place of one shard. Successive events mostly come from the same shard, so `places` is rarely copied.
+    /// Overrides the entry of one shard in `places`. Successive events mostly come from the same shard, so `places` is
+    /// rarely copied.
     moved: Option<(u8, Place)>,
 }
 

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// A watch, which ends when it is dropped. It does not keep the store open.
 ///
-/// The methods of [`Receiver`] take events; `for event in watcher` waits for each. Untaken events need bounded memory: beyond the limit they are read again
-/// from the log.
+/// The methods of [`Receiver`] take events; `for event in watcher` waits for each. Pending events use bounded memory:
+/// when the queue is full, further events are read from the log later.
 #[derive(Debug)]
 pub struct Watcher {
     receiver: Receiver,
@@ -41,7 +41,8 @@ impl Watcher {
         Self { receiver: Receiver { queue, position, routing, process, ended: false } }
     }
 
-    /// Requests an event of the kind [`EventKind::Progress`], sent once all changes that are durable now have been reported.
+    /// Requests an event of the kind [`EventKind::Progress`], sent once all changes that are durable now have been
+    /// reported.
     pub fn ask_progress(&self) {
         if self.receiver.process.is_this() {
             self.receiver.queue.mailbox.post(Letter::Progress(self.receiver.queue.id));
@@ -70,12 +71,14 @@ impl DerefMut for Watcher {
 }
 
 impl Receiver {
-    /// Waits for the next event; `None` after the last one. In a store without background threads, another thread must call `Store::poll`.
+    /// Waits for the next event; `None` after the last one. In a store without background threads, another thread must
+    /// call `Store::poll`.
     pub fn recv(&mut self) -> Option<Event> {
         self.take(|queue| queue.wait(None))
     }
 
-    /// Waits for the next event, for `timeout` at most. [`Receiver::has_ended`] distinguishes a timeout from the end of the watch.
+    /// Waits for the next event, for `timeout` at most. [`Receiver::has_ended`] distinguishes a timeout from the end of
+    /// the watch.
     pub fn recv_timeout(&mut self, timeout: Duration) -> Option<Event> {
         self.take(|queue| queue.wait(Some(timeout)))
     }
@@ -114,7 +117,7 @@ impl Receiver {
             return None;
         }
         if !self.process.is_this() {
-            // At the fork a thread of the parent may have held the lock of the queue.
+            // Do not touch the queue: a thread of the parent may have held its lock during the fork.
             self.ended = true;
             return Some(
                 self.event(Reached::Same, EventKind::Canceled { reason: CancelReason::Forked }),
@@ -127,7 +130,7 @@ impl Receiver {
                 None
             }
             Taken::Item(item) => {
-                // The last watcher takes the content, the others share keys and values.
+                // The last watcher takes over the event. The others clone it, which shares keys and values.
                 let (more, told) = (item.more, Arc::unwrap_or_clone(item.told));
                 let event = self.event(told.at, told.kind);
                 self.ended = event.is_last();

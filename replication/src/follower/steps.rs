@@ -6,8 +6,8 @@ use crate::decision::follow_each_other;
 use crate::position::beyond;
 use slotcask_format::mutants;
 
-/// Maximum time that the leader waits for new records after a finished image. Then the follower checks again whether
-/// the image may replace the shard.
+/// Maximum time that the leader waits for new records while the follower has a finished image. The follower then checks
+/// again whether the image may replace the shard.
 const IMAGE_WAIT: Duration = Duration::from_millis(250);
 
 impl FollowerSession {
@@ -58,7 +58,7 @@ impl FollowerSession {
 
     pub(super) fn informed(&mut self, info: Box<ShardInfo>) -> Step {
         if info.protocol == 0 || info.protocol > PROTOCOL_VERSION || info.verdict == Verdict::GoOn {
-            return Err(SessionEnd::Protocol("the leader's first answer is none".to_owned()));
+            return Err(SessionEnd::Protocol("the leader's first answer is invalid".to_owned()));
         }
         self.resumes = (info.protocol >= 2).then_some(info.identity.node);
         self.leaders = vec![info.identity.node];
@@ -82,15 +82,15 @@ impl FollowerSession {
         self.expect(Expects::Joined, FollowerEffect::Join(info))
     }
 
-    /// Adds epochs that the leader announces. Their content is the leader's decision; this only checks that they belong
-    /// to the same store.
+    /// Adds epochs that the leader announces. The follower trusts their content, and only checks that they belong to
+    /// the same store.
     pub(super) fn learn(&mut self, info: &ShardInfo) -> Result<(), SessionEnd> {
         self.check(info)?;
         self.report = Some(LeaderReport { time_ms: Some(info.time_ms), ..LeaderReport::default() });
         self.own = self.own.or(Some(info.identity));
         let newest = self.epochs.back().map_or(self.epoch, |epoch| epoch.number);
         if info.epochs.first().is_some_and(|epoch| epoch.number <= newest) {
-            let text = format!("the leader told of epochs up to {newest} again");
+            let text = format!("the leader announced epochs up to {newest} again");
             return Err(SessionEnd::Protocol(text));
         }
         self.epochs.extend(info.epochs.iter().cloned().map(Arc::new));
@@ -100,7 +100,10 @@ impl FollowerSession {
 
     fn check(&self, info: &ShardInfo) -> Result<(), SessionEnd> {
         if info.shard != self.shard {
-            let text = format!("asked for shard {}, was answered about {}", self.shard, info.shard);
+            let text = format!(
+                "requested shard {}, but the leader answered for shard {}",
+                self.shard, info.shard
+            );
             return Err(SessionEnd::Protocol(text));
         }
         let Some(own) = self.own else { return Ok(()) };
@@ -166,16 +169,18 @@ impl FollowerSession {
                 self.pieces = split(self.seed, run, self.held.applied).map_err(invalid)?;
                 self.proceed()
             }
-            _ => Err(SessionEnd::Protocol("an image and the log do not mix".to_owned())),
+            _ => Err(SessionEnd::Protocol(
+                "the leader mixed parts of an image with log records".to_owned(),
+            )),
         }
     }
 
-    /// The state of the leader in an answer from its log.
+    /// Extracts the leader's state from an answer that is not part of an image.
     fn report(&self, batch: &SlotBatch) -> LeaderReport {
         // A heartbeat has a time if the follower has all records. The leader sends it after the whole wait.
         let is_idle = batch.records.is_empty() && batch.time_ms > 0;
         let (time_ms, age_ms) = match batch.upstream {
-            // The copy in between was complete at `time_ms`.
+            // The intermediate follower had all records up to `time_ms`.
             Some(upstream) => {
                 let age_ms = upstream.time_ms.saturating_sub(batch.time_ms);
                 (Some(upstream.time_ms), Some(age_ms).filter(|_| batch.time_ms > 0))
@@ -246,14 +251,14 @@ impl FollowerSession {
         let Some(piece) = self.pieces.front() else { return Ok(None) };
         if piece.run.epoch != self.epoch {
             let (found, known) = (piece.run.epoch, self.epoch);
-            let text = format!("records of epoch {found} came where epoch {known} goes on");
+            let text = format!("received records of epoch {found}, but expected epoch {known}");
             return Err(SessionEnd::Protocol(text));
         }
         Ok((piece.catalogue > self.passed).then_some(Barrier::Catalogue(piece.catalogue)))
     }
 
-    /// The shard's progress at `barrier`. An image can be beyond several epochs and changes at once. It reports them
-    /// all at the first barrier, so that no other shard waits for it there.
+    /// The shard's progress at `barrier`. An image may have passed several epochs and catalogue changes at once. The
+    /// shard reports them all at the first barrier, so that no other shard waits for it at the later ones.
     fn reached(&self, at: Held, barrier: &Barrier) -> Reached {
         let catalogue = match barrier {
             Barrier::Epoch(_) => at.catalogue,
@@ -272,7 +277,8 @@ impl FollowerSession {
     pub(super) fn ask(&mut self) -> Step {
         let (held, wait) = match self.image {
             Image::None => (self.held, self.limits.heartbeat),
-            // The image is not durable in place of the shard yet. The other shards may soon be ready.
+            // Report nothing as durable, because the image has not replaced the shard yet. Wait only briefly: the other
+            // shards may soon be ready.
             Image::Finished(held) => (Held { durable: 0, ..held }, IMAGE_WAIT),
             // A shard that will be replaced by an image does not count as a replica.
             _ => (Held::default(), self.limits.heartbeat),
