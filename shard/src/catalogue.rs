@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// All tables of the store, including those without keys on this shard.
 #[derive(Debug, Clone, Default)]
 pub struct Catalogue {
-    /// By id. Ids are never reused.
+    /// Tables by id. Ids are never reused.
     pub tables: BTreeMap<u32, CatalogueEntry>,
     /// The newest applied change.
     pub ddl: Option<Ddl>,
@@ -24,19 +24,21 @@ pub struct Catalogue {
 pub struct CatalogueEntry {
     /// The schema of the table.
     pub schema: TableSchema,
-    /// Sequence of the last clear, which removed all earlier records; 0 if there was none.
+    /// Sequence of the table's last clear, or 0 if it was never cleared. All earlier records of the
+    /// table are void.
     pub clear_sequence: u64,
-    /// Result of the last checkpoint of its slots.
+    /// Result of the table's last checkpoint.
     pub checkpoint: TableCheckpoint,
     /// The slots of a small table as of the last checkpoint.
     pub slots: Option<Arc<[u8]>>,
 }
 
-/// The tables with keys on a shard. They are changed together with the catalogue.
+/// The tables that have keys on a shard. [`Catalogue::apply`] updates them along with the
+/// catalogue.
 pub(crate) trait Tables {
     /// Adds an empty table.
     fn create(&mut self, table: u32, schema: &TableSchema) -> Result<()>;
-    /// Removes all keys of a table, up to the records with this sequence.
+    /// Clears a table. `sequence` is the sequence of the clear record.
     fn clear(&mut self, table: u32, sequence: u64);
     /// Removes a table.
     fn drop(&mut self, table: u32);
@@ -84,13 +86,15 @@ impl Catalogue {
                 tables.clear(ddl.table, sequence);
             }
         }
-        // A new copy may learn of a table only by its drop. Its id must not be reused either.
+        // The drop may be the only record of a table that a new follower sees. The id must still
+        // never be reused.
         self.table_last = self.table_last.max(ddl.table);
         self.ddl = Some(ddl.clone());
         Ok(())
     }
 
-    /// The tables in the format of the manifest. `is_small` finds the tables on this shard that have no files.
+    /// Returns the tables as manifest entries. `is_small` must return true for tables on this shard
+    /// that have no files of their own.
     pub(crate) fn states(&self, is_small: impl Fn(u32) -> bool) -> Vec<TableState> {
         let state = |(table, entry): (&u32, &CatalogueEntry)| TableState {
             table: *table,

@@ -14,7 +14,7 @@ impl Shard {
     /// slots or the keydir of a new table.
     ///
     /// # Errors
-    /// As for a write when the log has no room.
+    /// Fails like a write if the log has no room.
     pub fn log_ddl(&self, ddl: &Ddl, new: &mut NewTable) -> Result<u64> {
         let value = ddl.encode();
         let (kind, urgency) = match ddl.action {
@@ -60,7 +60,7 @@ impl Shard {
     /// Removes a dropped table from the manifest, and then deletes its files.
     ///
     /// # Errors
-    /// Errors of the disk. The next opening deletes the remaining files.
+    /// Returns I/O errors. The next opening deletes any files that are left.
     pub fn forget_table(&self, table: u32) -> Result<()> {
         let _upkeep = self.upkeep.lock();
         let dir = &self.log.ident().dir;

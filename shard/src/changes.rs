@@ -12,7 +12,7 @@ use slotcask_log::{Cursor, LogError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Number of record bytes to read at once, unless a batch is larger.
+/// Maximum bytes of records in one read. A larger batch is still read whole.
 const RUN_SIZE: usize = 256 << 10;
 
 /// Reads the changes of a shard in order.
@@ -20,7 +20,7 @@ const RUN_SIZE: usize = 256 << 10;
 pub struct Changes {
     shard: Arc<Shard>,
     from: u64,
-    /// Created by the first call that reads.
+    /// The position in the log, created on the first read.
     cursor: Option<Cursor>,
     bytes: Vec<u8>,
 }
@@ -32,7 +32,7 @@ pub enum Next {
     Run(Vec<Change>),
     /// There are no further durable changes yet.
     CaughtUp,
-    /// The next changes have left the log and its history.
+    /// The next changes are no longer in the log or its kept history.
     Gone {
         /// First sequence that can be read.
         oldest: u64,
@@ -44,9 +44,9 @@ pub enum Next {
 pub struct Change {
     /// Sequence of the change on its shard.
     pub sequence: u64,
-    /// Epoch in which it was written.
+    /// Epoch in which the change was written.
     pub epoch: u32,
-    /// Number of the table; 0 for changes of the catalogue.
+    /// Table id, or 0 for a catalogue change.
     pub table: u32,
     /// The kind of change.
     pub action: Action,
@@ -57,7 +57,7 @@ pub struct Change {
 pub enum Action {
     /// A key got a new value.
     Put {
-        /// Key.
+        /// The key that was written.
         key: Vec<u8>,
         /// The uncompressed value.
         value: Vec<u8>,
@@ -66,9 +66,9 @@ pub enum Action {
     },
     /// A key was removed.
     Delete {
-        /// Key.
+        /// The key that was removed.
         key: Vec<u8>,
-        /// The key had expired.
+        /// Whether the key was removed because it expired.
         expired: bool,
     },
     /// A range of keys was removed.

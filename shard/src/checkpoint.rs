@@ -1,9 +1,12 @@
 //! Checkpoints: write changed slots to their files, so that older log segments can be reused.
 //!
-//! The steps of a checkpoint:  1. a manifest record marks the beginning;  2. changed pages are copied under the shard
-//! lock, two at a time, and written once the log is durable through their highest sequence;  3. the slot file is
-//! synced, then the page map is written to its other copy and synced;  4. one manifest record commits the checkpoint, and
-//! has the slots of small tables. Segments before it leave the log.
+//! A checkpoint has four steps:
+//!  1. A manifest record marks its beginning.
+//!  2. Changed pages are copied under the shard lock, two at a time. They are written once the log
+//!     is durable through their highest sequence.
+//!  3. The slot file is synced. Then the page map is written to its other copy and synced.
+//!  4. One manifest record commits the checkpoint and stores the slots of small tables. Older
+//!     segments then leave the log.
 
 use crate::error::{Error, Result};
 use crate::shard::{Shard, Upkeep};
@@ -16,7 +19,8 @@ const PAGES_PER_HOLD: usize = 2;
 
 /// Number of changed small tables to copy while holding the shard lock.
 const SMALL_PER_HOLD: usize = 16;
-/// Maximum bytes of slots in a manifest record. If small tables have more together, some of them get files.
+/// Maximum bytes of slots in one manifest record. If the small tables exceed this in total, some of
+/// them get their own files.
 const SMALL_MAX: usize = 16 << 20;
 
 /// Small tables with the slots that a checkpoint commits.
@@ -45,7 +49,8 @@ impl Shard {
         result
     }
 
-    /// Gives files to small tables that together take too much of the manifest. The caller holds the upkeep lock.
+    /// Moves small tables to their own files once their slots exceed [`SMALL_MAX`] in total. The
+    /// caller holds the upkeep lock.
     fn limit_small(&self) -> Result<()> {
         let is_over = {
             let mut guard = self.lock();
@@ -93,7 +98,8 @@ impl Shard {
             let mut guard = self.lock();
             let redo = guard.next_sequence();
             let position = guard.position();
-            // Releases memory only at the end of the checkpoint, if no new keys arrive until then.
+            // Memory is released only at the end of the checkpoint, and only if no new keys arrive
+            // before then.
             guard.state().tables.iter_mut().flatten().for_each(|table| table.trim_memory());
             let tables = guard.state().tables.iter_mut().flatten();
             let begun: Vec<(u32, Checkpoint)> = tables
@@ -116,8 +122,8 @@ impl Shard {
         }
         let redo = if mutants::active("redo_from_too_late") { redo + 1 } else { redo };
         let mut finished: Vec<(u32, Finished)> = Vec::with_capacity(checkpoints.len());
-        // Set if the disk has no space for a page that is shared with a copy of the file. This is detected before
-        // anything is written.
+        // Set if the disk has no space to overwrite a page that is shared with a reflink copy of
+        // the file. This is detected before the page is written.
         let mut refused = false;
         let written: Result<()> = checkpoints.iter_mut().try_for_each(|(table, checkpoint)| {
             self.write_pages(*table, checkpoint, between, &mut refused)?;
@@ -147,10 +153,10 @@ impl Shard {
             }
             return Err(error);
         }
-        // The slots of small tables may be newer than the redo point, as pages may.
+        // Like pages, the slots of small tables may be newer than the redo point.
         self.copy_small(small);
-        // All records in the written pages are durable. Now also those in the copied slots, and all records before the redo
-        // point, which may leave the log.
+        // The records in the written pages are already durable. Also wait for the records in the
+        // copied slots, and for all records before the redo point, which may now leave the log.
         let highest = small.iter().map(|(_, slots)| slots.highest).max().unwrap_or(0);
         let last = self.lock().last_sequence();
         self.wait_durable(last.min(redo - 1).max(highest), None)?;
@@ -229,7 +235,8 @@ impl Shard {
         upkeep.found_bytes = 0;
         upkeep.checkpoint_failed = None;
         let meanwhile = self.lock().position().saturating_sub(position);
-        // The duration of a slow checkpoint is forgotten gradually, because the device may become slow again.
+        // Decay the estimate gradually after a slow checkpoint, because the device may become slow
+        // again.
         upkeep.checkpoint_meanwhile = meanwhile.max(upkeep.checkpoint_meanwhile / 8 * 7);
         self.figures.lock().checkpoints += 1;
         if bytes > 0 {

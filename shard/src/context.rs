@@ -18,18 +18,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Bytes of slots that a table on a shard may have without files of its own.
+/// Maximum bytes of slots that a table can have on a shard before it gets its own files.
 const SMALL_TABLE: usize = 1024;
-/// The same in small stores.
+/// [`SMALL_TABLE`] for the small stores that tests use.
 const SMALL_TABLE_OF_SMALL: usize = 80;
 
-/// Bytes of slots that a table on a shard may have without files of its own. `small` marks a small store, as in tests.
+/// Returns the maximum bytes of slots that a table can have on a shard before it gets its own
+/// files. `small` selects the limit for the small stores that tests use.
 #[must_use]
 pub const fn small_bytes(small: bool) -> usize {
     if small { SMALL_TABLE_OF_SMALL } else { SMALL_TABLE }
 }
 
-/// Beyond this many threads an opening waits for memory and the disk.
+/// Maximum number of threads that load a shard. With more, memory and disk are the bottleneck.
 const LOAD_THREADS_MAX: usize = 16;
 
 /// Settings that all shards of a store share while they are opened.
@@ -57,13 +58,13 @@ pub struct ShardContext {
     pub map_data: bool,
     /// Size of the value cache per shard in bytes.
     pub value_cache: u64,
-    /// Nothing may be written.
+    /// Open the store read-only.
     pub read_only: bool,
-    /// Ignore the time that the shards have recorded.
+    /// Ignore the latest time recorded in the shards, and start from the wall clock.
     pub reset_time: bool,
-    /// Threads that open a shard.
+    /// Number of threads that load each shard.
     pub load_threads: usize,
-    /// A small store, as in tests: files grow in small steps.
+    /// Whether this is a small store, as used in tests. Its files grow in small steps.
     pub small: bool,
     /// Slot budgets of the tables.
     pub budgets: Budgets,
@@ -76,7 +77,7 @@ pub struct ShardContext {
 pub struct Budgets(Mutex<HashMap<u32, SlotBudget>>);
 
 impl Budgets {
-    /// The budget of a table. All shards get the same one.
+    /// Returns the slot budget of a table, which all shards share.
     pub fn of(&self, table: u32, schema: &TableSchema) -> SlotBudget {
         self.0.lock().entry(table).or_insert_with(|| SlotBudget::new(schema)).clone()
     }
@@ -131,7 +132,8 @@ impl ShardContext {
         CaskIdent { store: ident.store, shard, dir: ident.dir, map: self.map_data }
     }
 
-    /// Loads a table that has no files yet, or needs none because `writes` is false.
+    /// Starts loading an empty fixed table that has no files yet. If `writes` is false, no files
+    /// are needed.
     pub(crate) fn missing_table(
         &self,
         shard: u8,
@@ -146,8 +148,9 @@ impl ShardContext {
             .map_err(|error| Error::of_fixed(error, u32::from(shard), &schema.name))
     }
 
-    /// Refuses an `epoch` that is not in the history. An epoch is always added to the history before anything is
-    /// written in it. So the history file is outdated, and does not tell which records later epochs have cut off.
+    /// Fails if `epoch` is newer than the epoch history. An epoch is always added to the history
+    /// before its first write, so a newer epoch means that the history file is outdated. Recovery
+    /// then cannot tell which records later epochs have discarded.
     pub(crate) fn known_epoch(&self, epoch: u32, what: impl FnOnce() -> String) -> Result<()> {
         let last = self.history.last();
         if epoch <= last {
@@ -161,8 +164,9 @@ impl ShardContext {
         Err(Error::corrupt(&self.root.join(HISTORY), 0, reason))
     }
 
-    /// Refuses a log that is ahead of the history. Checked separately, because flushes without records are not passed
-    /// to a visitor. Otherwise the next epoch could reuse a number.
+    /// Fails if the log's last epoch is newer than the epoch history, because the next epoch could
+    /// then reuse its number. This needs its own check: the scan does not pass empty flushes to its
+    /// visitor.
     pub fn known_log(&self, shard: u8, scan: &ScanReport) -> Result<()> {
         self.known_epoch(scan.epoch, || format!("the log of shard {shard}"))
     }
@@ -173,7 +177,7 @@ impl ShardContext {
     }
 }
 
-/// Shards are opened side by side, and share the cores.
+/// Returns the number of load threads per shard. Shards open in parallel and share the cores.
 fn load_threads(shards: u32) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     cores.div_ceil(shards.max(1) as usize).min(LOAD_THREADS_MAX)

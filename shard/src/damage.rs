@@ -5,21 +5,22 @@ use parking_lot::Mutex;
 use slotcask_cask::Location;
 use std::collections::BTreeSet;
 
-/// Number of records to remember, and how many of them to log.
+/// Maximum numbers of damaged records to remember and to log.
 const KNOWN_MAX: usize = 10_000;
 const LOGGED_MAX: usize = 100;
 
-/// The damaged places of a shard.
+/// The locations of the damaged records found on a shard.
 #[derive(Debug, Default)]
 pub struct Damage(Mutex<BTreeSet<Location>>);
 
 impl Damage {
-    /// Number of damaged places that were found.
+    /// Returns the number of damaged records found.
     pub(crate) fn count(&self) -> u64 {
         self.0.lock().len() as u64
     }
 
-    /// Notes damage at `offset` of a file or behind it, unless a record there is known to be damaged.
+    /// Records damage at or after `offset` in a file, unless a damaged record in that part of the
+    /// file is already known.
     pub(crate) fn note_from(&self, generation: u64, offset: u64, error: &Error) {
         let Some(from) = Location::with_code(generation, offset / 8 * 8, 0) else { return };
         let next = self.0.lock().range(from..).next().copied();

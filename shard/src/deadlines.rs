@@ -1,8 +1,9 @@
 //! Lists of values with an expiry time, ordered by that time.
 //!
-//! An entry takes 8 bytes for a slot, and 16 bytes for a cask record: the hash of its key and its place. A slot whose
-//! expiry is postponed stays listed once. Entries of overwritten values are removed when the list has doubled. Each
-//! opening rebuilds the lists, and removes nothing before the first write.
+//! An entry takes 8 bytes for a slot, and 16 bytes for a cask record (key hash and location).
+//! Postponing the expiry of a slot adds no second entry. Entries of overwritten values are removed
+//! whenever the list has doubled in size. Opening a store rebuilds the lists; no expired value is
+//! removed before the first write.
 
 use slotcask_cask::KeyPlace;
 use slotcask_format::{LeaseId, mutants};
@@ -10,29 +11,31 @@ use std::collections::BTreeMap;
 
 /// Minimum length of an interval of expiry times, in milliseconds.
 const INTERVAL_MS: u64 = 1024;
-/// An interval has at most this fraction of the remaining lifetime of its values. This keeps the number of intervals
-/// small, and limits how late an expired value is removed.
+/// An interval spans at most 1/`PART` of the remaining lifetime of its values. This keeps the
+/// number of intervals small, and limits how late an expired value is removed.
 const PART: u64 = 256;
 
-/// Places of values (`T`, 8 bytes) by the interval of their expiry time. An overwritten value stays listed until its
-/// interval ends. The entry is then ignored, or listed again for a later time.
+/// References to values (`T`), grouped into intervals by expiry time. The entry of an overwritten
+/// value stays until its interval ends. It is then dropped, or added again under the new expiry
+/// time.
 #[derive(Debug)]
 pub struct Deadlines<T> {
-    /// By the end of the interval, in milliseconds since 1970.
+    /// Entries by the end of their interval, in milliseconds since 1970.
     intervals: BTreeMap<u64, Vec<T>>,
     count: usize,
     /// Approximate current time; 0 if unknown.
     now_ms: u64,
-    /// Values that are attached to leases. They stay here while the other entries are checked.
+    /// Entries of values that are attached to leases. They stay in place while the other entries
+    /// are taken out for cleanup.
     pub(crate) leased: BTreeMap<LeaseId, Vec<T>>,
 }
 
 /// A slot of a fixed table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SlotPlace {
-    /// Table.
+    /// Table id.
     pub table: u32,
-    /// Slot.
+    /// Slot number.
     pub slot: u32,
 }
 
@@ -90,7 +93,7 @@ impl<T> Deadlines<T> {
         self.count
     }
 
-    /// Values at `count` random positions. `random` returns random numbers.
+    /// Returns the entries at `count` random positions. `random` is the random number generator.
     pub(crate) fn sample(&self, count: usize, mut random: impl FnMut() -> u64) -> Vec<T>
     where
         T: Copy,
@@ -111,8 +114,8 @@ impl<T> Deadlines<T> {
         sample
     }
 
-    /// The first `count` values, by their expiry times, for which `stands` returns true. Removes the others that it
-    /// meets.
+    /// Returns the `count` entries that expire first among those for which `stands` returns true.
+    /// Entries that fail `stands` are removed along the way.
     pub(crate) fn soonest(&mut self, count: usize, stands: impl Fn(&T) -> bool) -> Vec<T>
     where
         T: Copy,
@@ -272,9 +275,10 @@ impl RecordDeadlines {
 }
 
 impl Deadlines<SlotPlace> {
-    /// Updates the expiry time of a slot that was written; `before_ms` is the previous one, 0 for none. If an earlier
-    /// time is already listed, nothing is added, because that entry will lead to the later time. So a slot whose expiry
-    /// is postponed repeatedly stays listed once.
+    /// Updates the expiry time of a slot after a write. `before_ms` is the previous expiry time, or
+    /// zero for none. If the slot is already listed under an earlier time, no entry is added:
+    /// expiry re-adds the slot when that entry comes due. A slot therefore has one entry however
+    /// often its expiry is postponed.
     pub fn replace(&mut self, before_ms: u64, deadline_ms: u64, at: SlotPlace) {
         let is_leased = LeaseId::of_deadline(deadline_ms).is_some() && before_ms != deadline_ms;
         let is_listed = is_leased && !mutants::active("lease_slot_not_listed");

@@ -16,34 +16,34 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A key has another length than the table's keys.
+    /// The key's length differs from the fixed key length of the table.
     #[error("table {table:?} has keys of {expected} bytes, this one has {found}")]
     KeyLength {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// Length of the table's keys, bytes.
+        /// Length of the table's keys in bytes.
         expected: usize,
-        /// Length of this key, bytes.
+        /// Length of this key in bytes.
         found: usize,
     },
-    /// A value has another length than the table's values.
+    /// The value's length differs from the fixed value length of the table.
     #[error("table {table:?} has values of {expected} bytes, this one has {found}")]
     ValueLength {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// Length of the table's values, bytes.
+        /// Length of the table's values in bytes.
         expected: usize,
-        /// Length of this value, bytes.
+        /// Length of this value in bytes.
         found: usize,
     },
     /// A key is longer than the table allows.
     #[error("table {table:?} has keys of at most {max} bytes, this one has {found}")]
     KeyTooLong {
-        /// Table.
+        /// Name of the table.
         table: String,
         /// Maximum length of a key in bytes.
         max: usize,
-        /// Bytes of this key.
+        /// Length of this key in bytes.
         found: usize,
     },
     /// A value is longer than the table allows, or does not fit in a log segment together with its key.
@@ -52,11 +52,11 @@ pub enum Error {
         advice_for_len(*.found)
     )]
     ValueTooLong {
-        /// Table.
+        /// Name of the table.
         table: String,
         /// Maximum length of a value in bytes.
         max: usize,
-        /// Bytes of this value.
+        /// Length of this value in bytes.
         found: usize,
     },
     /// The operation needs an ordered table.
@@ -65,22 +65,22 @@ pub enum Error {
          CaskOptions::ordered (`slotcask create DIR --table NAME --kind cask --ordered`) and move the rows there"
     )]
     NotOrdered {
-        /// Table.
+        /// Name of the table.
         table: String,
     },
-    /// A range delete would remove more keys of a shard than a log record can name.
+    /// A range delete would remove more keys on one shard than fit in a log record.
     #[error(
         "the range holds more than {max} keys of table {table:?} on shard {shard}, the most that are deleted at once; delete it in parts, or clear the table"
     )]
     RangeTooLarge {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// Shard.
+        /// Number of the shard.
         shard: u32,
         /// Maximum number of keys in a range delete.
         max: usize,
     },
-    /// The time to live is below a millisecond, or too long.
+    /// The time to live is shorter than a millisecond, or too long.
     #[error(
         "a time to live has to be at least a millisecond and end within the next 580 million years: the deadline would be {}, and it is {now_ms} ms since 1970",
         deadline_ms.map_or_else(|| "none".to_owned(), |deadline| format!("{deadline} ms"))
@@ -96,21 +96,21 @@ pub enum Error {
         "there is no lease {id}: it has ended, or was never granted; grant a lease and write again what was attached to it"
     )]
     NoSuchLease {
-        /// Its id.
+        /// Id of the lease.
         id: LeaseId,
     },
     /// A lease with this id exists, or its keys are still being removed.
     #[error("there is a lease {id} already; renew it, or have the store choose an id")]
     LeaseExists {
-        /// Its id.
+        /// Id of the lease.
         id: LeaseId,
     },
-    /// The table is of another kind.
+    /// The table was opened as the wrong kind (fixed or cask).
     #[error(
         "table {table:?} is a {found} table, not a {expected} table; open it as a {found} table"
     )]
     TableKind {
-        /// Table.
+        /// Name of the table.
         table: String,
         /// The requested kind.
         expected: &'static str,
@@ -120,7 +120,7 @@ pub enum Error {
     /// A limit of the format is reached.
     #[error("{reason}; copy the tables to a new store")]
     Limit {
-        /// The limit.
+        /// Description of the limit.
         reason: String,
     },
     /// The table exists with another schema.
@@ -128,7 +128,7 @@ pub enum Error {
         "table {table:?} was created with {what} {found}, not {expected}; open it as it is, or create another table"
     )]
     SchemaMismatch {
-        /// Table.
+        /// Name of the table.
         table: String,
         /// The part of the schema that differs.
         what: &'static str,
@@ -142,19 +142,19 @@ pub enum Error {
         "a row of table {table:?} is {reason}; open the map with the types that it was written with, or read the row with Map::table"
     )]
     Malformed {
-        /// Table.
+        /// Name of the table.
         table: String,
         /// The expected type, and why the bytes do not match it.
         reason: String,
     },
-    /// A value cannot be stored, because it could not be read again.
+    /// The value was rejected because it could not be decoded again after being stored.
     #[error(
         "the value cannot be stored in table {table:?}, because it could not be read again: {reason}"
     )]
     Unstorable {
-        /// Table.
+        /// Name of the table.
         table: String,
-        /// The type of the value, and what it contains.
+        /// The value's type, and the content that cannot be decoded.
         reason: String,
     },
     /// Another writer has changed data that the transaction has read.
@@ -162,7 +162,8 @@ pub enum Error {
         "another writer changed data that this transaction has read; return the error from the closure, which runs it again"
     )]
     Conflict,
-    /// A write inside the closure of a transaction that does not use the transaction.
+    /// A transaction's closure tried to write to the store directly instead of through the
+    /// transaction.
     #[error(
         "this write was attempted inside the closure of a transaction, which may run more than once; write with the methods of the transaction, or after it"
     )]
@@ -170,25 +171,25 @@ pub enum Error {
     /// There is no table with this name.
     #[error("there is no table {table:?}; create it first")]
     NoSuchTable {
-        /// The name.
+        /// Name of the table.
         table: String,
     },
     /// A table with this name exists already.
     #[error("table {table:?} exists already; open it, or choose another name")]
     TableExists {
-        /// The name.
+        /// Name of the table.
         table: String,
     },
     /// The table was dropped while this handle was held.
     #[error("table {table:?} was dropped; open or create the table again")]
     TableDropped {
-        /// The name.
+        /// Name of the table.
         table: String,
     },
-    /// No table can have this schema.
+    /// The table's name or options are invalid.
     #[error("table {table:?} cannot be created: {reason}")]
     Schema {
-        /// The name.
+        /// Name of the table.
         table: String,
         /// The violated rule.
         reason: String,
@@ -196,7 +197,7 @@ pub enum Error {
     /// The directory holds no store.
     #[error("{}: {reason}; name the directory of a store, or an empty one to create a store in", path.display())]
     NotAStore {
-        /// The directory.
+        /// Path of the directory.
         path: PathBuf,
         /// The actual contents of the directory.
         reason: String,
@@ -204,21 +205,21 @@ pub enum Error {
     /// The creation of a store was interrupted.
     #[error("{}: the creation of this store was interrupted; create it again, which starts over", path.display())]
     HalfCreated {
-        /// The directory.
+        /// Path of the directory.
         path: PathBuf,
     },
     /// The store was written by a newer slotcask.
     #[error("{}: {reason}; use the slotcask that wrote it, or a newer one", path.display())]
     NewerFormat {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The version or feature.
+        /// The unsupported version or feature.
         reason: String,
     },
     /// The store is open elsewhere.
     #[error("{}: this store is open already, here or in another process; close it there first", path.display())]
     Locked {
-        /// The directory.
+        /// Path of the directory.
         path: PathBuf,
     },
     /// The directory is a copy of a store, or its lock file was replaced.
@@ -228,7 +229,7 @@ pub enum Error {
         path.display()
     )]
     CopiedDirectory {
-        /// The directory.
+        /// Path of the directory.
         path: PathBuf,
     },
     /// The lock file of the store is missing. Without it, a second process could open the store.
@@ -238,7 +239,7 @@ pub enum Error {
         path.display()
     )]
     LockMissing {
-        /// The directory.
+        /// Path of the directory.
         path: PathBuf,
     },
     /// This build does not support the compression of the table's values.
@@ -247,12 +248,12 @@ pub enum Error {
          that is the name, or use a newer version"
     )]
     Compression {
-        /// The table.
+        /// Name of the table.
         table: String,
         /// Name of the compression.
         name: String,
     },
-    /// The store was opened for reading.
+    /// The store is read-only.
     #[error("the store is open for reading only; open it for writing to {what}")]
     ReadOnly {
         /// The attempted operation.
@@ -274,7 +275,7 @@ pub enum Error {
         shard: u32,
         /// Sequence of the write.
         sequence: u64,
-        /// Number of followers that have it durable.
+        /// Number of followers on which the write is durable.
         have: usize,
         /// Number of required followers.
         wanted: usize,
@@ -288,17 +289,17 @@ pub enum Error {
         /// Address of the leader, if known.
         leader: String,
     },
-    /// Disk space, quota, file size or descriptors are exhausted. Reads and deletes continue; writes work again when
-    /// there is room.
+    /// Disk space, quota, the file size limit or file descriptors are exhausted. Reads and deletes
+    /// still work, and writes resume once the resource is available.
     #[error(
         "shard {shard}: {what} was refused, not accepted, because there is no room: {cause}; make room, or raise the limit, and try again"
     )]
     DiskFull {
         /// The refused operation: a write, a new table, a checkpoint, ...
         what: &'static str,
-        /// Shard.
+        /// Number of the shard.
         shard: u32,
-        /// Error of the disk.
+        /// The I/O error.
         cause: String,
     },
     /// An earlier write or sync of the shard failed. Reads continue, and durable data stays durable.
@@ -306,17 +307,17 @@ pub enum Error {
         "shard {shard} accepts no writes since a write or sync failed: {cause}; fix the cause and open the store again"
     )]
     Poisoned {
-        /// Shard.
+        /// Number of the shard.
         shard: u32,
-        /// The failure.
+        /// The original failure.
         cause: String,
     },
     /// A checksum does not match, or files contradict each other.
     #[error("{}: corrupt at {at}: {reason}; `slotcask check DIR` lists all damage of the store, `slotcask repair DIR` says what can be done", path.display())]
     Corrupt {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// Position in the file: an offset in bytes, or a page or slot according to the reason.
+        /// Position in the file: a byte offset, or a page or slot number if `reason` says so.
         at: u64,
         /// The violated rule.
         reason: String,
@@ -324,7 +325,7 @@ pub enum Error {
     /// An option has an invalid value.
     #[error("option {option}: {reason}")]
     Options {
-        /// The option.
+        /// Name of the option.
         option: &'static str,
         /// The violated rule.
         reason: String,
@@ -334,16 +335,16 @@ pub enum Error {
         "the store has {max} watchers, which is its limit; drop some, or raise the limit (watchers_max)"
     )]
     TooManyWatchers {
-        /// The limit.
+        /// Maximum number of watchers.
         max: usize,
     },
     /// The store no longer keeps the versions of this snapshot.
     #[error("the store no longer has the rows of this snapshot; open another one. {reason}")]
     SnapshotOver {
-        /// The reason.
+        /// Why the snapshot can no longer be read.
         reason: String,
     },
-    /// The changes after the requested position have left the log and its history.
+    /// The changes after the requested position are no longer in the log or its kept history.
     #[error(
         "the changes after this position have left the log; read the current state (scan_and_watch), or watch from the oldest position, {oldest}; a larger history_size \
          keeps more"
@@ -352,7 +353,8 @@ pub enum Error {
         /// The oldest position from which a watch can start.
         oldest: Position,
     },
-    /// The store lost changes that the position includes, because it was promoted without them, or was restored.
+    /// The position includes changes that the store no longer has. This happens after a restore, or
+    /// after the promotion of a follower that had not received them.
     #[error(
         "the store lost changes that this position includes; read the current state (scan_and_watch), or watch from the last common position, {common}"
     )]
@@ -368,7 +370,7 @@ pub enum Error {
     BatchOverShards {
         /// Shard of the first key.
         first: u32,
-        /// Another shard.
+        /// Shard of a key that differs from the first.
         second: u32,
     },
     /// A batch does not fit in one flush.
@@ -376,17 +378,17 @@ pub enum Error {
         "a batch or transaction of {found} bytes is over the maximum of {max}, which is 32 MiB, or a segment of the log if that is smaller; divide it"
     )]
     BatchTooLarge {
-        /// Size of its records in bytes.
+        /// Size of the batch's records in bytes.
         found: usize,
         /// Maximum size of a batch in bytes.
         max: usize,
     },
-    /// The table uses all of its slots.
+    /// All slots of the table are in use.
     #[error(
         "table {table:?} has used all of its {max} slots (slot_count_max); delete keys, or move to a table with more"
     )]
     SlotsExhausted {
-        /// Table.
+        /// Name of the table.
         table: String,
         /// Maximum number of slots.
         max: u32,
@@ -401,8 +403,9 @@ pub enum Error {
         /// True when the write was accepted and is visible.
         accepted: bool,
     },
-    /// A call that takes a lock was made inside an `update` closure: a write, a wait, or a read of a cask table. Or a
-    /// store was closed inside a waker, which runs during a flush.
+    /// The store was called from a context that already holds one of its locks. Inside an `update`
+    /// closure, this applies to writes, waits and reads of cask tables. Inside a waker, which runs
+    /// during a flush, it applies to closing the store.
     #[error(
         "this call was attempted inside an update closure or a waker, which holds its shard; read before, write after, and return the new value"
     )]
@@ -420,9 +423,9 @@ pub enum Error {
         "{what} could not be started: {cause}; raise the limit on threads (`ulimit -u`, TasksMax of a systemd unit, pids.max of a control group), or open the store with fewer threads (`background(false)`)"
     )]
     NoThread {
-        /// The thread.
+        /// The thread that could not be started.
         what: &'static str,
-        /// Error of the system.
+        /// The operating system's error.
         cause: String,
     },
     /// Memory could not be allocated.
@@ -436,7 +439,7 @@ pub enum Error {
         "an earlier change of the catalogue was interrupted ({cause}); open the store again, which completes it"
     )]
     CatalogueInterrupted {
-        /// The failure.
+        /// The original failure.
         cause: String,
     },
     /// An operation on the disk failed.
@@ -526,7 +529,8 @@ impl Error {
         }
     }
 
-    /// True for errors that pass when space, quota or descriptors become available.
+    /// Returns whether the error is temporary: it ends once disk space, quota or file descriptors
+    /// are available.
     #[must_use]
     pub fn is_out_of_resources(&self) -> bool {
         match self {
@@ -549,7 +553,7 @@ impl Error {
     }
 }
 
-/// The remedy for a value of `found` bytes that is too long. Tables accept values that fit into a record.
+/// Returns the advice for an oversized value of `found` bytes. A value must fit in one log record.
 const fn advice_for_len(found: usize) -> &'static str {
     if found > VALUE_LEN_MAX {
         "split it: no table takes more than 16 MiB"

@@ -1,10 +1,11 @@
 //! Removes rows of cask tables that serve as caches: see [`CacheLimits`](slotcask_cask::CacheLimits).
 //!
-//! A writer that exceeds a limit evicts rows after it has released the shard lock. It removes a few more than it has to,
-//! so that most writers need not evict any, but no more than [`ROUNDS`] times [`AT_ONCE`]; the thread of the shard does
-//! the rest. The rows are the best of a random sample, so the cost does not depend on the size of the table. They are
-//! logged like expired ones: many in one record, without reading them. Followers evict nothing, because they get these
-//! records.
+//! A writer that pushes a table over a limit evicts rows after releasing the shard lock. It evicts
+//! a few more rows than necessary, so that most writers evict none. It stops after [`ROUNDS`] times
+//! [`AT_ONCE`] rows and leaves the rest to the shard's thread. Victims are chosen from a random
+//! sample, so the cost does not depend on the table's size. Evictions are logged like expiries:
+//! many keys in one record, without reading the rows. Followers only apply these records and never
+//! evict on their own.
 
 use crate::apply::{WaitPolicy, WriteBlocked};
 use crate::error::Result;
@@ -16,29 +17,31 @@ use std::sync::atomic::Ordering;
 
 /// Maximum number of rows to evict with one record.
 const AT_ONCE: usize = 32;
-/// Maximum number of records of a writer.
+/// Maximum number of eviction records that one writer logs.
 const ROUNDS: usize = 8;
-/// Part of the table that is evicted at once, up to [`AT_ONCE`] rows.
+/// One eviction removes at least 1/`SPARE_PART` of the table, but at most [`AT_ONCE`] rows.
 const SPARE_PART: u64 = 64;
-/// Number of rows to compare for each that is evicted.
+/// Number of rows sampled for each evicted row.
 const COMPARED: usize = 8;
-/// Minimum number of rows with a time to live to look at: many of the listed ones may have been overwritten.
+/// Minimum sample size when only rows with a time to live may be evicted. Many sampled entries may
+/// be stale.
 const EXPIRING_MIN: usize = 256;
 
 /// State of a table after some rows were evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fill {
-    /// It is within its limits.
+    /// The table is within its limits.
     Within,
-    /// It exceeds them, and more rows can be evicted.
+    /// The table exceeds its limits, and more rows can be evicted.
     Over,
-    /// It exceeds them, and no row may be evicted, because none has a time to live.
+    /// The table exceeds its limits, but only rows with a time to live may be evicted and it has
+    /// none.
     Stuck,
 }
 
 impl Shard {
-    /// Evicts rows from a table that exceeds its limits. Returns false if no row may be evicted. `policy` is that of the
-    /// write that exceeded them.
+    /// Evicts rows from a table that exceeds its limits. Returns false if no row may be evicted.
+    /// `policy` is the wait policy of the write that exceeded the limits.
     pub fn make_room(&self, table: u32, policy: WaitPolicy) -> bool {
         for _ in 0..ROUNDS {
             let made = self.lock().made();
@@ -46,7 +49,8 @@ impl Shard {
                 Ok(Fill::Over) => {}
                 Ok(fill) => return fill == Fill::Within,
                 Err(blocked) => {
-                    // The write itself was accepted. The next one gets the error.
+                    // This write has already been accepted, so the error is left for the next
+                    // write.
                     if self.wait(blocked, made, policy).is_err() {
                         break;
                     }
@@ -121,7 +125,7 @@ impl Shard {
         Ok(if keydir.excess() > 0 { Fill::Over } else { Fill::Within })
     }
 
-    /// Selects `count` rows to evict, or fewer if there are not as many.
+    /// Selects up to `count` rows to evict.
     fn choose_rows(
         &self,
         table: u32,
@@ -142,7 +146,8 @@ impl Shard {
                         let drawn = (count * compared).max(EXPIRING_MIN);
                         let mut live = deadlines.sample(drawn, || random.next());
                         live.retain(|place| at(place).is_some());
-                        // Most entries belong to rows that are gone. This search removes them, and misses no row.
+                        // Most sampled entries were stale. Scan in expiry order instead, which
+                        // removes stale entries and misses no live row.
                         if live.len() < drawn / COMPARED {
                             live.extend(deadlines.soonest(drawn, |place| at(place).is_some()));
                         }
@@ -155,7 +160,7 @@ impl Shard {
         } else {
             (0..count).for_each(|_| keydir.sample(random.next(), compared, &mut found));
         }
-        // Of rows that are equally idle, the one that was written first leaves.
+        // Among equally idle rows, the one written first is evicted first.
         let mut rank = |(hash, at): (KeyHash, Location)| match eviction.compares_use() {
             true => (Reverse(keydir.idleness(hash)), at, hash),
             false => (Reverse(random.next() as u16), at, hash),
@@ -168,7 +173,8 @@ impl Shard {
     }
 }
 
-/// SplitMix64 (Steele, Lea, Flood 2014). Not secret: only keys with a secret hash are drawn.
+/// SplitMix64 (Steele, Lea, Flood 2014). A predictable generator is enough, because it samples keys
+/// by their secret hash.
 struct Random(u64);
 
 impl Random {

@@ -3,9 +3,10 @@
 //!
 //! The expiry time of a value is in its record, in hints, and in the slots of fixed tables created with room for it.
 //!
-//! Up to 4096 values are removed in a round, without reading rows: if the keydir still has the listed place, the value
-//! there has expired. One record names up to 128 keys of a cask table by hash. An ordered cask table drops expired keys
-//! from its tree later, when they are a quarter of it; scans skip them.
+//! One round removes up to 4096 values without reading any row: if the keydir still points to the
+//! listed location, the value there has expired. One log record lists up to 128 keys of a cask
+//! table by hash. An ordered cask table removes expired keys from its tree later, once they make up
+//! a quarter of the tree. Until then, scans skip them.
 
 mod casks;
 mod leased;
@@ -27,9 +28,10 @@ use slotcask_format::record::RecordKind;
 use slotcask_format::slot::SlotKind;
 use std::sync::atomic::Ordering;
 
-/// Maximum number of entries to check in one round of upkeep, for cask tables and for fixed tables each.
+/// Maximum number of entries to check in one round of upkeep. The limit applies separately to cask
+/// tables and fixed tables.
 pub(crate) const EXPIRE_AT_ONCE: usize = 4096;
-/// An expiry time that has always passed.
+/// An expiry time that is always in the past.
 pub(crate) const DUE: u64 = 0;
 /// Number of slots to check while holding the shard lock.
 const SLOTS_PER_HOLD: usize = 64;
@@ -55,7 +57,7 @@ impl Taken {
         matches!(self, Self::Refused(_))
     }
 
-    /// Combines two attempts. The second one determines whether there was room.
+    /// Adds up two attempts. The later attempt decides whether the result is `Refused`.
     fn then(self, later: Self) -> Self {
         match later {
             Self::All(count) => Self::All(self.count() + count),
@@ -84,7 +86,7 @@ impl Shard {
             slots = slots.then(self.expire_slots(now)?);
         }
         if (casks.is_refused() || slots.is_refused()) && self.checkpoint_would_free(upkeep) {
-            // Frees log space, as a writer does that finds no room.
+            // Free log space, as a blocked writer would.
             self.trim_log_held(upkeep, &mut || self.between())?;
         }
         let (casks, slots) = (casks.count(), slots.count());
@@ -108,7 +110,8 @@ impl Shard {
         self.lock().state_ref().expiry.tables.contains_key(&table)
     }
 
-    /// Records of a cask table that have expired, in ascending order. Those of the last moments may be missing.
+    /// Returns the expired records of a cask table in ascending order. Records that have only just
+    /// expired may be missing.
     pub fn expired(&self, table: u32) -> Vec<KeyPlace> {
         let now_ms = self.timer.now_ms(&self.env);
         let mut expired: Vec<KeyPlace> = {
@@ -173,8 +176,9 @@ impl Shard {
         guard.write(row, &Change::remove(&key, RecordKind::Expire)).map(drop)
     }
 
-    /// Removes stale entries from the list of slots, after values were overwritten, cleared or dropped, when they are
-    /// the majority. This keeps its memory proportional to the slots with an expiry time.
+    /// Removes stale entries (of overwritten, cleared or dropped values) from the expiry list of
+    /// slots, once the list has doubled. This keeps its memory proportional to the number of slots
+    /// with an expiry time.
     fn forget_stale_slots(&self) {
         let mut places = {
             let mut guard = self.lock();
@@ -184,8 +188,8 @@ impl Shard {
             }
             state.slot_expiry.take_all()
         };
-        // A slot that is written in the meantime lists itself, or relies on an entry in this list. That entry is kept,
-        // because the slot has an expiry time.
+        // A concurrent write to a slot either adds its own entry or relies on one in `places`. In
+        // the second case the slot has an expiry time, so the loop below keeps the entry.
         places.sort_unstable();
         places.dedup();
         let mut kept = 0;
@@ -202,8 +206,9 @@ impl Shard {
         self.lock().state().slot_expiry_kept = kept;
     }
 
-    /// Removes stale entries from the list of cask records, after records were overwritten, deleted or merged, when
-    /// they are the majority. This keeps its memory proportional to the records with an expiry time.
+    /// Removes stale entries (of overwritten, deleted or merged records) from the expiry list of
+    /// cask records, once the list has doubled. This keeps its memory proportional to the number of
+    /// records with an expiry time.
     fn forget_stale_records(&self, now: u64) {
         let (mut listed, casks) = {
             let mut guard = self.lock();
@@ -214,7 +219,7 @@ impl Shard {
             let listed = state.expiry.take_dated(now);
             (listed, state.casks.clone())
         };
-        // Records that are written in the meantime list themselves.
+        // Concurrent writes add their own entries.
         listed.retain(|table, place| {
             let at = casks.get(&table).and_then(|keydir| keydir.get(place.hash()));
             at.is_some_and(|at| place.is_at(at))

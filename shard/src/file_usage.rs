@@ -6,13 +6,14 @@ use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The prepared hint of a segment may take at most this fraction of the size of its records. A segment of smaller
-/// records is read instead when it becomes a data file.
+/// The in-memory hint of a segment may take at most 1/`LISTING_PART` of the size of the segment's
+/// records. Beyond that, the hint is discarded and later built by reading the segment.
 const LISTING_PART: u64 = 16;
-/// Allowed size of a prepared hint in any case, in bytes.
+/// Bytes that an in-memory hint may take in addition to that share.
 const LISTING_MIN: u64 = 1 << 10;
 
-/// The contents of a file that belong to cask tables. Sizes are those of [`Location::size_max`] everywhere.
+/// Statistics of the cask records in one file. All sizes are rounded up as in
+/// [`Location::size_max`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FileUse {
     /// Total size of all records.
@@ -29,28 +30,29 @@ pub struct FileUse {
     pub tombstone_bytes: u64,
 }
 
-/// The contents of all files of a shard that belong to cask tables. Bytes that are neither live nor pinned are dead.
+/// Totals of the cask records in all files of a shard.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CaskBytes {
     pub files: u64,
     pub live: u64,
     /// Bytes that merges can free.
     pub dead: u64,
-    /// Deletes that are still needed, and dead bytes in files that a merge could not read.
+    /// Bytes that merges cannot free: tombstones that are still needed, and dead bytes in
+    /// unreadable files.
     pub pinned: u64,
 }
 
-/// The statistics of a file, and when its deletes were last found to be needed.
+/// The statistics and merge state of one file.
 #[derive(Debug, Default)]
 struct Counted {
     used: FileUse,
-    /// Value of [`FileUsage::gone_bytes`] at that time.
+    /// Value of [`FileUsage::gone_bytes`] when the file's tombstones were last found to be needed.
     judged: u64,
     /// A merge could not read the file.
     unreadable: bool,
-    /// The prepared hint of a segment, from the records appended since the opening.
+    /// The in-memory hint of a segment, built from the records appended since the store was opened.
     listing: Option<Box<HintBuilder>>,
-    /// The records are too small for a prepared hint.
+    /// The in-memory hint was discarded because it was too large relative to the records.
     unlisted: bool,
 }
 
@@ -80,7 +82,8 @@ impl Counted {
 }
 
 impl FileUsage {
-    /// Adds a record of the log, which was counted already, to the prepared hint.
+    /// Adds a log record to its segment's in-memory hint. The record must have been counted
+    /// already.
     pub(crate) fn list(&mut self, listed: &Listed<'_>) {
         let Some(file) = self.files.get_mut(&listed.at.generation()) else { return };
         match listed.kind != RecordKind::Put && mutants::active("listing_omits_deletes") {
@@ -89,7 +92,8 @@ impl FileUsage {
         }
     }
 
-    /// Returns the prepared hint of a segment if it is complete.
+    /// Takes the in-memory hint of a segment. Returns `None` unless the hint covers all of the
+    /// segment's records.
     pub(crate) fn take_listing(&mut self, generation: u64) -> Option<HintBuilder> {
         let file = self.files.get_mut(&generation)?;
         let listing = file.listing.take()?;
@@ -119,7 +123,8 @@ impl FileUsage {
         file.live_records = file.live_records.saturating_sub(1);
     }
 
-    /// Counts a live record as moved to another file, in whose totals it is already included.
+    /// Counts a live record as moved to another file. The totals of the new file already include
+    /// the record.
     pub(crate) fn moved(&mut self, from: Location, to: Location) {
         self.dead(from);
         let file = &mut self.files.entry(to.generation()).or_default().used;
@@ -138,7 +143,7 @@ impl FileUsage {
         self.files.get(&generation).map(|file| file.used).unwrap_or_default()
     }
 
-    /// Adds a file. Its deletes count as needed.
+    /// Adds a file. Its tombstones initially count as needed.
     pub(crate) fn set(&mut self, generation: u64, used: FileUse) {
         let judged = self.gone_bytes;
         self.files.insert(generation, Counted { used, judged, ..Counted::default() });
@@ -150,14 +155,15 @@ impl FileUsage {
         self.gone_bytes += gone.map_or(0, |file| file.used.bytes);
     }
 
-    /// Records that the deletes in a file are needed as of now.
+    /// Records that the tombstones in a file were just found to be needed.
     pub(crate) fn judge(&mut self, generation: u64) {
         if let Some(file) = self.files.get_mut(&generation) {
             file.judged = self.gone_bytes;
         }
     }
 
-    /// Size of the records deleted since the deletes in a file were last found to be needed.
+    /// Returns the bytes of records in files deleted since this file's tombstones were last found
+    /// to be needed.
     pub(crate) fn gone_since(&self, generation: u64) -> u64 {
         self.gone_bytes - self.files.get(&generation).map_or(0, |file| file.judged)
     }
@@ -172,8 +178,8 @@ impl FileUsage {
         self.files.get(&generation).is_some_and(|file| file.unreadable)
     }
 
-    /// Data files with unneeded deletes: no older file contains a put. This needs no information from before the
-    /// opening.
+    /// Returns the data files whose tombstones are not needed, because no older file contains a
+    /// put. This check works without any state from before the store was opened.
     pub(crate) fn without_need(&self, data: &[DataFileState]) -> BTreeSet<u64> {
         let mut oldest_first: Vec<&DataFileState> = data.iter().collect();
         oldest_first.sort_unstable_by_key(|file| file.sequence_min);
@@ -184,7 +190,7 @@ impl FileUsage {
         let mut found = BTreeSet::new();
         let mut rest = oldest_first.as_slice();
         while let Some(first) = rest.first() {
-            // Groups of files with overlapping sequences, such as the outputs of one merge.
+            // Group the files whose sequence ranges overlap, such as the outputs of one merge.
             let mut newest = first.sequence_max;
             let within = |file: &&&DataFileState| {
                 let is_within = file.sequence_min <= newest;
@@ -194,7 +200,8 @@ impl FileUsage {
             let count = rest.iter().take_while(within).count();
             let (group, behind) = rest.split_at(count);
             let deletes_only = group.iter().all(has_deletes_only);
-            // Puts in the same file are removed together with it.
+            // A tombstone is not needed for puts in its own file, because a merge drops them
+            // together.
             if deletes_only || (count == 1 && !self.is_unreadable(first.generation)) {
                 found.extend(group.iter().map(|file| file.generation));
             }
@@ -206,7 +213,7 @@ impl FileUsage {
         found
     }
 
-    /// Totals of all files. `data` lists those that are data files.
+    /// Returns the totals of all files. `data` lists the data files among them.
     pub(crate) fn bytes(&self, data: &[DataFileState]) -> CaskBytes {
         let without_need = self.without_need(data);
         let total: u64 = self.files.values().map(|file| file.used.bytes).sum();
@@ -214,7 +221,7 @@ impl FileUsage {
             let left = file.used.bytes.saturating_sub(file.used.live_bytes);
             let pinned = match file.unreadable {
                 true => left,
-                // The same rule as in `Shard::choose`.
+                // The same rule as in `FileUsage::worth`.
                 false
                     if self.gone_since(*generation) < total / 2
                         && !without_need.contains(generation) =>

@@ -1,8 +1,10 @@
-//! Reads the live records of a shard as of one moment, while the shard is being written.
+//! Reads a shard's live records as of one sequence while writers continue. Backups and new
+//! followers copy such an image.
 //!
-//! An image begins with a checkpoint that moves all current records out of the log: those of cask tables to data files,
-//! and those of fixed tables to their slots. Later records are left out, and so are the ones they replace. To get the
-//! shard as of a later moment, also read the log after [`Image::up_to`], which is kept while the image exists.
+//! An image begins with a checkpoint, which moves all current records out of the log: cask records
+//! to data files, and fixed rows to their slots. The image omits later records, and also the
+//! records that those replace. To get a consistent shard, the reader must also apply the log after
+//! [`Image::up_to`]. That part of the log is kept while the image exists.
 
 use crate::error::{Error, Result};
 use crate::record_reader::RecordReader;
@@ -24,7 +26,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Number of slots to read before checking the size of the output.
 const SLOTS_AT_ONCE: u32 = 256;
 
-/// Reads live records in pieces.
+/// A reader that returns the live records of a shard in chunks.
 #[derive(Debug)]
 pub struct Image {
     up_to: u64,
@@ -34,13 +36,14 @@ pub struct Image {
     seed: Seed,
     hash_seed: u64,
     ident: slotcask_cask::CaskIdent,
-    /// Changes that create the current tables. These are returned first.
+    /// Catalogue changes that create the current tables. They are returned before any row.
     ddls: Vec<Ddl>,
-    /// Fixed tables. The last one is being read, from the given slot on.
+    /// Fixed tables that remain to be read, each with its next slot. The last element is read
+    /// first.
     slots: Vec<(u32, TableSchema, Arc<SlotReader>, u32)>,
     keydirs: BTreeMap<u32, Arc<Keydir>>,
     records: Arc<RecordReader>,
-    /// Data files. The last one is being read.
+    /// Data files that remain to be read. The last element is read first.
     files: Vec<(DataFileState, Arc<dyn File>)>,
     reading: Option<Reading>,
     /// Minimum offset of the next record in the current data file.
@@ -49,18 +52,18 @@ pub struct Image {
     log: Keeping,
 }
 
-/// The way to read the current data file.
+/// How the current data file is read.
 #[derive(Debug)]
 enum Reading {
-    /// All records in order.
+    /// Sequentially, frame by frame.
     Frames(FrameReader),
-    /// The file is damaged at `offset`. Only its live records are read, each by its place and with its own checksums, so
-    /// that damage in dead ones does no harm.
+    /// Record by record, because the file is damaged at `offset`. Only live records are read, each
+    /// verified by its own checksums, so damage in dead records is harmless.
     Live { places: Vec<Location>, offset: u64, error: Error },
 }
 
-/// The position up to which the live records were returned. Another image of the same shard can continue from it,
-/// because records keep their places, and merges move them only to later ones.
+/// A resume position in an image. A later image of the same shard can continue from it, because
+/// merges only move records to later positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// The next slot of a fixed table.
@@ -90,13 +93,13 @@ impl Drop for Still {
 }
 
 impl Shard {
-    /// True while merges must wait: an image is being read, or the shard may need older records to undo the end of its
-    /// log.
+    /// Returns whether merges must wait. They wait while an image is being read, and while a
+    /// follower may need older records to roll back the end of its log.
     pub(crate) fn is_copied(&self) -> bool {
         self.copying.load(Ordering::Acquire) > 0 || self.awaits_leader.load(Ordering::Acquire)
     }
 
-    /// Encoded records that create the current tables.
+    /// Returns the encoded records that create the current tables.
     #[must_use]
     pub fn creations(&self) -> Vec<u8> {
         let guard = self.lock();
@@ -111,8 +114,9 @@ impl Shard {
         records
     }
 
-    /// Ends the active segment after the last change of the catalogue, and returns the upkeep lock, which excludes
-    /// further changes. A change in the new segment would be both in the image and in the log after it.
+    /// Rotates the log so that the last catalogue change lies in a closed segment. Returns the
+    /// upkeep lock, which blocks further catalogue changes. A change in the new segment would
+    /// appear both in the image and in the log after it.
     fn rotate_behind_catalogue(&self) -> Result<MutexGuard<'_, Upkeep>> {
         let newest = || self.lock().state_ref().catalogue.number();
         loop {
@@ -136,7 +140,7 @@ impl Shard {
     /// Begins an image. Takes a checkpoint.
     ///
     /// # Errors
-    /// As for a checkpoint.
+    /// Fails if the checkpoint fails.
     pub fn image(&self) -> Result<Image> {
         self.copying.fetch_add(1, Ordering::AcqRel);
         let still = Still(Arc::clone(&self.copying));
@@ -161,8 +165,8 @@ impl Shard {
         if ddls.last().is_none_or(|ddl| ddl.table < table_last)
             && newest.as_ref().is_some_and(|ddl| ddl.table != table_last)
         {
-            // Also reserves the id of a dropped table, so that the copy never reuses it: other copies may still have
-            // its records.
+            // Send a drop for the highest table id, so that the copy never reuses it. Other copies
+            // may still hold records of that table.
             ddls.push(Ddl { number, table: table_last, action: DdlAction::Drop });
         }
         ddls.extend(newest.filter(|ddl| !matches!(ddl.action, DdlAction::Create(_))));
@@ -208,7 +212,7 @@ impl Shard {
 }
 
 impl Image {
-    /// Newest change of the catalogue in the image, 0 for none.
+    /// Returns the number of the newest catalogue change in the image, or 0 if there is none.
     #[must_use]
     pub const fn catalogue(&self) -> u64 {
         self.catalogue
@@ -220,12 +224,12 @@ impl Image {
         self.up_to
     }
 
-    /// Keeps the log only from this sequence on. Before the first call, all of it is kept.
+    /// Releases the log before `sequence`. Until the first call, the image keeps the whole log.
     pub fn keep_log_from(&self, sequence: u64) {
         self.log.move_to(sequence);
     }
 
-    /// The current position; `None` before all changes of the catalogue were returned.
+    /// Returns the resume position, or `None` until all catalogue changes have been read.
     #[must_use]
     pub fn place(&self) -> Option<Place> {
         if !self.ddls.is_empty() {
@@ -238,8 +242,8 @@ impl Image {
         Some(Place::Record { generation, offset: self.offset })
     }
 
-    /// Continues after `place`, for an image that ended at sequence `up_to` in this epoch. Records with higher
-    /// sequences are left out.
+    /// Resumes an interrupted image at `place`. `up_to` and `epoch` are those of the interrupted
+    /// image; records with higher sequences are omitted.
     pub fn go_on(&mut self, place: Place, up_to: u64, epoch: u32) {
         (self.up_to, self.epoch) = (up_to, epoch);
         self.ddls.clear();
@@ -260,11 +264,11 @@ impl Image {
         }
     }
 
-    /// Appends encoded live records to `out`, about `max` bytes. Changes of the catalogue are returned by a call of
-    /// their own. Returns false at the end.
+    /// Appends about `max` bytes of encoded live records to `out`. Catalogue changes come first, in
+    /// a call without rows. Returns false at the end.
     ///
     /// # Errors
-    /// When a live record cannot be read.
+    /// Fails if a live record cannot be read.
     pub fn next(&mut self, max: usize, out: &mut Vec<u8>) -> Result<bool> {
         let before = out.len();
         while let Some(ddl) = self.ddls.pop() {
@@ -313,7 +317,8 @@ impl Image {
         }
     }
 
-    /// Reads the next window of a data file, or the next live record of a damaged one. Returns false after the last file.
+    /// Reads the next window of a data file, or the next live record of a damaged one. Returns
+    /// false after the last file.
     fn read_file(&mut self, out: &mut Vec<u8>) -> Result<bool> {
         let Some((state, file)) = self.files.last() else { return Ok(false) };
         let (generation, keydirs) = (state.generation, &self.keydirs);
@@ -373,7 +378,7 @@ impl Image {
         Ok(true)
     }
 
-    /// Places of the live records in the rest of a file, the last one first.
+    /// Returns the locations of the live records in the unread part of a file, in descending order.
     fn live_places(&self, generation: u64) -> Vec<Location> {
         let (mut places, mut stripe_places) = (Vec::new(), Vec::new());
         for keydir in self.keydirs.values() {

@@ -1,9 +1,10 @@
 //! The leases of a running store, and the removal of their keys when they end.
 //!
-//! A lease ends on all shards: each removes the attached keys and the lease's row in one batch. The id can be reused
-//! when this is durable everywhere. A thread ends expired leases. It starts with the first grant, or with an opening
-//! that finds leases. It begins the epoch if no writer has done so, so that leases also end in a store without writes.
-//! The lock of the lessor is never held during I/O.
+//! When a lease ends, each shard removes the attached keys and the lease's own row in one batch.
+//! The lease id can be reused once all of these batches are durable. A background thread ends
+//! expired leases. The thread starts at the first grant, or when the opened store already has
+//! leases. It begins the epoch if no writer has, so leases also expire in a store without writes.
+//! The lessor's lock is never held during I/O.
 
 use crate::error::{Error, Result};
 use crate::shard::Shard;
@@ -20,26 +21,27 @@ const AT_ONCE: usize = 1024;
 /// The leases of a store.
 #[derive(Debug)]
 pub struct Leases {
-    /// Empty in read-only stores.
+    /// The shards of the store. Empty if the store is read-only.
     shards: Vec<Arc<Shard>>,
     clock: Arc<dyn Clock>,
     background: bool,
     lessor: SharedLessor,
-    /// Set if the opening could not read the leases. Then no lease is known, and none ends.
+    /// The error, if the leases could not be read when the store was opened. No lease can then be
+    /// used or expire.
     unread: OnceLock<Error>,
 }
 
 impl Leases {
-    /// Creates the state without leases.
+    /// Creates an empty set of leases.
     pub fn new(shards: &[Arc<Shard>], clock: &Arc<dyn Clock>, background: bool) -> Self {
         let (shards, clock) = (shards.to_vec(), Arc::clone(clock));
         Self { shards, clock, background, lessor: SharedLessor::default(), unread: OnceLock::new() }
     }
 
-    /// The lessor.
+    /// Returns the lessor, which tracks the leases and their deadlines.
     ///
     /// # Errors
-    /// If the leases could not be read when the store was opened, the error of that read.
+    /// Returns the original error if the leases could not be read when the store was opened.
     pub fn lessor(&self) -> Result<&SharedLessor> {
         self.unread.get().map_or(Ok(&self.lessor), |error| Err(error.clone()))
     }
@@ -52,7 +54,7 @@ impl Leases {
         }
     }
 
-    /// Adds the leases that the opening found, each with its full time to live.
+    /// Adds the leases found when the store was opened. Each restarts with its full time to live.
     pub fn take_in(self: &Arc<Self>, found: Result<Vec<(LeaseId, Duration)>>) -> Result<()> {
         match found {
             Ok(leases) => {
@@ -70,7 +72,7 @@ impl Leases {
     /// Starts the thread that ends expired leases, if the store uses threads and it is not running yet.
     ///
     /// # Errors
-    /// [`Error::NoThread`].
+    /// [`Error::NoThread`] if the thread cannot be started.
     pub fn run(self: &Arc<Self>) -> Result<()> {
         if !self.background || !self.lessor.claim() {
             return Ok(());

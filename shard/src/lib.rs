@@ -1,10 +1,10 @@
 //! A shard of a store at run time: its log, tables, thread, upkeep, merges, expiry and recovery.
 //!
-//! A [`Shard`] is independent of other shards and of table handles. A writer takes the shard lock, appends a record,
-//! and changes the state that the lock protects. If something prevents the write, it gets a [`WriteBlocked`], and waits
-//! for that without the lock.
+//! Shards are independent of each other and of table handles. A writer takes the lock of a
+//! [`Shard`], appends a record, and updates the tables. If the write cannot proceed, the writer
+//! gets a [`WriteBlocked`], releases the lock and waits.
 //!
-//! Scans in key order over all shards are in [`scan`].
+//! The [`scan`] module implements scans in key order across all shards.
 
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,10 @@
 //! Eviction from the log's memory to the value cache.
 //!
-//! Reads of cask tables find records in the log's memory by their location, except for values in pages. The value cache and the log's
-//! memory share one limit. When an image is evicted that was never read, its records are dropped. Otherwise a live
-//! record moves to the cache if it was read, if the cache has an older record of its key, or if the cache has free space.
+//! Recently written flushes stay in memory as images, and reads of cask tables find records there
+//! by location (values stored in the pages of ordered tables are the exception). Images and the
+//! value cache share one memory limit. Evicting an image that was never read drops all of its
+//! records. In any other image, a live record moves to the cache if it was read, if the cache has
+//! an older record of its key, or if the cache has free space.
 
 use crate::shard::Shard;
 use slotcask_cask::{CacheKey, KeyHash, Keydir, Location, uncompressed};
@@ -10,7 +12,7 @@ use slotcask_format::record::{FLAG_LZ4, RecordKind, SLOT_NONE};
 use slotcask_log::{EvictedImage, ImagePolicy};
 use std::sync::{Arc, Weak};
 
-/// Evicts records to the value cache of a shard.
+/// The image policy that moves records from evicted images to the shard's value cache.
 pub struct EvictToCache(pub Weak<Shard>);
 
 impl ImagePolicy for EvictToCache {
@@ -31,7 +33,8 @@ impl ImagePolicy for EvictToCache {
                 last = Some((record.table, keydir_of(record.table)));
             }
             let Some((_, Some(keydir))) = &last else { return };
-            // Pages take their values when they are written.
+            // Skip values that belong in the pages of an ordered table: the write already put them
+            // there.
             if record.flags & FLAG_LZ4 == 0 && keydir.is_for_pages(record.key, record.value) {
                 return;
             }

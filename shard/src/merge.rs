@@ -1,26 +1,26 @@
 //! Merges: move the live records of cask tables out of log segments and old data files, to free space.
 //!
-//! | job | due | result |
+//! | job | trigger | result |
 //! | --- | --- | --- |
-//! | segments leave the log | at a checkpoint | a segment with at least half of its bytes live stays as a data file, cut to its content. Of the others, live records and the deletes that older files need are copied to new files |
-//! | merge of data files | they hold 1.28 times the bytes that are needed, and half a segment (`choice`) | the same, for the files that free most |
+//! | segments leave the log | a checkpoint | a segment that is at least half live becomes a data file, truncated to its content. From other segments, live records and needed tombstones are copied to new files |
+//! | merge of data files | the files hold 1.28 times the needed bytes plus half a segment (see `choice`) | live records and needed tombstones are copied out of the files that free the most space |
 //! | merge on a full disk | no space is left | see `reclaim` |
 //!
-//! Rules
-//!  - One manifest record commits a merge, or a checkpoint together with its new files. The log is flushed before, so
-//!    that records which were dropped as dead cannot become live again after a crash.
-//!  - Keydirs are updated under the shard lock, 64 entries at a time. Old files are deleted afterwards; a reader that
-//!    has one open can finish.
-//!  - A segment leaves the log after all of its flushes are written, including a last empty one. A segment with readers
-//!    is deleted instead of reused.
-//!  - A delete is needed while an older file may contain a put of its key. This is checked again after half of all data
-//!    has been replaced, and at each opening.
-//!  - The hint of a segment that becomes a data file is prepared while the segment is written (`file_usage`). The
-//!    segment is read instead if the hint would exceed a 16th of its records, or if an opening has repeated records in
-//!    it.
-//!  - Files that could not be read are reported, and excluded from merges until the next opening.
-//!  - Writers pause in proportion to the backlog of merges, which limits the disk space. This does not apply with
-//!    `Options::merge_rate`.
+//! Rules:
+//!  - One manifest record commits a merge, or a checkpoint together with its new files. The log is
+//!    flushed first, so that records dropped as dead cannot become live again after a crash.
+//!  - Keydirs are updated under the shard lock, 64 entries at a time. The old files are deleted
+//!    afterwards; a reader that has one open can finish.
+//!  - A segment leaves the log only after all of its flushes are written, including a final empty
+//!    one. A segment with readers is deleted instead of reused.
+//!  - A tombstone is needed while an older file may contain a put of its key. This is rechecked at
+//!    each opening, and after half of all data has been replaced.
+//!  - A segment's hint is built in memory while the segment is written (`file_usage`). It is built
+//!    by reading the segment instead if it would exceed 1/16 of the records, or if recovery has
+//!    rewritten records in the segment.
+//!  - Unreadable files are reported, and excluded from merges until the next opening.
+//!  - Writers are throttled in proportion to the merge backlog, which bounds disk usage.
+//!    `Options::merge_rate` turns this throttling off.
 
 mod choice;
 pub(crate) mod job;
@@ -53,7 +53,8 @@ use std::time::Duration;
 const SLEEP_MAX: Duration = Duration::from_millis(10);
 /// Interval at which a thread checks whether another thread's merge has ended.
 const LOOK_INTERVAL: Duration = Duration::from_millis(1);
-/// Output files of a merge have this fraction of the live data, within limits.
+/// An output file holds up to 1/`FILE_PART` of the shard's live data, clamped as in
+/// `Shard::limits`.
 const FILE_PART: u64 = 32;
 /// Maximum size of an output file in bytes, unless a segment is larger.
 const DATA_FILE_SIZE_MAX: u64 = 256 << 20;
@@ -65,23 +66,23 @@ const MOVES_PER_HOLD: usize = 64;
 const MOVES_AHEAD: usize = 8;
 /// Number of keydir entries to update in one step of a merge.
 const MOVES_PER_STEP: usize = 1 << 16;
-/// A merge that has read less than this is completed even if the store is being closed.
+/// A merge that has read fewer bytes than this runs to completion even if the store is closing.
 const GIVE_UP_BYTES: u64 = 1 << 20;
 
-/// The fate of the segments that a checkpoint removes from the log.
+/// The data files and copies that result from the segments that a checkpoint removes from the log.
 #[derive(Debug, Default)]
 pub struct DepartingSegments {
     /// The new data files.
     data: Vec<DataFileState>,
     merged: Merged,
-    /// Files without live records, or with all of them copied elsewhere.
+    /// Segments that are no longer needed: they had no live records, or those were copied.
     gone: Vec<u64>,
 }
 
-/// The space for the output of a merge.
+/// Where a merge writes its output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Room {
-    /// New files.
+    /// New files in free disk space.
     Free,
     /// New files, although the disk is full and no space is reserved.
     None,
@@ -94,12 +95,12 @@ enum Room {
 pub(crate) enum Progress {
     /// The merge is not complete.
     More,
-    /// The merge has ended, with the number of bytes written, or was cancelled.
+    /// The merge has ended. Holds the number of bytes written, or `None` if it was cancelled.
     Ended(Option<u64>),
 }
 
 impl DepartingSegments {
-    /// Size of the files that were read, or whose records were listed.
+    /// Returns the bytes processed: the new data files plus the bytes read for copying.
     pub(crate) fn bytes(&self) -> u64 {
         self.data.iter().map(|file| file.end).sum::<u64>() + self.merged.bytes_read
     }
@@ -154,7 +155,8 @@ impl View for ShardView<'_> {
 }
 
 impl MergeView {
-    /// Like [`View::holds`], for all records of a prepared hint. Returns false if that is unknown.
+    /// Like [`View::holds`], for all records of an in-memory hint at once. Returns false if the
+    /// hint's summary cannot prove it.
     fn holds_all(&self, shard: u8, listing: &HintBuilder) -> bool {
         let state = listing.state();
         let known = |table: u32| {
@@ -192,7 +194,8 @@ impl Shard {
         CaskIdent { store, shard, dir, map: self.options.map_data }
     }
 
-    /// Keeps copies of records in memory that a merge has read there.
+    /// Adds the merge's in-memory output frames to the log's memory, so that records which were in
+    /// memory stay there after the move.
     fn keep_copies(&self, merge: &mut Merge) {
         let images = self.log.files().images();
         for Frame { generation, offset, bytes, used } in merge.take_frames() {
@@ -201,8 +204,8 @@ impl Shard {
         images.settle();
     }
 
-    /// Flushes the log. Otherwise a crash could lose the newer records because of which the merge has dropped older
-    /// ones.
+    /// Flushes the log. A merge drops records that newer ones have replaced, so the newer records
+    /// must be durable before the merge commits.
     fn settle_log(&self) -> Result<()> {
         if mutants::active("merge_before_log") {
             return Ok(());
@@ -211,8 +214,9 @@ impl Shard {
         self.wait_durable(last, None)
     }
 
-    /// Output limits while there is free space. Files have up to four segments, but only a small part of the live data,
-    /// because the same space must be reserved for merges on a full disk.
+    /// Returns the output limits of a normal merge. An output file holds up to four segments, but
+    /// only a small part of the live data, because the reserve for merges on a full disk must be as
+    /// large as the largest file.
     fn limits(&self) -> Limits {
         let segment_size = self.log.config().segment_size;
         let live: u64 = self.lock().state_ref().usage.all().map(|(_, file)| file.live_bytes).sum();
@@ -238,7 +242,8 @@ impl Shard {
         }
     }
 
-    /// Updates up to `count` keydir entries with new places. Returns false when all are updated.
+    /// Points up to `count` keydir entries to their new locations. Returns false once all are
+    /// updated.
     fn tell_moves(&self, merged: &Merged, read: &mut MovesRead, count: usize) -> bool {
         let mut ahead = *read;
         for _ in 0..MOVES_AHEAD {
@@ -258,7 +263,8 @@ impl Shard {
                     self.shelf.cache.prefetch(CacheKey::new(soon.table, soon.hash));
                 }
                 let Some(keydir) = state.casks.get(&moved.table) else { continue };
-                // Compares with the place at the time of the copy, because the key may have been written since.
+                // Move the entry only if it still points to the copied record. The key may have
+                // been written since.
                 let from = match mutants::active("merge_compares_late") {
                     true => keydir.get(moved.hash).unwrap_or(moved.from),
                     false => moved.from,
@@ -279,7 +285,7 @@ impl Shard {
         true
     }
 
-    /// Removes the keys whose values had expired in the merge.
+    /// Removes the keys whose expired values the merge dropped.
     fn tell_vanished(&self, merged: &Merged) {
         for vanished in merged.vanished.chunks(MOVES_PER_HOLD) {
             let mut guard = self.lock();
@@ -315,8 +321,8 @@ impl Shard {
         Ok(true)
     }
 
-    /// Excludes the chosen file that caused `error` from merges, so that the others can be merged. Returns false if the
-    /// error concerns none of them.
+    /// Excludes the input file that caused `error` from future merges, so that the other files can
+    /// be merged. Returns false if no file in `chosen` caused the error.
     pub(super) fn leave_out(&self, chosen: &[DataFileState], error: &Error) -> bool {
         let path = match error {
             // A lack of descriptors is temporary.
@@ -344,7 +350,8 @@ impl Shard {
     /// skipped, and reported at the end. Other threads can take the upkeep lock between two steps.
     ///
     /// # Errors
-    /// The first error about a file, after the others were merged. Other errors are returned at once.
+    /// If a file cannot be read, returns the first such error after merging the other files. Other
+    /// errors are returned at once.
     pub fn merge_all(&self) -> Result<bool> {
         let upkeep = &mut self.upkeep.lock();
         self.check_open()?;
@@ -412,7 +419,8 @@ impl Shard {
         let manifest = self.log.manifest_state();
         let guard = self.lock();
         let ShardState { usage, expiry, casks, .. } = guard.state_ref();
-        // Expired values also count. They are not removed while nothing has been written since the opening.
+        // Count expired values as dead. Expiry does not run before the first write after opening,
+        // so they may still be in the keydir.
         let now = self.timer.now_ms(&self.env);
         let stands = |(table, place): (u32, KeyPlace)| {
             let at = casks.get(&table)?.get(place.hash())?;
@@ -428,7 +436,7 @@ impl Shard {
         manifest.data.iter().filter(is_wasteful).map(|file| file.generation).collect()
     }
 
-    /// Begins a merge of data files. No other merge is running.
+    /// Begins a merge of data files. The caller ensures that no other merge is running.
     fn begin_merge(
         &self,
         upkeep: &mut Upkeep,
@@ -472,7 +480,7 @@ impl Shard {
     /// Advances the running merge by one step.
     ///
     /// # Errors
-    /// The error because of which the merge was cancelled. Nothing has changed.
+    /// An error cancels the merge and leaves the shard unchanged.
     pub(crate) fn step_merge(&self, upkeep: &mut Upkeep) -> Result<Progress> {
         let Some(mut running) = upkeep.merge.take() else { return Ok(Progress::Ended(None)) };
         if let Some(cause) = self.log.poison_cause() {
@@ -545,7 +553,8 @@ impl Shard {
         for input in &inputs {
             self.lock().state().usage.forget(input.generation);
             if self.log.take_back(input.generation) {
-                // The hint has no use without its data file. The next opening deletes it if this fails.
+                // The hint is useless without its data file. The next opening deletes it if this
+                // fails.
                 let _ = slotcask_cask::remove_hint(&self.env, &self.cask_ident(), input.generation);
                 continue;
             }
@@ -638,8 +647,8 @@ impl Shard {
         Ok(waited)
     }
 
-    /// Time until a rate-limited merge may continue. `None` if the log has no space, or a copy waits for the end of the
-    /// merge.
+    /// Returns how long a rate-limited merge must still wait, or `None` if it may continue. The
+    /// rate limit is suspended while the disk is full or a copy is waiting for the merge.
     pub(crate) fn early(&self, running: &MergeJob) -> Option<Duration> {
         let is_slow = self.options.merge_rate.is_some() && self.options.background;
         if !is_slow || running.full || self.log.is_refused() || self.is_copied() {
@@ -649,8 +658,8 @@ impl Shard {
         Some(early).filter(|early| !early.is_zero())
     }
 
-    /// True when there was no space for something, and kept history of the log or the oldest snapshot gave some back:
-    /// it is worth another try.
+    /// Tries to free disk space after an out-of-space `error`, by dropping kept history or ending
+    /// the oldest snapshot. Returns true if the operation should be retried.
     pub(crate) fn makes_room(&self, error: &Error) -> bool {
         error.is_out_of_resources()
             && (self.log.give_up_history(false).unwrap_or(false) || self.give_up_held_files())
@@ -677,7 +686,8 @@ fn files_of(manifest: &ManifestState, chosen: &BTreeSet<u64>) -> Vec<DataFileSta
     manifest.data.iter().filter(is_chosen).copied().collect()
 }
 
-/// Records that the deletes in the outputs are needed by the remaining files.
+/// Marks the tombstones in the outputs as needed: the merge has just checked them against the
+/// remaining files.
 fn judge(usage: &mut FileUsage, merged: &Merged) {
     merged.outputs.iter().for_each(|output| usage.judge(output.state.generation));
 }

@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | set while the store is open | none |
 //! | corrected forward, then the store is opened again | values put since the correction expire early by the difference |
-//! | more than a day behind the recorded time | a warning at each opening, and by `check` and `stat`. Either clock may be wrong, so the operator decides: `Options::reset_time` forgets the recorded time, and takes a checkpoint so that no segment has it |
+//! | more than a day behind the recorded time | each opening warns, as do `check` and `stat`. Either time may be wrong, so the operator decides: `Options::reset_time` discards the recorded time, and takes a checkpoint so that no segment still holds it |
 
 use crate::context::ShardContext;
 use crate::error::Result;
@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-/// Opens all shards, in parallel if threads are allowed. All shards are read before any is written, so a store that is
-/// refused remains unchanged. `taken` is called in between, when the store has been accepted.
+/// Opens all shards, in parallel if threads are allowed. All shards are read and validated before
+/// any is written, so a rejected store remains unchanged. `taken` is called between the two phases.
 pub fn open_shards(
     context: &ShardContext,
     count: u32,
@@ -39,7 +39,8 @@ pub fn open_shards(
     on_each(context, read, |context, shard| start_shard(context, shard, now_ms))
 }
 
-/// The time of an opened store: the wall clock, or the latest time recorded by a shard if that is later.
+/// Returns the starting time of an opened store: the wall clock or the latest time recorded by a
+/// shard, whichever is later.
 pub fn time_of(context: &ShardContext, floors: impl Iterator<Item = u64>) -> Duration {
     Duration::from_millis(latest(floors)).max(context.env.clock.wall())
 }
@@ -49,11 +50,12 @@ pub fn latest(floors: impl Iterator<Item = u64>) -> u64 {
     floors.max().unwrap_or(0)
 }
 
-/// Smaller differences are not reported, because the clock soon catches up.
+/// The recorded time may be this far ahead of the wall clock without a warning, because the clock
+/// soon catches up.
 const TIME_AHEAD_MS: u64 = 24 * 3600 * 1000;
 
-/// The warning for a store with recorded times far ahead of the clock. One of the two is wrong, and only the operator
-/// can find out which.
+/// Returns a warning if the store's recorded time is far ahead of the wall clock. Only the operator
+/// can tell which of the two is wrong.
 pub fn time_ahead(seen_ms: u64, clock_ms: u64) -> Option<String> {
     let ahead_ms = seen_ms.saturating_sub(clock_ms);
     (ahead_ms > TIME_AHEAD_MS).then(|| {
@@ -66,7 +68,7 @@ pub fn time_ahead(seen_ms: u64, clock_ms: u64) -> Option<String> {
     })
 }
 
-/// Does `open` for each shard, side by side where threads may be used.
+/// Calls `open` for each shard, in parallel if threads are allowed.
 fn on_each<T: Send, U: Send>(
     context: &ShardContext,
     shards: Vec<T>,
@@ -123,9 +125,9 @@ pub fn serve_shard(
     Some(shard)
 }
 
-/// Shortens the log of an opened shard to its limit, and makes sure that there is a segment for the next opening,
-/// before anything is written: this process may be killed on a full disk. Returns warnings about steps for which there
-/// was no space.
+/// Prepares the log of an opened shard for writes: shortens it to its limit, and ensures a spare
+/// segment. The next opening needs that spare if this process is killed on a full disk. Returns
+/// warnings about steps that had no disk space.
 pub fn settle_log(shard: &Shard, created: bool) -> Result<Vec<String>> {
     let number = shard.number;
     let mut warnings = Vec::new();
@@ -137,7 +139,8 @@ pub fn settle_log(shard: &Shard, created: bool) -> Result<Vec<String>> {
     }
     let ident = shard.log.ident();
     let held = slotcask_io::held_bytes(&*shard.env.disk, &ident.dir.join(MERGE_RESERVE))?;
-    // Space reserved for merges can be used as well. A new store needs no spare before its first write.
+    // The merge reserve can also provide the spare. A new store needs no spare before its first
+    // write.
     if created || shard.log.has_spare() || held >= shard.log.step() {
         return Ok(warnings);
     }

@@ -1,10 +1,11 @@
 //! Replaced versions of rows, for snapshots that can still see them.
 //!
-//! A shard has a [`View`] for each open snapshot, oldest first. Before a change replaces a version, it moves it to the
-//! newest view that can see it. It skips this if that view or a newer one already has an older version of the row.
+//! A shard has one [`View`] per open snapshot, oldest first. Before a writer replaces a version of
+//! a row, it saves the version in the newest view that can see it. The writer skips this if that
+//! view or a newer one already has an older version of the row.
 //!
-//! So a reader finds its version in the first view that has the row, beginning with its own view. If none has it, the
-//! row did not change.
+//! A reader therefore searches from its own view to the newest, and takes the first version that it
+//! finds. If no view has the row, the row has not changed.
 
 mod read;
 mod registry;
@@ -21,7 +22,8 @@ use slotcask_io::File;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Maximum number of rows of a closed snapshot that are moved to older ones without releasing the shard lock.
+/// Maximum number of rows to move from a closed snapshot to older ones per acquisition of the shard
+/// lock.
 const RELEASED_AT_ONCE: usize = 1024;
 /// Estimated bytes of a kept version, without its key and value.
 const VERSION_SIZE: u64 = 128;
@@ -35,7 +37,7 @@ pub struct Past {
     views: Vec<View>,
 }
 
-/// Identifies a row by its place: the slot in a fixed table, the hash of the key in a cask table.
+/// Identifies a row: by slot in a fixed table, by key hash in a cask table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RowId {
     table: u32,
@@ -92,14 +94,15 @@ pub(crate) struct View {
     shard: u8,
     /// Last visible sequence.
     last: u64,
-    /// File and offset of the next record at the time of opening.
+    /// File generation and offset of the end of the log when the view was opened.
     place: (u64, u64),
     rows: BTreeMap<RowId, Version>,
-    /// Files with the records of `rows`. They stay open after a merge has removed them.
+    /// The files that contain the records in `rows`. They stay open even after a merge has deleted
+    /// them.
     files: BTreeMap<u64, Arc<dyn File>>,
     /// Removed keys by table, with their former slots.
     removed: BTreeMap<u32, BTreeMap<Box<[u8]>, u32>>,
-    /// Former number of keys, for tables that have changed.
+    /// Key count at the time of the snapshot, for each table that has changed since.
     lens: BTreeMap<u32, u64>,
 }
 
@@ -108,7 +111,7 @@ impl View {
         self.snapshot.wants(self.shard, row.table, row.place.stored)
     }
 
-    /// Returns whether the view has an older version of the row that `key` has now.
+    /// Returns whether the view has saved a version of `row` that belongs to `key`.
     fn has_version_of(&self, row: RowId, key: &[u8]) -> bool {
         self.rows.get(&row).is_some_and(|version| match &version.content {
             Content::Row(bytes, _) => bytes.starts_with(key),
@@ -126,7 +129,8 @@ impl Past {
         !self.views.is_empty()
     }
 
-    /// Finds the view that must keep a version before it is replaced, among the first `below` views.
+    /// Returns the index of the view that must save a version before it is replaced. Only the first
+    /// `below` views are considered.
     fn taker(&self, below: usize, row: RowId, is_newer: impl Fn(&View) -> bool) -> Option<usize> {
         let is_kept = |view: &View| view.rows.contains_key(&row);
         if mutants::active("snapshot_notes_once") && self.views.iter().any(is_kept) {
@@ -143,8 +147,8 @@ impl Past {
         None
     }
 
-    /// Keeps the current version of a slot if a snapshot can see it. `read` returns key and value in one piece, and the
-    /// expiry time.
+    /// Saves the current version of a slot if a snapshot can see it. `read` returns the
+    /// concatenated key and value, and the expiry time.
     pub(crate) fn keep_slot(
         &mut self,
         at: SlotPlace,
@@ -160,8 +164,8 @@ impl Past {
         }
     }
 
-    /// Keeps the location of a record if a snapshot may see it. `file` has the record, and `since` is the first
-    /// sequence in this file.
+    /// Saves the location of a record if a snapshot may see it. `file` contains the record, and
+    /// `since` is the first sequence in that file.
     pub(crate) fn keep_record(
         &mut self,
         row: RowId,
@@ -198,8 +202,8 @@ impl Past {
         self.views[..below].iter().rposition(|view| view.snapshot.reads_keys(table))
     }
 
-    /// Keeps `key` before it is removed from the sorted keys and the index of its table. `since` is as in [`Version`],
-    /// or 0 if the key has no value.
+    /// Saves `key` before it is removed from the sorted keys and the index of its table. `since`
+    /// has the same meaning as in [`Version`], or is 0 if the key has no value.
     pub(crate) fn note_removed(
         &mut self,
         row: RowId,
@@ -208,7 +212,8 @@ impl Past {
         snapshots: &Snapshots,
     ) {
         let Some(newest) = self.reader_of_keys(self.views.len(), row.table) else { return };
-        // The order of a cask table keeps expired keys. So a key that is newer than the newest snapshot may still be in an older one.
+        // The tree of a cask table retains expired keys. A key written after the newest snapshot
+        // may therefore also be visible to an older one.
         let seen = match since > self.views[newest].last {
             true => self.views.iter().rposition(|view| view.has_version_of(row, key)),
             false => Some(newest),
@@ -226,7 +231,7 @@ impl Past {
         removed.insert(key.into(), row.place.stored as u32);
     }
 
-    /// Keeps the number of keys of a table before it changes.
+    /// Saves the key count of a table before it changes.
     pub(crate) fn note_len(&mut self, table: u32, len: u64) {
         let Some(newest) = self.reader_of_keys(self.views.len(), table) else { return };
         if !self.views[newest..].iter().any(|view| view.lens.contains_key(&table)) {
@@ -244,7 +249,8 @@ impl Past {
         }
     }
 
-    /// Moves some versions of a closed snapshot to older ones that can see them. Returns the view once it is empty, to be dropped, and whether there is more to do.
+    /// Moves a batch of versions from a closed snapshot to older snapshots that can see them.
+    /// Returns the closed view once it is empty, for the caller to drop, and whether work remains.
     fn release(&mut self, snapshots: &Snapshots) -> (Option<View>, bool) {
         let Some(closed) = self.views.iter().position(|view| !view.snapshot.is_open()) else {
             return (None, false);
@@ -352,7 +358,7 @@ impl Shard {
             if past.is_idle() {
                 state.past = None;
             }
-            // Dropping a large view takes time: not under the lock.
+            // Dropping a large view is slow, so release the lock first.
             drop(guard);
             drop(view);
             if !more {

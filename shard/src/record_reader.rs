@@ -1,15 +1,15 @@
-//! Reads records by their place.
+//! Reads the records of cask tables by location.
 //!
 //! | source, in this order | content |
 //! | --- | --- |
-//! | the log's memory | all records that are not on disk, and those written lately |
-//! | cache | records that were read from disk, or are worth keeping from the log's memory |
+//! | the log's memory | all records that are not on disk yet, and recently written ones |
+//! | value cache | records that were read from disk, or moved here from the log's memory |
 //! | files | one read per record; with `Options::map_data_files`, a copy from the page cache |
 //!
 //! Callers that know the key look in the pages of an ordered table first.
 //!
-//! The place comes from the keydir. A record from a file must have valid checksums and a sequence that this file can
-//! hold; callers compare its key.
+//! The location comes from the keydir. A record read from a file must have valid checksums and a
+//! sequence within the file's range. Callers must compare its key.
 
 use crate::damage::Damage;
 use crate::error::{Error, Result};
@@ -31,7 +31,7 @@ use std::sync::Arc;
 pub struct RecordReader {
     /// Number of the shard.
     pub shard: u32,
-    /// Its directory.
+    /// Directory of the shard.
     pub dir: PathBuf,
     /// Used for the file names in errors.
     pub disk: Arc<dyn Disk>,
@@ -39,16 +39,18 @@ pub struct RecordReader {
     pub files: Arc<Files>,
     /// Seed of the record checksums.
     pub seed: Seed,
-    /// Copies of records: see [`Cache`].
+    /// The value cache.
     pub cache: Cache,
-    /// Set in read-only stores, where the lock may not exclude a writer.
+    /// Detects a concurrent writer. Set in read-only stores, where the directory lock may not
+    /// exclude writers.
     pub witness: Option<ManifestWitness>,
     /// Damaged records that were found.
     pub damage: Damage,
 }
 
 impl RecordReader {
-    /// Finds the record of a key by its hash. Returns it with its place, or `None` if there is none.
+    /// Finds the record of a key by its hash. Returns the record with its location, or `None` if
+    /// there is none.
     pub fn find(
         &self,
         (table, keydir): (u32, &Keydir),
@@ -64,7 +66,8 @@ impl RecordReader {
                 self.keep((table, keydir), hash, place, &record, true);
                 return Ok(Some((place, record)));
             }
-            // The keydir is updated before a file is deleted, so the record now has another place.
+            // The file was deleted. Keydirs are updated before that happens, so look up the new
+            // location.
             at = keydir.get(hash);
             if at == Some(place) && self.files.get(place.generation()).is_none() {
                 return Err(self.absent(place));
@@ -73,8 +76,8 @@ impl RecordReader {
         Ok(None)
     }
 
-    /// Passes the record at `at` to `f`, if it is in memory. `f` runs under a lock that writers need, and must not use the
-    /// store.
+    /// Passes the record at `at` to `f`, if it is in memory. `f` runs under a lock that writers
+    /// need, and must not use the store.
     #[inline]
     pub fn in_memory<T>(
         &self,
@@ -94,13 +97,14 @@ impl RecordReader {
         in_log.flatten().or_else(|| self.cache.get_with(key, at, f))
     }
 
-    /// Keeps the memory of the record at `at`, if the log has it in memory that does not change any more.
+    /// Pins the record at `at` in the log's memory. Returns `None` unless the record is in a buffer
+    /// that no longer changes.
     pub fn pin(&self, at: Location) -> Option<Pinned> {
         self.files.images().pin(at.generation(), at.offset())
     }
 
-    /// Adds a record that was read from disk to the cache, or returns its value to its page. Without `evicts`, no other value
-    /// leaves a page for it.
+    /// Caches a record that was read from disk: in its page for an ordered table, otherwise in the
+    /// value cache. If `evicts` is false, no other value is evicted from a page to make room.
     pub fn keep(
         &self,
         (table, keydir): (u32, &Keydir),
@@ -120,7 +124,8 @@ impl RecordReader {
         }
     }
 
-    /// Reads the record at `at` without the cache. Returns `None` if its file was deleted; the keydir then has a newer place.
+    /// Reads the record at `at` without the cache. Returns `None` if its file was deleted; the
+    /// keydir then has a newer location.
     pub(crate) fn read_uncached(&self, at: Location) -> Result<Option<CachedRecord>> {
         self.read_log(at).map_or_else(|| self.read_file(at), |found| Ok(Some(found)))
     }
@@ -137,7 +142,7 @@ impl RecordReader {
         Ok(Some(found))
     }
 
-    /// The record at `at`, of which the caller holds the file.
+    /// Reads the record at `at` from the log's memory, or from `file`, which the caller holds open.
     pub fn read_held(&self, at: Location, file: &dyn File) -> Result<CachedRecord> {
         if let Some(found) = self.read_log(at) {
             return Ok(found);
@@ -145,12 +150,13 @@ impl RecordReader {
         slotcask_cask::read_record(file, at, self.seed).map_err(|error| self.error(at, error))
     }
 
-    /// The record at `at`, if it is in the log's memory. Records that are not on disk yet always are.
+    /// Returns the record at `at` if it is in the log's memory, which holds all records that are
+    /// not on disk yet.
     pub fn read_log(&self, at: Location) -> Option<CachedRecord> {
         self.files.images().read(at.generation(), at.offset(), copy)?
     }
 
-    /// The error for a valid record that belongs to another place.
+    /// Returns the error for a record with valid checksums that does not belong at this location.
     #[cold]
     pub fn misplaced(&self, at: Location) -> Error {
         let reason = "this record was written for another place".to_owned();
@@ -163,12 +169,13 @@ impl RecordReader {
         self.corrupt(at, at.offset(), "the file is not there".to_owned())
     }
 
-    /// The error for an invalid record. The file is damaged, or a writer that no lock excluded has overwritten it.
+    /// Returns the error for an invalid record. Either the file is damaged, or a concurrent writer
+    /// has overwritten it while this store was open read-only.
     #[cold]
     fn corrupt(&self, at: Location, offset: u64, reason: String) -> Error {
         self.overtaken().unwrap_or_else(|| {
             let error = Error::corrupt(&self.path(at), offset, reason);
-            // A command that opened the store to read it reports the error itself.
+            // In a read-only store, the caller reports the error itself.
             if self.witness.is_none() {
                 self.damage.note(at, &error);
             }
@@ -176,8 +183,8 @@ impl RecordReader {
         })
     }
 
-    /// Returns the key of the damaged record at `at`, if it is intact. `is_it` compares its hash, because the checksum of
-    /// the header does not cover it.
+    /// Returns the key of the damaged record at `at`, if the key is intact. The header checksum
+    /// does not cover the key, so `is_it` must verify the key's hash.
     pub fn damaged_key(&self, at: Location, is_it: impl Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
         let file = self.files.get(at.generation())?;
         let (bytes, skip) = blocks_of(&*file, at).ok()?;
@@ -185,8 +192,8 @@ impl RecordReader {
         is_it(record.key).then(|| record.key.to_vec())
     }
 
-    /// Passes the record at `at` to `f` as it is stored, with its size. The error for a damaged one names its key, if
-    /// `is_it` confirms it.
+    /// Passes the stored form of the record at `at` to `f`, with its size. If the record is
+    /// damaged, the error includes its key, provided that `is_it` confirms the key.
     pub(crate) fn read_stored(
         &self,
         (at, file): (Location, &dyn File),
@@ -203,7 +210,7 @@ impl RecordReader {
         })
     }
 
-    /// The error to return instead if a writer that no lock excluded has changed the store.
+    /// Returns [`Error::Locked`] if a concurrent writer has changed this read-only store.
     fn overtaken(&self) -> Option<Error> {
         let witness = self.witness.as_ref().filter(|witness| witness.has_changed())?;
         Some(Error::Locked { path: witness.root.clone() })
@@ -232,12 +239,13 @@ impl RecordReader {
     }
 }
 
-/// Reads the blocks with the record at `at`, as far as the file has them. Also returns the offset of the record in them.
+/// Reads the blocks that contain the record at `at`, up to the end of the file. Also returns the
+/// record's offset within the blocks.
 fn blocks_of(file: &dyn File, at: Location) -> slotcask_cask::Result<(AlignedBuf, usize)> {
     let block = BLOCK_SIZE as u64;
     let start = at.offset() / block * block;
     let end = (at.offset() + at.size_max() as u64).next_multiple_of(block);
-    // The size in a place is rounded up, which can reach beyond the end of the file.
+    // The size in a location is rounded up, so it can reach beyond the end of the file.
     let end = end.min(file.size()? / block * block);
     let mut bytes = AlignedBuf::zeroed(end.saturating_sub(start) as usize);
     if end > start {
@@ -246,7 +254,8 @@ fn blocks_of(file: &dyn File, at: Location) -> slotcask_cask::Result<(AlignedBuf
     Ok((bytes, (at.offset() - start) as usize))
 }
 
-/// Copies the record at the start of bytes that have not left memory since they were written.
+/// Copies the record at the start of `bytes`. Checksums are not verified, because the bytes have
+/// never left memory.
 fn copy(bytes: &[u8]) -> Option<CachedRecord> {
     let (record, _) = take_apart(bytes).ok()?;
     CachedRecord::of(&record, bytes).ok()

@@ -3,16 +3,17 @@
 //! 1. The manifest is read.
 //! 2. Slot files are read in pieces, directly into the memory of the tables; each piece is verified while the
 //!    next one is read.
-//! 3. The log is scanned, and its records are redone on slots and keydirs. Damage that neither a checkpoint nor
-//!    a record explains is refused.
+//! 3. The log is scanned, and its records are replayed on slots and keydirs. Opening fails on
+//!    damage that neither an interrupted checkpoint nor a log record explains.
 //! 4. The indexes are built.
-//! 5. After all shards were read, the first writes: pages from the double-write area, files for redone tables,
-//!    a new manifest, a new segment. No existing file is appended to.
+//! 5. Once all shards have been read, recovery starts writing: pages from the double-write area,
+//!    files for replayed tables, a new manifest and a new segment. It never appends to an existing
+//!    file.
 //!
-//! An opening for reading stops before step 5. It reads cask records from their segments, takes destroyed pages from
-//! the double-write area in memory, and completes changes of the catalogue in memory (`complete_ddl_in_memory`). Each
-//! opening for writing adds a segment, in place of the newest one if that has no records; checkpoints shorten a log
-//! that is at its limit.
+//! A read-only opening stops before step 5. It reads cask records from their segments, and it
+//! restores torn pages and completes catalogue changes in memory only (`complete_ddl_in_memory`).
+//! Each writable opening adds a segment, which replaces the newest one if that has no records.
+//! Checkpoints then shorten a log that is at its limit.
 
 mod cask;
 mod complete;
@@ -51,7 +52,7 @@ pub struct OpenedShard {
     pub log: Option<ShardLog<ShardState>>,
     /// Readers of the fixed tables with slots on the shard, by id.
     pub readers: HashMap<u32, Arc<SlotReader>>,
-    /// Sorted keys of the ordered ones among them.
+    /// Sorted keys of the ordered fixed tables, by id.
     pub orders: HashMap<u32, Arc<Order>>,
     /// Keydirs of the cask tables with keys on the shard, by id.
     pub keydirs: BTreeMap<u32, Arc<Keydir>>,
@@ -67,13 +68,13 @@ pub struct OpenedShard {
     pub table_last: u32,
     /// The shard was closed cleanly.
     pub clean: bool,
-    /// The recovery of the shard.
+    /// The recovery report of the shard.
     pub report: ShardRecovery,
     /// Statistics, if the shard is open for reading only.
     pub found: Option<ShardStats>,
 }
 
-/// Updates the keydir after a restart has written a record again at another place.
+/// Updates the keydir after recovery has rewritten a record at a new location.
 fn moved(
     (context, cache): (&ShardContext, &Cache),
     shard: u8,
@@ -105,7 +106,7 @@ pub struct ReadShard {
     /// The tables of the shard.
     pub state: ShardState,
     clean: bool,
-    /// The recovery of the shard.
+    /// The recovery report of the shard.
     pub report: ShardRecovery,
     /// Latest time that the shard has recorded, milliseconds since 1970.
     pub time_floor_ms: u64,
@@ -113,7 +114,7 @@ pub struct ReadShard {
     rebuilt: Vec<(DataFileState, HintTables)>,
     /// Expiry times of cask records.
     deadlines: BTreeMap<u32, Vec<(u64, KeyPlace)>>,
-    /// Limits the values in the pages of ordered cask tables.
+    /// The value cache, whose limit also covers the values in the pages of ordered cask tables.
     cache: Cache,
 }
 
@@ -260,7 +261,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
         Some(log)
     };
     for (state, mut file) in data {
-        // The start has truncated the file, but the open handle still has the old length.
+        // Recovery has truncated the file, but the open handle still has the old length.
         if log.is_some() && file.size().is_ok_and(|size| size > state.end) {
             file = slotcask_cask::open_data(&context.env, &context.cask_ident(number), &state)
                 .map_err(|error| Error::of_cask(error, u32::from(number)))?;
@@ -331,8 +332,8 @@ fn fill_report(report: &mut ShardRecovery, scan: &ScanReport) {
     report.rows = rows;
 }
 
-/// Deletes the files of tables that were dropped, or whose creation was never logged, or that are small again after a
-/// crash. The manifest is updated first.
+/// Deletes the files of tables that were dropped, whose creation was never logged, or that a crash
+/// reverted to small tables. The manifest is updated first.
 fn sweep_tables(
     context: &ShardContext,
     log: &ShardLog<ShardState>,

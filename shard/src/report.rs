@@ -1,6 +1,6 @@
-//! The report of an opening.
+//! The recovery report that opening a store produces.
 
-/// The recovery of one shard.
+/// The recovery report of one shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShardRecovery {
@@ -17,7 +17,7 @@ pub struct ShardRecovery {
     /// Number of incomplete flushes that were dropped from the end of the log. They had never been acknowledged as
     /// durable.
     pub truncated_flushes: u64,
-    /// Size of the remains of these flushes in bytes.
+    /// Total size of the dropped flushes in bytes.
     pub truncated_bytes: u64,
     /// The last manifest record was incomplete and was dropped.
     pub manifest_truncated: bool,
@@ -25,7 +25,7 @@ pub struct ShardRecovery {
     pub void_slots: u64,
     /// Number of damaged slots that were repaired from the log.
     pub slots_mended: u64,
-    /// Number of pages that differed from the last checkpoint, as explained by the log.
+    /// Number of pages that differed from the last checkpoint in a way that the log explains.
     pub pages_unexpected: u64,
     /// Number of pages restored from the double-write area.
     pub pages_restored: u64,
@@ -35,11 +35,12 @@ pub struct ShardRecovery {
     pub hints_rebuilt: u64,
     /// Number of catalogue changes copied from another shard.
     pub ddl_completed: u64,
-    /// The rows of the recovery table that applied. The last one was decisive (see `docs/RECOVERY.md`).
+    /// The cases of the recovery table (see `docs/RECOVERY.md`) that applied. The last one decided
+    /// the outcome.
     pub rows: Vec<&'static str>,
 }
 
-/// The result of an opening. All dropped data is counted here.
+/// The recovery report of a store. It accounts for all data that was dropped during opening.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecoveryReport {
@@ -49,9 +50,10 @@ pub struct RecoveryReport {
     pub clean: bool,
     /// Newest epoch in the history.
     pub epoch: u32,
-    /// The recovery of each shard.
+    /// The report of each shard.
     pub shards: Vec<ShardRecovery>,
-    /// Warnings for the operator, such as damaged copies that were not needed, or missing features of the machine.
+    /// Warnings for the operator, for example about a damaged redundant copy or a feature that the
+    /// machine lacks.
     pub warnings: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Merges the sorted keys of all shards of a table, for ranges.
+//! Range scans: merges the sorted keys of a table from all shards.
 
 use crate::past::OpenSnapshot;
 use crate::shard::Shard;
@@ -8,17 +8,20 @@ use slotcask_ordered::{Chunk, CopiedRow, Direction, Order, Wanted, word_of};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Number of keys to copy at first: from a single shard, and the minimum from each of many. Most scans are short.
+/// Size of the first chunk of keys: with a single shard, and the minimum per shard with many. Most
+/// scans are short.
 const CHUNK_FIRST: usize = 16;
 const CHUNK_FEWEST: usize = 4;
-/// Number of keys to copy from a shard next, and the maximum. Copying a leaf costs little more than finding it.
+/// Size of the second chunk of keys from a shard, and the maximum size. Copying a leaf costs little
+/// more than finding it.
 const CHUNK_NEXT: usize = 64;
 const CHUNK_MAX: usize = 512;
-/// The maximum if values are copied as well.
+/// Maximum chunk size when values are copied as well.
 const CHUNK_WITH_VALUES_MAX: usize = 128;
-/// A scan that has passed more keys counts as long: it does not keep its values in memory at the cost of others.
+/// A scan that has passed this many keys counts as long. A long scan does not evict other values
+/// from memory to cache its own.
 const SHORT_MAX: usize = 200;
-/// Number of keys to merge at first, and the maximum.
+/// Initial and maximum number of keys to merge at once.
 const MERGED_FIRST: usize = 16;
 const MERGED_MAX: usize = 256;
 
@@ -27,18 +30,19 @@ const MERGED_MAX: usize = 256;
 pub enum Source {
     /// Keys of a fixed table.
     Fixed(Arc<Order>),
-    /// Rows of a cask table, which its keydir has.
+    /// Rows of a cask table, held by its keydir.
     Cask(Arc<Keydir>),
     /// Keys of either kind, including those that were removed since a snapshot.
     Past(Arc<PastOrder>),
 }
 
-/// The sorted keys of a table, for reading at a snapshot. They include later keys.
+/// The sorted keys of a table for a scan at a snapshot. Keys written after the snapshot are
+/// included, and the reader must skip them.
 #[derive(Debug)]
 pub struct PastOrder {
     /// The current keys.
     pub now: Source,
-    /// Their shard.
+    /// The shard that holds the keys.
     pub shard: Arc<Shard>,
     /// The snapshot.
     pub snapshot: Arc<OpenSnapshot>,
@@ -85,8 +89,8 @@ impl Source {
 }
 
 impl PastOrder {
-    /// Adds the keys that were removed since the snapshot, up to the end of the chunk. A key that is removed after the
-    /// order was read is in both, and is added once.
+    /// Adds the keys that were removed since the snapshot, up to the end of the chunk. A key
+    /// removed after the chunk was copied appears in both sets, and is added only once.
     fn add_removed(
         &self,
         (mut from, mut to): (Bound<&[u8]>, Bound<&[u8]>),
@@ -104,7 +108,7 @@ impl PastOrder {
         match self.shard.removed_since(&self.snapshot, self.table, bounds, highest, max) {
             Ok(removed) if removed.is_empty() => {}
             Ok(removed) => chunk.add(removed, direction, max),
-            // The reader checks whether its snapshot has ended.
+            // The snapshot has ended. The reader detects this itself.
             Err(_) => chunk.clear(),
         }
     }
@@ -124,7 +128,7 @@ struct Stream {
     next: usize,
 }
 
-/// A key of the scan.
+/// A key that a scan has found.
 #[derive(Debug, Clone, Copy)]
 pub struct Hit<'a> {
     /// Shard of the key.
@@ -135,7 +139,7 @@ pub struct Hit<'a> {
     pub slot: Option<u32>,
 }
 
-/// The row of a key in a cask table, as the scan has copied it from its page.
+/// A row of a cask table that the scan has copied from its page.
 #[derive(Debug, Clone, Copy)]
 pub struct Copied {
     /// The row. It is empty for a key that was removed since a snapshot.
@@ -164,7 +168,7 @@ pub struct Cursor {
     expected: usize,
     /// Number of keys to merge next.
     next: usize,
-    /// Buffer for the words by which the next keys of the streams are compared.
+    /// Buffer for the comparison word of each stream's next key.
     words: Vec<u64>,
 }
 
@@ -196,13 +200,14 @@ impl Cursor {
         self.with_values = yes;
     }
 
-    /// Hints that fewer keys will be read than a short scan has, and begins again.
+    /// Hints that only `count` keys will be read, fewer than in a typical short scan. Restarts the
+    /// scan.
     pub fn expect(&mut self, count: usize) {
         self.expected = count;
         self.restart();
     }
 
-    /// Reverses the direction and begins again.
+    /// Reverses the direction and restarts the scan.
     pub fn turn(&mut self) {
         self.direction = match self.direction {
             Direction::Ascending => Direction::Descending,
@@ -211,13 +216,14 @@ impl Cursor {
         self.restart();
     }
 
-    /// Begins again after `key`, in the direction of the scan.
+    /// Restarts the scan at the first key after `key`, in scan direction.
     pub fn skip_to(&mut self, key: &[u8]) {
         let is_inside = match self.direction {
             Direction::Ascending => self.from.as_ref().map(|from| from.as_slice() <= key),
             Direction::Descending => self.to.as_ref().map(|to| to.as_slice() >= key),
         };
-        // Ignore a key before the range, which would extend it.
+        // Ignore a key before the start of the range, because skipping to it would extend the
+        // range.
         if let Bound::Included(false) | Bound::Excluded(false) = is_inside {
             return;
         }
@@ -242,11 +248,12 @@ impl Cursor {
     fn chunk_first(&self) -> usize {
         let is_ascending = self.direction == Direction::Ascending;
         let end = if is_ascending { &self.to } else { &self.from };
-        // A range with an end is probably read up to there, and no key after it is copied. Values cost more to copy in vain.
+        // A bounded range is likely to be read to its end, and no key beyond the end is copied, so
+        // use a larger chunk. Values are too expensive to copy speculatively.
         if self.expected == CHUNK_FIRST && *end != Bound::Unbounded && !self.with_values {
             return CHUNK_NEXT;
         }
-        // Each of many shards has few of the keys.
+        // The more shards there are, the fewer of the first keys each one has.
         self.expected.min((2 * CHUNK_FIRST / (self.streams.len() + 1)).max(CHUNK_FEWEST))
     }
 
@@ -273,7 +280,7 @@ impl Cursor {
         }
     }
 
-    /// True until the scan has passed some hundred keys.
+    /// Returns true until the scan has passed about 200 keys.
     pub fn is_short(&self) -> bool {
         self.passed < SHORT_MAX
     }
@@ -294,16 +301,16 @@ impl Cursor {
     /// Returns the current key with its shard and slot.
     ///
     /// # Panics
-    /// If there is no current key.
+    /// Panics if there is no current key.
     #[inline]
     pub fn hit(&self) -> Hit<'_> {
         self.hit_of(self.at - 1)
     }
 
-    /// Indexes of the current key: of its shard among the sources, and in the chunk.
+    /// Returns the index of the current key's stream, and the key's index in that stream's chunk.
     ///
     /// # Panics
-    /// If there is no current key.
+    /// Panics if there is no current key.
     #[inline]
     fn place(&self) -> (usize, usize) {
         let (stream, at) = self.merged[self.at - 1];
@@ -313,7 +320,7 @@ impl Cursor {
     /// Returns the current key only.
     ///
     /// # Panics
-    /// If there is no current key.
+    /// Panics if there is no current key.
     #[inline]
     pub fn key(&self) -> &[u8] {
         let (stream, at) = self.place();
@@ -323,7 +330,7 @@ impl Cursor {
     /// Returns the row of the current key in a cask table.
     ///
     /// # Panics
-    /// If there is no current key.
+    /// Panics if there is no current key.
     #[inline]
     pub fn copied(&self) -> Copied {
         let (stream, at) = self.place();
@@ -334,27 +341,28 @@ impl Cursor {
     /// Returns the value that was copied with the current key.
     ///
     /// # Panics
-    /// If there is no current key.
+    /// Panics if there is no current key.
     #[inline]
     pub fn value(&self) -> Option<&[u8]> {
         let (stream, at) = self.place();
         self.streams[stream].chunk.value(at)
     }
 
-    /// Index of the current key among those that were merged together.
+    /// Returns the index of the current key in the current batch of merged keys.
     #[inline]
     pub fn number(&self) -> usize {
         self.at - 1
     }
 
-    /// Returns a key some steps ahead, if it was merged already.
+    /// Returns the key `steps` positions ahead, if it is in the current batch of merged keys.
     #[inline]
     pub fn ahead(&self, steps: usize) -> Option<Hit<'_>> {
         let at = self.at + steps - 1;
         (at < self.merged.len()).then(|| self.hit_of(at))
     }
 
-    /// Returns whether this is the first of the keys that were merged together. `ahead` has not returned any of them.
+    /// Returns whether the current key begins a new batch of merged keys, none of which `ahead` has
+    /// returned yet.
     #[inline]
     pub fn is_fresh(&self) -> bool {
         self.at == 1
@@ -467,7 +475,8 @@ impl Stream {
         at as u32
     }
 
-    /// Word for comparing the next key. The lowest one comes first. Without a next key, it is the maximum.
+    /// Returns the comparison word of the next key, after skipping `same` common bytes. The lowest
+    /// word comes first in scan direction. An exhausted stream returns `u64::MAX`.
     #[inline]
     fn word(&self, direction: Direction, same: usize) -> u64 {
         if self.low == self.high {

@@ -37,7 +37,7 @@ impl Shard {
     /// Checks all pages of the shard.
     ///
     /// # Errors
-    /// When a damaged page cannot be rewritten.
+    /// Fails if a damaged page cannot be rewritten.
     pub fn scrub_all(&self) -> Result<ScrubReport> {
         let mut report = ScrubReport::default();
         let mut cursor = ScrubCursor::default();
@@ -55,7 +55,7 @@ impl Shard {
     /// Checks as many pages as the configured rate allows for the time `passed`. Called by the shard's thread.
     ///
     /// # Errors
-    /// As [`Shard::scrub_all`].
+    /// Same as [`Shard::scrub_all`].
     pub(crate) fn scrub_slowly(&self, passed: Duration) -> Result<()> {
         let rate = self.options.scrub_rate;
         if rate == 0 {

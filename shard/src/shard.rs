@@ -29,7 +29,7 @@ pub struct ShardOptions {
     pub map_data: bool,
     /// Read rate of the scrub in bytes per second; 0 disables it.
     pub scrub_rate: u64,
-    /// Log the expired keys of all cask tables by name, even without watchers.
+    /// Log expired keys of all cask tables in full instead of by hash, even without watchers.
     pub name_expired: bool,
 }
 
@@ -38,7 +38,7 @@ pub struct ShardOptions {
 pub struct Shard {
     /// Number of the shard, from 0.
     pub number: u8,
-    /// The process that opened the store. Only this one may flush.
+    /// The process that opened the store. A forked child must not flush.
     pub process: Process,
     /// Disk, clock and entropy.
     pub env: Env,
@@ -54,11 +54,12 @@ pub struct Shard {
     pub removals: Mutex<Removals>,
     /// Wakes the shard's thread. Shared, because a reference from the log to its shard would be a cycle.
     pub bell: Arc<Wakeup>,
-    /// Microseconds that writers still have to pause for the last flush's worth of log.
+    /// Remaining pause time that writers owe for the last flush-sized amount of log, in
+    /// microseconds.
     pub pause_owed_us: AtomicU64,
     /// Writers make longer pauses until `pause_owed_us` is 0.
     pub pause_late: AtomicBool,
-    /// A future waits for a flush.
+    /// Set when a future is waiting for a flush.
     pub flush_asked: AtomicBool,
     /// Time of the last flush during a checkpoint, in microseconds of the monotonic clock.
     pub served_us: AtomicU64,
@@ -66,8 +67,8 @@ pub struct Shard {
     pub merge_at_us: AtomicU64,
     /// Number of images being read. Merges wait for them.
     pub copying: Arc<AtomicUsize>,
-    /// Set on a reopened copy until its leader has accepted its position. The copy may have to undo the end of its log,
-    /// so nothing may leave the log.
+    /// Set on a reopened follower until the leader has accepted its position. The follower may have
+    /// to roll back the end of its log, so no segment may leave the log.
     pub awaits_leader: AtomicBool,
     /// The shard belongs to a follower. The leader decides which values expire.
     pub follows: AtomicBool,
@@ -85,7 +86,7 @@ pub struct Shard {
     pub timer: Arc<Timer>,
     /// Seed of the in-memory hashes.
     pub hash_seed: u64,
-    /// Watched tables. The log contains the names of their expired keys.
+    /// Ids of the watched tables. Their expired keys are logged in full instead of by hash.
     pub watched: RwLock<BTreeSet<u32>>,
     /// The epochs of the store.
     pub history: Mutex<History>,
@@ -95,22 +96,24 @@ pub struct Shard {
 /// set.
 #[derive(Debug)]
 pub struct Timer {
-    /// Time of the opening since 1970, with its fractions: without them the store would lag behind the clock that
-    /// deadlines are taken from.
+    /// Time of the opening since 1970. It keeps sub-millisecond precision, so that the store's time
+    /// does not lag behind the wall clock from which callers compute expiry times.
     pub base: Duration,
     /// Time of the opening on the monotonic clock.
     pub opened: Duration,
-    /// The time of a store whose owner sets it, in milliseconds since 1970. No clock moves it.
+    /// The current time in milliseconds since 1970, if the store's owner sets the time explicitly.
+    /// The clock is then ignored.
     pub driven: Option<AtomicU64>,
 }
 
 thread_local! {
-    /// Stores with a driven time show this one to the thread, if it is later than theirs.
+    /// Per-thread time override for stores with a driven time. It applies if it is later than the
+    /// store's own time.
     static AHEAD_MS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
 impl Timer {
-    /// Runs `f`, to which stores with a driven time look as they will at `time_ms`.
+    /// Runs `f` with the time of driven stores advanced to `time_ms`, on this thread only.
     pub fn ahead<T>(time_ms: u64, f: impl FnOnce() -> T) -> T {
         struct Restore(u64);
         impl Drop for Restore {
@@ -151,7 +154,7 @@ pub struct Upkeep {
     pub reclaimed_position: Option<u64>,
     /// The last merge failed or had no space.
     pub merge_refused: Option<MergeRefused>,
-    /// When the last checkpoint of the shard's thread failed, and the delay before the next attempt.
+    /// The time of the last failed background checkpoint, and the delay before the next attempt.
     pub checkpoint_failed: Option<(Duration, Duration)>,
     /// The running merge, if there is one.
     pub merge: Option<Box<MergeJob>>,
@@ -168,7 +171,7 @@ pub struct MergeRefused {
     pub position: Option<u64>,
     /// Time of the failure.
     pub at: Duration,
-    /// Delay before the next attempt, unless new records may help earlier.
+    /// Delay before the next attempt. New records trigger an earlier one if `position` is set.
     pub wait: Duration,
 }
 
@@ -225,7 +228,7 @@ impl Shard {
         u32::from(self.number)
     }
 
-    /// True when the log must contain the names of a table's expired keys.
+    /// Returns whether a table's expired keys must be logged in full instead of by hash.
     pub(crate) fn names_expired(&self, table: u32) -> bool {
         self.options.name_expired || self.watched.read().contains(&table)
     }

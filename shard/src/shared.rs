@@ -15,17 +15,17 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableInfo {
-    /// Id. Never reused in a store.
+    /// Id of the table. Never reused in a store.
     pub id: u32,
-    /// Name.
+    /// Name of the table.
     pub name: String,
-    /// Kind.
+    /// Whether this is a fixed table or a cask table.
     pub kind: TableKind,
-    /// Distribution of its keys over the shards.
+    /// How the table's keys are distributed over the shards.
     pub placement: Placement,
-    /// Bytes of a key.
+    /// Key length in bytes.
     pub key_len: usize,
-    /// Bytes of a value.
+    /// Value length in bytes.
     pub value_len: usize,
     /// Whether values can have an expiry time.
     pub deadlines: bool,
@@ -49,7 +49,7 @@ pub const EXTENSION_ROOM: usize = 16;
 /// The common part of both kinds of tables.
 #[derive(Debug)]
 pub struct TableHead {
-    /// Id. Never reused in a store.
+    /// Id of the table. Never reused in a store.
     pub id: u32,
     /// The schema of the table.
     pub schema: TableSchema,
@@ -101,7 +101,7 @@ pub struct TableShared {
     pub layout: SlotLayout,
     /// Slot budget of all shards.
     pub budget: SlotBudget,
-    /// By shard; `None` if the table has no slots there.
+    /// Slot readers by shard; `None` if the table has no slots on a shard.
     pub readers: Vec<Option<Arc<SlotReader>>>,
     /// Sorted keys by shard, in an ordered table.
     pub orders: Vec<Option<Arc<Order>>>,
@@ -117,7 +117,7 @@ impl Deref for TableShared {
 }
 
 impl TableShared {
-    /// Creates the data of a usable table.
+    /// Creates the shared data of a fixed table.
     pub fn new(
         id: u32,
         schema: TableSchema,
@@ -147,7 +147,7 @@ impl TableShared {
 #[derive(Debug)]
 pub struct CaskShared {
     head: TableHead,
-    /// By shard; `None` if the table has no keys there.
+    /// Keydirs by shard; `None` if the table has no keys on a shard.
     pub keydirs: Vec<Option<Arc<Keydir>>>,
     limits: Mutex<CacheLimits>,
 }
@@ -162,7 +162,7 @@ impl Deref for CaskShared {
 }
 
 impl CaskShared {
-    /// Creates the data of a usable table.
+    /// Creates the shared data of a cask table.
     pub fn new(id: u32, schema: TableSchema, keydirs: Vec<Option<Arc<Keydir>>>) -> Self {
         let mut limits = CacheLimits::new();
         (limits.rows_max, limits.size_max) = (schema.rows_max, schema.size_max);

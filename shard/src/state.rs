@@ -22,14 +22,15 @@ pub struct ShardState {
     pub catalogue: Catalogue,
     /// The epoch of this opening has begun, so records can be appended.
     pub epoch_open: bool,
-    /// The store is being closed. New records would follow the mark of the clean end, so they are refused.
+    /// The store is closing. New records are refused, because they would follow the clean-shutdown
+    /// marker.
     pub closed: bool,
-    /// Id of a table whose clear or drop was logged on some shards only, or 0. The next opening completes that change
-    /// after all existing records, so the table must not be written before.
+    /// Id of a table whose clear or drop was logged on only some shards, or 0. The table must not
+    /// be written, because the next opening completes the change after all existing records.
     pub interrupted: u32,
     /// Number of new keys since the last check whether a table must grow.
     pub inserts: u32,
-    /// Numbers of writes since the opening.
+    /// Write counters since the store was opened.
     pub counters: Counters,
     /// Keydirs of the cask tables with keys on this shard, by id.
     pub casks: BTreeMap<u32, Arc<Keydir>>,
@@ -41,13 +42,13 @@ pub struct ShardState {
     pub slot_expiry: Deadlines<SlotPlace>,
     /// Number of entries in `slot_expiry` after the last cleanup of stale ones.
     pub slot_expiry_kept: usize,
-    /// Number of places listed for leases after the last cleanup of stale ones.
+    /// Number of entries in the per-lease lists after the last cleanup of stale ones.
     pub leased_kept: usize,
-    /// What changes replaced, while a watcher or a snapshot asks for it.
+    /// Replaced versions of rows. `None` unless a watcher or a snapshot needs them.
     pub past: Option<Box<Past>>,
 }
 
-/// Updated under the shard lock, so they need no atomic operations.
+/// Write counters. They are updated under the shard lock, so they need no atomics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counters {
     pub puts: u64,
@@ -111,11 +112,11 @@ impl ShardState {
 /// The data of a new table on a shard.
 #[derive(Debug)]
 pub enum NewTable {
-    /// None: its keys are on another shard.
+    /// No data: the table's keys are on another shard.
     Nothing,
-    /// Slots.
+    /// The slots of a fixed table.
     Fixed(Box<FixedTable>),
-    /// A keydir.
+    /// The keydir of a cask table.
     Cask(Arc<Keydir>),
 }
 
@@ -165,7 +166,8 @@ impl Tables for Changing<'_> {
             }
             return;
         }
-        // A running merge shares the keydir, and copies the records that it points to.
+        // Empty the keydir: a running merge shares it, and would keep copying the records that it
+        // points to.
         if let Some(keydir) = self.state.casks.remove(&table) {
             self.state.usage.forget_keys(&keydir);
             self.state.expiry.forget(table);

@@ -53,7 +53,8 @@ pub struct ShardStats {
     pub batches: u64,
     /// Number of removed expired keys.
     pub expired: u64,
-    /// Number of rows evicted from caches, which count as deletes as well. Followers count only the deletes.
+    /// Number of rows evicted from cache tables. Evictions also count as `deletes`; followers count
+    /// them only there.
     pub evicted: u64,
     /// Number of files with records of cask tables, including log segments.
     pub cask_files: u64,
@@ -78,7 +79,8 @@ pub struct ShardStats {
     pub merge_bytes_written: u64,
     /// Backlog of merges in thousandths: 0 without a backlog, 1000 when writers almost stop.
     pub merge_behind_permille: u32,
-    /// The last due merge had no disk space. Until there is more, only merges in the reserved space can free some.
+    /// Whether the last merge failed for lack of disk space. Until space is available, merges run
+    /// only in the reserved space.
     pub merge_refused: bool,
     /// Number of deletes and expiries that merges have dropped as unneeded.
     pub tombstones_dropped: u64,

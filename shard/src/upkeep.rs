@@ -11,8 +11,8 @@ use slotcask_log::{LogError, PACE_FROM_PERMILLE, Preparation};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A checkpoint begins only after at least this share of the log was written since the start of the last one, in
-/// thousandths of the part that writers may fill.
+/// Minimum amount of log between the starts of two checkpoints, in thousandths of the capacity that
+/// writers may fill.
 const CHECKPOINT_PERMILLE_MIN: u64 = 80;
 /// Minimum and maximum delay before the shard's thread retries a failed checkpoint or merge.
 const RETRY_MIN: Duration = Duration::from_millis(500);
@@ -22,7 +22,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct UpkeepResult {
     /// There was work to do.
     pub done: bool,
-    /// The first error. The remaining work was done nevertheless.
+    /// The first error. The rest of the round still ran.
     pub failed: Option<Error>,
 }
 
@@ -41,16 +41,16 @@ impl Shard {
 
     /// True when a checkpoint is due.
     ///
-    /// The log is kept from the start of the last checkpoint on, in whole segments. Until the next one ends, it also
-    /// contains what is written during that checkpoint, and up to one more segment. The limit is chosen so that writers
-    /// need not be slowed down by then.
+    /// The log is kept in whole segments from the start of the last checkpoint. It keeps growing
+    /// during the next checkpoint, by the concurrent writes plus up to one segment. The threshold
+    /// leaves room for that growth, so that writers need not be throttled.
     fn checkpoint_is_due(&self, upkeep: &Upkeep) -> bool {
         let config = self.log.config();
         let capacity = config.capacity_of_writes();
         let goal = capacity * u64::from(PACE_FROM_PERMILLE) / 1000;
         let guard = self.lock();
         let since = guard.position().saturating_sub(upkeep.checkpoint_position);
-        // The log found by the opening counts after the first write.
+        // The log that existed at opening counts only after the first write.
         let found = if guard.state_ref().epoch_open { upkeep.found_bytes } else { 0 };
         let since = since + found;
         // Assumes that the next checkpoint lasts as long as the previous one.
@@ -64,7 +64,7 @@ impl Shard {
     /// [`Error::DiskFull`] when no segment can be created; [`Error::Poisoned`].
     pub fn rotate(&self) -> Result<()> {
         let active = self.log.segment();
-        // A concurrent writer may use the new segment, but then it has ended the active one.
+        // A concurrent writer may take the new segment, but that also ends the active one.
         while self.log.segment() == active {
             if let Some(cause) = self.log.poison_cause() {
                 return Err(self.poisoned(&cause));
@@ -90,7 +90,7 @@ impl Shard {
     /// files.
     ///
     /// # Errors
-    /// As for [`Shard::rotate`], and as for a checkpoint.
+    /// Fails if [`Shard::rotate`] or the checkpoint fails.
     pub fn skip_to(&self, next: u64) -> Result<()> {
         loop {
             self.log.sync().map_err(|error| Error::of_log(error, self.id()))?;
@@ -108,9 +108,10 @@ impl Shard {
         self.checkpoint(&mut upkeep, &mut || self.between())
     }
 
-    /// Shortens the log to its limit. Needed because each opening adds a segment, and a store without writes takes no
-    /// checkpoints. The shard's thread does this in the background, unless interrupted openings have left the log over
-    /// its limit: then it is done at once, so that repeated interruptions cannot make the log grow forever.
+    /// Shortens the log to its limit. This is needed because each opening adds a segment, and a
+    /// store without writes takes no checkpoints. Normally the shard's thread does it in the
+    /// background. If interrupted openings have left the log over its limit, it is done at once, so
+    /// that repeated interruptions cannot grow the log without bound.
     pub fn trim_log(&self) -> Result<()> {
         let mut upkeep = self.upkeep.lock();
         if self.options.background && !self.log.is_over_limit() {
@@ -120,7 +121,8 @@ impl Shard {
         self.trim_log_held(&mut upkeep, &mut || {})
     }
 
-    /// Like [`Shard::trim_log`], but at once. The caller holds the upkeep lock. `between` as in [`Shard::checkpoint`].
+    /// Like [`Shard::trim_log`], but always on this thread. The caller holds the upkeep lock. See
+    /// [`Shard::checkpoint`] for `between`.
     pub(crate) fn trim_log_held(
         &self,
         upkeep: &mut Upkeep,
@@ -182,8 +184,8 @@ impl Shard {
         }
     }
 
-    /// One round of upkeep, which the shard's thread does each time it wakes. `idle` tells that the flush interval has
-    /// passed since the last idle round.
+    /// Runs one round of upkeep. The shard's thread calls this each time it wakes. `idle` is true
+    /// if the flush interval has passed since the last idle round.
     pub fn round(&self, idle: bool) -> Result<bool> {
         self.bell.rung.store(false, Ordering::Relaxed);
         let mut upkeep = self.upkeep_of_round()?;
@@ -387,7 +389,7 @@ impl Shard {
         match self.leave_out(&inputs, &error) {
             // The remaining files are merged next.
             true => self.note_behind(),
-            // Merges cannot catch up, however much writers are slowed down.
+            // Merges are failing, so throttling writers would not help.
             false => self.log.set_behind(0),
         }
         if !error.is_out_of_resources() {
@@ -446,8 +448,8 @@ impl Shard {
         is_due
     }
 
-    /// During a merge, full flushes are left to the writers that fill the queue. Flushing here at the same time took up
-    /// to twice as long in measurements.
+    /// Returns whether the shard's thread should flush. During a merge it leaves full flushes to
+    /// the writers that fill the queue: flushing here as well measured up to twice as slow.
     fn flush_is_due(&self, idle: bool, merges: bool) -> bool {
         let asked = self.flush_asked.swap(false, Ordering::Relaxed);
         if idle || asked { self.log.has_unflushed() } else { !merges && self.log.has_queued() }
@@ -483,7 +485,8 @@ impl Shard {
         self.remove_all_left();
         self.log.sync().map_err(|error| Error::of_log(error, self.id()))?;
         let epoch_open = self.lock().state().epoch_open;
-        // Without a checkpoint, the log can still undo records that a new leader lacks.
+        // Skip the checkpoint while waiting for a leader, so that records which the leader lacks
+        // can still be rolled back.
         let awaits_leader = self.awaits_leader.load(Ordering::Acquire);
         let has_dirty =
             || self.lock().state().tables.iter().flatten().any(|table| table.has_dirty());

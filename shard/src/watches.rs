@@ -1,8 +1,9 @@
-//! The watches of a store: the hub, its access to the shards, and its thread.
+//! The watches of a store: the hub that delivers events, its access to the shards, and its thread.
 //!
-//! The first watcher starts the thread. Flushes wake it; writers do nothing for it, except that they keep replaced
-//! values if a watcher asks for them (`apply/previous.rs`). While a cask table is watched, expired keys are logged by
-//! name (`expiry/named.rs`), and merges do not remove expired values.
+//! The first watcher starts the thread, and each flush wakes it. Writers do no extra work, except
+//! to save previous values if a watcher requests them (`apply/previous.rs`). While a cask table is
+//! watched, its expired keys are logged in full instead of by hash (`expiry/named.rs`), and merges
+//! do not remove its expired values.
 
 mod ask;
 mod source;
@@ -23,7 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-/// Number of attempts to scan while the log cannot keep the concurrent changes.
+/// Maximum attempts of a scan. A scan is retried if the log could not keep the changes made during
+/// it.
 const SCANS: usize = 4;
 
 /// Options for the watches of a store.
@@ -86,8 +88,8 @@ impl Watches {
         shared.hub.lock().watch(ask).map_err(refused)
     }
 
-    /// Reads the pairs in the scope of `ask`, using `read`, and watches all changes from then on. No change is missing
-    /// or reported twice.
+    /// Reads the key-value pairs in the scope of `ask` with `read`, and watches all later changes.
+    /// No change is missed or reported twice.
     ///
     /// # Errors
     /// As for [`Watches::watch`], and the errors of `read`.
@@ -96,7 +98,7 @@ impl Watches {
         ask: &Ask,
         mut read: impl FnMut() -> Result<Pairs>,
     ) -> Result<(Pairs, Watcher)> {
-        // From here on, the log contains the names of expired keys.
+        // This temporary watch makes the shards log expired keys in full from now on.
         let marker = self.watch(ask.clone())?;
         let source = Shards::new(self.shards.clone(), self.ident);
         let ends = || self.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
@@ -171,7 +173,8 @@ impl Watches {
         Ok(Serving { shared, thread: thread.transpose()? })
     }
 
-    /// Does a piece of the hub's work, for stores without threads. Returns false if there was none.
+    /// Runs one step of event delivery, for stores without threads. Returns false if there was no
+    /// work.
     pub fn poll(&self) -> bool {
         let shared = match &*self.serving.lock() {
             State::Serving(serving) => Arc::clone(&serving.shared),

@@ -1,4 +1,4 @@
-//! Detects whether a writer has changed a shard that is open for reading without a lock.
+//! Detects whether a writer has changed a shard that was opened read-only without a lock.
 
 use crate::context::ShardContext;
 use slotcask_io::Env;
@@ -9,8 +9,9 @@ use std::path::PathBuf;
 /// Number of attempts to read a manifest, which a writer may be replacing.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// The newest manifest record of a shard when the store was opened for reading. A writer reuses a file only after
-/// writing a manifest record that no longer lists it, so a change of this record reveals that.
+/// Remembers the newest manifest record of a shard that was opened read-only. A writer must write a
+/// new manifest record before it reuses a file, so a changed record warns the reader that files may
+/// have been reused.
 #[derive(Debug)]
 pub struct ManifestWitness {
     pub root: PathBuf,

@@ -1,7 +1,8 @@
 //! The thread of a shard.
 //!
-//! The thread only does work that is due. In stores opened with `background(false)`, `Store::poll` and the writers do
-//! the same work. The thread is scheduled as batch work, so that its wake-ups do not interrupt writers.
+//! The thread only runs upkeep that is due. In stores opened with `background(false)`,
+//! `Store::poll` and the writers do the same work. The thread uses the kernel's batch scheduling
+//! policy, so that its wake-ups do not preempt writers.
 
 use crate::error::{Error, Result};
 use crate::shard::Shard;
@@ -18,7 +19,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Starts the thread of `shard`. `batch` schedules it as batch work.
+    /// Starts the thread of `shard`. `batch` selects the kernel's batch scheduling policy.
     pub fn start(shard: &Arc<Shard>, batch: bool) -> Result<Self> {
         let name = format!("slotcask-{}", shard.number);
         let own = Arc::clone(shard);
@@ -54,7 +55,7 @@ impl Worker {
         if let Some(thread) = self.thread.take() {
             self.tell_to_stop();
             if thread.thread().id() != std::thread::current().id() {
-                // A panic of the thread has poisoned its shard.
+                // If the thread panicked, it has already poisoned its shard.
                 let _ = thread.join();
             }
         }
@@ -102,7 +103,7 @@ fn run(shard: &Shard) {
             if idle && !done { shard.scrub_slowly(interval) } else { Ok(()) }
         });
         if let Err(error) = round {
-            // Writers get the cause from the shard itself. This logs it once per failure.
+            // Writers get the error from the shard itself, so it only needs to be logged here.
             tracing::warn!(shard = shard.number, %error, "upkeep of a shard failed");
         }
     }

@@ -1,4 +1,4 @@
-//! Writes that take effect together or not at all.
+//! Atomic batches of writes.
 
 use crate::apply::{Change, HashedKey, Row, ShardGuard, WriteBlocked};
 use crate::deadlines::SlotPlace;
@@ -9,15 +9,16 @@ use slotcask_log::Urgency;
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 
-/// A change of a batch. The key is `None` if the table was dropped since; this occurs only in replicated records.
+/// One change in a batch. The key is `None` if its table has been dropped, which happens only for
+/// replicated records.
 pub type Step<'a> = (Option<HashedKey<'a>>, Change<'a>);
 
-/// Record of a batch for a missing key of a fixed table.
+/// The record that a batch logs when it removes a missing key from a fixed table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Absent {
-    /// No record.
+    /// Nothing is logged.
     Omitted,
-    /// A record without effect, which keeps later sequences equal to those of the leader.
+    /// A no-op record, which keeps the follower's sequence numbers equal to the leader's.
     Skipped,
 }
 
@@ -39,7 +40,8 @@ impl ShardGuard<'_> {
     /// Applies all changes in order and in one flush. Returns the sequence of the last one.
     ///
     /// # Errors
-    /// [`WriteBlocked`]; nothing has changed.
+    /// Returns [`WriteBlocked`] if the batch must wait or is refused. Nothing has changed in that
+    /// case.
     pub fn write_batch(&mut self, steps: &[Step<'_>], absent: Absent) -> Result<u64, WriteBlocked> {
         // Removals free space, so they may use the reserved last segment.
         let has_puts = steps.iter().any(|(_, change)| change.kind == RecordKind::Put);
@@ -106,8 +108,8 @@ impl ShardGuard<'_> {
         Ok(())
     }
 
-    /// Applies planned changes as one batch, and returns the sequence of the last one. Targets and room in the log are
-    /// reserved.
+    /// Applies planned changes as one batch, and returns the sequence of the last one. The caller
+    /// has reserved their slots and log space.
     fn apply_all(&mut self, planned: &[(Row<'_>, &Change<'_>)]) -> u64 {
         let mut sequence = self.last_sequence();
         for (number, (row, change)) in planned.iter().enumerate() {
@@ -124,7 +126,8 @@ impl ShardGuard<'_> {
     /// Removes keys as one batch, and returns the last sequence. The caller found the rows under the same lock.
     ///
     /// # Errors
-    /// [`WriteBlocked`]; nothing has changed.
+    /// Returns [`WriteBlocked`] if the batch must wait or is refused. Nothing has changed in that
+    /// case.
     pub(crate) fn remove_all(
         &mut self,
         rows: &[(Row<'_>, &[u8])],

@@ -20,7 +20,7 @@ pub struct Change<'a> {
     /// The value as the log stores it, perhaps compressed.
     pub(super) stored: &'a [u8],
     pub(super) expires_ms: Option<u64>,
-    /// The key is removed to make room for others.
+    /// Whether this removal is an eviction from a cache table.
     pub(super) is_evicted: bool,
     /// Flags of the record.
     pub(super) flags: u8,
@@ -29,8 +29,8 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// Stores a value, which expires at `expires_ms` in milliseconds since 1970. `packed` is the compressed value, if
-    /// it is shorter.
+    /// Creates a put that expires at `expires_ms` (milliseconds since 1970). `packed` is the
+    /// compressed value, if compression made it shorter.
     #[inline]
     #[must_use]
     pub fn put(
@@ -48,7 +48,7 @@ impl<'a> Change<'a> {
         Self { kind, key, value, stored, expires_ms, is_evicted, flags, size }
     }
 
-    /// Removes a key; `kind` is [`RecordKind::Delete`] or [`RecordKind::Expire`].
+    /// Creates a removal. `kind` is [`RecordKind::Delete`] or [`RecordKind::Expire`].
     #[inline]
     #[must_use]
     pub const fn remove(key: &'a [u8], kind: RecordKind) -> Self {
@@ -56,7 +56,7 @@ impl<'a> Change<'a> {
         Self { kind, key, value: &[], stored: &[], expires_ms: None, is_evicted, flags: 0, size }
     }
 
-    /// Removes a key to make room for others. Watchers are told the reason.
+    /// Creates a removal that watchers see as an eviction.
     #[must_use]
     pub const fn evict(key: &'a [u8]) -> Self {
         let size = record_size(EVICTED.len(), key.len(), 0);
@@ -76,7 +76,7 @@ impl<'a> Change<'a> {
         if matches!(self.kind, RecordKind::Put) { Urgency::Normal } else { Urgency::Reserve }
     }
 
-    /// Marks the change as number `number`, from 0, in a batch of `count` changes.
+    /// Sets the batch flags for the change at index `number` in a batch of `count` changes.
     pub(super) fn in_batch(mut self, number: usize, count: usize) -> Self {
         if count > 1 {
             let first = if number == 0 { FLAG_BATCH_FIRST } else { 0 };

@@ -1,4 +1,4 @@
-//! The held lock of a shard.
+//! The guard of the shard lock.
 
 use crate::apply::WriteBlocked;
 use crate::shard::Shard;
@@ -6,16 +6,17 @@ use crate::state::ShardState;
 use slotcask_log::Guard;
 use std::ops::{Deref, DerefMut};
 
-/// The held lock of a shard, through which its tables change. It is also the [`Guard`] of the shard's log.
+/// Guard of the shard lock. All changes to the shard's tables go through it. Dereferences to the
+/// log's [`Guard`].
 pub struct ShardGuard<'a> {
     pub(crate) shard: &'a Shard,
     log: Guard<'a, ShardState>,
     pub(super) written: Written,
-    /// The last written cask table that exceeds its limits.
+    /// The most recently written cask table that exceeds its cache limits.
     pub(super) over: Option<u32>,
 }
 
-/// Kinds of tables that a writer has changed under one holding of the lock.
+/// The kinds of tables that a writer has changed since it took the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Written {
     Nothing,
@@ -33,7 +34,8 @@ impl Shard {
 }
 
 impl ShardGuard<'_> {
-    /// The table from which the writer must evict rows after it has released the lock: see [`Shard::make_room`].
+    /// Returns the table that this writer pushed over its cache limits, if any. The writer must
+    /// release the lock and then call [`Shard::make_room`].
     #[inline]
     pub const fn over(&self) -> Option<u32> {
         self.over

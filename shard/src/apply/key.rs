@@ -20,26 +20,27 @@ const INSERTS_PER_CHECK: u32 = 256;
 /// A table, and the hash of a key in it.
 #[derive(Debug, Clone, Copy)]
 pub enum HashedKey<'a> {
-    /// Of a fixed table, with the key itself.
+    /// A key of a fixed table: the table, the hash and the key itself.
     Fixed(&'a TableShared, u64, &'a [u8]),
-    /// Of a cask table.
+    /// A key of a cask table: the table and the hash.
     Cask(&'a CaskShared, KeyHash),
 }
 
-/// A key in its table, found under the shard lock.
+/// The result of looking up a key under the shard lock.
 #[derive(Debug, Clone, Copy)]
 pub enum Row<'a> {
-    /// Slot and hash of a key of a fixed table, and the metadata of its value, which may have expired. A missing key has
-    /// neither metadata nor a slot, until a put reserves one.
+    /// A key of a fixed table: its slot, its hash, and the metadata of its value (which may have
+    /// expired). A missing key has no metadata, and has no slot until a put reserves one.
     Fixed(SlotPlace, u64, Option<SlotMeta>),
     /// Id and keydir of a cask table, and the hash of the key.
     Cask(u32, &'a Keydir, KeyHash),
-    /// No table: the record has no effect, and only keeps sequences equal to those of the leader.
+    /// No table. The record is a no-op that keeps the follower's sequence numbers equal to the
+    /// leader's.
     Nowhere,
 }
 
 impl Row<'_> {
-    /// A slot with a value that expires at `deadline_ms`; 0 for never.
+    /// Creates the row of a live slot whose value expires at `deadline_ms` (0 means never).
     pub(crate) const fn slot(at: SlotPlace, hash: u64, deadline_ms: u64) -> Self {
         let kind = SlotKind::Live;
         Self::Fixed(at, hash, Some(SlotMeta { sequence: 0, epoch: 0, kind, deadline_ms }))
@@ -74,7 +75,8 @@ impl ShardGuard<'_> {
     /// Changes a key that was found under the same lock. Returns the sequence of the record.
     ///
     /// # Errors
-    /// [`WriteBlocked`]; nothing has changed.
+    /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that
+    /// case.
     #[inline]
     pub fn write(&mut self, mut row: Row<'_>, change: &Change<'_>) -> Result<u64, WriteBlocked> {
         self.reserve(change.size, change.urgency())?;
@@ -107,7 +109,8 @@ impl ShardGuard<'_> {
         Ok(slot)
     }
 
-    /// Place of the next record, which has `size` bytes. Room for it is reserved.
+    /// Returns the location that the next record, of `size` bytes, will have. The caller has
+    /// reserved its log space.
     ///
     /// # Errors
     /// [`Error::Limit`] if a keydir cannot address the segment.
@@ -202,12 +205,13 @@ impl ShardGuard<'_> {
             self.over = Some(table);
         }
         if kind == RecordKind::Put && !keydir.is_for_pages(key, value) {
-            // Read from the log's memory.
+            // Reads will find this record in the log's memory.
             self.note_cacheable(change.size);
         }
     }
 
-    /// Removes a key whose expired value was dropped by a merge. No file has its record any more, so nothing is logged.
+    /// Removes a key whose expired value a merge has dropped. No file contains the record any more,
+    /// so the removal is not logged.
     pub(crate) fn remove_unlogged(
         &mut self,
         (table, keydir): (u32, &Keydir),
@@ -224,7 +228,7 @@ impl ShardGuard<'_> {
         }
     }
 
-    /// Appends a record without effect, to keep sequences equal to those of the leader.
+    /// Appends a no-op record, to keep the follower's sequence numbers equal to the leader's.
     fn skip(&mut self, flags: u8) -> u64 {
         if mutants::active("copy_skips_dropped") {
             return self.last_sequence();

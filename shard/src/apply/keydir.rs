@@ -6,8 +6,8 @@ use slotcask_format::range_delete::RangeDelete;
 use slotcask_format::record::{RecordKind, is_evicted};
 use slotcask_ordered::Row;
 
-/// Applies a put, delete or expiry at `at` to a keydir, and updates the use of the files. Only ordered tables ask for the
-/// `row`.
+/// Applies the put, delete or expiry record at `at` to a keydir, and updates the file statistics.
+/// `row` is called only for ordered tables.
 #[inline(always)]
 pub(crate) fn follow_record<'a>(
     (keydir, cache): (&Keydir, &Cache),
@@ -27,8 +27,9 @@ pub(crate) fn follow_record<'a>(
     }
 }
 
-/// Removes the keys that the record of a range delete or expiry at `at` lists by hash. Other keys in the range were put
-/// later. `from` and `extension` are the key and the extension of the record.
+/// Applies the range delete or expiry record at `at` to a keydir. Only the keys that the record
+/// lists by hash are removed: other keys in the range were written later. `from` and `extension`
+/// are the record's key and extension.
 pub(crate) fn follow_range_delete(
     keydir: &Keydir,
     usage: &mut FileUsage,

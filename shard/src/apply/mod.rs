@@ -1,11 +1,11 @@
-//! Changes of a shard's tables: no other code changes slots or keydirs of an open store.
+//! The write path of a shard. No other code changes the slots or keydirs of an open store.
 //!
-//! Every change is made under the shard lock ([`ShardGuard`]), in two parts:
+//! Every change is made under the shard lock ([`ShardGuard`]), in two phases:
 //!
-//! | part | what it does |
+//! | phase | work |
 //! | --- | --- |
-//! | prepare | finds the key, makes sure of room in the log and of a slot for a new key. It may refuse with [`WriteBlocked`], and then nothing has changed |
-//! | apply | appends the record, notes the value that it replaces, changes the slot or the keydir. It cannot fail |
+//! | prepare | finds the key, reserves log space and a slot for a new key. May fail with [`WriteBlocked`], changing nothing |
+//! | apply | appends the record, saves the previous value, and updates the slot or the keydir. Cannot fail |
 //!
 //! Puts, deletes, conditional writes and expiry use [`ShardGuard::find`] and [`ShardGuard::write`]; batches,
 //! transactions and replicated records use [`ShardGuard::write_batch`]; range deletes have a record that names all keys

@@ -1,4 +1,5 @@
-//! Versions replaced by changes, for watchers of previous values and for snapshots. Without these, a write checks one pointer.
+//! Saves the versions that writes replace, for snapshots and for watchers that request previous
+//! values. If there are neither, this costs a write one pointer check.
 
 use crate::apply::{Row, ShardGuard};
 use crate::deadlines::SlotPlace;
@@ -11,13 +12,13 @@ use slotcask_format::slot::SlotKind;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Memory of a shard for replaced values and their places, in bytes.
+/// Maximum memory per shard for previous values and their locations, in bytes.
 const SIZE_MAX: usize = 1 << 20;
 
-/// Values that the newest changes of watched tables replaced.
+/// The previous values of the most recent changes to watched tables.
 #[derive(Debug, Default)]
 pub struct PreviousValues {
-    /// First sequence of each table for which the replaced values are known.
+    /// For each table, the first sequence whose previous value is known.
     pub(crate) since: BTreeMap<u32, u64>,
     /// By ascending sequence. A change that is not listed replaced no value.
     changes: VecDeque<(u64, Old)>,
@@ -28,7 +29,8 @@ pub struct PreviousValues {
 #[derive(Debug, Clone)]
 pub(crate) struct Old {
     pub value: OldValue,
-    /// Time of the change: a value that had expired by then does not count. 0 if the change is the expiry itself.
+    /// Time of the change. A previous value that had expired by then is treated as absent. 0 if the
+    /// change is the expiry itself.
     pub now_ms: u64,
 }
 
@@ -36,11 +38,11 @@ pub(crate) struct Old {
 pub(crate) enum OldValue {
     /// Copy of a slot's value, and its expiry time; 0 for no expiry.
     Copied(Arc<[u8]>, u64),
-    /// Place in the log or in a data file, which may have been removed.
+    /// Location of the record in the log or in a data file. The file may have been deleted since.
     At(Location),
 }
 
-/// The value that a change replaced, as far as it is known.
+/// The result of looking up the previous value of a change.
 #[derive(Debug)]
 pub(crate) enum Known {
     Unknown,
@@ -80,7 +82,7 @@ fn size_of(old: &Old) -> usize {
 }
 
 impl ShardGuard<'_> {
-    /// Keeps the version that the change of this sequence replaces, for watchers and snapshots.
+    /// Saves the version that the change at `sequence` replaces, for watchers and snapshots.
     #[cold]
     pub(super) fn keep_previous(
         &mut self,
@@ -91,7 +93,7 @@ impl ShardGuard<'_> {
     ) {
         let (Row::Fixed(SlotPlace { table, .. }, ..) | Row::Cask(table, ..)) = row else { return };
         self.keep_for_snapshots(row, (kind != RecordKind::Put).then_some(key));
-        // At an expiry, the value counts as present until now.
+        // An expiry event reports the expired value as its previous value.
         let is_expiry = kind == RecordKind::Expire;
         let now_ms = if is_expiry { 0 } else { self.shard.timer.now_ms(&self.shard.env) };
         let state = self.state();
@@ -151,7 +153,7 @@ impl ShardGuard<'_> {
 }
 
 impl ShardState {
-    /// Starts or stops keeping the values that changes of `table` replace, from sequence `next` on.
+    /// Starts (`yes`) or stops saving the previous values of `table`, beginning at sequence `next`.
     pub(crate) fn keep_previous(&mut self, table: u32, next: u64, yes: bool) {
         let past = self.past.get_or_insert_default();
         if yes {

@@ -21,7 +21,7 @@ use slotcask_ordered::{CHUNK_BYTES_MAX, Chunk, Direction, Wanted};
 use std::ops::{Bound, RangeBounds};
 use zerocopy::little_endian::U32;
 
-/// The empty range, which marks a record that lists expired keys.
+/// The empty range. A range delete record with this range lists expired or evicted keys.
 pub(crate) const EXPIRED: (&[u8], Option<&[u8]>) = (&[], Some(&[]));
 
 /// A table of either kind.
@@ -38,11 +38,11 @@ pub enum TableRef<'a> {
 pub struct RangeRemoval {
     /// Sequence that must become durable.
     pub sequence: u64,
-    /// Number of keys whose values had not expired.
+    /// Number of removed keys, excluding those that had already expired.
     pub count: u64,
 }
 
-/// A range of keys as the log writes it.
+/// A half-open key range, in the form that the log stores.
 #[derive(Debug, PartialEq, Eq)]
 pub struct KeyRange {
     /// First key in the range.
@@ -52,7 +52,7 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
-    /// Creates a range of keys for `table`, whose records have at most `record_max` bytes.
+    /// Creates a key range for `table`. `record_max` is the maximum size of a log record in bytes.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`] if a record has no room for both ends and one key.
@@ -81,7 +81,7 @@ impl KeyRange {
     /// Creates the range of keys that begin with `prefix`.
     ///
     /// # Errors
-    /// As [`KeyRange::new`].
+    /// Same as [`KeyRange::new`].
     pub fn prefix(table: &str, record_max: usize, prefix: &[u8]) -> Result<Self> {
         Self { from: prefix.to_vec(), to: prefix_end(prefix) }.checked(table, record_max)
     }
@@ -183,7 +183,8 @@ impl ShardGuard<'_> {
         Ok(RangeRemoval { sequence, count: count as u64 })
     }
 
-    /// Number of keys whose values have not expired. The pages of a cask table also have stale rows.
+    /// Counts the keys in `found` that are live and unexpired. The pages of a cask table may also
+    /// contain stale rows.
     fn count_live(&self, table: TableRef<'_>, found: &Chunk) -> usize {
         let (state, now_ms) = (self.state_ref(), self.shard.timer.now_ms(&self.shard.env));
         match table {
@@ -207,7 +208,8 @@ impl ShardGuard<'_> {
         }
     }
 
-    /// Returns the order of a table on this shard for a write.
+    /// Returns the sorted keys of a table on this shard, after checking that the table can be
+    /// written.
     fn order_of<'t>(
         &self,
         table: TableRef<'t>,
@@ -263,11 +265,11 @@ impl ShardGuard<'_> {
         Ok(sequence)
     }
 
-    /// Removes keys of a cask table by their hashes, in ascending order. The range of expired and evicted keys is
-    /// [`EXPIRED`]; `extension` is that of the record.
+    /// Removes keys of a cask table by hash. `hashes` must be in ascending order. For expired and
+    /// evicted keys, pass [`EXPIRED`] as the range. `extension` becomes the record's extension.
     ///
     /// # Errors
-    /// As [`ShardGuard::write`].
+    /// Same as [`ShardGuard::write`].
     pub(crate) fn remove_hashes(
         &mut self,
         (table, keydir): (u32, &Keydir),
@@ -295,7 +297,8 @@ impl ShardGuard<'_> {
         Ok(sequence)
     }
 
-    /// Keeps the versions of these keys for snapshots, and notes the keys of a range that the order of the table is about to lose.
+    /// Saves the current versions of these keys for snapshots. For a range delete on an ordered
+    /// table, also saves the keys themselves, which are about to leave the tree.
     #[cold]
     fn keep_removed(
         &mut self,
@@ -318,7 +321,7 @@ impl ShardGuard<'_> {
         }
     }
 
-    /// Appends the record of a range delete, and returns its sequence and place.
+    /// Appends a range delete record, and returns its sequence and location.
     fn append_removal(
         &mut self,
         table: u32,

@@ -1,10 +1,10 @@
-//! The reasons why writers wait.
+//! Backpressure: the conditions under which a writer waits.
 //!
 //! | state of the log | effect on a writer |
 //! | --- | --- |
 //! | the active segment can grow | none: it grows ahead of the writers |
 //! | no segment is ready | the writer prepares one: a spare, a recycled segment, or one that a checkpoint frees |
-//! | over 85 % of the space for writers is used, which is all segments but two | the writer pauses |
+//! | the log is over 85 % full (writers may use all segments but two) | the writer pauses |
 //! | the disk is full | the write is refused before it changes anything; deletes may use the last segment |
 //!
 //! Writers to cask tables also pause while merges are behind.
@@ -20,20 +20,21 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// Longest pause of a writer.
 const PAUSE_MAX: Duration = Duration::from_micros(1800);
-/// Longest pause while pauses for an earlier flush's worth of log are still due. This occurs when a few large records
-/// fill a flush.
+/// Longest pause of a writer while pause time from an earlier flush is still owed. That happens
+/// when a few large records fill a flush.
 const PAUSE_LATE_MAX: Duration = Duration::from_millis(10);
-/// Sum of the pauses of all writers per flush's worth of log, when the log is full.
+/// Total pause time of all writers for each flush-sized amount of log, when the log is full.
 const PAUSES_MAX: Duration = Duration::from_millis(150);
 
 /// Why a write must wait, or cannot be done.
 pub enum WriteBlocked {
     /// The log has no room.
     Log(Refusal),
-    /// The slot file of this table has no room. Carries the number of its pages at that time.
+    /// A fixed table's slot file is full. The fields are the table id and the file's current page
+    /// count.
     Slots(u32, u32),
-    /// The write is done, but the log fills faster than checkpoints empty it, or merges fall behind. True after a write
-    /// to a cask table.
+    /// The write succeeded, but the writer must pause because checkpoints or merges are behind. The
+    /// flag is true after a write to a cask table.
     Behind(bool),
     /// The write is refused.
     Error(Error),
@@ -61,8 +62,9 @@ pub enum WaitPolicy {
 }
 
 impl Shard {
-    /// Waits without the shard lock until a blocked write can be retried. All reasons to wait are handled here. `made` is
-    /// the value of [`Guard::made`](slotcask_log::Guard::made) when the write was blocked.
+    /// Waits without the shard lock until a blocked write can be retried. All reasons to wait are
+    /// handled here. `made` is the value of [`Guard::made`](slotcask_log::Guard::made) when the
+    /// write was blocked.
     ///
     /// # Errors
     /// [`Error::TimedOut`], [`Error::WouldBlock`], [`Error::DiskFull`], [`Error::Poisoned`], and the error of a refused
@@ -105,8 +107,8 @@ impl Shard {
         }
     }
 
-    /// Lets the log grow for a writer that must not wait. Returns false if this does not help, or if another thread
-    /// does upkeep.
+    /// Grows the log for a non-blocking writer. Returns false if the log cannot grow, or if another
+    /// thread holds the upkeep lock.
     fn try_grow_log(&self) -> bool {
         let Some(_upkeep) = self.upkeep.try_lock() else { return false };
         self.check_open().is_ok() && self.log.try_grow().unwrap_or(false)
@@ -124,7 +126,8 @@ impl Shard {
         }
     }
 
-    /// Prepares a log segment, with checkpoints if necessary. No-op if a segment was made since `made_before`.
+    /// Prepares a log segment, taking checkpoints if necessary. No-op if the count of prepared
+    /// segments already exceeds `made_before`.
     ///
     /// # Errors
     /// [`Error::DiskFull`] if no space can be freed, [`Error::TimedOut`] if another thread's upkeep takes too long.
@@ -176,8 +179,8 @@ impl Shard {
         }
     }
 
-    /// Grows the slot file of a table, unless it has more than `pages` pages by now. The check does not count free
-    /// slots, because a batch may need several.
+    /// Grows the slot file of a table, unless it already has more than `pages` pages. The check
+    /// compares pages, not free slots, because a batch may need several slots.
     fn grow(&self, table: u32, pages: u32, deadline: Option<Duration>) -> Result<()> {
         let has_grown = || {
             let mut guard = self.lock();
@@ -196,7 +199,8 @@ impl Shard {
     /// Locks the upkeep; `None` if another thread did the job first.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], and [`Error::Closed`], after which the directory may belong to another process.
+    /// [`Error::TimedOut`] at the deadline. [`Error::Closed`] if the store was closed: its
+    /// directory may then belong to another process.
     fn upkeep_unless(
         &self,
         is_done: impl Fn() -> bool,
@@ -218,9 +222,10 @@ impl Shard {
         }
     }
 
-    /// Pauses a writer, so that not all writers stop at once later. Applies while the log fills faster than checkpoints
-    /// empty it, and to writers of cask tables while merges fall behind. Called once per flush's worth of log, and by
-    /// later writers until the pauses due are taken.
+    /// Pauses a writer briefly, to avoid a later stall of all writers. All writers pause while
+    /// checkpoints are behind; writers to cask tables also pause while merges are behind. Called
+    /// once for each flush-sized amount of log, and then by later writers until the owed pause time
+    /// is used up.
     fn pause(&self, wrote_cask: bool) {
         let fill = self.log.fill_permille();
         let behind = self.log.behind_permille().min(1000);

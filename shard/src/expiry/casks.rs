@@ -1,5 +1,5 @@
-//! Expiry of cask tables. Expired keys are logged by their hashes, many in one record, so no row has to be read. Evicted
-//! keys are removed in the same way.
+//! Expiry of cask tables. Expired keys are logged by their hashes, many in one record, so no row
+//! has to be read. Evicted keys are removed in the same way.
 
 use crate::apply::{Change, EXPIRED, WriteBlocked};
 use crate::error::Result;
@@ -15,9 +15,9 @@ use std::sync::Arc;
 /// Reason to remove keys whose rows were not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RemovalCause {
-    /// Their values have expired.
+    /// The values have expired.
     Expired,
-    /// Their table exceeds its limits.
+    /// The table exceeds its cache limits.
     Evicted,
 }
 
@@ -29,7 +29,7 @@ impl RemovalCause {
         }
     }
 
-    /// The removal of one key.
+    /// Returns the change that removes `key` for this cause.
     pub(super) const fn change(self, key: &[u8]) -> Change<'_> {
         match self {
             Self::Expired => Change::remove(key, RecordKind::Expire),
@@ -70,8 +70,8 @@ impl Shard {
         Ok(Taken::All(taken))
     }
 
-    /// Logs the removal of these keys and removes them, except those that have a newer record than the listed one.
-    /// Returns their number.
+    /// Logs and removes the keys in `due`, skipping any that were written again since they were
+    /// listed. Returns the number of removed keys.
     pub(crate) fn remove_unread(
         &self,
         table: u32,
@@ -108,7 +108,8 @@ impl Shard {
         Ok(count + hashes.len())
     }
 
-    /// Removes the keys that were logged by hash from the pages of tables that have many of them.
+    /// Removes stale keys from the pages of ordered tables that have accumulated many. A key
+    /// becomes stale when it is removed by hash only.
     pub(super) fn tidy_orders(&self) {
         let untidy: Vec<Arc<Keydir>> = {
             let guard = self.lock();
@@ -133,7 +134,8 @@ impl Shard {
             // Checked without the lock first, so that writers wait only for the removals.
             let gone: Vec<&[u8]> = chunk.keys.iter().filter(|key| !rows.has(key)).collect();
             let guard = self.lock();
-            // Snapshots find the keys there. One may have begun since the last chunk.
+            // Snapshots still need the stale keys, and a snapshot may have been opened since the
+            // last chunk.
             if guard.state_ref().past.as_ref().is_some_and(|past| past.has_views()) {
                 return;
             }

@@ -1,7 +1,8 @@
-//! Finds the keys that are attached to a lease. Their expiry time contains the id of the lease.
+//! Finds the keys that are attached to a lease. The expiry time field of such a key holds the lease
+//! id.
 //!
-//! The lists may contain keys that were written again since. Only the current record of a key counts: a later put
-//! without the lease detaches the key.
+//! The expiry lists may contain keys that have been overwritten. Only a key's current record
+//! counts: a later put without the lease detaches the key.
 
 use crate::deadlines::SlotPlace;
 use crate::error::Result;
@@ -16,13 +17,13 @@ use std::sync::Arc;
 /// A key that is attached to a lease.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeasedKey {
-    /// Number of its table.
+    /// Id of the key's table.
     pub table: u32,
     /// The key.
     pub key: Vec<u8>,
 }
 
-/// A key of a cask table, and the place of its record when that was read.
+/// A key of a cask table, and the location from which its record was read.
 pub(super) struct Found {
     pub keydir: Arc<Keydir>,
     pub hash: KeyHash,
@@ -34,7 +35,7 @@ impl Shard {
     /// All keys that are attached to a lease, in order.
     ///
     /// # Errors
-    /// When a record cannot be read.
+    /// Fails if a record cannot be read.
     pub fn leased_keys(&self, lease: LeaseId) -> Result<Vec<LeasedKey>> {
         let mut keys: Vec<LeasedKey> =
             self.leased_records(lease)?.into_iter().map(|found| found.key).collect();
@@ -71,7 +72,7 @@ impl Shard {
         Ok(found)
     }
 
-    /// Reads the record of a hash. Returns its key if it is attached to the lease.
+    /// Reads the current record for a key hash. Returns the key if it is attached to the lease.
     fn leased_record(
         &self,
         lease: LeaseId,
@@ -87,7 +88,7 @@ impl Shard {
         Ok(is_attached.then_some(Found { keydir, hash, at, key }))
     }
 
-    /// The lease's own row on this shard.
+    /// Returns the row that stores the lease itself on this shard.
     pub(super) fn lease_row(&self, state: &ShardState, lease: LeaseId) -> Option<Found> {
         let mut tables = state.catalogue.tables.iter();
         let key = lease.row_key().to_vec();
@@ -100,8 +101,8 @@ impl Shard {
         Some(Found { keydir, hash, at, key: LeasedKey { table, key } })
     }
 
-    /// Removes stale entries from the lists of leases, after keys were written again, when they are the majority. This
-    /// keeps their memory proportional to the attached keys.
+    /// Removes the entries of overwritten keys from the per-lease lists, once the lists have
+    /// doubled. This keeps their memory proportional to the number of attached keys.
     pub(super) fn forget_stale_leased(&self) {
         let leases = {
             let mut guard = self.lock();
@@ -115,7 +116,8 @@ impl Shard {
             leases
         };
         for lease in leases {
-            // Done under a single lock, so that the end of a lease always finds all of its keys.
+            // Hold the lock throughout, so that a lease that ends concurrently still finds all of
+            // its keys.
             let mut guard = self.lock();
             let state = guard.state();
             let slots: Vec<SlotPlace> =

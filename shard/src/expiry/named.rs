@@ -1,5 +1,5 @@
-//! Expiry and eviction in watched cask tables. Logs one record with the key for each value, so that watchers learn the
-//! key. This requires reading the row.
+//! Expiry and eviction in watched cask tables. Watchers need the key itself, so each row is read
+//! and its removal is logged in a separate record.
 
 use crate::apply::{Row, WriteBlocked};
 use crate::expiry::RemovalCause;
@@ -11,8 +11,8 @@ use std::sync::Arc;
 const KEYS_PER_HOLD: usize = 16;
 
 impl Shard {
-    /// Logs and removes each key. Returns their number, and the ones that could not be read, which are then logged by
-    /// their hashes.
+    /// Logs and removes each key. Returns the number of removed keys, and the entries whose rows
+    /// could not be read. The caller removes those by hash.
     pub(super) fn remove_named(
         &self,
         table: u32,
@@ -31,7 +31,7 @@ impl Shard {
                 Ok(Some(record)) if record.table() == table => {
                     named.push((listed.hash(), at, record.key().to_vec()));
                 }
-                // A merge has moved the record, and has listed its new place.
+                // A merge has moved the record, and has listed its new location.
                 Ok(None) => {}
                 Ok(Some(_)) | Err(_) => unread.push(*listed),
             }

@@ -11,25 +11,26 @@ use crate::shard::Shard;
 use slotcask_format::record::{RecordKind, record_size};
 use slotcask_format::{LeaseId, mutants};
 
-/// Maximum number of retries because of keys that were written in the meantime. After these, the remaining keys are
-/// removed without them.
+/// Maximum number of attempts that concurrent writes can force. The last attempt skips the keys
+/// that changed and removes the rest.
 const LOOKS: u32 = 8;
 
 /// Result of an attempt under the lock.
 enum Removed {
     /// Everything was removed. Contains the sequence of the last record, if there was anything to remove.
     All(Option<u64>),
-    /// Keys are left, or a key was written after it was read.
+    /// Some keys remain, or a key was written after its record was read.
     Part,
 }
 
 impl Shard {
-    /// Removes the keys that are attached to a lease, and the lease's row, in one batch. If they do not fit in one
-    /// flush, uses several batches and removes the row with the last. No key may be attached to the lease any more.
-    /// Returns the sequence that must become durable, if anything was removed.
+    /// Removes a lease's attached keys and its own row in one batch. If they do not fit in one
+    /// flush, several batches are used and the last one removes the row. The caller must ensure
+    /// that no more keys are attached to the lease. Returns the sequence that must become durable,
+    /// if anything was removed.
     ///
     /// # Errors
-    /// When a record cannot be read, or the log has no room. The call can then be repeated.
+    /// Fails if a record cannot be read or the log has no room. The call can be retried.
     pub fn remove_leased(&self, lease: LeaseId, kind: RecordKind) -> Result<Option<u64>> {
         let mut looks = 0;
         loop {

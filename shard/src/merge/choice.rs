@@ -7,29 +7,33 @@ use std::collections::BTreeSet;
 
 /// A merge is due when it would free more than half a segment plus this share of the needed data, in thousandths.
 const DUE_PERMILLE: u64 = 280;
-/// Beyond that limit, writers are slowed down in proportion. They almost stop when a merge would free another half
-/// segment plus this share.
+/// Beyond that threshold, writers are throttled in proportion to the excess. They almost stop when
+/// the excess reaches half a segment plus this share of the needed data, in thousandths.
 const BEHIND_PERMILLE: u64 = 50;
-/// Files are merged only if that frees more than this share of them, in thousandths.
+/// A file is merged only if that frees at least this share of its size, in thousandths.
 const GAIN_PERMILLE: u64 = 100;
-/// Maximum number of files to merge in order to free space. The outputs need additional space until the merge ends.
+/// Maximum number of files that one merge selects for their dead bytes. The outputs need additional
+/// space until the merge ends.
 const WASTEFUL_MAX: usize = 8;
 /// Maximum number of files in one merge.
 pub(super) const INPUTS_MAX: usize = 16;
-/// Files smaller than a segment by this factor are merged when there are this many of them.
+/// A file is small if it is below 1/`SMALL_FILES` of a segment. Small files are merged once there
+/// are `SMALL_FILES` of them.
 const SMALL_FILES: usize = 8;
 
-/// The bytes of data files that merges would free, and those that are needed. The sum is their size on disk.
+/// The size of data files on disk, split into the bytes that a merge would free (`gain`) and the
+/// bytes that are still needed.
 #[derive(Debug, Clone, Copy, Default)]
 struct Worth {
     gain: u64,
     needed: u64,
-    /// Needed bytes without deletes.
+    /// Needed bytes, excluding tombstones.
     live: u64,
 }
 
 impl Worth {
-    /// The values for one file. Its deletes count as needed until half of the data that they may refer to is gone.
+    /// Computes the split for one file. Its tombstones count as needed until half of the data that
+    /// they may refer to has been deleted.
     fn of(state: &DataFileState, used: &FileUse, deletes_are_needed: bool) -> Self {
         let size = state.end;
         let kept = if deletes_are_needed { used.tombstone_bytes } else { 0 };
@@ -53,15 +57,16 @@ impl Worth {
         self.gain + self.needed
     }
 
-    /// Bytes that can remain unfreed before a merge is due.
+    /// Returns the number of dead bytes that are tolerated before a merge is due.
     fn left(self, segment_size: u64) -> u64 {
-        // If most of the needed data are deletes, a merge must remove the puts that they refer to first.
+        // If most of the needed data is tombstones, lower the threshold: they can be dropped only
+        // after a merge has removed the puts that they delete.
         self.needed.min(self.live * 8) * DUE_PERMILLE / 1000 + segment_size / 2
     }
 }
 
 impl FileUsage {
-    /// The totals of all data files, and the values of each file that can be merged.
+    /// Returns the split for all data files together, and for each file that can be merged.
     fn worth(&self, data: &[DataFileState]) -> (Worth, Vec<(DataFileState, Worth)>) {
         let mut all = Worth::default();
         let total: u64 = data.iter().map(|file| file.end).sum();
@@ -112,14 +117,14 @@ impl Shard {
         chosen
     }
 
-    /// Slows down writers according to the backlog of merges, which limits the disk space. Not with a configured merge
-    /// rate. The caller holds the upkeep lock.
+    /// Throttles writers in proportion to the merge backlog, which bounds disk usage. No-op if a
+    /// merge rate is configured. The caller holds the upkeep lock.
     pub(crate) fn note_behind(&self) {
         if self.options.merge_rate.is_some() {
             return;
         }
         if self.is_copied() {
-            // Merges wait for the copy, and writers must not wait for merges then.
+            // Merges are paused for a copy, so throttling writers would not help.
             self.log.set_behind(0);
             return;
         }

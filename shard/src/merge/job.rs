@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum delay that a rate-limited merge catches up with, apart from checkpoints.
+/// Maximum lag behind its schedule that a rate-limited merge makes up for, not counting time spent
+/// in checkpoints.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Maximum delay of a single checkpoint that a merge catches up with. Limited because the machine may have slept.
+/// Maximum time per checkpoint that a rate-limited merge makes up for. The limit applies if the
+/// machine slept during the checkpoint.
 const CHECKPOINT_CATCH_UP: Duration = Duration::from_secs(60);
 
 /// A running merge of data files.
@@ -34,7 +36,7 @@ pub struct MergeJob {
     pub due: Due,
     /// The disk is full: the inputs provide the reserved space for the next merge.
     pub full: bool,
-    /// Advanced by the thread that began it, and not by the shard's thread.
+    /// Whether the thread that began the merge advances it, instead of the shard's thread.
     pub driven: bool,
     /// No checkpoint may begin before this time: the merge runs at least as long as the last checkpoint took.
     pub checkpoint_from: Duration,
@@ -45,7 +47,7 @@ pub struct MergeJob {
 pub enum Stage {
     /// Copying records.
     Copying(Box<Merge>),
-    /// Committed; updating the keydirs with the new places.
+    /// Committed; updating the keydirs with the new locations.
     Telling(Box<Merged>, MovesRead),
     /// Complete.
     Ended,
@@ -63,16 +65,16 @@ pub struct MergeView {
 /// The schedule of a rate-limited merge.
 #[derive(Debug, Clone, Copy)]
 pub struct Due {
-    /// When the completed work was due.
+    /// The time at which the work done so far was scheduled to finish.
     pub at: Duration,
-    /// Duration of checkpoints that the merge has not caught up with.
+    /// Time lost to checkpoints that the merge has not yet made up for.
     pub kept: Duration,
 }
 
 impl Due {
-    /// Records that `bytes` were processed at `now`, with a `rate` in bytes per second. The merge catches up with idle
-    /// time only up to [`CATCH_UP`], plus the duration of checkpoints. So it does not catch up after the machine has
-    /// slept.
+    /// Advances the schedule after `bytes` were processed at `now`. `rate` is in bytes per second.
+    /// The merge makes up for at most [`CATCH_UP`] of idle time plus the time lost to checkpoints,
+    /// so it does not burst after the machine has slept.
     pub(crate) fn note_done(&mut self, now: Duration, bytes: u64, rate: u64) {
         let takes =
             Duration::try_from_secs_f64(bytes as f64 / rate as f64).unwrap_or(Duration::MAX);
@@ -97,7 +99,7 @@ mod tests {
         let mut due = Due { at: second(10), kept: Duration::ZERO };
         due.note_done(second(10), 3 << 20, rate);
         assert_eq!(due.at, second(13));
-        // Half a second late, which is caught up with.
+        // A delay of half a second is made up for.
         let mut late = due;
         late.note_done(second(13) + Duration::from_millis(500), 1 << 20, rate);
         assert_eq!(late.at, second(14));

@@ -13,8 +13,9 @@ use slotcask_log::LeavingSegment;
 const KEEP_PERMILLE: u64 = 500;
 
 impl Shard {
-    /// Handles the segments that the current checkpoint, which began at `redo`, removes from the log. Writes the
-    /// necessary files before the checkpoint commits. The caller holds the upkeep lock. Calls `between` between steps.
+    /// Turns the segments before `redo`, the checkpoint's redo point, into data files or copies
+    /// their live records. All files are written before the checkpoint commits. The caller holds
+    /// the upkeep lock. Calls `between` between steps.
     pub(crate) fn leave_log(
         &self,
         redo: u64,
@@ -50,8 +51,8 @@ impl Shard {
             mutants::active("evacuation_ignores_merge")
                 && upkeep.merge.as_ref().is_some_and(|merge| merge.inputs.contains(file))
         };
-        // The inputs of a running merge count as other files: they exist until it commits, and records that it has
-        // copied may be dead by then.
+        // The inputs of a running merge count among the files that may need tombstones. They exist
+        // until that merge commits, and the records that it has copied may be dead by then.
         let data = self.log.data_files();
         let others = data.iter().filter(|file| !is_merged(file)).chain(made).copied().collect();
         let (inputs, checksums): (Vec<Input>, Vec<Option<u64>>) = inputs.into_iter().unzip();
@@ -62,7 +63,8 @@ impl Shard {
                 leaving.merged = merged;
             }
             Err(error) if !error.is_out_of_resources() => return Err(error),
-            // There is no space for copies, or no time. The segments become data files unchanged, which needs no space.
+            // The copy had no space or was cancelled. Keep the segments as data files instead,
+            // which needs no extra space.
             Err(_) | Ok(None) => {
                 for (input, checksum) in inputs.iter().zip(checksums) {
                     leaving.data.push(self.seal(input, checksum)?);
@@ -73,8 +75,9 @@ impl Shard {
         Ok(leaving)
     }
 
-    /// Creates the manifest entry and the hint of a segment that becomes a data file. Uses the hint prepared while the
-    /// segment was written, or reads the segment. `checksum` is that of its last frame's header, if known.
+    /// Creates the manifest entry and the hint of a segment that becomes a data file. Uses the
+    /// in-memory hint if there is one, and reads the segment otherwise. `checksum` is the header
+    /// checksum of the segment's last frame, if known.
     fn seal(&self, input: &Input, checksum: Option<u64>) -> Result<DataFileState> {
         let seen = self.see();
         let view = ShardView { shard: self, seen: &seen };
@@ -113,7 +116,7 @@ impl Shard {
             if self.gives_up(&merge) {
                 return Ok(None);
             }
-            // If there is no space for segments, the copies get all that is left.
+            // On a full disk, prepare no segments, so that the copies get the remaining space.
             if self.log.is_refused() { self.flush_between() } else { between() }
         }
         self.keep_copies(&mut merge);
@@ -127,7 +130,7 @@ impl Shard {
         manifest.data.sort_unstable_by_key(|file| file.generation);
     }
 
-    /// Updates the keydirs with the new places of records. The manifest is durable.
+    /// Points the keydirs to the new locations of the records. Called once the manifest is durable.
     pub(crate) fn left_log(&self, leaving: &DepartingSegments) {
         self.open_outputs(&leaving.merged);
         self.tell_moves(&leaving.merged, &mut MovesRead::default(), usize::MAX);
@@ -135,8 +138,8 @@ impl Shard {
         self.note_merged(&leaving.merged);
         for file in leaving.data.iter().filter(|file| file.origin == DataOrigin::Sealed) {
             self.log.cut_data(file);
-            // Reopened, because a segment holds a file descriptor permanently, and the number of data files is
-            // unlimited.
+            // Reopen the file as a data file. A segment holds its descriptor permanently, which
+            // would not scale to an unlimited number of data files.
             match slotcask_cask::open_data(&self.env, &self.cask_ident(), file) {
                 Ok(open) => self.log.files().replace(file.generation, open),
                 Err(error) => {
@@ -150,7 +153,8 @@ impl Shard {
         judge(usage, &leaving.merged);
     }
 
-    /// Deletes the files written for segments that stay in the log after a failure.
+    /// Cleans up after a failed checkpoint: deletes the files written for segments that now stay in
+    /// the log.
     pub(crate) fn leave_failed(&self, leaving: &DepartingSegments) {
         if self.log.poison_cause().is_some() {
             // The manifest may already list the files.
@@ -163,7 +167,7 @@ impl Shard {
                 tracing::warn!(%error, "could not remove an output of a merge; the next opening removes it");
             }
         }
-        // The hints of segments that were to become data files exist already.
+        // Also delete the hints already written for segments that would have become data files.
         for file in leaving.data.iter().filter(|file| file.origin == DataOrigin::Sealed) {
             let ident = self.cask_ident();
             if let Err(error) = slotcask_cask::remove_hint(&self.env, &ident, file.generation) {

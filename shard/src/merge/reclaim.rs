@@ -5,13 +5,14 @@
 //! largest input then becomes the reserve for the next merge, so that no other process can take the space in between.
 //! The other inputs are deleted.
 //!
-//! The reserve also contains one more step of the log for deletes. So deletes continue on a full disk, and then free
-//! space for puts. Such merges are short, and no checkpoints run between their steps. They may fail to free space if
-//! values are hardly larger than deletes and keys are in random order, because each file must free whole blocks.
+//! The reserve also includes one growth step of the log, for deletes. Deletes therefore keep
+//! working on a full disk, and merges can then free space for puts. These merges are short, and no
+//! checkpoint runs between their steps. They can free only whole blocks of each file, so they may
+//! free nothing if values are barely larger than tombstones and keys are deleted in random order.
 //!
-//! Stores with only fixed tables have no reserve. After a kill on a full disk, they can be opened if a spare segment is
-//! left, or if nothing was written and no flush has to be repeated. Otherwise an opening is refused until there is
-//! space for a segment.
+//! A store with only fixed tables has no reserve. If its process is killed on a full disk, the
+//! store can be reopened if a spare segment is left, or if nothing was written and no flush has to
+//! be rewritten. Otherwise opening fails until there is space for a segment.
 
 use crate::error::{Error, Result};
 use crate::merge::job::Stage;
@@ -28,20 +29,24 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Maximum number of files in such a merge.
+/// Maximum number of input files of a merge on a full disk.
 const INPUTS_MAX: usize = 16;
-/// Minimum gain of a merge for ordinary writes, as a fraction of a step of the log.
+/// For ordinary writes, a merge must free at least 1/`GAIN_PART` of a growth step of the log.
 const GAIN_PART: u64 = 8;
-/// Minimum gain of a merge for deletes. It is small, so that deletes continue as long as anything can be freed.
+/// Like [`GAIN_PART`], for deletes. The required gain is small, so that deletes continue as long as
+/// any space can be freed.
 const GAIN_PART_URGENT: u64 = 256;
 /// Bytes of a data file in addition to its records: the header, and the padding of the last frame.
 const OVERHEAD: u64 = 8 << 10;
-/// Maximum size of the headers and padding of other frames, as a fraction of the records.
+/// The headers and padding of the other frames take at most 1/`OVERHEAD_PART` of the size of the
+/// records.
 const OVERHEAD_PART: u64 = 32;
 
-/// [`Shard::shrink`] releases reserved space that exceeds the need by more than this fraction.
+/// [`Shard::shrink`] trims the reserve if it exceeds the required size by more than
+/// 1/`SHRUNK_PART`.
 const SHRUNK_PART: u64 = 64;
-/// Reserved in addition to the largest data file and a segment, for the first output with deletes.
+/// Bytes reserved beyond the largest data file and a segment, for the first output that contains
+/// tombstones.
 const AHEAD: u64 = 2 * OVERHEAD;
 
 /// A data file that can be merged on a full disk.
@@ -75,13 +80,14 @@ impl Shard {
         largest.max(self.log.step())
     }
 
-    /// Reserves space for merges on a full disk, as far as available, including the space for the first segment that
-    /// deletes need. The caller holds the upkeep lock.
+    /// Grows the reserve for merges on a full disk as far as free space allows. The reserve
+    /// includes space for the first segment that deletes need. The caller holds the upkeep lock.
     pub(crate) fn keep_reserve(&self) {
         self.keep_reserve_within(4);
     }
 
-    /// Like [`Shard::keep_reserve`]. Releases reserved space that exceeds the need by more than 1/`part`.
+    /// Like [`Shard::keep_reserve`], and trims the reserve if it exceeds the required size by more
+    /// than 1/`part`.
     fn keep_reserve_within(&self, part: u64) {
         let wanted = match self.reserve_wanted() {
             0 => 0,
@@ -173,7 +179,8 @@ impl Shard {
         upkeep: &mut MutexGuard<'_, Upkeep>,
         deadline: Option<Duration>,
     ) -> Result<bool> {
-        // Deletes are waiting for a segment too. On a copy they come only after the puts before them.
+        // Without any prepared segment, deletes are blocked too. On a follower they always are,
+        // because records are applied in order.
         let urgent = self.lock().prepared() == 0 || self.follows.load(Ordering::Relaxed);
         while self.reclaim(upkeep, urgent)? {
             match self.log.prepare() {
@@ -185,8 +192,8 @@ impl Shard {
                 return Err(Error::TimedOut { accepted: false });
             }
         }
-        // The full segment remains active until there is another one. Only then can it leave the log and free its
-        // space.
+        // A full segment stays active until a new one exists, and only then can it leave the log
+        // and free its space. Lend space from the reserve for the new segment.
         let step = self.log.step();
         let more = urgent && self.reserve_bytes() >= self.reserve_wanted() + step;
         if more && lend(&*self.env.disk, &self.reserve_path(), step).unwrap_or(false) {
@@ -233,14 +240,15 @@ impl Shard {
         self.keep_reserve_of(wanted);
         let room = self.reserve_bytes();
         let room_of_one = if room == 0 { wanted } else { room };
-        // Several files are merged only into up to one segment, because the reserve must become as large as the largest
-        // file.
+        // Limit the output of several files to one segment, because the reserve must be as large as
+        // the largest file.
         let fits = (room_of_one, room_of_one.min(self.log.config().segment_size));
         let (mut many, gain) = pack(&candidates, fits, true);
         let certain = gain >= gain_min;
         let position = self.lock().position();
         if !certain {
-            // Only a merge can show how many deletes are unneeded. It is tried once for the current contents.
+            // Only a merge can find out how many tombstones are unneeded. Try one, but only once
+            // per log position.
             if upkeep.reclaimed_position == Some(position) {
                 return Ok(Some(false));
             }
@@ -277,7 +285,8 @@ impl Shard {
         Ok(Some(false))
     }
 
-    /// Cancels a merge that needs additional space, and completes one that frees space.
+    /// Ends the running merge: cancels it if it still needs additional space, and completes it
+    /// otherwise.
     fn clear_way(&self, upkeep: &mut MutexGuard<'_, Upkeep>) {
         while let Some(running) = &upkeep.merge {
             let is_copying = matches!(running.stage, Stage::Copying(_));
@@ -312,11 +321,11 @@ impl Shard {
         readable.map(candidate).collect()
     }
 
-    /// Handles an input of a merge that used the reserve: the first one becomes the new reserve, and the others are
-    /// deleted. A file with readers is never overwritten.
+    /// Disposes of an input of a merge that used the reserve. The first input becomes the new
+    /// reserve, and the others are deleted. A file that still has readers is never overwritten.
     pub(crate) fn give_back_input(&self, input: &DataFileState) -> slotcask_cask::Result<()> {
         let (generation, ident) = (input.generation, self.cask_ident());
-        // Remove it from the map first. Current readers already have the file.
+        // Remove the file from the map first, so that no new reader can get it.
         let is_read = self.log.files().remove(generation);
         let path = self.reserve_path();
         if !is_read && held_bytes(&*self.env.disk, &path)? == 0 {
@@ -330,8 +339,9 @@ impl Shard {
     }
 }
 
-/// Selects the first of `files`, and further ones that certainly fit into the same output. Returns them with the bytes
-/// that this frees. `fits` contains the space for a single file, and for several.
+/// Selects a leading file of `files`, plus further files that are sure to fit in the same output.
+/// Returns their generations and the bytes that merging them frees. `fits` holds the output limits
+/// for one input file and for several.
 fn pack(files: &[Candidate], fits: (u64, u64), certain: bool) -> (BTreeSet<u64>, u64) {
     let mut chosen = BTreeSet::new();
     let (mut written, mut size) = (OVERHEAD, 0);

@@ -35,7 +35,8 @@ impl Shard {
         self.try_removals(FAILURES_MAX)
     }
 
-    /// Like [`Shard::remove_left`], but retries all files at once. Called when the shard is closed.
+    /// Like [`Shard::remove_left`], but retries every file immediately. Called when the shard is
+    /// closed.
     pub(crate) fn remove_all_left(&self) {
         self.try_removals(usize::MAX);
     }

@@ -12,14 +12,15 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A row of a fixed table: key and value in one piece, and the expiry time; 0 for none.
+/// A row of a fixed table: the concatenated key and value, and the expiry time (0 for none).
 pub type PastRow = (Box<[u8]>, u64);
 
 /// Open files by generation.
 pub type OpenFiles = BTreeMap<u64, Arc<dyn File>>;
 
 impl ShardState {
-    /// Views with the changes since a snapshot, its own first.
+    /// Returns the snapshot's own view followed by all newer views. Together they hold all versions
+    /// replaced since the snapshot.
     fn views_since(&self, snapshot: &OpenSnapshot, table: u32) -> Result<&[View]> {
         snapshot.check(table)?;
         let views = self.past.as_deref().map_or(&[][..], |past| &past.views);
@@ -27,7 +28,7 @@ impl ShardState {
         Ok(&views[own..])
     }
 
-    /// Row of a slot at a snapshot.
+    /// Returns the row that a slot held at a snapshot.
     fn slot_at(&self, views: &[View], table: u32, slot: u32) -> Option<PastRow> {
         let last = views.first()?.last;
         let slots = self.table_ref(table)?;
@@ -77,7 +78,8 @@ impl Shard {
     /// Returns the row of a key in a fixed table at a snapshot. `hash` is the hash of the key.
     ///
     /// # Errors
-    /// [`crate::Error::SnapshotOver`].
+    /// [`crate::Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or
+    /// dropped.
     pub fn row_at(
         &self,
         snapshot: &OpenSnapshot,
@@ -88,8 +90,8 @@ impl Shard {
         let guard = self.lock();
         let state = guard.state_ref();
         let views = state.views_since(snapshot, table)?;
-        // Slot of the key at the snapshot: if it was removed since, its slot before the first removal, otherwise its
-        // current one.
+        // Find the key's slot at the time of the snapshot. If the key was removed since, that is
+        // its slot before the first removal; otherwise it is the current slot.
         let lost = views.iter().find_map(|view| view.removed.get(&table)?.get(key).copied());
         let has = || Some(state.table_ref(table)?.find(hash, key)?.0);
         let Some(slot) = lost.or_else(has) else { return Ok(None) };
@@ -98,11 +100,12 @@ impl Shard {
         Ok(row.filter(|(row, _)| row.starts_with(key)))
     }
 
-    /// Calls `each` with the rows that these slots of a fixed table had at a snapshot: key and value in one piece, and
-    /// the expiry time.
+    /// Calls `each` for every row that `slots` held at a snapshot, with the concatenated key and
+    /// value, and the expiry time.
     ///
     /// # Errors
-    /// [`crate::Error::SnapshotOver`].
+    /// [`crate::Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or
+    /// dropped.
     pub fn slots_at(
         &self,
         snapshot: &OpenSnapshot,
@@ -122,7 +125,8 @@ impl Shard {
     /// caller must check its sequence, because the record may be newer than the snapshot.
     ///
     /// # Errors
-    /// [`crate::Error::SnapshotOver`].
+    /// [`crate::Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or
+    /// dropped.
     pub fn record_at(
         &self,
         snapshot: &OpenSnapshot,
@@ -135,12 +139,13 @@ impl Shard {
         Ok(found.map(|(at, file)| (at, Arc::clone(file))))
     }
 
-    /// Adds the locations of all records that a stripe of a keydir had at a snapshot, with the stored bits of their
-    /// hashes, and opens their files. Without a snapshot, adds the current ones. Some records may be newer than the
-    /// snapshot.
+    /// Appends to `places` the location and stored hash bits of every record that a keydir stripe
+    /// had at a snapshot, and adds their files to `files`. Without a snapshot, appends the current
+    /// records. Some of the records may be newer than the snapshot.
     ///
     /// # Errors
-    /// [`crate::Error::SnapshotOver`].
+    /// [`crate::Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or
+    /// dropped.
     pub fn records_at(
         &self,
         snapshot: Option<&OpenSnapshot>,
@@ -191,11 +196,12 @@ impl Shard {
         Ok(())
     }
 
-    /// Returns up to `max` keys between two bounds that were removed from a table since a snapshot: the lowest, or the
-    /// highest ones.
+    /// Returns up to `max` keys within `bounds` that were removed from a table since a snapshot.
+    /// Returns the highest such keys if `highest` is set, and the lowest otherwise.
     ///
     /// # Errors
-    /// [`crate::Error::SnapshotOver`].
+    /// [`crate::Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or
+    /// dropped.
     pub fn removed_since(
         &self,
         snapshot: &OpenSnapshot,
@@ -220,7 +226,8 @@ impl Shard {
     /// Returns the number of keys that a table had on this shard at a snapshot. `now` returns the current number.
     ///
     /// # Errors
-    /// [`crate::Error::SnapshotOver`].
+    /// [`crate::Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or
+    /// dropped.
     pub fn len_at(
         &self,
         snapshot: &OpenSnapshot,

@@ -23,17 +23,18 @@ pub struct Snapshots {
 struct Open {
     next: u64,
     by_number: BTreeMap<u64, Arc<OpenSnapshot>>,
-    /// Bytes of such files by shard.
+    /// Bytes of files that only snapshots still use, by shard.
     held: BTreeMap<u8, u64>,
 }
 
-/// Figures of the open snapshots.
+/// Statistics of the open snapshots.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotStats {
     /// Number of open snapshots.
     pub count: usize,
-    /// Bytes that they keep: replaced rows in memory, and data files that only snapshots still use.
+    /// Bytes that the snapshots keep: replaced rows in memory, and data files that only snapshots
+    /// still use.
     pub bytes: u64,
     /// Age of the oldest snapshot.
     pub oldest_age: Option<Duration>,
@@ -41,7 +42,7 @@ pub struct SnapshotStats {
     pub oldest_bytes: u64,
 }
 
-/// Purpose of a snapshot. It limits the versions that must be kept.
+/// The reads that a snapshot is used for. This determines which versions must be kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reads {
     /// Any reads of all tables.
@@ -56,16 +57,18 @@ pub enum Reads {
 #[derive(Debug)]
 pub struct OpenSnapshot {
     number: u64,
-    /// Time of the snapshot in milliseconds since 1970. Values expire by it.
+    /// Time of the snapshot in milliseconds since 1970. Reads at the snapshot compare expiry times
+    /// with it.
     pub now_ms: u64,
     /// Time of opening, by the monotonic clock.
     opened: Duration,
     reads: Reads,
-    /// Progress of an iteration over slots: the shard in the upper half, and its next slot in the lower half.
+    /// Progress of an iteration over slots: the shard in the upper 32 bits, the next slot in the
+    /// lower 32.
     passed: AtomicU64,
     /// The snapshot has ended, and no more versions are kept for it.
     has_ended: AtomicBool,
-    /// Tables that can no longer be read, or all of them.
+    /// The tables that this snapshot can no longer read.
     lost: Mutex<Lost>,
     /// Set together with `lost`, so that readers need not lock it.
     has_lost: AtomicBool,
@@ -82,14 +85,14 @@ struct Lost {
 /// Why the store ended a snapshot.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Cause {
-    /// Snapshots kept more than this number of bytes, the limit.
+    /// The snapshots exceeded their size limit, given in bytes.
     Limit(u64),
     /// The disk was full, and snapshots kept files.
     DiskFull,
 }
 
 impl Snapshots {
-    /// Begins without snapshots. Together they may keep `size_max` bytes.
+    /// Creates an empty registry. All snapshots together may keep `size_max` bytes.
     #[must_use]
     pub fn new(size_max: u64) -> Self {
         let (kept, held) = (AtomicU64::new(0), AtomicU64::new(0));
@@ -136,11 +139,11 @@ impl Snapshots {
 
     /// Adds `bytes` to the size of a snapshot. Ends the oldest one if the limit is exceeded.
     pub(super) fn charge(&self, snapshot: &OpenSnapshot, bytes: u64) {
-        // In this order, `settle` never subtracts more than was added.
+        // Update the total first, so that `settle` never subtracts more than was added.
         self.kept.fetch_add(bytes, Ordering::Relaxed);
         snapshot.bytes.fetch_add(bytes, Ordering::AcqRel);
         if !snapshot.is_open() {
-            // It was closed meanwhile, and its view is about to be freed.
+            // The snapshot was closed concurrently, and its view is about to be freed.
             self.settle(snapshot);
         }
         if self.bytes() > self.size_max {
@@ -148,8 +151,8 @@ impl Snapshots {
         }
     }
 
-    /// Sets the bytes of files on a shard that only snapshots still use. Returns whether the oldest snapshot was ended
-    /// for this.
+    /// Sets the bytes of files on a shard that only snapshots still use. Returns true if this
+    /// exceeded the limit and ended the oldest snapshot.
     pub(super) fn note_held(&self, shard: u8, bytes: u64) -> bool {
         {
             let mut open = self.open.lock();
@@ -169,7 +172,8 @@ impl Snapshots {
         let oldest = {
             let mut open = self.open.lock();
             let Some((_, oldest)) = open.by_number.pop_first() else { return false };
-            // The shards count the files of the other snapshots again after they have closed those of this one.
+            // Each shard recounts the remaining snapshots' files after it has closed this
+            // snapshot's files.
             open.held.clear();
             self.held.store(0, Ordering::Relaxed);
             oldest
@@ -180,14 +184,14 @@ impl Snapshots {
         true
     }
 
-    /// Returns the figures at the time `now` of the monotonic clock.
+    /// Returns the statistics at monotonic time `now`.
     #[must_use]
     pub fn stats(&self, now: Duration) -> SnapshotStats {
         let open = self.open.lock();
         let oldest = open.by_number.values().next();
         SnapshotStats {
             count: open.by_number.len(),
-            // Views of closed snapshots may still be on their way out.
+            // The views of closed snapshots may not have been freed yet.
             bytes: if open.by_number.is_empty() { 0 } else { self.bytes() },
             oldest_age: oldest.map(|oldest| now.saturating_sub(oldest.opened)),
             oldest_bytes: oldest.map_or(0, |oldest| oldest.bytes.load(Ordering::Relaxed)),
@@ -210,8 +214,9 @@ impl OpenSnapshot {
         !self.has_ended.load(Ordering::Acquire)
     }
 
-    /// Returns whether the snapshot may still read a row. An iteration over slots does not return to earlier ones. For
-    /// a cask table, `slot` is a hash and all rows count.
+    /// Returns whether the snapshot may still read a row. An iteration over slots never revisits a
+    /// slot that it has passed. For a cask table, `slot` is a key hash and every row may still be
+    /// read.
     pub(super) fn wants(&self, shard: u8, table: u32, slot: u64) -> bool {
         let is_ahead = || u64::from(shard) << 32 | slot >= self.passed.load(Ordering::Acquire);
         self.is_open()
@@ -235,7 +240,7 @@ impl OpenSnapshot {
     /// Checks that a table can be read at this snapshot.
     ///
     /// # Errors
-    /// [`Error::SnapshotOver`].
+    /// [`Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or dropped.
     #[inline]
     pub fn check(&self, table: u32) -> Result<()> {
         if self.has_lost.load(Ordering::Acquire) { self.check_lost(table) } else { Ok(()) }

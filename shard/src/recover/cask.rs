@@ -27,7 +27,7 @@ pub struct CaskRedo {
     pub files: Vec<(DataFileState, Arc<dyn File>)>,
     /// Rebuilt hints, which are written when the shard is started.
     pub rebuilt: Vec<(DataFileState, HintTables)>,
-    /// Limits the values in the pages of ordered tables.
+    /// The value cache, whose limit also covers the values in the pages of ordered tables.
     pub cache: Cache,
     hash_seed: u64,
 }
@@ -90,7 +90,7 @@ impl CaskRedo {
         Ok(redo)
     }
 
-    /// Applies a record of a cask table, with its place in the log.
+    /// Applies a cask record that lies at `offset` in segment `generation`.
     pub(crate) fn apply(
         &mut self,
         record: &Record<'_>,
@@ -110,7 +110,7 @@ impl CaskRedo {
         )
     }
 
-    /// Removes keys from the pages whose removal was logged only by hash.
+    /// Removes stale keys, whose removal was logged only by hash, from the pages of ordered tables.
     pub(crate) fn tidy(&self) {
         let ordered = self.keydirs.values().filter_map(|keydir| keydir.ordered());
         ordered.for_each(|rows| rows.tidy(&[], None));
@@ -134,7 +134,7 @@ pub fn apply(
     (generation, offset): (u64, u64),
 ) -> Result<()> {
     let at = Location::new(generation, offset, record.size()).ok_or_else(|| Error::Limit {
-        reason: format!("segment {generation} is beyond what a keydir can point to"),
+        reason: format!("segment {generation} is outside the address range of a keydir"),
     })?;
     if record.kind == RecordKind::RangeDelete {
         return apply_range_delete(keydir, usage, record, at).map_err(|reason| {

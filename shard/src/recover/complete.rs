@@ -9,11 +9,11 @@ use slotcask_fixed::FixedTable;
 use slotcask_format::schema::{DdlAction, TableKind, TableSchema};
 use std::sync::Arc;
 
-/// Applies the newest change of the catalogue to the shards that lack it, and counts it in their reports. An opening
-/// for writing logs the change there; this one logs nothing.
+/// Applies the newest catalogue change in memory to the shards that lack it, and counts it in their
+/// reports. Unlike a writable opening, this logs nothing.
 ///
 /// # Errors
-/// When a table cannot be created.
+/// Fails if a table cannot be created.
 pub fn complete_ddl_in_memory(context: &ShardContext, shards: &mut [ReadShard]) -> Result<()> {
     let newest = shards.iter().max_by_key(|shard| shard.state.catalogue.number());
     let Some(newest) = newest.and_then(|shard| shard.state.catalogue.ddl.clone()) else {
@@ -29,7 +29,7 @@ pub fn complete_ddl_in_memory(context: &ShardContext, shards: &mut [ReadShard]) 
             }
             _ => NewTable::Nothing,
         };
-        // After all records that were read.
+        // The change takes effect after all records that were read.
         let sequence = shard.report.last_sequence + 1;
         shard.state.apply(shard.number, &newest, sequence, new);
         shard.report.ddl_completed += 1;

@@ -228,7 +228,7 @@ impl LogVisitor for Redo<'_> {
             return Ok(());
         }
         if !self.context.history.holds(self.ident.shard, record.epoch, record.sequence) {
-            // Passed on so that the void record is counted.
+            // Let `record` count the void record.
             return self.record(record);
         }
         self.cask.apply(record, generation, offset)
@@ -268,7 +268,7 @@ impl LogVisitor for Redo<'_> {
             RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable => {
                 self.ddl(record)
             }
-            // Replaces a record that had no effect on this shard.
+            // A placeholder for a replicated record that had no effect on this shard.
             RecordKind::Skip => Ok(()),
             kind => {
                 let reason = format!(

@@ -9,7 +9,7 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Builds a watch of a table. It begins with [`Watch::start`] or [`Watch::scan`].
+/// Builder for a watch on a table. Call [`Watch::start`] or [`Watch::scan`] to begin watching.
 #[derive(Debug, Clone)]
 #[must_use = "start begins the watch"]
 pub struct Watch {
@@ -26,7 +26,7 @@ pub trait WatchedTable: fmt::Debug + Send + Sync {
     fn check(&self) -> Result<()>;
     /// The shard of a key. Returns an error if the table cannot have this key.
     fn shard_of(&self, key: &[u8]) -> Result<usize>;
-    /// The pairs in a part of the table.
+    /// Returns the key-value pairs in `scope`.
     fn pairs(&self, scope: &Scope) -> Result<Pairs>;
 }
 
@@ -70,7 +70,8 @@ impl Watch {
         self
     }
 
-    /// Adds the previous value to events. Writers of the table then look it up. Default: false.
+    /// Includes the previous value in each event. Writers to the table then have to look that value
+    /// up. Default: false.
     pub fn previous(mut self, yes: bool) -> Self {
         self.ask.previous = yes;
         self
@@ -94,8 +95,8 @@ impl Watch {
         self
     }
 
-    /// Maximum number of waiting events, and maximum bytes of their keys and values. Further events are read from the
-    /// log when there is room. Default: 1024 events and one mebibyte.
+    /// Limits the event buffer to `events` events and `bytes` bytes of keys and values. Further
+    /// events are read from the log once the buffer has room. Default: 1024 events and 1 MiB.
     pub fn buffer(mut self, events: usize, bytes: usize) -> Self {
         (self.ask.events_max, self.ask.bytes_max) = (events, bytes);
         self
@@ -104,17 +105,19 @@ impl Watch {
     /// Begins the watch.
     ///
     /// # Errors
-    /// [`Error::Compacted`] and [`Error::Diverged`] when the watch cannot continue from the position;
-    /// [`Error::TooManyWatchers`]; [`Error::Options`] when the position belongs to another store, or the buffer has no
-    /// room; [`Error::KeyLength`], [`Error::KeyTooLong`], [`Error::TableDropped`], [`Error::ReadOnly`],
-    /// [`Error::NoThread`], [`Error::Closed`], [`Error::Reentered`].
+    /// [`Error::Compacted`] and [`Error::Diverged`] when the watch cannot continue from the
+    /// position; [`Error::TooManyWatchers`]; [`Error::Options`] when the position belongs to
+    /// another store, or a buffer limit is zero; [`Error::KeyLength`], [`Error::KeyTooLong`],
+    /// [`Error::TableDropped`], [`Error::ReadOnly`], [`Error::NoThread`], [`Error::Closed`],
+    /// [`Error::Reentered`].
     pub fn start(self) -> Result<Watcher> {
         let ask = self.checked()?;
         self.table.watches().watch(ask)
     }
 
-    /// Reads the current pairs in the scope, and watches all changes from then on. No change is missing or reported
-    /// twice. Holds the pairs in memory, and ignores a start position.
+    /// Reads the current key-value pairs in the watched range, and watches all later changes. No
+    /// change is missed or reported twice. All pairs are held in memory, and any start position is
+    /// ignored.
     ///
     /// # Errors
     /// As for [`Watch::start`], and the errors of reading the table. [`Error::Compacted`] when the disk is too full to

@@ -33,7 +33,8 @@ fn mark_of(epoch: &Epoch) -> EpochMark {
     EpochMark { number: epoch.number, id }
 }
 
-/// Returns the last common sequence of a shard's history and that of a place, or `None` if they have not diverged.
+/// Returns the last sequence that `place` has in common with the shard's epoch history, or `None`
+/// if they have not diverged.
 fn parted(history: &History, shard: usize, place: Place, last: u64, follows: bool) -> Option<u64> {
     let own = history.epochs.iter().find(|epoch| epoch.number == place.epoch.number);
     let is_known = place.epoch.number == 0 || own.is_some_and(|own| mark_of(own) == place.epoch);
