@@ -1,9 +1,10 @@
 //! Group commit: the flush role, the waiting writers and the durable cursor.
 //!
-//! Each log has at most one flush in flight. A writer that waits for its record takes the flush role if it is free, and
-//! sleeps otherwise. There are two queues of sleeping writers: those whose records are in the current flush, and those
-//! that came later. When a flush ends, all writers of the first queue are woken, and one of the second, which takes the
-//! flush role. So no writer is woken without reason.
+//! Each log has at most one flush in flight. The thread that writes it holds the *flush role*. A
+//! writer that waits for its record takes the role if it is free, and sleeps otherwise. Sleeping
+//! writers form two queues: one for records in the current flush, and one for later records. When a
+//! flush ends, the whole first queue is woken, plus one writer of the second, which takes the role.
+//! No writer is woken needlessly.
 //!
 //! Invariants
 //!  1. `durable` only grows, and only after the sync of the flush that holds the sequence.
@@ -43,8 +44,8 @@ struct State {
     wakers: Vec<(u64, Waker)>,
 }
 
-/// The flush role while a thread holds it. After a panic during a flush the state of the disk is unknown, as after a
-/// failed write. So the log is poisoned, and all waiting writers get that error.
+/// Guard of the flush role. If the holder panics, the state of the disk is unknown, as after a
+/// failed write. The guard then poisons the log, which fails all waiting writers.
 struct Role<'a> {
     commit: &'a Commit,
     given_back: bool,
@@ -80,7 +81,7 @@ impl Drop for Role<'_> {
 pub enum WaitError {
     /// The log failed before the sequence was durable.
     Poisoned(Cause),
-    /// Time ran out; the sequence may still become durable.
+    /// The timeout expired. The sequence may still become durable.
     TimedOut,
 }
 
@@ -104,7 +105,7 @@ impl Commit {
         self.durable.load(Ordering::Acquire)
     }
 
-    /// True after a failure.
+    /// Returns whether the log has failed.
     #[must_use]
     #[inline]
     pub fn is_poisoned(&self) -> bool {
@@ -117,12 +118,13 @@ impl Commit {
         if self.is_poisoned() { self.state.lock().poison.clone() } else { None }
     }
 
-    /// Waits until `sequence` is durable. The waiter that takes the flush role calls `flush`, which must call
-    /// [`Commit::begin`] when it has taken the gathered records, and then [`Commit::advance`] or [`Commit::poison`].
-    /// `now` returns the time since any fixed moment; `deadline` uses the same clock.
+    /// Waits until `sequence` is durable. If this thread takes the flush role, it calls `flush`.
+    /// That callback must take the pending records and call [`Commit::begin`], then end with
+    /// [`Commit::advance`] or [`Commit::poison`]. `now` reads the monotonic clock that `deadline`
+    /// refers to.
     ///
     /// # Errors
-    /// [`WaitError`].
+    /// Returns [`WaitError`] if the log fails or the deadline passes first.
     pub fn wait(
         &self,
         sequence: u64,
@@ -196,7 +198,8 @@ impl Commit {
         true
     }
 
-    /// The flush in flight holds all records up to `sequence`. Writers that come later wait for the next flush.
+    /// Announces that the flush in flight holds all records up to `sequence`. Later writers wait
+    /// for the next flush.
     pub fn begin(&self, sequence: u64) {
         let mut state = self.state.lock();
         state.in_flight = sequence;
@@ -214,7 +217,7 @@ impl Commit {
         }
     }
 
-    /// Wakes the writers of the flush that has ended, when the same thread goes on with the next flush.
+    /// Wakes the writers of the finished flush without releasing the flush role.
     pub(crate) fn wake_flushed(&self) {
         let (row, waiting) = {
             let state = self.state.lock();
@@ -270,15 +273,15 @@ impl Commit {
         }
         let _waking = Waking::begin();
         for waker in woken {
-            // A panicking waker must neither keep the others from being woken nor fail the flush.
+            // A panicking waker must not fail the flush or stop other wakers from running.
             if catch_unwind(AssertUnwindSafe(|| waker.wake())).is_err() {
                 tracing::error!("the waker of a ticket panicked");
             }
         }
     }
 
-    /// Releases the flush role, wakes the next waiter for it and all writers whose records were in the flush. They are
-    /// woken after the lock is released, because each of them takes it first.
+    /// Releases the flush role. Wakes all writers of the finished flush, and one later writer to
+    /// take the role. The lock is released first, because every woken thread takes it.
     fn end(&self) {
         let (next, waiting) = {
             let mut state = self.state.lock();
@@ -294,7 +297,8 @@ impl Commit {
         }
     }
 
-    /// Wakes another waiter if this one leaves: it may have been woken to take the flush role.
+    /// Passes the wake-up on to another waiter. The leaving waiter may have been the one woken to
+    /// take the flush role.
     fn pass_on(&self, state: MutexGuard<'_, State>) {
         let next = state.next_row;
         let orphaned = !state.flushing && state.waiting[next] > 0;
@@ -309,14 +313,15 @@ thread_local! {
     static WAKING: Cell<u32> = const { Cell::new(0) };
 }
 
-/// True while this thread calls wakers during a flush. The thread may then hold the flush role and locks of its shard,
-/// so waiting for a flush would deadlock. Wakers can run or drop code of the application.
+/// Returns whether this thread is running wakers during a flush. Wakers can run application code,
+/// including destructors. Such code must not wait for a flush: the thread may hold the flush role
+/// and shard locks, so it would deadlock.
 #[must_use]
 pub fn is_waking() -> bool {
     WAKING.get() > 0
 }
 
-/// Marks this thread as calling wakers until it is dropped.
+/// Guard that marks the current thread as running wakers.
 pub(crate) struct Waking;
 
 impl Waking {

@@ -9,20 +9,21 @@ use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The initial size of a segment is this fraction of its full size, within these bounds.
+/// A new segment starts at 1/`STEP_PART` of its full size, clamped to the two bounds below.
 const STEP_PART: u64 = 8;
 const STEP_LEAST: u64 = 3 * BLOCK_SIZE as u64;
 const STEP_MIN_MAX: u64 = 128 << 10;
-/// In a larger log, segments are prepared with this fraction of the log's size, up to this fraction of a full segment.
+/// As the log grows, new segments start at 1/`STEP_PART_OF_LOG` of the log's size, but at most at
+/// 1/`STEP_MAX_PART` of a full segment.
 const STEP_PART_OF_LOG: u64 = 16;
 const STEP_MAX_PART: u64 = 4;
 
 /// Identity and directory of a log.
 #[derive(Debug, Clone)]
 pub struct LogIdent {
-    /// Store.
+    /// Id of the store.
     pub store: StoreId,
-    /// Shard.
+    /// Number of the shard.
     pub shard: u8,
     /// Directory of the shard.
     pub dir: PathBuf,
@@ -35,7 +36,7 @@ impl LogIdent {
         Self { store, shard, dir: root.join(shard_dir(shard)) }
     }
 
-    /// Seed of this shard's records.
+    /// Returns the checksum seed of this shard's records.
     #[must_use]
     pub fn record_seed(&self) -> Seed {
         record_seed(self.store, self.shard)
@@ -51,14 +52,14 @@ pub struct LogConfig {
     pub segment_count: u32,
     /// Maximum bytes in one flush, unless a single batch is larger.
     pub gather_size: usize,
-    /// Bytes that may wait to be flushed before writers have to wait.
+    /// Maximum bytes of unflushed records before writers are blocked.
     pub queue_size_max: usize,
-    /// Bytes of kept history: segments that have left the log and stay readable. Rounded down to whole segments; 0 for
-    /// none. Segments that serve as data files of cask tables are readable as well, and count only after a merge no
-    /// longer needs them.
+    /// Maximum bytes of kept history: segments that have left the log but stay readable. Rounded
+    /// down to whole segments; 0 keeps none. Segments that serve as data files are also readable,
+    /// and count against this limit only after they have been merged.
     pub history_size: u64,
-    /// How long an opened log keeps all the history that it finds, regardless of `history_size`, so that readers that
-    /// were interrupted by a restart can continue.
+    /// Grace period after opening during which all existing history is kept, regardless of
+    /// `history_size`. It lets readers continue after a restart.
     pub history_time: Duration,
 }
 
@@ -81,8 +82,8 @@ impl LogConfig {
         }
     }
 
-    /// Maximum bytes of records in one atomic batch: the maximum of the format, or the size of a segment if that is
-    /// smaller.
+    /// Returns the maximum bytes of records in one atomic batch: the format's limit or the capacity
+    /// of a segment, whichever is smaller.
     #[must_use]
     pub fn batch_len_max(&self) -> usize {
         let segment = (self.segment_size - SEGMENT_DATA_OFFSET) as usize - FlushHeader::SIZE;

@@ -21,30 +21,30 @@ pub enum LogError {
     /// An earlier write or sync failed: the shard accepts no more writes until it is opened again.
     #[error("the shard is poisoned by an earlier failure: {cause}")]
     Poisoned {
-        /// The failure.
+        /// The original failure.
         cause: Cause,
     },
     /// The files contradict each other, or a checksum does not match.
     #[error("{} is corrupt at byte {at}: {reason}", path.display())]
     Corrupt {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
         /// Offset in bytes.
         at: u64,
-        /// What is wrong.
+        /// Description of the damage.
         reason: String,
     },
     /// A file was written by a newer slotcask.
     #[error("{} has format version {found}, newer than {supported}", path.display())]
     Newer {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// Its version.
+        /// Format version of the file.
         found: u16,
         /// Highest version that this build reads.
         supported: u16,
     },
-    /// The requested records have left the log and its history.
+    /// The requested records are no longer in the log or its kept history.
     #[error(transparent)]
     Gone(#[from] Gone),
     /// The wait took longer than allowed.
@@ -59,7 +59,8 @@ impl LogError {
         Self::Corrupt { path: path.to_owned(), at, reason: reason.into() }
     }
 
-    /// True for errors that pass when disk space, quota or descriptors become available.
+    /// Returns whether the error is temporary: it ends once disk space, quota or file descriptors
+    /// are available.
     #[must_use]
     pub fn is_out_of_resources(&self) -> bool {
         matches!(self, Self::Io(error) if error.is_out_of_resources())
@@ -75,9 +76,9 @@ impl LogError {
 /// Why a write was not accepted. A refused write has changed nothing.
 #[derive(Debug, Clone)]
 pub enum Refusal {
-    /// No segment is ready: a checkpoint has to free one, or a new one has to be made.
+    /// No segment is ready. A checkpoint must free one, or a new one must be created.
     NoSegment,
-    /// Too many bytes wait to be flushed.
+    /// Too many bytes are waiting to be flushed.
     QueueFull,
     /// The shard is poisoned.
     Poisoned(Cause),

@@ -1,4 +1,4 @@
-//! Open files that records can be read from, by generation: segments of the log and data files.
+//! The open log segments and data files of a shard, by generation.
 
 use crate::images::{Images, MemoryFirst};
 use parking_lot::RwLock;
@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 #[derive(Debug, Default)]
 pub struct Files {
     by_generation: RwLock<BTreeMap<u64, Entry>>,
-    /// Position in the log up to which everything is on disk: generation and offset packed into one number.
+    /// Log position up to which all data is on disk, packed by [`place`].
     flushed: AtomicU64,
     images: Images,
 }
@@ -28,13 +28,13 @@ struct Entry {
 /// Bits of a packed position that hold the offset, in units of 8 bytes. Segments are at most 1 GiB.
 const OFFSET_BITS: u32 = 28;
 
-/// Generation and offset as one number.
+/// Packs a generation and an offset into one number.
 pub(crate) const fn place(generation: u64, offset: u64) -> u64 {
     generation << OFFSET_BITS | offset >> 3
 }
 
 impl Files {
-    /// `buffer_size` is the size of most flushes' buffers.
+    /// Creates an empty set of files. `buffer_size` is the usual size of a flush buffer.
     pub(crate) fn new(buffer_size: usize) -> Self {
         Self { images: Images::new(buffer_size), ..Self::default() }
     }
@@ -59,7 +59,7 @@ impl Files {
         self.by_generation.read().get(&generation).map(|entry| entry.file.clone())
     }
 
-    /// The file, and the first sequence that a record in it can have.
+    /// Returns the file with this generation, and the lowest sequence that it can contain.
     #[must_use]
     pub fn entry(&self, generation: u64) -> Option<(Arc<dyn File>, u64)> {
         let files = self.by_generation.read();
@@ -79,8 +79,9 @@ impl Files {
         self.by_generation.write().insert(generation, Entry { file, former: None, sequences });
     }
 
-    /// Replaces the handle of a file, for example by a mapping of it. The range of sequences stays: readers may still
-    /// ask for records of cleared tables that they found before.
+    /// Replaces the handle of a file, for example with a memory mapping. The file keeps its
+    /// sequence range, because a reader may still request a record that it located before the table
+    /// was cleared.
     pub fn replace(&self, generation: u64, file: Arc<dyn File>) {
         if let Some(entry) = self.by_generation.write().get_mut(&generation) {
             entry.former = Some(Arc::downgrade(&std::mem::replace(&mut entry.file, file)));
@@ -94,7 +95,8 @@ impl Files {
         }
     }
 
-    /// Takes a file out; true if it is being read, so that its bytes must stay what they are.
+    /// Removes a file from the map. Returns true if it still has readers, in which case it must not
+    /// be overwritten.
     pub fn remove(&self, generation: u64) -> bool {
         let Some(entry) = self.by_generation.write().remove(&generation) else { return false };
         self.images.note_gone(generation);

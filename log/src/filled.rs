@@ -1,17 +1,18 @@
-//! Tracks how far the active segment has been written to before, to keep small syncs fast.
+//! Pre-writes zeros in the active segment, to keep small syncs fast.
 //!
-//! When a segment grows, its space is only reserved. On most file systems the first write to a reserved block changes
-//! metadata, which the next sync has to write as well; this doubles the time of a small flush. So a small flush that
-//! reaches such blocks also writes zeros after itself, and the following flushes find blocks that were written. Large
-//! flushes write no zeros: the extra bytes would cost more than the metadata.
+//! Growing a segment only allocates its space. On most file systems, the first write to an
+//! allocated block changes metadata that the next sync must also write, which doubles the time of a
+//! small flush. A small flush that reaches unwritten blocks therefore appends zeros, so that the
+//! following flushes overwrite written blocks. Large flushes append no zeros: the extra bytes would
+//! cost more than the metadata.
 
 use crate::open_flush::OpenFlush;
 
 /// Flushes of at least this many bytes write no zeros.
 const LARGE: usize = 128 << 10;
-/// A smaller flush writes at least `WRITTEN_MIN` bytes, and at least `TIMES` its own size. Measured: writing 64 KiB to
-/// reserved blocks takes four times as long as a sync into written blocks, and writing 256 KiB hardly longer than 64
-/// KiB on an idle device.
+/// A smaller flush is padded to at least `WRITTEN_MIN` bytes and `TIMES` times its size. Measured
+/// on an idle device: writing 64 KiB to unwritten blocks takes four times as long as a sync into
+/// written blocks, and writing 256 KiB takes barely longer than 64 KiB.
 const WRITTEN_MIN: usize = 256 << 10;
 const TIMES: usize = 4;
 
@@ -32,21 +33,21 @@ impl Filled {
         zeros_behind(size, flight.offset + size as u64, self.end, flight.file_len)
     }
 
-    /// The file was truncated to `end`. Blocks that it gains later are unwritten.
+    /// Records that the file was truncated to `end`. Blocks added later are unwritten.
     pub(crate) fn cut(&mut self, generation: u64, end: u64) {
         if self.generation == generation {
             self.end = self.end.min(end);
         }
     }
 
-    /// The segment was written up to `end`.
+    /// Records that the segment was written up to `end`.
     pub(crate) fn note(&mut self, end: u64) {
         self.end = self.end.max(end);
     }
 }
 
-/// Zero bytes to write after a flush of `size` bytes that ends at `end`, in a file of `len` bytes that was written up
-/// to `filled`.
+/// Returns the number of zero bytes to append to a flush of `size` bytes that ends at `end`. The
+/// file has `len` bytes, of which the first `filled` have been written before.
 fn zeros_behind(size: usize, end: u64, filled: u64, len: u64) -> usize {
     if end <= filled || size >= LARGE {
         return 0;

@@ -12,8 +12,8 @@ use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
 
 impl<S> ShardLog<S> {
-    /// Writes and syncs the oldest queued flush, or the one that is still gathering; no-op if there is neither. The
-    /// caller holds the flush role. A failure poisons the shard.
+    /// Writes and syncs the oldest queued flush, or else the open flush. No-op if there is neither.
+    /// The caller holds the flush role. A failure poisons the shard.
     pub(crate) fn flush_once(&self) {
         if self.commit.is_poisoned() {
             return;
@@ -46,7 +46,8 @@ impl<S> ShardLog<S> {
                 metrics::histogram!("slotcask_flush_bytes").record(flight.size() as f64);
             }
             Err(error) => {
-                // The image of the flush stays: its records were already served, and may not be on disk.
+                // Keep the flush's memory image: its records are already visible to readers, and
+                // may not be on disk.
                 self.poison(error.to_string());
                 if mutants::active("image_of_failed_flush_goes") {
                     self.files.images().remove(flight.into_image());
@@ -148,7 +149,7 @@ impl<S> ShardLog<S> {
             header.seal(seed, &bytes[FlushHeader::SIZE..]);
             bytes[..FlushHeader::SIZE].copy_from_slice(header.as_bytes());
         });
-        // Errors name the segment; the open file only knows the name that it had as a spare.
+        // Errors must name the segment. The open file still has the name that it had as a spare.
         if mutants::active("reader_serves_unsynced") {
             self.keep_recent(flight);
         }

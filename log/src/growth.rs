@@ -1,11 +1,13 @@
-//! Segments grow in steps, ahead of the flushes: space is allocated before the first record that needs it is accepted.
+//! Grows segments in steps, ahead of the flushes. Disk space is allocated before a record that
+//! needs it is accepted.
 //!
-//! This keeps small logs small, and large ones grow rarely, because each step doubles the file. The new size is durable
-//! before a flush uses it, and the last block of a file that can still grow stays free. So if a flush reaches the end
-//! of such a file or beyond, the file was truncated from outside, and the next opening refuses it.
+//! Each step doubles the file, so small logs stay small and large ones rarely grow. The new size is
+//! durable before a flush uses it, and the last block of a file that can still grow is never used.
+//! A flush that reaches the end of such a file therefore proves external truncation, and the next
+//! opening rejects the file.
 //!
-//! If there is no space to grow, the segment ends where it is, and writers continue in the prepared ones, as if it were
-//! full.
+//! If the disk has no space for growth, the segment is treated as full, and writers continue in the
+//! prepared segments.
 
 use crate::config::{LogConfig, LogIdent};
 use crate::error::{LogError, Refusal, Result};
@@ -21,7 +23,7 @@ use slotcask_format::{BLOCK_SIZE, round_up};
 use slotcask_io::{Env, File, OpenMode};
 use std::sync::Arc;
 
-/// The active segment grows when less than this fraction of it is left.
+/// The active segment grows when less than 1/`AHEAD_PART` of its file is free.
 const AHEAD_PART: u64 = 4;
 
 /// A file and its new length in bytes.
@@ -42,12 +44,13 @@ pub(crate) fn file_len_for(end: u64, segment_size: u64) -> u64 {
 }
 
 impl Writer {
-    /// Maximum size of a flush on disk. Larger ones have to wait until a file has grown.
+    /// Returns the maximum size of a flush on disk. A larger flush must wait until the files have
+    /// grown.
     pub(crate) fn flush_max(&self) -> usize {
         (usable(self.step, self.segment_size) - SEGMENT_DATA_OFFSET) as usize
     }
 
-    /// Refuses a flush of `size` bytes until a file has grown, and records the size.
+    /// Records that a flush of `size` bytes is waiting for a file to grow, and returns the refusal.
     pub(crate) fn want(&mut self, size: usize) -> Refusal {
         self.wanted = self.wanted.max(size);
         self.turned_away = true;
@@ -93,14 +96,14 @@ impl Writer {
 }
 
 impl<S> ShardLog<S> {
-    /// Size of a prepared segment, and of the space reserved for one.
+    /// Returns the current growth step: the file size of a prepared segment or spare.
     #[must_use]
     pub fn step(&self) -> u64 {
         self.locked.lock().writer.step
     }
 
-    /// Allocates and syncs. A failed sync poisons the shard: it may have lost data of an earlier flush, and the system
-    /// reports that only once.
+    /// Allocates space and syncs the file. A failed sync poisons the shard: data of an earlier
+    /// flush may have been lost, and the kernel reports that only once.
     fn grow_file(&self, growth: &Growth) -> Result<()> {
         growth.file.allocate(growth.len)?;
         growth.file.sync().map_err(|error| {
@@ -109,7 +112,7 @@ impl<S> ShardLog<S> {
         })
     }
 
-    /// Grows the active segment if it is short. Returns true if writers can continue.
+    /// Grows the active segment if it is running out of room. Returns true if writers can continue.
     pub(crate) fn grow_active(&self) -> Result<bool> {
         let Some(growth) = self.locked.lock().writer.growth() else { return Ok(false) };
         let grown = match self.grow_file(&growth) {
@@ -125,7 +128,8 @@ impl<S> ShardLog<S> {
         Ok(true)
     }
 
-    /// Grows files for a flush that is larger than any before. Returns false if no such flush waits.
+    /// Grows the files for a waiting flush that exceeds the current step. Returns false if there is
+    /// no such flush.
     pub(crate) fn grow_for_flush(&self, maintenance: &mut Maintenance) -> Result<bool> {
         let (wanted, step) = {
             let writer = &self.locked.lock().writer;
@@ -195,13 +199,14 @@ impl<S> ShardLog<S> {
     /// No-op while records wait to be flushed.
     ///
     /// # Errors
-    /// When the disk fails; nothing is lost.
+    /// Fails on I/O errors. No data is lost.
     pub fn shrink(&self) -> Result<()> {
         let mut maintenance = self.maintenance.lock();
         let (step, segment_size) = (self.config.step_min(), self.config.segment_size);
         let (active, mut prepared) = {
             let writer = &mut self.locked.lock().writer;
-            // The last flush may have to be written again by the next opening, until another flush follows it.
+            // Shrink only once another flush follows the last one with records. Until then, the
+            // next opening may need the space to rewrite that flush.
             let is_settled = writer.queue.is_empty()
                 && !writer.is_writing
                 && writer.open_flush.as_ref().is_none_or(|open| open.count == 0)

@@ -11,10 +11,11 @@ use slotcask_format::round_up;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use std::sync::atomic::Ordering;
 
-/// Writers are throttled when the log is this full, in thousandths of the part that they may fill.
+/// Writers are throttled once the log is this full, in thousandths of the capacity for ordinary
+/// writes.
 pub const PACE_FROM_PERMILLE: u32 = 850;
 
-/// The held shard lock.
+/// Guard of the shard lock.
 pub struct Guard<'a, S> {
     pub(crate) log: &'a ShardLog<S>,
     pub(crate) locked: MutexGuard<'a, Locked<S>>,
@@ -23,9 +24,10 @@ pub struct Guard<'a, S> {
 /// Whether a write may use the last prepared segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
-    /// It may not. For writes that can wait.
+    /// An ordinary write, which must not use the last prepared segment.
     Normal,
-    /// It may. For deletes, checkpoints and other operations that free space.
+    /// An operation that frees space, such as a delete or a checkpoint. It may use the last
+    /// prepared segment.
     Reserve,
 }
 
@@ -67,8 +69,8 @@ impl<S> Guard<'_, S> {
     /// Begins an epoch. All later records belong to it.
     ///
     /// # Panics
-    /// When `epoch` is not above the current one. Openings refuse logs that are ahead of the store's history
-    /// ([`crate::recovery::ScanReport::epoch`]).
+    /// Panics if `epoch` is not above the current one. Opening a store prevents this by rejecting a
+    /// log that is ahead of the epoch history (see [`crate::recovery::ScanReport::epoch`]).
     pub fn set_epoch(&mut self, epoch: u32) {
         let so_far = self.locked.writer.epoch;
         assert!(
@@ -80,7 +82,8 @@ impl<S> Guard<'_, S> {
         self.locked.writer.close_gather();
     }
 
-    /// Log position: bytes since the opening, including the gathering flush. Counts full segments as a whole.
+    /// Returns the log position: bytes appended since opening, including the open flush. A finished
+    /// segment counts with its full size.
     #[must_use]
     pub fn position(&self) -> u64 {
         let writer = &self.locked.writer;
@@ -91,10 +94,11 @@ impl<S> Guard<'_, S> {
     /// fail.
     ///
     /// # Errors
-    /// [`Refusal`]; nothing has changed.
+    /// Returns a [`Refusal`] if there is no room or the shard is poisoned. Nothing has changed in
+    /// that case.
     ///
     /// # Panics
-    /// When `size` exceeds [`crate::LogConfig::batch_len_max`]; callers check that first.
+    /// Panics if `size` exceeds [`crate::LogConfig::batch_len_max`]; callers check that first.
     #[inline]
     pub fn reserve(&mut self, size: usize, urgency: Urgency) -> Result<(), Refusal> {
         if self.log.commit.is_poisoned() {
@@ -111,7 +115,7 @@ impl<S> Guard<'_, S> {
     /// Generation and offset of the next record. The caller must have reserved room for it.
     ///
     /// # Panics
-    /// When no room was reserved.
+    /// Panics if no room was reserved.
     #[inline]
     #[must_use]
     pub fn next_place(&self) -> (u64, u64) {
@@ -119,7 +123,8 @@ impl<S> Guard<'_, S> {
         (open.generation, open.end_offset())
     }
 
-    /// Generation and offset behind the last record: later ones stand there or in other files.
+    /// Returns the generation and offset of the end of the log. Later records are written at or
+    /// after this offset, or in other files.
     #[must_use]
     pub fn end_place(&self) -> (u64, u64) {
         let writer = &self.locked.writer;
@@ -130,7 +135,7 @@ impl<S> Guard<'_, S> {
     /// Appends a record and returns its sequence. The caller must have reserved room for it.
     ///
     /// # Panics
-    /// When no room was reserved.
+    /// Panics if no room was reserved.
     #[inline]
     pub fn append(&mut self, record: Append<'_>) -> u64 {
         let writer = &mut self.locked.writer;
@@ -152,7 +157,8 @@ impl<S> Guard<'_, S> {
         sequence
     }
 
-    /// Marks the last `size` bytes of records as cacheable: their flush stays in memory if most of it is.
+    /// Counts the last `size` bytes of records as cacheable. A flush stays in memory after it is
+    /// written if most of its bytes are cacheable.
     #[inline]
     pub fn note_cacheable(&mut self, size: usize) {
         if let Some(open) = &mut self.locked.writer.open_flush {
@@ -175,7 +181,8 @@ impl<S> Guard<'_, S> {
         }
         let whole = FlushHeader::SIZE + size;
         let needed = round_up(whole);
-        // The next opening may have to write this flush again, into its spare.
+        // The flush must fit in the spare segment, because the next opening may have to rewrite it
+        // there.
         if needed > writer.flush_max() {
             return Err(writer.want(needed));
         }
@@ -186,7 +193,7 @@ impl<S> Guard<'_, S> {
         {
             return Ok(());
         }
-        // Bytes that the current flush would take if it were closed now.
+        // Size that the open flush would have if it were closed now.
         let closing = match &writer.open_flush {
             Some(open) if open.count > 0 || open.flags != 0 => open.size(),
             _ => 0,
@@ -251,13 +258,13 @@ impl<S> Guard<'_, S> {
         true
     }
 
-    /// Ends the gathering flush, so that the next record starts a new one.
+    /// Closes the open flush, so that the next record starts a new one.
     pub fn split_flush(&mut self) {
         self.locked.writer.close_gather();
     }
 
-    /// Ends the gathering flush and the segment, so that the next flush starts a new segment. Returns false if no
-    /// segment is available.
+    /// Closes the open flush and the active segment, so that the next flush starts a new segment.
+    /// Returns false if no segment is available.
     pub fn rotate(&mut self) -> bool {
         let writer = &mut self.locked.writer;
         if writer.prepared.len() < 2 {
@@ -275,7 +282,7 @@ impl<S> Guard<'_, S> {
     /// a checkpoint must remove the records before it before the log is read. Returns false if no segment is available.
     ///
     /// # Panics
-    /// When not everything is durable, or `next` is behind the log.
+    /// Panics if any record is not yet durable, or if `next` is below the next sequence.
     pub fn skip_to(&mut self, next: u64) -> bool {
         let writer = &mut self.locked.writer;
         assert!(next >= writer.next_sequence && self.log.durable() + 1 == writer.next_sequence);
@@ -299,7 +306,8 @@ impl<S> Guard<'_, S> {
         self.log.kick();
     }
 
-    /// Number of times that [`ShardLog::prepare`] has made room. If it has grown, a refused write can be retried.
+    /// Returns how often [`ShardLog::prepare`] has made room. A refused write can be retried once
+    /// this count has increased.
     #[must_use]
     pub fn made(&self) -> u64 {
         self.locked.writer.made
@@ -315,24 +323,24 @@ impl<S> Guard<'_, S> {
 /// A record to append. The log assigns sequence and epoch.
 #[derive(Debug, Clone, Copy)]
 pub struct Append<'a> {
-    /// Table, or 0.
+    /// Table id, or 0 if the record belongs to no table.
     pub table: u32,
-    /// Slot, or [`slotcask_format::record::SLOT_NONE`].
+    /// Slot number, or [`slotcask_format::record::SLOT_NONE`].
     pub slot: u32,
     /// The kind of change.
     pub kind: RecordKind,
     /// Batch flags.
     pub flags: u8,
-    /// TLV extension.
+    /// Optional fields, encoded as tag-length-value items.
     pub extension: &'a [u8],
-    /// Key.
+    /// The record's key.
     pub key: &'a [u8],
-    /// Value.
+    /// The record's value, as stored.
     pub value: &'a [u8],
 }
 
 impl Writer {
-    /// Moves the gathering flush to the queue. The next flush begins after it.
+    /// Moves the open flush to the queue. The next flush begins after it.
     pub(crate) fn close_gather(&mut self) {
         let Some(open) = self.open_flush.take() else { return };
         if open.count == 0 && open.flags == 0 {

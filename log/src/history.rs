@@ -1,17 +1,18 @@
 //! Kept history: segments that have left the log and can still be read by followers and watches.
 //!
-//! The manifest lists these segments, so they survive a restart. There is no gap between the oldest one and the log:
-//! removing a segment also removes all older ones. Segments that serve as data files of cask tables do not count
-//! against the history limit. Once a merge no longer needs such a file, it becomes ordinary history.
+//! The manifest lists these segments, so they survive a restart. The history has no gaps: removing
+//! a segment also removes all older ones. Segments that serve as data files of cask tables do not
+//! count against the history limit. Once a merge no longer needs such a file, it becomes ordinary
+//! history.
 //!
 //! | file | kept as history |
 //! | --- | --- |
 //! | a segment that is a data file | yes, at no cost |
 //! | an input of a merge | yes, except on a full disk |
-//! | the output of a merge | no: it has copies of some records only |
+//! | the output of a merge | no: it holds only some of the records |
 //!
-//! The oldest history is removed when there is no space for a segment, for the spare of the next opening, for the
-//! growth of a fixed table, or for merges. `Hold` delays that.
+//! On a full disk, the oldest history is removed to make space for a new segment, the next
+//! opening's spare, the growth of a fixed table, or a merge. A `Hold` delays this.
 
 use crate::error::{LogError, Result};
 use crate::keeping::Keeping;
@@ -38,13 +39,14 @@ pub(crate) fn own_count(state: &ManifestState) -> usize {
     state.history.iter().filter(|kept| !is_data(state, kept.generation)).count()
 }
 
-/// Moves segments that leave the log, given with their first sequences, to the history, and trims it to `limit`.
-/// `state.floor_sequence` must already be the first sequence that stays in the log.
+/// Moves the segments in `left` (generation and first sequence) from the log to the history, and
+/// trims the history to `limit`. `state.floor_sequence` must already be the first sequence that
+/// stays in the log.
 pub(crate) fn keep(state: &mut ManifestState, left: &[(u64, u64)], limit: Limit) {
     for (at, &(generation, first_sequence)) in left.iter().enumerate() {
         let next = left.get(at + 1).map_or(state.floor_sequence, |(_, first)| *first);
-        // Skips segments without sequences of their own: after two killed openings, the second restart repeats all
-        // records of the first.
+        // Skip a segment whose records were all rewritten in the next one. This happens when two
+        // openings in a row are killed.
         if first_sequence < next {
             state.history.push(KeptSegment { generation, first_sequence });
         }
@@ -52,7 +54,7 @@ pub(crate) fn keep(state: &mut ManifestState, left: &[(u64, u64)], limit: Limit)
     trim(state, limit);
 }
 
-/// How much history is kept.
+/// The limit of the kept history.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limit {
     /// Maximum number of segments that are not also data files.
@@ -87,14 +89,15 @@ pub(crate) fn released(before: &ManifestState, left: &[u64], after: &ManifestSta
     kept.chain(left.iter().copied()).filter(is_free).collect()
 }
 
-/// True for a full disk: removing history would free space.
+/// Returns whether the error is a full disk, which removing history could resolve.
 pub(crate) fn would_help(error: &LogError) -> bool {
     matches!(error, LogError::Io(error) if error.kind == IoErrorKind::DiskFull)
 }
 
 impl Maintenance {
-    /// Returns the state without the oldest segment that is kept only as history, and the generation of that segment.
-    /// `None` if there is no such segment, or a reader holds it (`held` is the oldest held sequence).
+    /// Returns a copy of the manifest state without the oldest history-only segment, and that
+    /// segment's generation. Returns `None` if there is no such segment or a reader holds it.
+    /// `held` is the oldest sequence that readers hold.
     pub(crate) fn without_oldest_history(&self, held: u64) -> Option<(ManifestState, u64)> {
         let history = &self.state.history;
         let at = history.iter().position(|kept| !is_data(&self.state, kept.generation))?;
@@ -133,7 +136,7 @@ impl<S> ShardLog<S> {
     /// is false.
     ///
     /// # Errors
-    /// As [`ShardLog::commit_state`].
+    /// Same as [`ShardLog::commit_state`].
     pub fn give_up_history(&self, even_held: bool) -> Result<bool> {
         let mut maintenance = self.maintenance.lock();
         let Some(generation) = self.give_up_one(&mut maintenance, even_held)? else {
@@ -165,7 +168,7 @@ impl<S> ShardLog<S> {
     /// [`ShardLog::take_back`] for each merged file once no keydir points to it.
     ///
     /// # Errors
-    /// As [`ShardLog::commit_state`].
+    /// Same as [`ShardLog::commit_state`].
     pub fn commit_merge(
         &self,
         as_history: bool,
@@ -195,7 +198,8 @@ impl<S> ShardLog<S> {
         Ok(())
     }
 
-    /// Takes over a merged file as history. Returns false if the history does not need it; then the caller deletes it.
+    /// Hands a merged input file back to the log as history. Returns false if the history does not
+    /// need the file, in which case the caller deletes it.
     pub fn take_back(&self, generation: u64) -> bool {
         let mut maintenance = self.maintenance.lock();
         let takes = maintenance.merging.remove(&generation);
@@ -224,8 +228,8 @@ impl<S> ShardLog<S> {
         }
     }
 
-    /// Removes segments that are gone from the map that readers use. Called after the manifest is durable and before
-    /// files are touched.
+    /// Removes segments that are no longer kept from the readers' sequence map. Called after the
+    /// manifest is durable and before any file is changed.
     pub(crate) fn forget_gone(&self, state: &ManifestState) {
         let oldest = state.history.first().map(|kept| kept.generation);
         if let Some(oldest) = oldest.or(state.segments.first().copied()) {
@@ -267,7 +271,7 @@ mod tests {
         state.data = vec![data(2), data(4)];
         keep(&mut state, &[(1, 10), (2, 20), (3, 30), (4, 40), (5, 50)], limit(2));
         assert_eq!(generations(&state), [2, 3, 4, 5]);
-        // A merge no longer needs them.
+        // A merge has replaced the data files.
         state.data.clear();
         trim(&mut state, limit(2));
         assert_eq!(generations(&state), [4, 5]);

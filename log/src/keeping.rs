@@ -1,4 +1,5 @@
-//! Retention beyond the limit of kept history, for readers that would otherwise have to start over with a full copy.
+//! Keeps history beyond its size limit, for readers that would otherwise need a full copy of the
+//! shard.
 
 use parking_lot::Mutex;
 use slotcask_io::Clock;
@@ -6,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Keeps the log from a sequence on until it is dropped or expires. If the disk is too full for new segments, the
-/// oldest kept segments are removed nevertheless.
+/// A guard that keeps the log from a given sequence on, until the guard is dropped or expires. The
+/// oldest segments are still removed if the disk is too full for new ones.
 #[derive(Debug)]
 pub struct Keeping {
     keeps: Arc<Keeps>,
@@ -23,7 +24,8 @@ pub(crate) struct Keeps {
 #[derive(Debug, Default)]
 struct Kept {
     next: u64,
-    /// By number: the first kept sequence, and when the retention ends on the monotonic clock.
+    /// The active guards by number: each one's first kept sequence, and its expiry on the monotonic
+    /// clock.
     from: BTreeMap<u64, (u64, Duration)>,
 }
 
@@ -37,7 +39,7 @@ impl Keeps {
         Keeping { keeps: Arc::clone(self), number }
     }
 
-    /// Keeps everything for this duration.
+    /// Keeps the whole log and history for this duration.
     pub(crate) fn keep_all_for(&self, time: Duration) {
         self.add(0, self.clock.monotonic().saturating_add(time));
     }
@@ -67,7 +69,8 @@ impl Keeping {
         }
     }
 
-    /// Ends the retention after this duration, unless called again before. Returns false if it had already ended.
+    /// Makes the guard expire after `time`, replacing any earlier setting. Returns false if it has
+    /// already expired.
     pub fn end_in(&self, time: Duration) -> bool {
         let end = self.keeps.clock.monotonic().saturating_add(time);
         let mut kept = self.keeps.kept.lock();

@@ -1,8 +1,8 @@
 //! The log of one shard: appends, group commit, segments, manifest, recovery and readers.
 //!
-//! A [`ShardLog`] owns the shard lock and the per-shard state of the crates above, which that lock protects. A writer
-//! takes the lock, calls [`Guard::reserve`] and [`Guard::append`], and releases it. A writer that needs durability then
-//! waits, and may flush for all others.
+//! A [`ShardLog`] owns the shard lock, which also protects the caller's per-shard state. A writer
+//! takes the lock, calls [`Guard::reserve`] and [`Guard::append`], and releases it. A writer that
+//! needs durability then waits for a flush, and may perform that flush for all waiting writers.
 //!
 //! [`ShardLog::cursor`] reads durable records from any position while the log is being written.
 //!

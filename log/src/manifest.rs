@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use zerocopy::IntoBytes;
 
-/// The previous manifest, whose space is reused for the next one. So a shard can replace its manifest even on a full
-/// disk.
+/// File name of the previous manifest. Its space is reused for the next one, so that a shard can
+/// replace its manifest even on a full disk.
 pub(crate) const MANIFEST_SPARE: &str = "manifest-spare.tmp";
 
 /// The current manifest, open for appending.
@@ -37,7 +37,7 @@ pub(crate) struct Manifest {
 pub struct ManifestScan {
     /// Generation of the file.
     pub generation: u64,
-    /// Its path.
+    /// Path of the file.
     pub path: PathBuf,
     /// State in the last valid record.
     pub state: ManifestState,
@@ -63,8 +63,9 @@ impl ManifestScan {
         Self::read_with(env, ident, generations, &mut |_, _, _| {})
     }
 
-    /// Reads the last valid record of the newest manifest, whatever precedes it. For the salvage of a shard whose
-    /// manifest [`ManifestScan::read`] refuses: each record is a whole state. `None` if there is no valid one.
+    /// Reads the last valid record of the newest manifest, skipping any damage before it. Returns
+    /// `None` if no record is valid. Salvage uses this when [`ManifestScan::read`] fails; it works
+    /// because each record holds the complete state.
     #[must_use]
     pub fn read_past_damage(env: &Env, ident: &LogIdent, generations: &[u64]) -> Option<Self> {
         let generation = *generations.iter().max()?;
@@ -206,10 +207,11 @@ fn record_len(state: &ManifestState) -> u64 {
 }
 
 impl Manifest {
-    /// Writes a new manifest of this generation, which becomes the newest. It begins with `state` as record `sequence`.
+    /// Creates the manifest file `generation`, which becomes the newest. Its first record has the
+    /// number `sequence` and holds `state`.
     ///
     /// # Errors
-    /// When the disk fails. Existing manifests are unchanged.
+    /// Fails on I/O errors. Existing manifests are unchanged.
     pub(crate) fn create(
         env: &Env,
         ident: &LogIdent,
@@ -287,8 +289,9 @@ impl Manifest {
                     if !error.is_out_of_resources() {
                         return Err(harmless(error));
                     }
-                    // On a full disk a smaller file is enough, if the next state still fits. The reserve for merges is
-                    // the last resort, because merges free more space than a manifest takes.
+                    // On a full disk, accept a smaller file as long as the next state fits. As a
+                    // last resort, borrow from the merge reserve: merges free more space than a
+                    // manifest takes.
                     match recycled(&|found| found >= size_least).map_err(harmless)? {
                         Some(file) => (file, &spare),
                         None => {
@@ -325,8 +328,9 @@ impl Manifest {
         self.offset + record_len(state) > self.size
     }
 
-    /// Replaces this manifest by a new file that begins with the current `state` and has room for `next`. The flag of
-    /// an error is true if the failure may have damaged the log; then the caller must poison the shard.
+    /// Replaces this manifest with a new file that begins with the current `state` and has room for
+    /// `next`. An error comes with `true` if it may have damaged the log, in which case the caller
+    /// must poison the shard.
     pub(crate) fn replace(
         &mut self,
         env: &Env,

@@ -1,4 +1,4 @@
-//! A flush on its way to the disk: records are appended one after the other to its image.
+//! A flush that is not on disk yet. Records are appended to its memory image.
 
 use crate::growth::usable;
 use crate::images::{Image, Images};
@@ -12,8 +12,9 @@ use slotcask_io::File;
 use std::sync::Arc;
 use zerocopy::FromBytes;
 
-/// A flush that still accepts records, waits to be written, or is being written. Its place in the log is fixed when it
-/// begins, so an accepted record can never fail later for lack of room. Its records can be read all the time.
+/// A flush that is accepting records, queued, or being written. Its position in the log is fixed
+/// when it begins, so an accepted record can never fail later for lack of room. Its records are
+/// readable in all three states.
 #[derive(Debug)]
 pub(crate) struct OpenFlush {
     image: Arc<Image>,
@@ -29,7 +30,7 @@ pub(crate) struct OpenFlush {
     pub flags: u16,
     /// Bytes of cacheable records.
     pub cacheable: usize,
-    /// As [`Place::len`] and [`Place::filled`].
+    /// Copies of [`Place::len`] and [`Place::filled`].
     pub file_len: u64,
     pub filled: u64,
 }
@@ -68,7 +69,8 @@ impl Place {
 }
 
 impl OpenFlush {
-    /// A flush of at most `size_max` bytes on disk, at `place`, with room for `capacity` bytes.
+    /// Begins a flush at `place`, with a buffer of `capacity` bytes. The flush may take at most
+    /// `size_max` bytes on disk.
     pub(crate) fn begin(
         images: &Images,
         capacity: usize,

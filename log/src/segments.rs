@@ -1,4 +1,5 @@
-//! Segments and spares: prepared ahead of use, recycled after checkpoints, listed in the manifest.
+//! The life cycle of segments: they are prepared ahead of use, listed in the manifest, and recycled
+//! after checkpoints.
 //!
 //! A spare is a synced file with allocated space. It becomes a segment in these steps, each durable before the next:
 //! rename the file and sync the directory, write the segment header, list the segment in the manifest. Only then may a
@@ -31,7 +32,7 @@ const PREPARED_TARGET: usize = 2;
 pub(crate) struct Prepared {
     pub generation: u64,
     pub file: Arc<dyn File>,
-    /// Size of the file, and how many of its bytes were written before.
+    /// Length of the file, and the number of leading bytes that have been written before.
     pub len: u64,
     pub filled: u64,
 }
@@ -52,7 +53,7 @@ pub(crate) struct Maintenance {
     pub shared: BTreeSet<u64>,
     /// Segments of kept history that a merge has removed from the data files, while keydirs may still point to them.
     pub merging: BTreeSet<u64>,
-    /// End of the last flush, for segments that have left the log and may be recycled.
+    /// For each segment that has left the log and awaits recycling, the end of its last flush.
     pub left: BTreeMap<u64, u64>,
 }
 
@@ -73,8 +74,9 @@ impl Maintenance {
         (self.state.segments.len() + self.spares.len()) as u64
     }
 
-    /// Creates the next segment, of at least `step` bytes, and lists it in the manifest. The flag of an error is true
-    /// if the failure may have damaged the log; then the caller must poison the shard.
+    /// Creates the next segment, of at least `step` bytes, and lists it in the manifest. An error
+    /// comes with `true` if it may have damaged the log, in which case the caller must poison the
+    /// shard.
     pub(crate) fn make_segment(
         &mut self,
         env: &Env,
@@ -137,8 +139,9 @@ impl<S> ShardLog<S> {
     /// Makes room for writers: grows files, or prepares a segment if fewer than two are ready.
     ///
     /// # Errors
-    /// Errors for lack of space, quota or descriptors lose nothing: writes are refused until a later call succeeds. A
-    /// failure to write the manifest or to create a segment has poisoned the shard.
+    /// If space, quota or descriptors run out, no data is lost, and writes are refused until a
+    /// later call succeeds. Any other failure to write the manifest or create a segment poisons the
+    /// shard.
     pub fn prepare(&self) -> Result<Preparation> {
         let mut maintenance = self.maintenance.lock();
         if let Some(cause) = self.poison_cause() {
@@ -173,7 +176,8 @@ impl<S> ShardLog<S> {
         match self.make_segment(&mut maintenance) {
             Ok(prepared) => {
                 self.manifest_sequence.store(maintenance.manifest.sequence, Ordering::Release);
-                // The segment is empty: old records in its recycled file must not be taken for valid ones.
+                // Register an empty sequence range, so that old records in a recycled file are not
+                // mistaken for valid ones.
                 #[allow(clippy::reversed_empty_ranges)]
                 self.files.insert(prepared.generation, prepared.file.clone(), 1..=0);
                 self.lock().locked.writer.prepared.push_back(prepared);
@@ -193,7 +197,7 @@ impl<S> ShardLog<S> {
     /// if nothing has to grow, there is no space, or another thread holds the maintenance lock.
     ///
     /// # Errors
-    /// As [`ShardLog::prepare`], except for lack of space.
+    /// Same as [`ShardLog::prepare`], except that a lack of space returns false.
     pub fn try_grow(&self) -> Result<bool> {
         let Some(mut maintenance) = self.maintenance.try_lock() else { return Ok(false) };
         if let Some(cause) = self.poison_cause() {
@@ -228,7 +232,7 @@ impl<S> ShardLog<S> {
         self.grow_with_log(maintenance).map_err(|error| (error, false))?;
         let (size, step) = (self.config.segment_size, self.step());
         loop {
-            // Requires an additional spare, which the next opening can use even if the disk is full then.
+            // Keep one more spare, so that the next opening has one even on a full disk.
             let made = maintenance
                 .stock(&self.env, &self.ident, step, SPARES_OF_OPENING + 1)
                 .map_err(|error| (error, false))
@@ -238,7 +242,7 @@ impl<S> ShardLog<S> {
             if !history::would_help(error) {
                 return made;
             }
-            // If removing history fails as well, the first error tells what was missing.
+            // If removing history fails too, report the original error.
             match self.give_up_one(maintenance, even_held) {
                 Ok(Some(generation)) => self.recycle(maintenance, generation),
                 _ => return made,
@@ -268,8 +272,8 @@ impl<S> ShardLog<S> {
     /// manifest state. Then recycles the segments that are no longer needed.
     ///
     /// # Errors
-    /// A manifest failure poisons the shard, except for lack of space for a new manifest file: then nothing has
-    /// changed.
+    /// If there is no space for a new manifest file, nothing has changed. Any other manifest
+    /// failure poisons the shard.
     pub fn commit_checkpoint(
         &self,
         redo_sequence: u64,
@@ -282,7 +286,7 @@ impl<S> ShardLog<S> {
     /// runs when the manifest is durable and before any segment is touched.
     ///
     /// # Errors
-    /// As [`ShardLog::commit_checkpoint`].
+    /// Same as [`ShardLog::commit_checkpoint`].
     pub fn commit_checkpoint_with(
         &self,
         redo_sequence: u64,
@@ -304,8 +308,8 @@ impl<S> ShardLog<S> {
             let guard = self.lock();
             state.epoch = guard.epoch();
             let floor = guard.locked.writer.floor_for(redo_sequence);
-            // A segment that began after the redo point was chosen may start exactly there. The segments before it were
-            // not reported by `leaving`, so they stay in the log.
+            // A segment that began after the redo point was chosen may start exactly at that point.
+            // `leaving` did not report the segments before it, so they must stay in the log.
             let told = maintenance.stays.take().filter(|_| !mutants::active("floor_at_commit"));
             let (floor, first) = told.map_or(floor, |told| told.min(floor));
             let placed = guard.locked.writer.placed.iter();
@@ -347,11 +351,12 @@ impl<S> ShardLog<S> {
         Ok(())
     }
 
-    /// The segments that the next checkpoint removes from the log if it commits with `redo_sequence`, oldest first. The
-    /// result stays valid whatever is written until then. All flushes of these segments are on disk.
+    /// Returns the segments that a checkpoint at `redo_sequence` will remove from the log, oldest
+    /// first. Later writes do not change this list. All flushes of these segments are on disk when
+    /// the call returns.
     ///
     /// # Errors
-    /// [`LogError::Poisoned`].
+    /// [`LogError::Poisoned`] if the log has failed.
     pub fn leaving(&self, redo_sequence: u64) -> Result<Vec<LeavingSegment>> {
         let mut leaving: Vec<LeavingSegment> = {
             let mut maintenance = self.maintenance.lock();
@@ -368,7 +373,8 @@ impl<S> ShardLog<S> {
                 })
                 .collect()
         };
-        // Their records are durable. But a flush without records, for which no writer waits, may still be queued.
+        // The records of these segments are durable, but an empty flush may still be queued,
+        // because no writer waits for it.
         if let Some(last) = leaving.last()
             && !mutants::active("leave_with_idle_flush")
         {
@@ -404,8 +410,8 @@ impl<S> ShardLog<S> {
         Ok(())
     }
 
-    /// Returns a new, unique generation for a file that is not a log segment. Also unique on a poisoned shard: files
-    /// made there are not committed, but the next opening may find them.
+    /// Returns a new, unique generation for a file that is not a log segment. The number is unique
+    /// even on a poisoned shard, whose uncommitted files the next opening may still find.
     #[must_use]
     pub fn give_generation(&self) -> u64 {
         let mut maintenance = self.maintenance.lock();
@@ -414,7 +420,7 @@ impl<S> ShardLog<S> {
     }
 
     pub(crate) fn recycle(&self, maintenance: &mut Maintenance, generation: u64) {
-        // Out of the map first: whoever reads from it now has it already.
+        // Remove the file from the map first, so that no new reader can get it.
         let is_read = self.files.remove(generation) | maintenance.shared.remove(&generation);
         let is_read = is_read && !mutants::active("snapshot_file_reused");
         let segment_count = self.config.segment_count;
@@ -430,7 +436,7 @@ impl<S> ShardLog<S> {
     /// Changes the manifest state without a checkpoint.
     ///
     /// # Errors
-    /// As [`ShardLog::commit_checkpoint`].
+    /// Same as [`ShardLog::commit_checkpoint`].
     pub fn commit_state(&self, edit: impl FnOnce(&mut ManifestState)) -> Result<()> {
         let mut maintenance = self.maintenance.lock();
         if let Some(cause) = self.poison_cause() {
@@ -466,7 +472,7 @@ impl<S> ShardLog<S> {
     /// manifest.
     ///
     /// # Errors
-    /// When the log is poisoned or fails now. The next opening then recovers it.
+    /// Fails if the log is poisoned or a write fails. The next opening then recovers the log.
     pub fn close(&self) -> Result<()> {
         self.sync()?;
         loop {
@@ -484,8 +490,7 @@ impl<S> ShardLog<S> {
             return Ok(());
         }
         let mut previous = 0;
-        // Done with the flush role held, so that a flush which another thread has taken from the queue is on disk
-        // first.
+        // Take the flush role, which also waits for a flush that another thread is writing.
         while !self.commit.try_lead(|| {
             while self.has_unflushed() && !self.commit.is_poisoned() {
                 self.flush_once();
@@ -513,8 +518,8 @@ impl<S> ShardLog<S> {
     }
 }
 
-/// Runs `work`, which needs `bytes` of space. If the disk is full, runs it again after taking that space from the
-/// reserve for merges.
+/// Runs `work`, which needs `bytes` of disk space. If the disk is full, releases that much from the
+/// merge reserve and retries.
 pub(crate) fn lending<T>(
     env: &Env,
     ident: &LogIdent,
@@ -533,7 +538,7 @@ pub(crate) fn lending<T>(
 }
 
 impl Writer {
-    /// The newest segment that begins at or before `keep`, and its first sequence.
+    /// Returns the newest segment that begins at or before sequence `keep`, and its first sequence.
     fn floor_for(&self, keep: u64) -> (u64, u64) {
         let keep = if mutants::active("recycle_past_redo") { u64::MAX } else { keep };
         let found = self.placed.iter().rev().find(|(_, first)| *first <= keep);

@@ -1,4 +1,4 @@
-//! The log of a shard, and the state behind the shard lock.
+//! The log of a shard, and the state that the shard lock protects.
 
 use crate::commit::{Commit, WaitError};
 use crate::config::{LogConfig, LogIdent};
@@ -22,7 +22,8 @@ use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 
-/// Attempts to take a held shard lock before the thread sleeps; takes some microseconds.
+/// Number of spins on a contended shard lock before the thread sleeps. They take a few microseconds
+/// in total.
 const LOCK_SPINS: u32 = 100;
 
 /// Wakes the shard's thread to look for work.
@@ -49,7 +50,8 @@ pub struct ShardLog<S> {
     pub(crate) fill: AtomicU32,
     /// Backlog of other work, such as merges, in thousandths of its limit.
     pub(crate) behind: AtomicU32,
-    /// Set each time a flush's worth of log has been filled while the log is nearly full or other work is behind.
+    /// Tells the next writer to pause. Set after each flush-sized amount of log while the log is
+    /// nearly full or other work is behind.
     pub(crate) pace_due: AtomicBool,
     /// True if `pace_due` was set for newly filled log, and not by [`ShardLog::owe_pace`].
     pub(crate) pace_anew: AtomicBool,
@@ -61,7 +63,7 @@ pub struct ShardLog<S> {
     pub(crate) recent: Recent,
     pub(crate) holds: Arc<Holds>,
     pub(crate) hooks: Hooks,
-    /// Retentions that keep segments beyond the history limit.
+    /// The guards that keep segments beyond the history limit.
     pub(crate) keeps: Arc<Keeps>,
 }
 
@@ -80,26 +82,28 @@ pub(crate) struct Writer {
     pub queued_bytes: usize,
     /// A flush is being written, or could not be written.
     pub is_writing: bool,
-    /// Place of the next flush.
+    /// Position of the next flush in the active segment.
     pub place: Place,
     pub prepared: VecDeque<Prepared>,
     /// Segments that hold flushes, oldest first, with their first sequences.
     pub placed: VecDeque<(u64, u64)>,
     /// End of the last flush, for each segment but the active one.
     pub ends: BTreeMap<u64, u64>,
-    /// Has the images of the flushes.
+    /// The open files, which also hold the memory images of the flushes.
     pub files: Arc<Files>,
-    /// Log position: bytes since the opening, counting full segments as a whole. Checkpoints are scheduled by it.
+    /// Log position: bytes appended since opening, with each finished segment counted at its full
+    /// size. Used to schedule checkpoints.
     pub position: u64,
-    /// Last sequence whose flush is followed by another flush, in the log or in the queue.
+    /// Last sequence whose flush is followed by another flush (written or queued). The later flush
+    /// proves to recovery that the sequence is durable.
     pub proven: u64,
     pub kicked: bool,
     /// A write was refused for lack of a segment, and no room has been made since.
     pub turned_away: bool,
     /// Full size of a segment in bytes.
     pub segment_size: u64,
-    /// Minimum size of prepared segments and of the next opening's spare. Flushes must be smaller, as that opening may
-    /// have to write the last one again.
+    /// Minimum size of prepared segments and of the next opening's spare. Every flush must fit in
+    /// this size, because the next opening may have to rewrite the last one.
     pub step: u64,
     /// Size of the largest refused flush that waits for a file to grow; 0 if there is none.
     pub wanted: usize,
@@ -127,11 +131,12 @@ pub(crate) struct Written {
 /// A segment that a checkpoint removes from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeavingSegment {
-    /// Its generation.
+    /// Generation of the segment.
     pub generation: u64,
-    /// End of its last flush.
+    /// Offset after the segment's last flush.
     pub end: u64,
-    /// Checksum of that flush's header; `None` if it was written before the opening.
+    /// Header checksum of the segment's last flush. `None` if that flush was written before the log
+    /// was opened.
     pub checksum: Option<u64>,
 }
 
@@ -155,7 +160,8 @@ pub struct LogStatus {
     pub segment_files: u64,
     /// Bytes of segments that are kept only as history.
     pub history_bytes: u64,
-    /// Log position: bytes since the opening, counting full segments as a whole.
+    /// Log position: bytes appended since opening, with each finished segment counted at its full
+    /// size.
     pub position: u64,
     /// Flushes since the opening.
     pub flushes: u64,
@@ -255,19 +261,19 @@ impl<S> ShardLog<S> {
     /// Makes all records durable that have been appended so far.
     ///
     /// # Errors
-    /// [`LogError::Poisoned`].
+    /// [`LogError::Poisoned`] if the log has failed.
     pub fn sync(&self) -> Result<()> {
         let last = self.lock().last_sequence();
         self.wait_durable(last, None)
     }
 
-    /// Sets the function that wakes the shard's thread. Only the first call counts.
+    /// Sets the function that wakes the shard's thread. Only the first call has an effect.
     pub fn set_kick(&self, kick: impl Fn() + Send + Sync + 'static) {
         let _ = self.kick.set(Box::new(kick));
     }
 
-    /// Sets the clock that decides when values expire, in milliseconds since 1970. Flushes and checkpoints record its
-    /// time. Only the first call counts; before it, the wall clock is used, which may jump.
+    /// Sets the expiry clock, in milliseconds since 1970. Flushes and checkpoints record its time.
+    /// Only the first call has an effect. Until then the log uses the wall clock, which may jump.
     pub fn set_time(&self, now_ms: impl Fn() -> u64 + Send + Sync + 'static) {
         let _ = self.time.set(Box::new(now_ms));
     }
@@ -323,14 +329,15 @@ impl<S> ShardLog<S> {
             && self.files.images().read(generation, offset, &mut copy).is_some()
     }
 
-    /// Returns true if this writer should slow down. This happens once per flush's worth of log, while the log is more
-    /// than 85 % full or other work is behind.
+    /// Returns true if the calling writer should pause. This happens once per flush-sized amount of
+    /// log, while the log is more than 85 % full or other work is behind.
     #[inline]
     pub fn take_pace(&self) -> bool {
         self.pace_due.load(Ordering::Relaxed) && self.pace_due.swap(false, Ordering::Relaxed)
     }
 
-    /// True if a further flush's worth of log was filled under these conditions since the last call.
+    /// Returns whether newly written log has triggered a pause since the last call, as opposed to
+    /// [`ShardLog::owe_pace`].
     pub fn take_pace_anew(&self) -> bool {
         self.pace_anew.swap(false, Ordering::Relaxed)
     }
@@ -383,7 +390,8 @@ impl<S> ShardLog<S> {
         self.maintenance.lock().state.clone()
     }
 
-    /// The data files in the manifest. Much cheaper than the whole state of a store with many tables.
+    /// Returns the data files in the manifest. Much cheaper than copying the whole state if the
+    /// store has many tables.
     #[must_use]
     pub fn data_files(&self) -> Vec<DataFileState> {
         self.maintenance.lock().state.data.clone()
@@ -391,7 +399,8 @@ impl<S> ShardLog<S> {
 }
 
 impl Writer {
-    /// Bytes of log from the start of the oldest segment to the place of the next flush.
+    /// Returns the size of the log, from the start of the oldest segment to the position of the
+    /// next flush.
     pub(crate) fn used_bytes(&self, segment_size: u64) -> u64 {
         let full = self.placed.len().saturating_sub(1) as u64 * segment_size;
         full + self.place.offset

@@ -21,7 +21,7 @@ pub(crate) const SPARES_OF_OPENING: usize = 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Spare {
     pub number: u64,
-    /// Bytes of the file.
+    /// Length of the file in bytes.
     pub len: u64,
     /// Bytes at the start of the file that are known to have been written before.
     pub filled: u64,
@@ -100,8 +100,8 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Grows the smallest spare to `step` bytes. If the disk is full and another spare is too small as well, deletes
-    /// this one, so that the other can use its space.
+    /// Grows the smallest spare to `step` bytes. If the disk is full and a second spare is also too
+    /// small, deletes the smallest one so that the second can use its space.
     fn lengthen_spare(&mut self, env: &Env, ident: &LogIdent, step: u64) -> Result<()> {
         let spare = self.spares.remove(0);
         let grown = env.disk.open(&spare.path(ident), OpenMode::ReadWrite).and_then(|file| {
@@ -144,8 +144,9 @@ impl Maintenance {
         Ok((spare, file))
     }
 
-    /// Returns the number for a spare made from this segment: the segment's generation, unless a spare has that number
-    /// already. That happens if a process died between making a spare and using it.
+    /// Returns the number for a spare made from segment `generation`. This is the generation itself
+    /// unless another spare already has that number, which happens if a process died between
+    /// creating a spare and using it.
     pub(crate) fn spare_number(&mut self, generation: u64) -> u64 {
         let taken = self.spares.iter().any(|spare| spare.number == generation);
         let number = if taken { self.spare_next } else { generation };
@@ -195,7 +196,7 @@ impl<S> ShardLog<S> {
     /// Makes sure that there is a spare for the next opening. Returns false if there is no space for one.
     ///
     /// # Errors
-    /// As [`ShardLog::prepare`], except for lack of space.
+    /// Same as [`ShardLog::prepare`], except that a lack of space returns false.
     pub fn keep_spare(&self) -> Result<bool> {
         let mut maintenance = self.maintenance.lock();
         let step = self.step();
@@ -218,7 +219,7 @@ impl<S> ShardLog<S> {
     /// spares.
     ///
     /// # Errors
-    /// When the disk fails. The spare is then kept.
+    /// Fails on I/O errors. The spare is then kept.
     pub fn drop_spares(&self, keep: usize) -> Result<usize> {
         let mut maintenance = self.maintenance.lock();
         let (step, mut gone) = (self.step(), 0);

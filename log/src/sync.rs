@@ -15,7 +15,8 @@ use std::sync::{Condvar as Inner, Mutex as InnerMutex, MutexGuard as InnerGuard}
 #[cfg(not(loom))]
 pub(crate) use std::thread::yield_now;
 
-/// A mutex without poisoning. A panic cannot leave its data half changed, because each change is a single step.
+/// A mutex without poisoning. Each update of its data is a single step, so a panic cannot leave the
+/// data half changed.
 #[derive(Debug, Default)]
 pub(crate) struct Mutex<T>(InnerMutex<T>);
 

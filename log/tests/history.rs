@@ -135,7 +135,7 @@ fn a_merge_on_a_full_disk_leaves_nothing_to_history() {
     assert_eq!(log.oldest(), 2);
 }
 
-/// A log whose history fills the disk except for less than a segment.
+/// Returns a log whose history leaves less than a segment of free disk space.
 fn on_a_full_disk() -> (ShardLog<()>, LogConfig) {
     let config = LogConfig { history_size: 1 << 30, ..LogConfig::new(SEGMENT, 8) };
     let options = SimOptions { capacity_bytes: Some(40 * SEGMENT), ..SimOptions::default() };
@@ -169,7 +169,7 @@ fn what_is_held_goes_when_a_write_would_be_refused() {
     }
     let refused = log.prepare().is_err();
     assert!(refused && log.oldest() == oldest, "history that is held made room");
-    // Only a refused write removes it.
+    // Only a refused write removes held history.
     while log.oldest() == oldest {
         let mut guard = log.lock();
         let is_refused = guard.reserve(4000, Urgency::Normal).is_err();

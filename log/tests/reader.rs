@@ -115,7 +115,7 @@ fn an_opening_after_a_kill_repeats_records_and_the_reader_does_not() {
         write(&log, 2, 50);
     }
     drop(log);
-    // No later flush proves the last one, so each opening writes it again.
+    // No later flush proves that the last one is durable, so each opening rewrites it.
     for _ in 0..3 {
         let log = open(&disk, &config(0)).unwrap();
         assert_eq!(sequences(&log, 1), (1..=10).collect::<Vec<_>>());

@@ -189,7 +189,7 @@ fn a_torn_flush_behind_a_proven_one() {
     let (_, disk, log) = written(4);
     drop(log);
     let (path, offset) = place(&disk, 4);
-    // The header is intact and proves the flush before it. The records are damaged.
+    // Damage the records but not the header, which still proves that the previous flush is durable.
     disk.flip_bit(&path, (offset + FlushHeader::SIZE as u64 + 60) * 8);
     let report = accepted(&disk, "torn-tail", 3);
     assert_eq!(report.truncated_flushes, 1);

@@ -1,5 +1,5 @@
-//! A new copy skips sequences while the shard's thread writes an idle flush. The watermark in that header must stay
-//! correct.
+//! A new follower skips sequences while the shard's thread writes an idle flush. The watermark in
+//! that flush's header must stay correct.
 
 mod common;
 

@@ -136,7 +136,8 @@ fn a_flush_that_grew_its_segment_survives_a_power_failure() {
         let config = LogConfig::new(SEGMENT, 8);
         let (_, disk, log) = fresh(&config, SimOptions::default());
         let last = (0..6).map(|at| write(&log, 1, 20_000 << at)).last().unwrap();
-        // The segment grows for this record. It is not synced, so the crash may lose it, but not the older ones.
+        // The segment grows for this record. The record is not synced, so the crash may lose it,
+        // but must not lose older ones.
         append(&log, 1, 2_000_000);
         let image = disk.fork().crash(&mut CrashPlan::random(seed));
         let log = open(&image, &config).unwrap_or_else(|error| panic!("{seed}: {error}"));

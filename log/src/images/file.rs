@@ -1,4 +1,4 @@
-//! A file of which parts are in memory.
+//! A file whose reads are served from memory images where possible.
 
 use crate::files::Files;
 use slotcask_format::BLOCK_SIZE;
@@ -6,7 +6,7 @@ use slotcask_io::disk::Arrived;
 use slotcask_io::{File, Result, Write};
 use std::sync::Arc;
 
-/// Reads from images where there are some, and from the file otherwise.
+/// Reads each block from its memory image if there is one, and from the file otherwise.
 #[derive(Debug)]
 pub(crate) struct MemoryFirst {
     pub generation: u64,

@@ -1,4 +1,4 @@
-//! One image: bytes of a file in memory, as one flush or several side by side.
+//! A memory image: an in-memory copy of one flush, or of several consecutive flushes.
 
 use parking_lot::RwLock;
 use slotcask_format::BLOCK_SIZE;
@@ -10,21 +10,22 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use zerocopy::FromBytes;
 
-/// Bytes of an image per read mark. Records that begin within the same bytes share one.
+/// Bytes of an image covered by one read mark. Records that begin in the same span share a mark.
 const MARKED: usize = 64;
-/// Read marks in a word.
+/// Number of read marks in a word.
 const WORD: usize = u64::BITS as usize;
-/// Position of a block that is not in the image.
+/// Placeholder position for a block that is not in the image.
 const ABSENT: u32 = u32::MAX;
 
-/// A part of a file, from `offset` on.
+/// An in-memory copy of the part of a file that starts at `offset`.
 pub(crate) struct Image {
     pub generation: u64,
     pub offset: u64,
     body: RwLock<Body>,
-    /// Read marks: one bit for [`MARKED`] bytes of the body. Not set atomically: concurrent reads may lose one.
+    /// Bitmap of the records that were read, with one bit per [`MARKED`] bytes. Updates are not
+    /// atomic, so concurrent reads may lose a bit.
     marks: Box<[AtomicU64]>,
-    /// No thread changes the body any more.
+    /// Whether the body has become immutable.
     is_final: AtomicBool,
 }
 
@@ -36,7 +37,7 @@ struct Body {
 }
 
 impl Body {
-    /// Position in `bytes` of an offset from the start of the part.
+    /// Translates a file offset, relative to the start of the image, to a position in `bytes`.
     #[inline]
     fn find(&self, from_start: usize) -> Option<usize> {
         if self.blocks.is_empty() {
@@ -77,7 +78,7 @@ impl Image {
         Some(f(&body.bytes[at..body.used]))
     }
 
-    /// True if the record at a location was read here.
+    /// Returns whether the record at this location was read from this image.
     pub(crate) fn was_read_at(&self, generation: u64, offset: u64) -> bool {
         let Some(from_start) = self.distance(generation, offset) else { return false };
         self.body.read().find(from_start).is_some_and(|at| self.is_marked(at))
@@ -175,7 +176,8 @@ impl Image {
         true
     }
 
-    /// Skips the next flush of the file. Returns false if it is not the next one.
+    /// Extends the image's range over the next flush of the file without copying that flush.
+    /// Returns false if `flush` is not the next one.
     pub(crate) fn pass_over(&self, flush: &Self) -> bool {
         let blocks = flush.body.read().used.div_ceil(BLOCK_SIZE);
         let body = &mut *self.body.write();
@@ -196,7 +198,7 @@ impl Image {
         self.is_final.store(true, Ordering::Release);
     }
 
-    /// True if the image is final. Then a thread may hold its read lock for any time.
+    /// Returns whether the image is immutable. If so, a thread may hold its read lock indefinitely.
     pub(crate) fn is_final(&self) -> bool {
         self.is_final.load(Ordering::Acquire)
     }

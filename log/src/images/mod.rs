@@ -1,19 +1,21 @@
-//! The log in memory. Each flush is written from an image, and its records are read there by their location.
+//! The log in memory. Each flush is built in a buffer called its *image*, and readers find its
+//! records there by location.
 //!
 //! | flush | image |
 //! | --- | --- |
 //! | not on disk yet, or its write failed | the buffer of the flush: the only copy of its records |
 //! | written, and at least half of its buffer is full | the same buffer |
-//! | written, and smaller | part of an image that holds several flushes without padding |
-//! | written by a merge | like flushes of the log |
+//! | written, and less than half full | part of a shared image that packs several flushes without padding |
+//! | written by a merge | handled like a flush of the log |
 //!
-//! Written flushes stay in memory as long as the [`ImagePolicy`] has room for them. The oldest is evicted first, and the
-//! policy decides which of its records to cache elsewhere.
+//! Written flushes stay in memory as long as the [`ImagePolicy`] has room for them. The oldest is
+//! evicted first, and the policy decides which of its records to cache elsewhere.
 //!
-//! Invariants
-//!  - Generations are never reused while a store is open, so a location never names two records.
-//!  - An image is listed before a keydir can point to it, and removed only after its flush was written. So a record
-//!    without an image is on disk.
+//! Invariants:
+//!  - Generations are never reused while a store is open, so a location never refers to two
+//!    records.
+//!  - An image is listed before a keydir can point to it, and removed only after its flush was
+//!    written. A record without an image is therefore on disk.
 //!
 //! Lock order: shard lock, list, body of an image. `kept` is locked without the shard lock, which the policy may take.
 
@@ -36,13 +38,14 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Number of identical lists of all images. Each location uses one of them, so that readers rarely share a lock.
+/// Number of identical copies of the image list. A reader picks a copy by location, so that readers
+/// rarely share a lock.
 const LISTS: usize = 8;
 /// Number of free buffers to keep for the next flushes.
 const BUFFERS_KEPT: usize = 2;
-/// Larger flushes than this part of the room are not kept.
+/// A flush larger than 1/`LARGE_PART` of the memory budget is not kept.
 const LARGE_PART: usize = 4;
-/// An image of several flushes has this part of the room, up to a maximum.
+/// A packed image takes 1/`PACKED_PART` of the memory budget, up to `PACKED_MAX` bytes.
 const PACKED_PART: usize = 16;
 const PACKED_MAX: usize = 256 << 10;
 
@@ -51,14 +54,16 @@ pub trait ImagePolicy: Send + Sync {
     /// Maximum bytes of written flushes in memory.
     fn room(&self) -> usize;
 
-    /// Caches records of an image elsewhere before it is evicted. May take the shard lock.
+    /// Called before an image is evicted, so that the policy can cache its records elsewhere. May
+    /// take the shard lock.
     fn evict(&self, evicted: &EvictedImage<'_>);
 }
 
 /// An image that is being evicted.
 pub struct EvictedImage<'a> {
     image: &'a Image,
-    /// The image was never kept, because it is too large, or consists mostly of other records.
+    /// Whether the image is dropped right after being written, because it is too large or mostly
+    /// holds records that are not cacheable.
     pub is_new: bool,
 }
 
@@ -86,7 +91,7 @@ impl Pinned {
     /// Passes the record to `f`, with the bytes that follow it. `f` may use the store.
     ///
     /// # Panics
-    /// Never: the record was there when it was pinned.
+    /// Does not panic in practice: a pinned record stays in its image.
     pub fn read<T>(&self, f: impl FnOnce(&[u8]) -> T) -> T {
         let found = self.image.read(self.image.generation, self.offset, f);
         found.expect("the image stays as it is")
@@ -98,11 +103,12 @@ pub struct Images {
     lists: [AlignedList; LISTS],
     /// Location of the first image.
     first: AtomicU64,
-    /// Written flushes that [`Images::settle`] has not handled, with the bytes of their cacheable records.
+    /// Written flushes that are waiting for [`Images::settle`], each with its number of cacheable
+    /// bytes.
     written: Mutex<VecDeque<(Arc<Image>, usize)>>,
     /// Generations of deleted files.
     gone: Mutex<BTreeSet<u64>>,
-    /// `written` or `gone` have changed.
+    /// Set when `written` or `gone` has changed.
     is_due: AtomicBool,
     kept: Mutex<Kept>,
     /// Bytes of the images in `kept`.
@@ -113,7 +119,7 @@ pub struct Images {
     buffer_size: usize,
 }
 
-/// A list with a cache line of its own.
+/// An image list on its own cache line.
 #[derive(Default)]
 #[repr(align(64))]
 struct AlignedList(RwLock<List>);
@@ -150,7 +156,8 @@ impl Images {
         }
     }
 
-    /// Sets the policy. Only the first call counts; before it, written flushes are not kept.
+    /// Sets the policy. Only the first call has an effect. Until then, written flushes are not
+    /// kept.
     pub fn set_policy(&self, policy: impl ImagePolicy + 'static) {
         let _ = self.policy.set(Box::new(policy));
     }
@@ -169,8 +176,8 @@ impl Images {
         self.find(generation, offset, |image| image.read(generation, offset, f))?
     }
 
-    /// Called when a merge has moved a record, with its generations and offsets. If it was read at the old location, it
-    /// counts as read at the new one.
+    /// Carries a record's read mark over to its new location after a merge. `from` and `to` are
+    /// pairs of generation and offset.
     pub fn follow(&self, from: (u64, u64), to: (u64, u64)) {
         if self.find(from.0, from.1, |image| image.was_read_at(from.0, from.1)) == Some(true) {
             self.read(to.0, to.1, |_| ());
@@ -204,7 +211,7 @@ impl Images {
             .unwrap_or(false)
     }
 
-    /// True if a part of these bytes of a file is in memory.
+    /// Returns whether any part of this byte range of a file is in memory.
     #[must_use]
     pub fn holds_some_of(&self, generation: u64, bytes: Range<u64>) -> bool {
         let list = self.lists[0].0.read();
@@ -224,14 +231,14 @@ impl Images {
         image
     }
 
-    /// Adds a flush that a merge has written. Its first `used` bytes are all but the padding.
+    /// Adds a flush that a merge has written. `used` is its length without padding.
     pub fn add(&self, generation: u64, offset: u64, bytes: AlignedBuf, used: usize) {
         let image = Arc::new(Image::new(generation, offset, bytes, used));
         self.list(&image);
         self.note_written(image, used);
     }
 
-    /// Called when a flush is on disk, with the bytes of its cacheable records.
+    /// Called once a flush is on disk. `cacheable` is the size of its cacheable records.
     pub(crate) fn note_written(&self, image: Arc<Image>, cacheable: usize) {
         self.written.lock().push_back((image, cacheable));
         self.is_due.store(true, Ordering::Release);
@@ -245,9 +252,10 @@ impl Images {
         }
     }
 
-    /// Keeps or drops the flushes that were written, and evicts the oldest. The caller must not hold the shard lock.
+    /// Keeps or drops each newly written flush, and evicts the oldest images that exceed the
+    /// budget. The caller must not hold the shard lock.
     pub fn settle(&self) {
-        // If another thread holds the lock, it checks again after the release.
+        // If another thread holds the lock, that thread rechecks the condition after releasing it.
         while self.is_due.load(Ordering::Acquire) || self.bytes() > self.room() {
             let Some(mut kept) = self.kept.try_lock() else { return };
             self.is_due.store(false, Ordering::Release);
@@ -391,7 +399,8 @@ impl Images {
         kept.unwrap_or_else(|| AlignedBuf::with_capacity(size))
     }
 
-    /// Keeps the buffer of a removed image for the next flush, unless a reader has pinned it or there are enough.
+    /// Recycles the buffer of a removed image, unless a reader has pinned it or enough buffers are
+    /// free.
     fn reuse(&self, image: Arc<Image>) {
         let Ok(image) = Arc::try_unwrap(image) else { return };
         let bytes = image.into_bytes();

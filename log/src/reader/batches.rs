@@ -20,7 +20,7 @@ pub(crate) struct Unit {
 /// the flush.
 ///
 /// # Errors
-/// When there is no valid record at `from`, or the flush ends in the middle of a batch.
+/// Fails if there is no valid record at `from`, or if the flush ends in the middle of a batch.
 pub(crate) fn next_unit(seed: Seed, records: &[u8], from: usize) -> Result<Option<Unit>, Reason> {
     let mut end = from;
     let mut unit: Option<Unit> = None;

@@ -9,8 +9,9 @@ use slotcask_format::file_name::ShardFile;
 use slotcask_io::{Env, File, OpenMode};
 use std::sync::Arc;
 
-/// The log and the kept history of a shard, as an opening found them. Only records that are known to be durable can be
-/// read. After a crash this excludes the last flush, although the next opening for writing recovers it.
+/// A reader of the log and kept history of a shard that is not open for writing. It returns only
+/// records that are known to be durable. After a crash this excludes the last flush, although the
+/// next writable opening recovers it.
 #[derive(Debug)]
 pub struct ClosedLog {
     env: Env,
@@ -24,7 +25,7 @@ impl Opening {
     /// Returns a reader of the log. The log must not be written to while the reader exists.
     ///
     /// # Panics
-    /// When the log was not scanned.
+    /// Panics if the log was not scanned.
     #[must_use]
     pub fn reader(&self) -> ClosedLog {
         let end = self.end.as_ref().expect("the log is scanned before it is read");
@@ -49,10 +50,10 @@ impl ClosedLog {
         self.trail.oldest()
     }
 
-    /// As [`crate::ShardLog::cursor`].
+    /// Same as [`crate::ShardLog::cursor`].
     ///
     /// # Errors
-    /// [`Gone`].
+    /// [`Gone`] if `from` is no longer in the log or its kept history.
     pub fn cursor(&self, from: u64) -> Result<Cursor, Gone> {
         let from = from.max(1);
         if from <= self.durable {
@@ -61,7 +62,7 @@ impl ClosedLog {
         Ok(Cursor::new(from, Arc::default()))
     }
 
-    /// As [`crate::ShardLog::read_run`].
+    /// Same as [`crate::ShardLog::read_run`].
     ///
     /// # Errors
     /// [`crate::LogError::Corrupt`] when a flush is damaged.

@@ -11,7 +11,7 @@ use slotcask_format::{BLOCK_SIZE, Reason, mutants};
 use std::sync::Arc;
 use zerocopy::FromBytes;
 
-/// The requested records have left the log and its kept history.
+/// The requested records are no longer in the log or its kept history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the log can be read from sequence {oldest} on; older records were removed")]
 pub struct Gone {
@@ -27,7 +27,7 @@ pub struct Run {
     pub first: u64,
     /// Sequence of the last record.
     pub last: u64,
-    /// The epoch that appended them.
+    /// The epoch in which the records were written.
     pub epoch: u32,
     /// The writer's time when it flushed the last of these records, in milliseconds since 1970. Values with an expiry
     /// up to this time have expired on the writer.
@@ -40,7 +40,7 @@ pub struct Run {
 #[derive(Debug)]
 pub struct Cursor {
     next: u64,
-    /// Location of `next`, if known.
+    /// Location of the record `next`, if known.
     at: Option<At>,
     window: Option<Window>,
     /// Never put records of two flushes into one run.
@@ -49,7 +49,7 @@ pub struct Cursor {
     _interest: Arc<()>,
 }
 
-/// A flush in a segment, and the number of its record bytes that were already read.
+/// A position in a segment: a flush, and the number of its record bytes already read.
 #[derive(Debug, Clone, Copy)]
 struct At {
     generation: u64,
@@ -57,10 +57,10 @@ struct At {
     within: usize,
 }
 
-/// A run that is being put together.
+/// A run under construction.
 struct Draft<'a> {
     run: Option<Run>,
-    /// Maximum length in bytes; only a first batch that is larger may exceed it.
+    /// Maximum length of the run in bytes. Only the first batch may exceed it.
     max: usize,
     len: usize,
     out: &'a mut Vec<u8>,
@@ -107,7 +107,7 @@ impl Cursor {
                 Ok(Step::On) if self.by_flush && draft.run.is_some() => break,
                 Ok(Step::On) => {}
                 Ok(Step::Full) => break,
-                // Returns the records read so far. The next call meets the same error and reports it.
+                // Return the records read so far. The next call hits the same error and reports it.
                 Err(_) if draft.run.is_some() => break,
                 Err(error) => return Err(error),
             }
@@ -123,15 +123,16 @@ impl Cursor {
         }
         let generation = source.find(self.next)?;
         let result = self.step_on_disk(source, generation, draft);
-        // A segment that left the log during the read may have been overwritten. If the records are now found
-        // elsewhere, read them there.
+        // The segment may have left the log and been overwritten during the read. If the sequence
+        // now maps to another segment, retry there.
         match result {
             Err(_) if source.find(self.next)? != generation => Ok(Step::On),
             result => result,
         }
     }
 
-    /// Position in the flush with this header: where the last run ended, or its start.
+    /// Returns the cursor's position in the flush with this header: the end of the last run, or
+    /// else the start of the flush.
     fn at_flush(&self, header: &FlushHeader) -> At {
         let (generation, offset) = (header.generation.get(), header.offset.get());
         let known = self.at.filter(|at| at.generation == generation && at.offset == offset);

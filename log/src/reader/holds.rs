@@ -1,14 +1,15 @@
-//! Holds: sequences from which readers still need the log.
+//! Holds, with which readers mark the part of the log that they still need.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Keeps the log readable from a sequence on while it exists, within limits.
+/// A guard that marks the log as needed from a given sequence on.
 ///
-/// A hold does not extend [`crate::LogConfig::history_size`]: history beyond that size is removed even if it is held,
-/// and its readers get [`crate::Gone`]. A hold matters when the disk is full. Then unheld history is removed early, and
-/// held history only if otherwise a write would be refused for lack of a segment, or the next opening would have none.
+/// A hold does not extend [`crate::LogConfig::history_size`]: history beyond that size is removed
+/// even if it is held, and its readers get [`crate::Gone`]. A hold matters only on a full disk.
+/// Unheld history is then removed first. Held history is removed only if a write or the next
+/// opening would otherwise have no segment.
 #[derive(Debug)]
 pub struct Hold {
     holds: Arc<Holds>,

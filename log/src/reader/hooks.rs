@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 type Hook = Box<dyn Fn(u64) + Send + Sync>;
 
-/// The flushing thread calls these after each flush that holds records.
+/// The callbacks that the flushing thread runs after each flush that holds records.
 #[derive(Default)]
 pub(crate) struct Hooks {
     /// Lets flushes skip the lock when there are no hooks.

@@ -16,7 +16,7 @@ impl<S> ShardLog<S> {
     /// newest flushes stay in memory, so a reader that keeps up reads no files.
     ///
     /// # Errors
-    /// [`Gone`] when `from` has left the log and its history.
+    /// [`Gone`] if `from` is no longer in the log or its kept history.
     pub fn cursor(&self, from: u64) -> Result<Cursor, Gone> {
         let from = from.max(1);
         self.find(from)?;
@@ -42,8 +42,8 @@ impl<S> ShardLog<S> {
         self.holds.hold(from, self.recent.interest())
     }
 
-    /// Calls `hook` with the highest durable sequence each time it has grown, until the log is closed. This wakes no
-    /// thread of the shard.
+    /// Registers `hook` to be called with the highest durable sequence whenever that advances,
+    /// until the log is closed. Registering does not wake the shard's thread.
     ///
     /// The hook runs during a flush, before the waiting writers are woken. It must return soon and must not wait for a
     /// flush itself ([`crate::is_waking`]).
@@ -57,8 +57,8 @@ impl<S> ShardLog<S> {
         self.trail.lock().oldest()
     }
 
-    /// Whether `position` lies in this log's part of the store's `history`, and whether the records after it can be
-    /// read.
+    /// Checks whether `position` is part of this shard's epoch `history`, and whether the records
+    /// after it can still be read.
     #[must_use]
     pub fn standing(&self, position: Position, history: &History) -> Standing {
         position.standing(history, self.ident.shard, self.oldest(), self.durable())

@@ -1,14 +1,17 @@
 //! Reads the durable records of a shard from any position while the log is being written.
 //!
-//! A [`Cursor`] names the next sequence to read. [`crate::ShardLog::read_run`] returns the records after it as a
-//! [`Run`]: whole batches of one epoch, all durable. The newest flushes are read from memory ([`recent`]), older ones
-//! from segments. The [`trail`] maps sequences to segments. It also hides restarts, whose first flush repeats records
-//! of the previous segment.
+//! A [`Cursor`] holds the next sequence to read. [`crate::ShardLog::read_run`] returns the records
+//! from there as a [`Run`]: whole, durable batches of one epoch. The newest flushes are read from
+//! memory ([`recent`]), older ones from segments. The [`sequence_map`] maps sequences to segments.
+//! It also hides the duplicates that a restart creates when it rewrites the last records of the
+//! previous segment.
 //!
-//! Lock order: the locks of the trail, the recent flushes and the holds come last. None of them is held during I/O.
+//! Lock order: the locks of the sequence map, the recent flushes and the holds come last. None of
+//! them is held during I/O.
 //!
-//! A segment may be reused during a read. Its checksums then fail, and the reader looks its sequence up again. If no
-//! segment has the sequence any more, the answer is `Gone`, with the oldest sequence available.
+//! A segment may be reused while it is being read. Its checksums then fail, and the reader looks up
+//! its sequence again. If no segment has the sequence any more, the reader gets `Gone` with the
+//! oldest available sequence.
 
 mod batches;
 mod closed;

@@ -5,9 +5,9 @@ use slotcask_format::history::History;
 /// The last record in a copy of a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
-    /// Epoch of the record, or a later one that the owner of the copy has begun since; 0 before the first.
+    /// Epoch of the record, or a later epoch that the copy has begun since. 0 if there is none yet.
     pub epoch: u32,
-    /// Sequence of the record; 0 before the first.
+    /// Sequence of the record, or 0 if the copy is empty.
     pub sequence: u64,
 }
 
@@ -21,17 +21,17 @@ pub enum Standing {
         /// First sequence that can be read.
         oldest: u64,
     },
-    /// The position is not part of this history: its epoch is unknown, a later epoch began before it, or the log ends
-    /// before it.
+    /// The position has diverged from this history: its epoch is unknown, a later epoch discarded
+    /// its record, or it lies beyond the end of the log.
     Foreign,
 }
 
 impl Position {
-    /// Relates this position to shard `shard` of a store with this `history`, whose log can be read from `oldest` to
-    /// `last`.
+    /// Compares this position with shard `shard` of a store. `history` is the store's epoch
+    /// history, and the shard's log is readable from `oldest` to `last`.
     ///
     /// # Panics
-    /// When the history lacks this shard.
+    /// Panics if the history has no entry for this shard.
     #[must_use]
     pub fn standing(self, history: &History, shard: u8, oldest: u64, last: u64) -> Standing {
         let is_known = self.epoch == 0 || history.epochs.iter().any(|at| at.number == self.epoch);
@@ -73,7 +73,7 @@ mod tests {
         assert_eq!(standing(1, 10), Standing::Kept);
         assert_eq!(standing(2, 20), Standing::Kept);
         assert_eq!(standing(4, 30), Standing::Kept);
-        // A former leader wrote these, and lost them.
+        // A former leader wrote these records, and later epochs discarded them.
         assert_eq!(standing(1, 11), Standing::Foreign);
         assert_eq!(standing(2, 21), Standing::Foreign);
         assert_eq!(standing(3, 15), Standing::Foreign);

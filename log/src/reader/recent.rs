@@ -15,8 +15,8 @@ pub(crate) struct Flush {
     pub records: Vec<u8>,
 }
 
-/// Consecutive flushes, oldest first. They are copies: keeping the original buffer of a small flush would hold half a
-/// mebibyte.
+/// Copies of consecutive flushes, oldest first. Keeping the original buffers instead would take 512
+/// KiB even for a small flush.
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
     kept: Mutex<Kept>,
@@ -41,8 +41,8 @@ impl Recent {
         Arc::strong_count(&self.interest) > 1
     }
 
-    /// Adds the next flush. Called before its records count as durable, so that readers find them here as soon as they
-    /// are.
+    /// Adds the next flush. Called before its records are marked durable, so that a reader finds
+    /// every newly durable record here.
     pub(crate) fn add(&self, header: FlushHeader, records: &[u8]) {
         if records.is_empty() {
             return;
@@ -58,7 +58,8 @@ impl Recent {
         }
     }
 
-    /// Removes all flushes. Called when there are no readers: the next flushes are not added, which would leave a gap.
+    /// Removes all flushes. Called when a flush is skipped for lack of readers, so that the list
+    /// never has a gap.
     pub(crate) fn clear(&self) {
         let mut kept = self.kept.lock();
         if !kept.flushes.is_empty() {

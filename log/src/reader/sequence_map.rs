@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// The readable segments, oldest first. Each holds the sequences from its first one up to the first one of the next
-/// segment.
+/// The readable segments, oldest first. A segment's range of sequences ends where the next
+/// segment's begins.
 ///
 /// Invariants
 ///  - generations ascend, and first sequences never descend;
@@ -20,8 +20,8 @@ struct Stretch {
 }
 
 impl SequenceMap {
-    /// Adds the segment that continues the log from sequence `first` on. A restart may begin before the end of the
-    /// previous segment; its records then replace those.
+    /// Adds the segment that continues the log at sequence `first`. After a restart, `first` may
+    /// lie within the previous segment; the new segment then takes over the overlapping sequences.
     pub(crate) fn push(&mut self, generation: u64, first: u64) {
         while self.stretches.back().is_some_and(|last| last.first > first) {
             self.stretches.pop_back();

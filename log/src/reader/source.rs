@@ -12,7 +12,7 @@ pub(crate) trait Source {
     /// Store and shard of the log.
     fn ident(&self) -> &LogIdent;
 
-    /// Bytes of a segment.
+    /// Full size of a segment in bytes.
     fn segment_size(&self) -> u64;
 
     /// Highest durable sequence. All flushes up to it are in their segments.

@@ -1,4 +1,4 @@
-//! A piece of a segment that is read with one call.
+//! The read buffer of a cursor: a part of a segment that is read with one call.
 
 use crate::error::Result;
 use crate::reader::source::Source;
@@ -8,24 +8,24 @@ use slotcask_io::AlignedBuf;
 /// Bytes to read with one call, unless a flush is larger.
 const READ_LEN: usize = 256 << 10;
 
-/// Bytes of one segment. Flushes that were not yet durable at the time of the read are ignored.
+/// A buffered part of one segment. Flushes that were not durable when it was read are ignored.
 #[derive(Debug)]
 pub(crate) struct Window {
     generation: u64,
     start: u64,
     bytes: AlignedBuf,
-    /// Highest durable sequence when it was read.
+    /// Highest durable sequence at the time of the read.
     durable: u64,
-    /// Offset of the flush whose checksum was compared last.
+    /// Offset of the flush whose checksum was verified last.
     pub checked: Option<u64>,
 }
 
 impl Window {
-    /// Makes sure that `window` holds `len` bytes of the segment from `offset` on, read after sequence `next` was
-    /// durable.
+    /// Ensures that `window` holds `len` bytes of the segment starting at `offset`, and that they
+    /// were read after sequence `next` became durable.
     ///
     /// # Errors
-    /// When the segment is shorter, or cannot be read.
+    /// Fails if the segment is too short or cannot be read.
     pub(crate) fn fill<'a>(
         window: &'a mut Option<Self>,
         source: &dyn Source,
@@ -41,7 +41,8 @@ impl Window {
         if window.as_ref().is_some_and(has) {
             return Ok(window.as_mut().expect("it was looked at"));
         }
-        // Must be taken before the read: flushes that are durable now are then contained in the bytes.
+        // Load the durable sequence before reading, so that the bytes are sure to contain every
+        // flush up to it.
         let durable = source.durable();
         let file = source.open(generation)?;
         let mut old = window.take().map(|old| old.bytes);

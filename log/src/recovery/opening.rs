@@ -23,9 +23,9 @@ pub(crate) struct FoundSegment {
     pub generation: u64,
     pub path: PathBuf,
     pub file: Arc<dyn File>,
-    /// Bytes of the file.
+    /// Length of the file in bytes.
     pub len: u64,
-    /// First sequence in it. Set by the scan; `None` if it holds no valid flush.
+    /// First sequence in the segment, set by the scan. `None` if the segment holds no valid flush.
     pub first_sequence: Option<u64>,
 }
 
@@ -40,17 +40,17 @@ pub struct Opening {
     pub(crate) spares: Vec<Spare>,
     /// Generations and sizes of segment files that do not belong to the log.
     pub(crate) stale: Vec<(u64, u64)>,
-    /// Data files that were segments and are longer than their contents.
+    /// Former segments that became data files and have not been truncated to their contents yet.
     pub(crate) uncut: Vec<DataFileState>,
-    /// Unfinished files. No manifest record names them, whichever record a crash leaves as the last one.
+    /// Unfinished files. They are safe to delete at once, because no manifest record lists them.
     pub(crate) leftovers: Vec<PathBuf>,
-    /// Files that an earlier manifest record names, and the last one does not.
+    /// Files that an earlier manifest record lists, but the last one does not.
     pub(crate) forgotten: Vec<PathBuf>,
     pub(crate) generation_highest: u64,
     /// Highest manifest record number in the headers of segments.
     pub(crate) manifest_named: u64,
     pub(crate) end: Option<ScanEnd>,
-    /// The epochs of the store's history: number, and last sequence before the epoch.
+    /// The store's epochs, each as its number and the last sequence before it.
     pub(crate) cuts: Vec<(u32, u64)>,
 }
 
@@ -58,7 +58,8 @@ pub struct Opening {
 pub const FIRST_MANIFEST: u64 = 1;
 
 impl Opening {
-    /// Discards the time that the log recorded, after the scan. Later flushes record the current time instead.
+    /// Discards the latest time recorded in the log. Call this after the scan. Later flushes record
+    /// the current time.
     pub fn forget_time(&mut self) {
         self.manifest.state.time_floor_ms = 0;
         if let Some(end) = &mut self.end {
@@ -66,14 +67,15 @@ impl Opening {
         }
     }
 
-    /// Makes the log end before the records that later epochs of the store's history discard. `cuts` lists the epochs,
-    /// each with the last sequence before it.
+    /// Makes the scan stop before any records that a later epoch has discarded. `cuts` lists the
+    /// epochs, each as its number and the last sequence before it.
     pub fn end_with(&mut self, cuts: Vec<(u32, u64)>) {
         self.cuts = cuts;
     }
 
-    /// Last sequence of a flush that later epochs keep, if they discard the rest. `None` if a checkpoint already
-    /// includes discarded records: the log cannot undo that, and the loaders of data files skip those records instead.
+    /// If a later epoch has discarded the end of this flush, returns the last sequence that remains
+    /// valid. Returns `None` if a checkpoint already includes discarded records: the log cannot
+    /// undo that, so the loaders of data files skip those records instead.
     pub(crate) fn cut_of(&self, header: &FlushHeader) -> Option<u64> {
         let later = self.cuts.iter().filter(|(epoch, _)| *epoch > header.epoch.get());
         let last = later.map(|(_, last)| *last).min()?;
@@ -84,7 +86,7 @@ impl Opening {
     /// Writes the first manifest of a new shard. The caller has created the directory.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// Fails on I/O errors.
     pub fn create(env: &Env, ident: &LogIdent, config: &LogConfig) -> Result<()> {
         let state = ManifestState {
             floor_sequence: 1,
@@ -114,7 +116,7 @@ impl Opening {
     /// Like [`Opening::read`]; `listener` receives each manifest record with its offset.
     ///
     /// # Errors
-    /// As [`Opening::read`].
+    /// Same as [`Opening::read`].
     pub fn read_with(
         env: &Env,
         ident: &LogIdent,
@@ -154,7 +156,8 @@ impl Opening {
                 {
                     spares.push(Spare::found(number, entry.stat.len))
                 }
-                // Temporary files that are kept: space for the next manifest, and for merges on a full disk.
+                // Keep these temporary files: they reserve space for the next manifest and for
+                // merges on a full disk.
                 Some(ShardFile::Temporary)
                     if entry.name == MANIFEST_SPARE || entry.name == MERGE_RESERVE => {}
                 // A spare of an invalid size is unfinished.
@@ -216,7 +219,8 @@ impl Opening {
         Ok(opening)
     }
 
-    /// Removes missing segments, and all older ones, from the history. Only readers of old changes need them.
+    /// Drops missing segments, and all older ones, from the kept history. This is not an error,
+    /// because only readers of old changes need them.
     fn find_history(&mut self, generations: &[(u64, u64)]) {
         let state = &mut self.manifest.state;
         let is_there = |generation: u64| {
@@ -254,7 +258,8 @@ impl Opening {
             let len = len - len % BLOCK_SIZE as u64;
             let path = path_of(&self.ident, generation);
             let is_listed = listed.contains(&generation);
-            // A segment that the manifest knows and does not list has left the log, or was never part of it.
+            // An unlisted segment up to the manifest's last generation has left the log, or was
+            // never part of it.
             if history::is_history(&self.manifest.state, generation) {
                 continue;
             }
@@ -274,7 +279,8 @@ impl Opening {
                         first_sequence,
                     });
                 }
-                // Left by a crash between the renaming of a segment and its manifest record.
+                // A crash came after the file was renamed to a segment, but before the manifest
+                // listed it.
                 Err(LogError::Corrupt { .. }) if !is_listed => {
                     self.stale.push((generation, len));
                 }
@@ -316,14 +322,16 @@ impl Opening {
         }
     }
 
-    /// The segments that hold records, after the scan: generation, open file and first sequence.
+    /// Returns the generation, open file and first sequence of each segment that holds records.
+    /// Valid after the scan.
     pub fn segment_files(&self) -> impl Iterator<Item = (u64, Arc<dyn File>, u64)> + '_ {
         self.segments.iter().filter_map(|segment| {
             Some((segment.generation, segment.file.clone(), segment.first_sequence?))
         })
     }
 
-    /// Bytes of log from the start of its oldest segment to its end, after the scan.
+    /// Returns the size of the log from the start of its oldest segment to its end. Valid after the
+    /// scan.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         let Some(end) = &self.end else { return 0 };
@@ -344,7 +352,7 @@ impl Opening {
         &self.manifest.state
     }
 
-    /// Details of reading the manifest.
+    /// Returns the result of reading the manifest.
     #[must_use]
     pub fn manifest(&self) -> &ManifestScan {
         &self.manifest

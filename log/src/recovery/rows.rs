@@ -1,14 +1,14 @@
-//! The recovery table: decides from facts about the end of a log whether it is accepted. The first matching row
-//! decides.
+//! The recovery table, which decides whether a log is accepted, given the facts about its end. The
+//! first matching row wins.
 
 /// Facts about the end of a log, found by the scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Facts {
-    /// A valid header, of a flush or a segment, names a manifest record that is missing in the manifest.
+    /// A valid flush or segment header refers to a manifest record that does not exist.
     pub manifest_short: bool,
     /// The log ends before its watermark.
     pub below_watermark: bool,
-    /// A valid flush of the same generation stands beyond the end.
+    /// A valid flush of the same generation exists beyond the end of the log.
     pub flush_beyond: bool,
     /// A later segment holds flushes that do not continue the chain of checksums.
     pub segment_beyond: bool,
@@ -16,7 +16,7 @@ pub struct Facts {
     pub clean: bool,
     /// The log ends where the manifest says that it was closed.
     pub clean_end_matches: bool,
-    /// Parts of an incomplete flush stand at the end.
+    /// The log is followed by parts of an incomplete flush.
     pub torn: bool,
     /// Records were accepted above the watermark.
     pub above_watermark: bool,
@@ -25,7 +25,7 @@ pub struct Facts {
 /// The decision of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
-    /// The log is refused: corruption.
+    /// The log is rejected as corrupt.
     Refuse,
     /// The log is accepted as it is.
     Accept,
@@ -36,9 +36,10 @@ pub enum Decision {
 /// One row: a pattern over [`Facts`], in which `None` matches both values, and a decision.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
-    /// Name, as reports show it.
+    /// Name of the row in recovery reports.
     pub name: &'static str,
-    /// `manifest_short, below_watermark, flush_beyond, segment_beyond, clean, clean_end_matches, torn, above_watermark`.
+    /// The expected facts, in this order: `manifest_short`, `below_watermark`, `flush_beyond`,
+    /// `segment_beyond`, `clean`, `clean_end_matches`, `torn`, `above_watermark`.
     pub pattern: [Option<bool>; 8],
     /// The decision if the pattern matches.
     pub decision: Decision,
@@ -130,7 +131,7 @@ impl Facts {
     /// The first row that matches.
     ///
     /// # Panics
-    /// Never: the table covers every combination, as a test shows.
+    /// Does not panic in practice: a test checks that the table covers every combination.
     #[must_use]
     pub fn row(&self) -> &'static Row {
         let facts = [

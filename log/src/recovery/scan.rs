@@ -30,7 +30,7 @@ pub trait LogVisitor {
     /// Called for each accepted flush.
     ///
     /// # Errors
-    /// Ends the scan.
+    /// An error from the visitor ends the scan.
     fn flush(&mut self, path: &Path, header: &FlushHeader) -> Result<(), Self::Error> {
         let _ = (path, header);
         Ok(())
@@ -39,7 +39,7 @@ pub trait LogVisitor {
     /// Called for each record of an accepted flush.
     ///
     /// # Errors
-    /// Ends the scan.
+    /// An error from the visitor ends the scan.
     fn record(&mut self, record: &Record<'_>) -> Result<(), Self::Error>;
 
     /// Announces a record, so that the visitor can prefetch memory for it. Not every record is announced, and the scan
@@ -48,10 +48,11 @@ pub trait LogVisitor {
         let _ = record;
     }
 
-    /// Like [`LogVisitor::record`], with the record's segment and offset. The default calls that method.
+    /// Like [`LogVisitor::record`], but also passes the record's segment and offset. The default
+    /// implementation calls `record`.
     ///
     /// # Errors
-    /// Ends the scan.
+    /// An error from the visitor ends the scan.
     fn record_at(
         &mut self,
         record: &Record<'_>,
@@ -69,7 +70,8 @@ pub trait LogVisitor {
 pub struct ScanReport {
     /// The row of the recovery table that decided.
     pub row: &'static Row,
-    /// Names of the events on the way to the end: `rotated`, `restart`, `void`, `empty-segment`, `cut-off`.
+    /// The events that the scan encountered: `rotated`, `restart`, `void`, `empty-segment` or
+    /// `cut-off`.
     pub passed: Vec<&'static str>,
     /// Last sequence accepted.
     pub last_sequence: u64,
@@ -83,7 +85,7 @@ pub struct ScanReport {
     pub truncated_flushes: u64,
     /// Bytes that parts of the dropped flushes occupy.
     pub truncated_bytes: u64,
-    /// Highest time floor seen.
+    /// Latest time recorded in the log, in milliseconds since 1970.
     pub time_floor_ms: u64,
     /// Newest epoch in the manifest and the flushes. The next epoch must be higher.
     pub epoch: u32,
@@ -103,7 +105,7 @@ pub(crate) struct ScanEnd {
     pub pending: Vec<Pending>,
     /// Segments that hold flushes, with their first sequences.
     pub placed: Vec<(u64, u64)>,
-    /// Checksum of the last flush before the newest of these segments.
+    /// Checksum of the flush that precedes the newest segment in `placed`.
     pub before_newest: u64,
     /// End of the last accepted flush, by segment.
     pub ends: BTreeMap<u64, u64>,
@@ -140,12 +142,12 @@ struct Walk<'a, V: LogVisitor> {
     is_cut_off: bool,
 }
 
-/// The point from which later openings have replaced the log. Flushes after it are void.
+/// The point at which later openings restarted the log. Older flushes after this point are void.
 #[derive(Debug, Clone)]
 struct Limit {
     /// Last sequence that is not void.
     last: u64,
-    /// Checksums of the flush headers after which those openings continued.
+    /// Header checksums of the flushes from which the later openings continued.
     continued: Vec<u64>,
 }
 
@@ -455,7 +457,8 @@ impl<V: LogVisitor> Walk<'_, V> {
         let len = self.opening.segments[at].len;
         match end? {
             Some(end) => Ok(end),
-            // For an older segment this is fine: a later opening has repeated what the file may have lost.
+            // Acceptable in an older segment: a later opening has rewritten any records that the
+            // file may have lost.
             None if len == self.opening.config.segment_size || limit.last != u64::MAX => {
                 Ok(SegmentEnd::Full)
             }
@@ -464,8 +467,8 @@ impl<V: LogVisitor> Walk<'_, V> {
         }
     }
 
-    /// The error for a truncated file. A file that can still grow is always longer than its flushes
-    /// ([`crate::growth`]); this one ends at or before `offset`.
+    /// Returns the error for a file that was truncated at or before `offset`. An intact file that
+    /// can still grow is always longer than its flushes (see [`crate::growth`]).
     fn cut(&self, at: usize, offset: u64) -> LogError {
         let segment = &self.opening.segments[at];
         let reason = format!(
@@ -475,8 +478,8 @@ impl<V: LogVisitor> Walk<'_, V> {
         LogError::corrupt(&segment.path, offset, reason)
     }
 
-    /// Accepts flushes from offset `next` on, as far as they are contained in `there`, the part of the segment read so
-    /// far. Returns how the segment ends, once that is known.
+    /// Accepts the flushes from offset `next` on that lie within `there`, the part of the segment
+    /// read so far. Returns how the segment ends, once that is known.
     fn flushes(
         &mut self,
         at: usize,
@@ -524,8 +527,8 @@ impl<V: LogVisitor> Walk<'_, V> {
         Ok(None)
     }
 
-    /// Ends the log with sequence `last`, in this flush or right before it. The kept part of the flush is written
-    /// again.
+    /// Ends the log at sequence `last`, which lies in this flush or just before it. The kept part
+    /// of the flush will be rewritten.
     fn cut_off(
         &mut self,
         at: usize,
@@ -645,7 +648,8 @@ impl<V: LogVisitor> Walk<'_, V> {
             }
             beyond += BLOCK_SIZE as u64;
         }
-        // A misplaced header of a later flush is the same proof.
+        // The header of a later flush counts as a flush beyond the end even if it lies at the wrong
+        // offset.
         let segment = self.opening.config.segment_size;
         for sector in bytes[offset as usize..].chunks_exact(SECTOR_SIZE) {
             if mutants::active("ignore_flush_beyond") {

@@ -27,7 +27,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
-/// Callback for records that are written again: state, record, generation, offset.
+/// Callback for each record that an opening rewrites. Receives the state, the record, and its new
+/// generation and offset.
 pub type Moved<'a, S> = dyn FnMut(&mut S, &record::Record<'_>, u64, u64) + 'a;
 
 impl Opening {
@@ -35,10 +36,10 @@ impl Opening {
     /// accepted are durable.
     ///
     /// # Errors
-    /// When the disk fails. The existing files are unchanged, so opening can be retried.
+    /// Fails on I/O errors. The existing files are unchanged, so opening can be retried.
     ///
     /// # Panics
-    /// When the log was not scanned.
+    /// Panics if the log was not scanned.
     pub fn start<S>(self, state: S) -> Result<ShardLog<S>> {
         self.start_with(state, &mut |_, _, _, _| {})
     }
@@ -47,10 +48,10 @@ impl Opening {
     /// and offset.
     ///
     /// # Errors
-    /// As [`Opening::start`].
+    /// Same as [`Opening::start`].
     ///
     /// # Panics
-    /// As [`Opening::start`].
+    /// Same as [`Opening::start`].
     pub fn start_with<S>(mut self, state: S, moved: &mut Moved<'_, S>) -> Result<ShardLog<S>> {
         let mut end = self.end.take().expect("the log is scanned before it is started");
         self.leave_out_empty_tail(&mut end);
@@ -110,11 +111,13 @@ impl Opening {
         }
     }
 
-    /// Removes the newest segment from the log if it holds no records: an earlier opening created it, and nothing was
-    /// written since. This opening reuses its space, so repeated crashes during openings need no more space than one.
+    /// Removes the newest segment from the log if it holds no records, which means that nothing was
+    /// written after the previous opening. This opening reuses its space, so that repeated crashes
+    /// during opening need no additional space.
     ///
-    /// Its flush headers may carry newer information, which moves to the manifest state. The restart in the segment
-    /// also voided incomplete flushes and flushes without records; this opening voids them again.
+    /// The segment's flush headers may hold a newer watermark, time or epoch, which move to the
+    /// manifest state. Its restart had also voided incomplete and empty flushes; this opening voids
+    /// them again.
     fn leave_out_empty_tail(&mut self, end: &mut ScanEnd) {
         let Some(&(generation, first)) = end.placed.last() else { return };
         let holds_none = first > end.last_sequence && end.ends.contains_key(&generation);
@@ -161,8 +164,9 @@ impl Opening {
         Ok(())
     }
 
-    /// Syncs the newest segment. A process that was killed during its opening may not have synced its restart, which
-    /// voids flushes in older segments. It must be durable before those segments leave the log.
+    /// Syncs the newest segment. A process that was killed while opening the log may have left its
+    /// restart flush unsynced. That flush voids flushes in older segments, so it must be durable
+    /// before those segments leave the log.
     fn sync_restart(&self) -> Result<()> {
         if self.manifest.state.clean.is_some() || mutants::active("trust_found_restart") {
             return Ok(());
@@ -171,7 +175,8 @@ impl Opening {
         Ok(newest.map_or(Ok(()), |segment| segment.file.sync())?)
     }
 
-    /// Writes a manifest of the next generation, with the found state but without the mark of a clean close.
+    /// Writes the next manifest file, with the recovered state but without the clean-shutdown
+    /// marker.
     fn fresh_manifest(&self) -> Result<Maintenance> {
         let mut state = self.manifest.state.clone();
         state.clean = None;
@@ -261,8 +266,9 @@ impl Opening {
             end.watermark
         };
         placed.push_back((first.generation, begin + 1));
-        // The last flush may not have been synced, and a power failure can still lose it. So the chain continues from
-        // the flush before it, and its segment counts as ending there. Its records are repeated in the restart.
+        // The last flush may not have been synced, so a power failure could still lose it. Continue
+        // the chain from the flush before it, and treat its segment as ending there. The restart
+        // flush rewrites its records.
         let unproven = match (end.pending.first(), &end.empty_tail) {
             (Some(pending), _) if begin == end.watermark => Some(&pending.header),
             (None, Some(tail))
@@ -350,7 +356,8 @@ impl Opening {
 }
 
 impl<S> ShardLog<S> {
-    /// Writes the first flush of an opening. It repeats the records above the watermark, if there are any.
+    /// Writes the restart, the first flush of an opening. It rewrites any records above the
+    /// watermark.
     fn write_restart(&self, end: &ScanEnd, moved: &mut Moved<'_, S>) -> Result<()> {
         let records = pending_records(&end.pending)?;
         {

@@ -52,7 +52,7 @@ pub fn open(disk: &SimDisk, config: &LogConfig) -> Result<ShardLog<()>, LogError
     opening.start(())
 }
 
-/// A value that identifies its record.
+/// Returns a value that encodes the sequence of its record.
 pub fn value_of(sequence: u64, len: usize) -> Vec<u8> {
     let mut value = vec![sequence as u8; len.max(8)];
     value[..8].copy_from_slice(&sequence.to_le_bytes());
@@ -117,7 +117,8 @@ pub fn leave(log: &ShardLog<()>) {
     checkpoint(log);
 }
 
-/// Sequences and epochs of the records in a run. Checks them against the run.
+/// Returns the sequence and epoch of each record in a run, after checking them against the run's
+/// metadata.
 pub fn records(run: Run, bytes: &[u8]) -> Vec<(u64, u32)> {
     let mut found = Vec::new();
     let mut rest = bytes;
