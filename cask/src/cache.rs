@@ -1,17 +1,19 @@
 //! A cache of records that were recently read or written, limited by size.
 //!
-//! A lookup waits for memory twice: for the slot and for the record. A caller that knows the key before the record's
-//! place can prefetch both together; see `docs/decisions/0005-the-log-is-the-cache.md`.
+//! A lookup costs two CPU cache misses: one for the slot and one for the record. A caller that
+//! knows the key before the record's location can prefetch both together; see
+//! `docs/decisions/0005-the-log-is-the-cache.md`.
 //!
 //! A record enters the cache when it is read from disk, or evicted from the log's memory and likely to be read
 //! ([`Cache::write_evicted`]). Small values of ordered tables lie in their pages instead.
 //!
-//! A slow reader never replaces the newer value of a writer. A merge updates the place of a cached record.
+//! A reader that loads an old record from disk never overwrites a newer cached record of the same
+//! key. Merges update the locations of cached records.
 //!
-//! | memory | its part of the limit |
+//! | memory | share of the limit |
 //! | --- | --- |
 //! | cached records | up to 15/16; less once pages have claimed a share |
-//! | values in pages | the rest of these 15/16. If that is not enough, they claim a share of up to half of them |
+//! | values in pages | the unused part of those 15/16; if that is not enough, up to half of the 15/16 |
 //! | the log's memory | the rest of the limit |
 
 mod part;
@@ -28,17 +30,18 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize, Ordering};
 
-/// Minimum size of a part in bytes, if the cache is that large.
+/// The cache is split into up to `PARTS_MAX` parts, each with its own lock. A part has at least
+/// this many bytes, unless the whole cache is smaller.
 const PART_MIN: u64 = 4 << 20;
 const PARTS_MAX: u64 = 64;
-/// Maximum number of steps of eviction from pages for one value.
+/// Maximum number of page eviction steps to make room for one value.
 const STEPS_MAX: usize = 8;
-/// The first share that pages claim is at least this part of the capacity.
+/// The first share that pages claim is at least 1/`SHARE_PART_MIN` of the capacity.
 const SHARE_PART_MIN: usize = 32;
-/// The cache leaves this part of the limit to the log's memory.
+/// The cache leaves 1/`BESIDE_PART` of the limit to the log's memory.
 const BESIDE_PART: u64 = 16;
 
-/// The key of a [`Cache`] entry. A lookup also compares the place of the record.
+/// The key of a [`Cache`] entry. A lookup also compares the location of the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CacheKey {
     stripe: u16,
@@ -56,9 +59,9 @@ impl CacheKey {
     }
 }
 
-/// A cache of records by key. Each entry has the place of its record, and a place never holds another record, so a
-/// lookup with the current place never returns old data. Threads can share the cache: each part has its own lock, held
-/// for some tens of nanoseconds plus the time to copy a value.
+/// A cache of records by key. Each entry stores its record's location. Locations are never reused,
+/// so a lookup with the current location never returns stale data. The cache is thread-safe: each
+/// part has its own lock, held for tens of nanoseconds plus the time to copy a value.
 #[derive(Default)]
 pub struct Cache {
     /// Limit of the cache, the values in pages and the log's memory together.
@@ -68,7 +71,7 @@ pub struct Cache {
     pages: Arc<Budget>,
     /// Bytes of the capacity that the parts leave to pages.
     share: AtomicUsize,
-    /// Memory that the parts take.
+    /// Total memory of the parts in bytes.
     memory: AtomicUsize,
     /// Empty if the capacity is 0.
     parts: Box<[OneLine]>,
@@ -80,7 +83,7 @@ pub struct Cache {
 #[repr(align(64))]
 struct OneLine {
     part: RwLock<Part>,
-    /// Location of the slots, for prefetching without the lock. May be outdated.
+    /// Address of the slots, for prefetching without the lock. May be outdated.
     slots: AtomicPtr<Slot>,
     slot_count: AtomicUsize,
     /// Memory of the part.
@@ -93,7 +96,7 @@ impl OneLine {
         Self { part: RwLock::new(part), slots, slot_count, memory: AtomicUsize::new(0) }
     }
 
-    /// Changes the part under its lock. Adds the memory that it has taken to `all`.
+    /// Runs `f` on the part under its write lock, and adds any newly used memory to `all`.
     #[inline]
     fn change(&self, all: &AtomicUsize, f: impl FnOnce(&mut Part)) {
         let mut part = self.part.write();
@@ -113,9 +116,9 @@ impl OneLine {
 }
 
 impl Cache {
-    /// Creates a cache that takes at most `limit` bytes together with the log's memory; 0 disables it. Its parts have
-    /// 4 MiB each or, from 256 MiB on, a 64th of the capacity. Records larger than a third of a part are not cached.
-    /// With `huge_pages`, large parts request huge pages.
+    /// Creates a cache that shares `limit` bytes with the log's memory. A limit of 0 disables the
+    /// cache. Each part has at least 4 MiB, or 1/64 of the capacity from 256 MiB on. Records larger
+    /// than a third of a part are not cached. With `huge_pages`, large parts request huge pages.
     #[must_use]
     pub fn new(limit: u64, huge_pages: bool) -> Self {
         let capacity = limit - limit / BESIDE_PART;
@@ -150,14 +153,15 @@ impl Cache {
         self.pages.bytes() + Budget::cost(row) < self.room_for_pages()
     }
 
-    /// Evicts some values from pages if that of `row` needs their room. Returns whether a page can keep it. The caller
-    /// must hold no lock of any pages.
+    /// Makes room in the pages for the value of `row`, evicting other values if necessary. Returns
+    /// whether there is room. The caller must not hold any page lock.
     #[inline]
     pub(crate) fn make_room(&self, row: &Row<'_>) -> bool {
         self.has_room(row) || self.shrink_pages(Budget::cost(row) + 1)
     }
 
-    /// Makes `cost` bytes of the room for pages free, if that takes few steps.
+    /// Tries to free `cost` bytes for values in pages, with at most [`STEPS_MAX`] eviction steps.
+    /// Returns whether it succeeded.
     #[cold]
     fn shrink_pages(&self, cost: usize) -> bool {
         let (wanted, half) = (self.pages.bytes() + cost, self.capacity() / 2);
@@ -168,7 +172,8 @@ impl Cache {
         room.is_some_and(|room| self.pages.evict(room, STEPS_MAX))
     }
 
-    /// Replaces the parts by smaller ones, which are empty. The share doubles each time, so this happens at most five times.
+    /// Gives `share` bytes of the capacity to pages, by replacing all parts with smaller, empty
+    /// ones. The share doubles each time, so this happens at most five times.
     fn leave_share(&self, share: usize) {
         let before = self.share.fetch_max(share, Ordering::Relaxed);
         if share <= before {
@@ -183,7 +188,8 @@ impl Cache {
         }
     }
 
-    /// Maximum size of the log's memory: the limit without the memory of the cache and the pages, and at least a fixed part of it.
+    /// Returns the budget of the log's memory: the limit minus the memory of cached records and
+    /// pages, but at least 1/16 of the limit.
     #[must_use]
     #[inline]
     pub fn room_beside(&self) -> usize {
@@ -214,8 +220,8 @@ impl Cache {
         }
     }
 
-    /// Passes the record of a key to `f`, if the record at this place is cached. `f` runs under the lock of a part and must
-    /// not use the cache.
+    /// Passes the cached record of a key to `f`, if its location is `at`. `f` runs under the lock
+    /// of a part and must not use the cache.
     #[inline]
     pub fn get_with<T>(
         &self,
@@ -226,8 +232,8 @@ impl Cache {
         self.used_part(key)?.part.read().get(key.hash, at).map(f)
     }
 
-    /// Adds a record that was read from disk. Keeps a newer record of the same key, which a writer may have added
-    /// since.
+    /// Adds a record that was read from disk. No-op if a writer has cached a newer record of the
+    /// same key in the meantime.
     pub fn insert(&self, key: CacheKey, at: Location, record: &CachedRecord) {
         if let Some(part) = self.part(key) {
             part.change(&self.memory, |part| part.insert(key.hash, at, record));
@@ -245,8 +251,9 @@ impl Cache {
         }
     }
 
-    /// Adds a record that was evicted from the log's memory, if it was read there, if the cache has an older record of its
-    /// key, or if there is free space. The value must be uncompressed.
+    /// Offers a record that was evicted from the log's memory. It is cached if it was read there,
+    /// if the cache has an older record of its key, or if there is free space. The value must be
+    /// uncompressed.
     pub fn write_evicted(&self, key: CacheKey, at: Location, record: &Record<'_>, was_read: bool) {
         if let Some(part) = self.part(key) {
             part.change(&self.memory, |part| part.write_evicted(key.hash, at, record, was_read));
@@ -254,8 +261,9 @@ impl Cache {
         }
     }
 
-    /// Moves the entry of a key from the old place `from` to the new place `to`, and keeps its read count. `written` is
-    /// the new record with its uncompressed value, or `None` if the record is unchanged.
+    /// Moves the entry of a key from the old location `from` to the new location `to`, and keeps
+    /// its read count. `written` is the new record with its uncompressed value, or `None` if the
+    /// record is unchanged.
     #[inline]
     pub fn follow(
         &self,

@@ -13,7 +13,7 @@ use slotcask_ordered::{Row, Value};
 /// Whether this build supports LZ4.
 pub const HAS_LZ4: bool = cfg!(feature = "lz4");
 
-/// Shorter values never shrink.
+/// Values shorter than this are not compressed, because they never shrink.
 #[cfg(feature = "lz4")]
 const LEN_MIN: usize = 16;
 
@@ -44,7 +44,8 @@ pub fn compress(_value: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// The record with its value as it was put, which may go through `value`. `None` if it cannot be decompressed.
+/// Returns the record with its value decompressed, using `value` as the buffer if needed. Returns
+/// `None` if decompression fails.
 #[must_use]
 pub fn uncompressed<'a>(record: &Record<'a>, value: &'a mut Vec<u8>) -> Option<Record<'a>> {
     if record.flags & FLAG_LZ4 == 0 {
@@ -54,8 +55,9 @@ pub fn uncompressed<'a>(record: &Record<'a>, value: &'a mut Vec<u8>) -> Option<R
     Some(Record { value, flags: record.flags & !FLAG_LZ4, ..*record })
 }
 
-/// The row of a put in an ordered table. Its value may go through `value`. The row has none if a page cannot hold it, or if
-/// the record is invalid; a read then reports that.
+/// Converts a put of an ordered table to a row, using `value` as the decompression buffer. The row
+/// has no value if the value is too large for a page, or if the record is invalid (a later read
+/// reports the error).
 #[must_use]
 pub fn row_of<'a>(record: &Record<'a>, value: &'a mut Vec<u8>) -> Row<'a> {
     let expires_ms = deadline_of(record.extension);
@@ -73,8 +75,8 @@ pub fn row_of<'a>(record: &Record<'a>, value: &'a mut Vec<u8>) -> Row<'a> {
 /// Appends the value that `stored` contains to `out`.
 ///
 /// # Errors
-/// The reason why `stored` is not a valid compressed value. `out` may then contain additional bytes, up to the length
-/// of a value.
+/// Fails if `stored` is not a valid compressed value. `out` may then have grown by up to the
+/// maximum length of a value.
 #[cfg(feature = "lz4")]
 pub fn decompress(stored: &[u8], out: &mut Vec<u8>) -> Result<(), Reason> {
     let (raw_len, block) = split(stored)?;

@@ -20,25 +20,25 @@ use zerocopy::FromBytes;
 
 /// Reads longer than this are first compared with the size of the file.
 const SIZE_PLAUSIBLE: usize = 1 << 20;
-/// Maximum bytes of a file to hold in memory while files are read one after the other: a log segment of the usual size.
+/// Size of the buffer for reading whole files. It holds a log segment of the default size.
 const WINDOW: usize = 16 << 20;
-/// The same while writers are active.
+/// Like [`WINDOW`], for reading while writers are active.
 const WINDOW_SMALL: usize = 1 << 20;
 /// Bytes to read at once. The next piece is read while this one is processed.
 const PIECE: usize = 512 << 10;
-/// Number of records to prepare before the first of them is visited.
+/// Number of records by which `prepare` runs ahead of `visit`.
 const AHEAD: usize = 12;
 
-/// A file of frames, with its number and the end of its last frame.
+/// An open data file or log segment, as a sequence of frames.
 #[derive(Debug, Clone, Copy)]
 pub struct Frames<'a> {
-    /// Generation.
+    /// Generation of the file.
     pub generation: u64,
     /// The origin of the file, which determines its name.
     pub origin: DataOrigin,
     /// Offset after the last frame.
     pub end: u64,
-    /// The file.
+    /// The open file.
     pub file: &'a dyn File,
 }
 
@@ -55,7 +55,7 @@ pub fn walk_buffer() -> AlignedBuf {
     AlignedBuf::with_capacity(WINDOW)
 }
 
-/// Like [`walk_buffer`], but one mebibyte.
+/// Like [`walk_buffer`], but allocates 1 MiB.
 #[must_use]
 pub fn small_walk_buffer() -> AlignedBuf {
     AlignedBuf::with_capacity(WINDOW_SMALL)
@@ -91,7 +91,7 @@ pub(crate) struct Walk {
     generation: u64,
     end: u64,
     seed: Seed,
-    /// Seed of the records.
+    /// Checksum seed of the records.
     records: Seed,
     /// Position in the file.
     offset: u64,
@@ -137,12 +137,12 @@ impl Walk {
         self.offset
     }
 
-    /// Reads the next window into `buf`, with read-ahead, and visits its records. Returns false at the end of the file.
-    /// Each record is passed to `prepare` some records before it is passed to `visit`, together with the result of
-    /// `prepare`, so that prefetched memory can arrive.
+    /// Reads the next window into `buf`, with read-ahead, and visits its records. Returns false at
+    /// the end of the file. `prepare` sees each record several records before `visit` does, so that
+    /// it can prefetch memory. Its result is passed to `visit`.
     ///
     /// # Errors
-    /// As [`walk`].
+    /// Same as [`walk`].
     pub(crate) fn advance<T>(
         &mut self,
         ident: &CaskIdent,
@@ -184,7 +184,7 @@ impl Walk {
         result.map(|()| true)
     }
 
-    /// Visits the records of the next frame, if `there` contains all of it.
+    /// Visits the records of the next frame, if the whole frame is in `there`.
     fn step<T>(
         &mut self,
         ident: &CaskIdent,
@@ -251,7 +251,7 @@ impl FrameReader {
     /// Creates a reader for an open data file.
     ///
     /// # Errors
-    /// As [`walk`].
+    /// Same as [`walk`].
     pub fn new(ident: &CaskIdent, state: &DataFileState, file: Arc<dyn File>) -> Result<Self> {
         let walk = Walk::new(ident, &frames_of(state, &*file))?;
         Ok(Self { ident: ident.clone(), file, walk, buf: small_walk_buffer() })
@@ -260,7 +260,7 @@ impl FrameReader {
     /// Visits the records of the next window, with their offsets and bytes. Returns false at the end of the file.
     ///
     /// # Errors
-    /// As [`walk`].
+    /// Same as [`walk`].
     pub fn next(
         &mut self,
         mut visit: impl FnMut(&Record<'_>, u64, &[u8]) -> Result<()>,
@@ -285,8 +285,8 @@ pub fn walk(
     walk_prepared(ident, frames, buf, |_| (), |record, at, bytes, ()| visit(record, at, bytes))
 }
 
-/// Like [`walk`]. Passes each record to `prepare` some records before it is visited, so that prefetched memory can
-/// arrive.
+/// Like [`walk`], but calls `prepare` several records ahead of `visit`, so that it can prefetch
+/// memory.
 pub(crate) fn walk_prepared<T>(
     ident: &CaskIdent,
     frames: Frames<'_>,
@@ -313,10 +313,10 @@ fn check_header(ident: &CaskIdent, generation: u64, path: &Path, block: &[u8]) -
     }
 }
 
-/// Reads the put at a place, and verifies its header and body.
+/// Reads the put at a location, and verifies its header and body.
 ///
 /// # Errors
-/// [`CaskError::Corrupt`] with an empty path; errors of the disk.
+/// [`CaskError::Corrupt`] (with an empty path) if the record is invalid, or an I/O error.
 pub fn read_record(file: &dyn File, at: Location, seed: Seed) -> Result<CachedRecord> {
     let corrupt =
         |reason: &dyn ToString| CaskError::corrupt(Path::new(""), at.offset(), reason.to_string());
@@ -325,7 +325,8 @@ pub fn read_record(file: &dyn File, at: Location, seed: Seed) -> Result<CachedRe
     let skip = (at.offset() - start) as usize;
     let mut len = round_up(skip + at.size_max());
     if len > SIZE_PLAUSIBLE {
-        // The place comes from a hint and may be wrong: never allocate more than the size of the file.
+        // The location comes from a hint and may be wrong: never allocate more than the size of the
+        // file.
         let size = file.size()?;
         let left = size.saturating_sub(start).next_multiple_of(block);
         len = len.min(usize::try_from(left).unwrap_or(usize::MAX));
@@ -335,7 +336,7 @@ pub fn read_record(file: &dyn File, at: Location, seed: Seed) -> Result<CachedRe
     }
     let mut buf = AlignedBuf::zeroed(len);
     match file.read_at(start, &mut buf) {
-        // The size in a place is rounded up, which can reach beyond the end of the file.
+        // The size in a location is rounded up, which can reach beyond the end of the file.
         Err(error) if error.kind == IoErrorKind::UnexpectedEof => {
             let size = file.size()?;
             let left = size.saturating_sub(start).min(buf.len() as u64) as usize;
@@ -366,7 +367,7 @@ mod tests {
         let (env, _disk) = sim_env(1, SimOptions::default());
         let file = env.disk.open(Path::new("/file"), OpenMode::Create).unwrap();
         file.allocate(3 * BLOCK_SIZE as u64).unwrap();
-        // This code stands for a size of 120 GiB.
+        // The size code `u8::MAX` means 120 GiB.
         for offset in [0, 8, 8192, 12_280, 12_288, 1 << 20, (1 << 20) + 8] {
             let at = Location::with_code(1, offset, u8::MAX).unwrap();
             let error = read_record(&*file, at, record_seed(StoreId([7; 16]), 0)).unwrap_err();

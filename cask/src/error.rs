@@ -16,33 +16,33 @@ pub enum CaskError {
     /// A checksum does not match, or files contradict each other.
     #[error("{} is corrupt at byte {offset}: {reason}", path.display())]
     Corrupt {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
         /// Offset in bytes.
         offset: u64,
-        /// What is wrong.
+        /// Description of the damage.
         reason: String,
     },
     /// A file was written by a newer slotcask.
     #[error("{} has format version {found}, newer than {supported}", path.display())]
     Newer {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// Its version.
+        /// Format version of the file.
         found: u16,
         /// Highest version that this build reads.
         supported: u16,
     },
-    /// A place that a keydir cannot represent.
+    /// A location that a keydir cannot represent.
     #[error(
-        "a record of {size} bytes at {offset} of file {generation} is beyond what a keydir can point to"
+        "a record of {size} bytes at {offset} of file {generation} is outside the address range of a keydir"
     )]
     Place {
-        /// File.
+        /// Generation of the file.
         generation: u64,
         /// Offset in bytes.
         offset: u64,
-        /// Bytes of the record.
+        /// Size of the record in bytes.
         size: usize,
     },
 }
@@ -52,7 +52,8 @@ impl CaskError {
         Self::Corrupt { path: path.to_owned(), offset, reason: reason.to_string() }
     }
 
-    /// True for errors that pass when disk space, quota or descriptors become available.
+    /// Returns whether the error is temporary: it ends once disk space, quota or file descriptors
+    /// are available.
     #[must_use]
     pub fn is_out_of_resources(&self) -> bool {
         matches!(self, Self::Io(error) if error.is_out_of_resources())

@@ -1,27 +1,28 @@
-//! Limits of a table that serves as a cache, and which rows leave it.
+//! Size limits and eviction policies of cache tables.
 
 use crate::hash::KeyHash;
 use crate::recency::Recency;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-/// Selects the rows that leave a table beyond its limits. Random samples are compared, so the order is approximate.
+/// The policy that selects rows to evict when a table exceeds its limits. Eviction compares random
+/// samples, so the order is approximate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum Eviction {
-    /// Rows that were neither read nor written for the longest time.
+    /// Evicts the least recently read or written rows.
     #[default]
     Lru,
-    /// Rows that are used least often.
+    /// Evicts the least frequently used rows.
     Lfu,
-    /// Any rows.
+    /// Evicts random rows.
     Random,
-    /// As `Lru`, among the rows with a time to live.
+    /// Like `Lru`, but evicts only rows with a time to live.
     VolatileLru,
-    /// As `Lfu`, among the rows with a time to live.
+    /// Like `Lfu`, but evicts only rows with a time to live.
     VolatileLfu,
-    /// Any rows with a time to live.
+    /// Like `Random`, but evicts only rows with a time to live.
     VolatileRandom,
-    /// Rows that expire soonest.
+    /// Evicts the rows that expire soonest.
     VolatileTtl,
 }
 
@@ -49,7 +50,7 @@ impl Eviction {
         Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(eviction, _)| eviction)
     }
 
-    /// True if rows without a time to live stay.
+    /// Returns whether the policy evicts only rows with a time to live.
     #[must_use]
     pub const fn is_volatile(self) -> bool {
         matches!(
@@ -58,7 +59,7 @@ impl Eviction {
         )
     }
 
-    /// True if the use of rows decides.
+    /// Returns whether the policy depends on how recently or how often rows were used.
     #[must_use]
     pub const fn compares_use(self) -> bool {
         !matches!(self, Self::Random | Self::VolatileRandom | Self::VolatileTtl)
@@ -69,7 +70,7 @@ impl Eviction {
     }
 }
 
-/// Limits of a cask table that serves as a cache. A put beyond a limit removes other rows.
+/// Limits of a cask table that serves as a cache. A put that exceeds a limit evicts other rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct CacheLimits {
@@ -78,12 +79,12 @@ pub struct CacheLimits {
     /// Maximum size of the live records in bytes: keys, values, and 40 bytes for each row. Sizes from 256 bytes on are
     /// rounded up, by at most an eighth.
     pub size_max: Option<u64>,
-    /// Selects the rows that leave.
+    /// The eviction policy.
     pub eviction: Eviction,
 }
 
 impl CacheLimits {
-    /// No limits.
+    /// Creates a value without any limit.
     #[must_use]
     pub const fn new() -> Self {
         Self { rows_max: None, size_max: None, eviction: Eviction::Lru }
@@ -96,22 +97,23 @@ impl CacheLimits {
         self
     }
 
-    /// Sets the maximum size in bytes, at least 1. The field of the same name has what counts.
+    /// Sets the maximum size in bytes, at least 1. The `size_max` field describes how the size is
+    /// counted.
     #[must_use]
     pub const fn size_max(mut self, bytes: u64) -> Self {
         self.size_max = Some(bytes);
         self
     }
 
-    /// Selects the rows that leave; [`Eviction::Lru`] by default.
+    /// Sets the eviction policy. The default is [`Eviction::Lru`].
     #[must_use]
     pub const fn eviction(mut self, eviction: Eviction) -> Self {
         self.eviction = eviction;
         self
     }
 
-    /// The limits of one of `count` shards, which have equal parts. Each shard may keep a row. A limit of 0 does not
-    /// count: it would remove all rows.
+    /// Returns the limits of one shard, when they are split equally among `count` shards. Each
+    /// shard may keep at least one row. A limit of 0 is ignored, because it would evict every row.
     #[must_use]
     pub fn part(self, count: u64) -> Self {
         let part =
@@ -120,10 +122,10 @@ impl CacheLimits {
     }
 }
 
-/// Limits of a keydir, and the use of its rows.
+/// The limits of a keydir, and the usage statistics of its rows.
 #[derive(Debug)]
 pub(crate) struct Limited {
-    /// `u64::MAX` without a limit, as below.
+    /// Both limits are `u64::MAX` if unset.
     rows_max: AtomicU64,
     size_max: AtomicU64,
     /// Index in [`Eviction::ALL`].
@@ -143,7 +145,7 @@ impl Limited {
 
     pub(crate) fn set(&self, limits: CacheLimits) {
         if self.eviction().counts_uses() != limits.eviction.counts_uses() {
-            // The stamps of one order mean nothing in the other.
+            // LRU and LFU stamps are incompatible, so reset them.
             self.recency.forget();
         }
         self.rows_max.store(limits.rows_max.unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -156,7 +158,8 @@ impl Limited {
         Eviction::ALL.get(number).map_or(Eviction::Lru, |(eviction, _)| *eviction)
     }
 
-    /// Number of rows above the limits. If the size is above its limit, it is divided by the average size of a row.
+    /// Returns the number of rows to evict. Excess bytes are converted to rows by the average row
+    /// size.
     #[inline]
     pub(crate) fn excess(&self, rows: u64, size: u64) -> u64 {
         let above = rows.saturating_sub(self.rows_max.load(Ordering::Relaxed));
@@ -165,7 +168,7 @@ impl Limited {
             0 => above,
             _ => above.max(size_above.div_ceil((size / rows.max(1)).max(1))),
         };
-        // One row stays, however large it is: it was just written.
+        // Always keep one row, however large: it is the one just written.
         above.min(rows.saturating_sub(1))
     }
 
@@ -175,7 +178,8 @@ impl Limited {
         self.recency.note_use(hash, self.eviction().counts_uses(), false);
     }
 
-    /// Notes that a row was written. The caller excludes other writers. `rows` is the number of rows with it.
+    /// Records that a row was written. `rows` is the row count including this row. The caller
+    /// excludes other writers.
     #[inline]
     pub(crate) fn note_put(&self, hash: KeyHash, is_new: bool, rows: u64) {
         if is_new {
@@ -193,7 +197,7 @@ impl Limited {
         self.recency.memory_bytes()
     }
 
-    /// A row with a higher number leaves earlier.
+    /// Returns the eviction rank of a row. Rows with higher values are evicted first.
     pub(crate) fn idleness(&self, hash: KeyHash) -> u16 {
         self.recency.idleness(hash, self.eviction().counts_uses())
     }

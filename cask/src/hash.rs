@@ -33,7 +33,7 @@ impl KeyHash {
     /// The hashes of the keys that a range delete removed. `None` if the record names slots of a fixed table instead.
     ///
     /// # Errors
-    /// When the record's value is not that of a range delete.
+    /// Fails if the record's value is not a valid range delete.
     pub fn removed_by<'a>(
         record: &Record<'a>,
     ) -> Result<Option<impl ExactSizeIterator<Item = Self> + use<'a>>, Reason> {
@@ -56,10 +56,11 @@ impl KeyHash {
     }
 }
 
-/// For maps whose keys contain a hash already. That hash is seeded by the store, so it is used as it is.
+/// Hasher for maps whose keys already contain a hash. That hash uses the store's secret seed, so it
+/// is not hashed again.
 pub type ByHash = BuildHasherDefault<Hashed>;
 
-/// Returns the last 64 bits that were written.
+/// A hasher that returns the last 64 bits written to it.
 #[derive(Debug, Default)]
 pub struct Hashed(u64);
 

@@ -10,22 +10,22 @@ use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind, deadline_of};
 use std::collections::BTreeMap;
 
-/// The listed properties of a record.
+/// The properties of a record that a hint stores.
 #[derive(Debug, Clone, Copy)]
 pub struct Listed<'a> {
-    /// Table.
+    /// Table id.
     pub table: u32,
     /// Put, delete, expire or range delete.
     pub kind: RecordKind,
-    /// Sequence.
+    /// Sequence of the record.
     pub sequence: u64,
-    /// Epoch.
+    /// Epoch of the record.
     pub epoch: u32,
-    /// Hash of its key, or of all keys that a range delete removed.
+    /// Hash of the record's key, or the hashes of all keys that a range delete removed.
     pub hashes: &'a [KeyHash],
     /// Expiry time of a put, if it has one.
     pub deadline_ms: Option<u64>,
-    /// Its place.
+    /// Location of the record.
     pub at: Location,
 }
 

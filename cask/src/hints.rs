@@ -29,7 +29,7 @@ pub fn hint_of(ident: &CaskIdent, file: &DataFileState) -> HintIdent {
 /// Reads the hint of a data file. Logs a warning and returns `None` if it is damaged; returns `None` if it is missing.
 ///
 /// # Errors
-/// When there are no descriptors left, or permissions are missing.
+/// Fails if there are no file descriptors left, or if permissions are missing.
 pub fn read_hint(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<Option<HintTables>> {
     let path = ident.dir.join(ShardFile::Hint(file.generation).name());
     let bytes = match read_whole(env, &path, file) {
@@ -77,7 +77,7 @@ fn read_whole(
 /// Writes the hint of a data file. The caller syncs the directory.
 ///
 /// # Errors
-/// When the disk fails. An unfinished file is removed now or at the next opening.
+/// Fails on I/O errors. The unfinished file is removed now or at the next opening.
 pub fn write_hint(
     env: &Env,
     ident: &CaskIdent,
@@ -107,11 +107,11 @@ pub fn write_hint(
     Ok(())
 }
 
-/// Rebuilds the hint of a data file from its records. `holds` selects the records that count. `buf` is the working
-/// memory.
+/// Rebuilds the hint of a data file from the records for which `holds` returns true. `buf` is the
+/// working memory.
 ///
 /// # Errors
-/// As [`walk`].
+/// Same as [`walk`].
 pub fn rebuild_hint(
     ident: &CaskIdent,
     frames: Frames<'_>,
@@ -129,7 +129,7 @@ pub fn rebuild_hint(
 /// Deletes a data file and its hint.
 ///
 /// # Errors
-/// When the disk fails. Missing files are no error.
+/// Fails on I/O errors. Missing files are not an error.
 pub fn remove_data(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<()> {
     remove_hint(env, ident, file.generation)?;
     remove(env, ident, name_of(file.generation, file.origin))
@@ -138,7 +138,7 @@ pub fn remove_data(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result
 /// Deletes the hint of a data file.
 ///
 /// # Errors
-/// As [`remove_data`].
+/// Same as [`remove_data`].
 pub fn remove_hint(env: &Env, ident: &CaskIdent, generation: u64) -> Result<()> {
     remove(env, ident, ShardFile::Hint(generation))
 }

@@ -1,22 +1,23 @@
-//! A key's hash and the place of its record in 16 bytes, for the lists of expiring records.
+//! A key's hash and the location of its record in 16 bytes, for the lists of expiring records.
 
 use crate::hash::{KeyHash, STRIPE_BITS};
 use crate::location::Location;
 
-/// Bits that identify a place: all except the size code and the highest two bits of the generation.
+/// Bits that identify a location: all except the size code and the highest two bits of the
+/// generation.
 const PLACE_BITS: u32 = u64::BITS - STRIPE_BITS;
 
-/// The hash of a key, and the place that its record had when it was listed. If the keydir still points to that place,
-/// the record is unchanged, and need not be read.
+/// A key's hash, and the location of its record when the entry was created. If the keydir still
+/// points to that location, the record is unchanged and need not be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyPlace {
-    /// The stripe of the hash, and some bits of the place.
+    /// The stripe of the hash, and some bits of the location.
     rest: u64,
     stored: u64,
 }
 
 impl KeyPlace {
-    /// Combines a key's hash with the place of its record.
+    /// Combines a key's hash with the location of its record.
     #[must_use]
     #[inline]
     pub const fn new(hash: KeyHash, at: Location) -> Self {
@@ -30,7 +31,7 @@ impl KeyPlace {
         KeyHash { stripe: (self.rest >> PLACE_BITS) as u16, stored: self.stored }
     }
 
-    /// True when the record was listed at this place.
+    /// Returns whether the entry was created for location `at`.
     #[must_use]
     #[inline]
     pub const fn is_at(self, at: Location) -> bool {

@@ -1,8 +1,9 @@
-//! The keydir: the place of the live record of each key, in about 16 bytes per key.
+//! The keydir: the location of the live record of each key, in about 16 bytes per key.
 //!
-//! An entry has 8 bytes for the place (generation, offset and size) and 8 bytes of the key's hash. 1024 stripes have a
-//! lock each; their entries lie on huge pages. Stripes are allocated in groups, with the first key of a group, because a
-//! store may have thousands of tables with a few keys.
+//! An entry has 8 bytes for the location (generation, offset and size) and 8 bytes of the key's
+//! hash. The keydir is split into 1024 stripes, each with its own lock; their entries lie on huge
+//! pages. Stripes are allocated in groups, when a group gets its first key, because a store may
+//! have thousands of tables with only a few keys.
 
 use crate::cache::Cache;
 use crate::eviction::{CacheLimits, Eviction, Limited};
@@ -31,15 +32,16 @@ pub struct Keydir {
     limited: OnceLock<Box<Limited>>,
 }
 
-/// The use of rows is recorded for this number of expected rows at first, and for more when there are more.
+/// Maximum number of rows for which usage stamps are preallocated. More are allocated as the table
+/// grows.
 const ROWS_EXPECTED_MAX: u64 = 1 << 20;
 
 /// Number of groups of stripes.
 const GROUPS: usize = 32;
 const GROUP: usize = STRIPES / GROUPS;
 
-/// Figures that each change updates. They have a cache line of their own, because readers use the other fields all the
-/// time.
+/// Counters that every write updates. They have their own cache line, because readers constantly
+/// access the other fields.
 #[derive(Default)]
 #[repr(align(64))]
 struct Changes {
@@ -49,13 +51,13 @@ struct Changes {
 }
 
 impl Changes {
-    /// Not an atomic increment: the shard lock excludes other writers.
+    /// Counts a change. No atomic increment is needed: the shard lock excludes other writers.
     #[inline]
     fn count(&self) {
         self.count.store(self.count.load(Ordering::Relaxed) + 1, Ordering::Release);
     }
 
-    /// Updates the size after a record was replaced. Not atomic either.
+    /// Updates the size after a record was replaced. Also relies on the shard lock.
     #[inline]
     fn resize(&self, old: Option<Location>, new: Option<Location>) {
         let size = |at: Option<Location>| at.map_or(0, |at| at.size_max() as u64);
@@ -64,7 +66,7 @@ impl Changes {
     }
 }
 
-/// A stripe within a single cache line, so that reading it waits for memory only once.
+/// A stripe aligned to lie within one cache line, so that reading it costs at most one cache miss.
 #[derive(Default)]
 #[repr(align(32))]
 struct Aligned(RwLock<Stripe>);
@@ -78,8 +80,8 @@ impl Default for Keydir {
 }
 
 impl Keydir {
-    /// Creates an empty keydir. An ordered table also gets pages: `ordered` has the seed of its hashes, and the cache that
-    /// limits its values. `huge_pages` requests huge pages.
+    /// Creates an empty keydir. For an ordered table, `ordered` holds the hash seed and the cache
+    /// that limits the values in its pages. `huge_pages` requests huge pages.
     #[must_use]
     pub fn new(ordered: Option<(u64, &Cache)>, huge_pages: bool) -> Self {
         let stripes = [const { OnceLock::new() }; GROUPS];
@@ -97,7 +99,8 @@ impl Keydir {
         self.changes.count.load(Ordering::Acquire)
     }
 
-    /// The rows of an ordered table. Its keys must be put and removed through them, not through the keydir alone.
+    /// Returns the rows of an ordered table, or `None` for other tables. Puts and removals of an
+    /// ordered table must go through the result, not directly to the keydir.
     #[must_use]
     #[inline]
     pub fn ordered(&self) -> Option<Ordered<'_>> {
@@ -111,14 +114,14 @@ impl Keydir {
         self.ordered.is_some() && Row::fits(key.len(), value.len())
     }
 
-    /// The stripe with this number, if its group has had a key.
+    /// Returns the stripe with this number, or `None` if its group is not allocated yet.
     #[inline]
     fn found(&self, stripe: u16) -> Option<&RwLock<Stripe>> {
         let at = usize::from(stripe) % STRIPES;
         Some(&self.stripes[at / GROUP].get()?[at % GROUP].0)
     }
 
-    /// The stripe with this number, for a change.
+    /// Returns the stripe with this number, allocating its group if necessary.
     #[inline]
     fn stripe(&self, stripe: u16) -> &RwLock<Stripe> {
         let at = usize::from(stripe) % STRIPES;
@@ -135,7 +138,7 @@ impl Keydir {
         Room { words: &self.words, stripe: usize::from(stripe) % STRIPES }
     }
 
-    /// The place of a key's live record.
+    /// The location of a key's live record.
     #[must_use]
     #[inline]
     pub fn get(&self, hash: KeyHash) -> Option<Location> {
@@ -158,7 +161,7 @@ impl Keydir {
         }
     }
 
-    /// Sets the place of a key's record; returns the previous place.
+    /// Sets the location of a key's record; returns the previous location.
     pub fn put(&self, hash: KeyHash, to: Location) -> Option<Location> {
         let mut stripe = self.stripe(hash.stripe).write();
         let old = stripe.put(&self.room(hash.stripe), hash.stored, to);
@@ -174,7 +177,7 @@ impl Keydir {
         old
     }
 
-    /// Removes a key; returns the place of its record.
+    /// Removes a key; returns the location of its record.
     pub fn remove(&self, hash: KeyHash) -> Option<Location> {
         let mut stripe = self.stripe(hash.stripe).write();
         let old = stripe.remove(&self.room(hash.stripe), hash.stored);
@@ -187,7 +190,8 @@ impl Keydir {
         old
     }
 
-    /// Changes the place of a key from `from` to `to`. Returns false, without a change, if the key has another place.
+    /// Changes the location of a key from `from` to `to`. Returns false, without a change, if the
+    /// key has another location.
     pub fn relocate(&self, hash: KeyHash, from: Location, to: Location) -> bool {
         let mut stripe = self.stripe(hash.stripe).write();
         if stripe.get(&self.room(hash.stripe), hash.stored) != Some(from)
@@ -232,15 +236,15 @@ impl Keydir {
         let size_before = size(&mut stripe.places(&room).map(|(_, at)| at));
         stripe.load(&room, sorted);
         self.changes.count();
-        // Several threads load stripes.
+        // Use atomic additions, because several threads load stripes at once.
         let size = size(&mut sorted.iter().map(|(_, at)| *at));
         self.changes.size.fetch_add(size.wrapping_sub(size_before), Ordering::Relaxed);
         self.len.fetch_add(sorted.len() as u64, Ordering::Relaxed);
         self.len.fetch_sub(before, Ordering::Relaxed);
     }
 
-    /// The places of all records, with the stored bits of their hashes. Each stripe is read atomically. Needs 16 bytes
-    /// per key.
+    /// The locations of all records, with the stored bits of their hashes. Each stripe is read
+    /// atomically. Needs 16 bytes per key.
     #[must_use]
     pub fn places(&self) -> Vec<(Location, u64)> {
         let mut all = Vec::with_capacity(self.len() as usize);
@@ -266,20 +270,20 @@ impl Keydir {
         self.changes.size.load(Ordering::Relaxed)
     }
 
-    /// Sets the limits of a table that serves as a cache. From the first call on, the use of its rows is recorded.
+    /// Sets the limits of a cache table. The first call also starts tracking row usage.
     pub fn set_limits(&self, limits: CacheLimits) {
         let rows = limits.rows_max.unwrap_or(0).min(ROWS_EXPECTED_MAX).max(self.len());
         self.limited.get_or_init(|| Box::new(Limited::new(rows))).set(limits);
     }
 
-    /// Number of rows above the limits, as far as it is known from their average size.
+    /// Returns the number of rows above the limits, estimated from the average row size.
     #[must_use]
     #[inline]
     pub fn excess(&self) -> u64 {
         self.limited.get().map_or(0, |limited| limited.excess(self.len(), self.size()))
     }
 
-    /// Selects the rows that leave when there are too many. `None` if the table never had limits.
+    /// Returns the eviction policy, or `None` if the table never had limits.
     #[must_use]
     pub fn eviction(&self) -> Option<Eviction> {
         self.limited.get().map(|limited| limited.eviction())
@@ -293,24 +297,24 @@ impl Keydir {
         }
     }
 
-    /// A row with a higher number leaves earlier.
+    /// Returns the eviction rank of a row. Rows with higher values are evicted first.
     #[must_use]
     pub fn idleness(&self, hash: KeyHash) -> u16 {
         self.limited.get().map_or(0, |limited| limited.idleness(hash))
     }
 
-    /// How often a row is used, from 0 to 255. `None` unless rows leave in this order.
+    /// Returns a row's access frequency, from 0 to 255. `None` unless the table uses an LFU policy.
     #[must_use]
     pub fn frequency(&self, hash: KeyHash) -> Option<u8> {
         self.limited.get()?.frequency(hash)
     }
 
-    /// Adds up to `count` keys to `sample`, with the places of their records. They follow each other by their hashes, so
-    /// they are as random as the position from which they are taken, which is determined by `random`.
+    /// Appends up to `count` random keys to `sample`, with the locations of their records. The keys
+    /// are consecutive in hash order, starting at a position that `random` determines.
     pub fn sample(&self, random: u64, count: usize, sample: &mut Vec<(KeyHash, Location)>) {
         let (end, first) = (sample.len() + count, (random >> (u64::BITS - STRIPE_BITS)) as usize);
         let mut from = random << STRIPE_BITS;
-        // The last stripe is the first one again, for the keys before the position.
+        // Visit the first stripe again at the end, for its keys before the starting position.
         for number in (first..=first + STRIPES).map(|number| (number % STRIPES) as u16) {
             let (room, left) = (self.room(number), end - sample.len());
             if let Some(stripe) = self.found(number).map(RwLock::read) {

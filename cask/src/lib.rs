@@ -60,9 +60,9 @@ use std::path::PathBuf;
 /// Store, shard and directory of data files.
 #[derive(Debug, Clone)]
 pub struct CaskIdent {
-    /// Store.
+    /// Id of the store.
     pub store: StoreId,
-    /// Shard.
+    /// Number of the shard.
     pub shard: u8,
     /// Directory of the shard.
     pub dir: PathBuf,

@@ -1,7 +1,8 @@
 //! Builds keydirs from the hints of all data files.
 //!
-//! Entries of all hints are sorted and fill each stripe once, at its final size. Each shard does this on a thread of
-//! its own, one hint after the other. The log is applied afterwards.
+//! The entries of all hints are merged in hash order, so that each stripe is filled once, at its
+//! final size. Each shard loads its own hints, independently of the other shards. The log is
+//! replayed afterwards.
 
 use crate::CaskIdent;
 use crate::cache::Cache;
@@ -22,7 +23,7 @@ use slotcask_io::{AlignedBuf, Env, File, side_by_side};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Statistics of a data file. Sizes are those of [`Location::size_max`].
+/// Statistics of a data file. All sizes are rounded up as in [`Location::size_max`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FileFigures {
     /// Total size of all records.
@@ -48,9 +49,9 @@ pub struct Loaded {
     pub files: BTreeMap<u64, (Arc<dyn File>, FileFigures)>,
     /// Hints that were rebuilt and are not yet written to disk.
     pub rebuilt: Vec<(DataFileState, HintTables)>,
-    /// Number of listed records.
+    /// Number of records in the hints.
     pub records: u64,
-    /// Highest sequence of the listed records.
+    /// Highest sequence in the hints.
     pub sequence_max: u64,
     /// Expiry times of live records, by table.
     pub deadlines: BTreeMap<u32, Vec<(u64, KeyPlace)>>,
@@ -72,7 +73,7 @@ struct Listed {
     file: Arc<dyn File>,
     hint: HintTables,
     figures: FileFigures,
-    /// The hint was made anew, and is to be written.
+    /// Whether the hint was rebuilt and must be written to disk.
     is_rebuilt: bool,
 }
 
@@ -99,9 +100,9 @@ impl FileFigures {
     }
 }
 
-/// Loads the given cask tables on `threads` threads. `history` tells whether the store's history contains a record of
-/// this epoch and sequence. Files with discarded records are read completely. The values in pages of ordered
-/// tables count against `cache`.
+/// Loads the given cask tables on `threads` threads. `history(epoch, sequence)` must return false
+/// for records that a later epoch has discarded. Files with such records are read in full instead
+/// of through their hints. Values in the pages of ordered tables count against `cache`.
 ///
 /// # Errors
 /// [`crate::CaskError::Corrupt`] when a data file is missing, or is damaged and has no valid hint; errors of the disk.
@@ -180,15 +181,15 @@ pub fn load(
     Ok(loaded)
 }
 
-/// Entries of a table for which several threads are worth their start.
+/// Minimum number of entries in a table to load it on several threads.
 pub(crate) const ENTRIES_MIN: usize = 100_000;
 
-/// As many parts as there are threads, of items that follow each other.
+/// Splits `items` into at most `threads` contiguous slices.
 pub(crate) fn parts_of<T>(items: &[T], threads: usize) -> Vec<&[T]> {
     items.chunks(items.len().div_ceil(threads.max(1)).max(1)).collect()
 }
 
-/// Opens a data file, and reads its hint or makes one.
+/// Opens a data file, and reads or rebuilds its hint.
 fn list(
     env: &Env,
     ident: &CaskIdent,
@@ -199,7 +200,8 @@ fn list(
     buf: &mut AlignedBuf,
 ) -> Result<Listed> {
     let file = open_data(env, ident, state)?;
-    // What history had voided when the file was made is not in its hint; a later epoch may have voided more.
+    // A hint omits the records that were void when it was written. If a later epoch has voided
+    // more, the hint cannot be used.
     let whole = history(state.epoch_max, state.sequence_max);
     let known = if whole { read_hint(env, ident, state)? } else { None };
     let is_rebuilt = known.is_none() && whole;
@@ -240,9 +242,9 @@ struct Candidate<'h> {
     entry: &'h HintEntry,
 }
 
-/// Live records of some stripes.
+/// The result of loading a range of stripes.
 struct StripesLoaded {
-    /// Records and bytes that they point to, by run.
+    /// Count and total size of the live records, for each run.
     live: Vec<(u64, u64)>,
     deadlines: Vec<(u64, KeyPlace)>,
 }

@@ -1,7 +1,8 @@
-//! Fills the pages of ordered tables at an opening.
+//! Fills the pages of ordered tables when a store is opened.
 //!
-//! Hints contain no keys, so files with live records of ordered tables are read completely, the newest first. Values are
-//! kept as far as the cache has room. The first scan of a small table then needs no disk.
+//! Hints contain no keys, so every file with live records of an ordered table is read in full,
+//! newest first. Values are cached while the cache has room, so that the first scan of a small
+//! table needs no disk reads.
 
 use crate::CaskIdent;
 use crate::cache::Cache;
@@ -20,7 +21,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Size at which a block of rows is full.
 const BLOCK_MAX: usize = 1 << 30;
-/// The length of a value that is not kept.
+/// Value length that marks a row whose value is not cached.
 const NO_VALUE: u16 = u16::MAX;
 /// Number of rows that are prefetched ahead of the one that is copied to its page.
 const AHEAD: usize = 8;
@@ -28,7 +29,8 @@ const AHEAD: usize = 8;
 /// The rows of a table that were found in data files.
 #[derive(Default)]
 struct Found {
-    /// Each row has its key, its expiry time if there is one, and its sequence and value if they are kept.
+    /// Packed rows. Each holds the key, the expiry time if there is one, and the sequence and value
+    /// if the value is cached.
     blocks: Vec<Vec<u8>>,
     places: Vec<Place>,
 }
@@ -98,7 +100,7 @@ impl Found {
         Row { key, expires_ms, value }
     }
 
-    /// All rows by their keys.
+    /// Returns all rows in key order.
     fn sorted(&self, threads: usize) -> impl Iterator<Item = Row<'_>> {
         let mut places = sorted(&self.places, threads, |place| self.key(place));
         let mut next = std::collections::VecDeque::with_capacity(AHEAD);
@@ -112,7 +114,8 @@ impl Found {
     }
 }
 
-/// Reads `files`, oldest last, and fills the pages of the ordered tables among `keydirs`.
+/// Reads `files`, which are sorted newest first, and fills the pages of the ordered tables among
+/// `keydirs`.
 pub(crate) fn load_pages(
     ident: &CaskIdent,
     files: &[Frames<'_>],

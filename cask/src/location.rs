@@ -1,4 +1,4 @@
-//! The place of a record, encoded in 64 bits.
+//! The location of a record, encoded in 64 bits.
 
 use std::num::NonZeroU64;
 
@@ -9,7 +9,7 @@ const GENERATION_BITS: u32 = 29;
 const OFFSET_BITS: u32 = 27;
 const CODE_BITS: u32 = 8;
 const _: () = assert!(GENERATION_BITS + OFFSET_BITS + CODE_BITS == u64::BITS);
-/// Smaller sizes, in units of 8 bytes, are stored exactly.
+/// Sizes below this many 8-byte units are stored exactly.
 const EXACT: u64 = 32;
 const EXACT_LOG: u32 = 5;
 
@@ -18,8 +18,8 @@ const EXACT_LOG: u32 = 5;
 pub struct Location(NonZeroU64);
 
 impl Location {
-    /// The place of a record of `size` bytes at `offset` of file `generation`. Size and offset are multiples of 8.
-    /// `None` if a keydir cannot represent the place.
+    /// The location of a record of `size` bytes at `offset` of file `generation`. Size and offset
+    /// are multiples of 8. `None` if a keydir cannot represent the location.
     #[must_use]
     #[inline]
     pub fn new(generation: u64, offset: u64, size: usize) -> Option<Self> {
@@ -37,7 +37,7 @@ impl Location {
         NonZeroU64::new(if fits { bits | u64::from(code) } else { 0 }).map(Self)
     }
 
-    /// Decodes a place; `None` for 0.
+    /// Decodes a location; `None` for 0.
     #[must_use]
     #[inline]
     pub const fn from_bits(bits: u64) -> Option<Self> {
@@ -47,7 +47,7 @@ impl Location {
         }
     }
 
-    /// The encoded place.
+    /// The encoded location.
     #[must_use]
     #[inline]
     pub const fn bits(self) -> u64 {

@@ -1,16 +1,17 @@
 //! Merges: copies records that are still needed from data files, or from log segments that leave the log, into new
 //! files.
 //!
-//! Rules for the records of the inputs:
-//!  - A put is copied if the keydir points to it. If its value has expired, an expiry record is written instead.
-//!  - Any other put is dropped. The records that replaced it must be durable before the inputs are deleted; the caller
-//!    ensures this.
-//!  - A delete or expiry is copied while a file outside the merge lists an older record with the same hash. Without it,
-//!    that record would become live again.
-//!  - A range delete counts as one delete for each key that it removed. It is copied with those keys that still need
-//!    it.
+//! Rules for the input records:
+//!  - A put is copied if the keydir points to it. If its value has expired, an expiry record is
+//!    written instead.
+//!  - Any other put is dropped. The caller must make the records that replaced it durable before
+//!    deleting the inputs.
+//!  - A delete or expiry is copied while a file outside the merge lists an older record with the
+//!    same hash, which would otherwise become live again.
+//!  - A range delete counts as one delete per removed key. Its copy lists only the keys that still
+//!    need it.
 //!
-//! Puts of ordered tables are written in runs, by their keys; see `run.rs`.
+//! Puts of ordered tables are written in sorted runs; see `run.rs`.
 
 use crate::CaskIdent;
 use crate::data::{Frames, Walk, frames_of, small_walk_buffer};
@@ -41,19 +42,19 @@ const RUN_BYTES_PER_STEP: usize = 1 << 20;
 /// An input file of a merge.
 #[derive(Debug, Clone)]
 pub struct Input {
-    /// Generation.
+    /// Generation of the file.
     pub generation: u64,
     /// Origin of the file: a segment that leaves the log is `Sealed`.
     pub origin: DataOrigin,
     /// Offset after the last frame.
     pub end: u64,
-    /// The file.
+    /// The open file.
     pub file: Arc<dyn File>,
 }
 
 /// The interface through which a merge queries its caller.
 pub trait View {
-    /// The place of a key's live record.
+    /// The location of a key's live record.
     fn location(&self, table: u32, hash: KeyHash) -> Option<Location>;
     /// Prefetches the memory for [`View::location`].
     fn prefetch(&self, table: u32, hash: KeyHash);
@@ -69,7 +70,8 @@ pub trait View {
     fn hash_seed(&self) -> u64;
     /// Returns a new generation for an output file.
     fn generation(&self) -> u64;
-    /// True if a part of these bytes of a file is in memory. Then the copies of their records are kept there as well.
+    /// Returns whether any part of this byte range of a file is in memory. If so, the merge keeps
+    /// its copies of those records in memory too.
     fn is_in_memory(&self, generation: u64, bytes: Range<u64>) -> bool;
 }
 
@@ -85,13 +87,13 @@ pub struct Limits {
 /// A put that was replaced by an expiry record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Vanished {
-    /// Table.
+    /// Table id.
     pub table: u32,
-    /// Hash of its key.
+    /// Hash of the key.
     pub hash: KeyHash,
-    /// Its key.
+    /// The expired key.
     pub key: Box<[u8]>,
-    /// Former place of the put.
+    /// Former location of the put.
     pub from: Location,
 }
 
@@ -141,8 +143,8 @@ impl Input {
     }
 }
 
-/// A running merge, which proceeds in small steps. It has no effect until the caller commits its result. Dropping it
-/// earlier deletes its output files.
+/// A running merge, which proceeds in small steps. It has no effect until the caller commits its
+/// result. Dropping an unfinished merge deletes its output files.
 pub struct Merge {
     env: Env,
     ident: CaskIdent,
@@ -158,7 +160,8 @@ pub struct Merge {
     ranges: Vec<Vec<u8>>,
     /// Buffer for reading the current file.
     buf: Option<AlignedBuf>,
-    /// The records that are copied now came from memory.
+    /// Whether the records being copied were read from memory, so that their output frames stay in
+    /// memory.
     keeps_frames: bool,
 }
 
@@ -168,7 +171,8 @@ enum Stage {
     Reading { input: usize, walk: Option<Walk> },
     /// Check which tombstones are needed by the file with this index in `others`.
     Judging { other: usize, needed: Vec<bool> },
-    /// Write the tombstones from this index on that are needed, and collect the needed keys of range deletes.
+    /// Write the needed tombstones from index `at` on, and collect the needed keys of range
+    /// deletes.
     Settling { at: usize, needed: Vec<bool>, ranges: Vec<Vec<KeyHash>> },
     /// The merge is complete.
     Ended,
@@ -201,7 +205,8 @@ impl Merge {
         }
     }
 
-    /// The frames with copies of records from memory that were written since the last call.
+    /// Takes the output frames written since the last call that should stay in memory, because
+    /// their source records were in memory.
     pub fn take_frames(&mut self) -> Vec<Frame> {
         let outputs = self.merged.outputs.iter_mut().map(|output| &mut output.frames);
         let writer = self.writer.as_mut().map(|writer| &mut writer.frames);
@@ -223,10 +228,12 @@ impl Merge {
         }
     }
 
-    /// Does one step: reads a mebibyte or a hint, or writes a mebibyte of a run or some deletes. Returns false when the merge is complete.
+    /// Runs one step: reads 1 MiB of input or one hint, or writes 1 MiB of a sorted run or a batch
+    /// of tombstones. Returns false when the merge is complete.
     ///
     /// # Errors
-    /// Corruption, or errors of the disk. The merge must then be dropped. It has changed nothing.
+    /// Fails on corruption or I/O errors. The caller must then drop the merge, which has had no
+    /// effect.
     pub fn step(&mut self, view: &dyn View) -> Result<bool> {
         if self.run.is_closed() {
             let mut run = std::mem::take(&mut self.run);
@@ -264,7 +271,7 @@ impl Merge {
     /// Returns the result of a complete merge.
     ///
     /// # Panics
-    /// When the merge is not complete.
+    /// Panics if the merge is not complete.
     #[must_use]
     pub fn finish(mut self) -> Merged {
         assert!(matches!(self.stage, Stage::Ended) && self.writer.is_none());
@@ -342,7 +349,7 @@ impl Merge {
         let listed = match self.listed(view, other) {
             Err(error) if error.is_out_of_resources() => return Err(error),
             listed => listed.inspect_err(|error| {
-                tracing::error!(%error, "a data file cannot be read: the merge keeps all deletes that it may need");
+                tracing::error!(%error, "a data file cannot be read: the merge keeps all deletes that may refer to it");
             }),
         };
         for (tombstone, needed) in self.tombstones.iter().zip(needed) {
@@ -482,7 +489,7 @@ impl Merge {
             self.tombstones.push(Tombstone { table, hash, sequence, record });
             return Ok(());
         }
-        // An expiry time of 0 has always passed, so it cannot occur here.
+        // An expiry time of 0 is always in the past, so a live record cannot have it.
         let deadline_ms = deadline_ms.and_then(NonZeroU64::new);
         let live = Live { hash, from, deadline_ms, is_in_memory: self.keeps_frames };
         if bytes.len() <= GATHERED_MAX && view.is_ordered(table) {

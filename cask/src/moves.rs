@@ -8,13 +8,13 @@ use std::num::NonZeroU64;
 /// A record that a merge has moved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// Table.
+    /// Table id.
     pub table: u32,
-    /// Hash of its key.
+    /// Hash of the record's key.
     pub hash: KeyHash,
-    /// Old place.
+    /// Old location.
     pub from: Location,
-    /// New place.
+    /// New location.
     pub to: Location,
     /// Expiry time, if the record has one.
     pub deadline_ms: Option<NonZeroU64>,
@@ -29,7 +29,7 @@ pub struct Moves {
     last: [u64; FIELDS],
 }
 
-/// Table, both places and expiry time.
+/// Number of delta-encoded fields: table, old location, new location and expiry time.
 const FIELDS: usize = 4;
 
 impl Moves {

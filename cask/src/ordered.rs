@@ -2,13 +2,13 @@
 //!
 //! The keydir has the location of each record, and the pages have the keys and cached values.
 //!
-//! Invariants
-//!  1. A put or delete changes the keydir under the lock of the row's page. So a value in a page is that of the record to
-//!     which the keydir points.
-//!  2. Expiry, eviction of rows and range deletes know only hashes. They leave *stale* rows, which the keydir no longer
-//!     has. While there are any, readers look up in the keydir the rows that may be stale.
-//!  3. Each change is counted, by the hash of its key. A scan uses a row that it has copied only while no key with a
-//!     similar hash has changed.
+//! Invariants:
+//!  1. A put or delete updates the keydir under the lock of the row's page. A value in a page
+//!     therefore belongs to the record that the keydir points to.
+//!  2. Expiry, eviction and range deletes remove keys from the keydir by hash. They leave *stale*
+//!     rows in the pages. While any exist, readers check possibly stale rows against the keydir.
+//!  3. Each change is counted in a group chosen by its key's hash. A scan uses a copied row only if
+//!     no key in the row's group has changed since the copy.
 //!
 //! Lock order: shard, tree, page, stripe of the keydir. The shard lock excludes other writers.
 
@@ -24,11 +24,11 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
-/// Number of groups of hashes whose last change is known.
+/// Number of hash groups. The table tracks the last change of each group.
 const GROUPS: usize = 128;
-/// Fewer stale rows than this are left in the pages.
+/// Stale rows are not removed from the pages until there are this many.
 const STALE_MIN: u64 = 4096;
-/// Number of keys that are copied at once to find stale rows.
+/// Number of keys to copy at once when searching for stale rows.
 const KEYS_AT_ONCE: usize = 256;
 
 /// The part of a keydir that only ordered tables have.
@@ -38,12 +38,13 @@ pub(crate) struct OrderedState {
     hash_seed: u64,
     /// Number of stale rows.
     stale: AtomicU64,
-    /// Rows without an expiry time may be stale too.
+    /// Whether any row may be stale. If false, only rows with an expiry time may be.
     any_is_stale: AtomicBool,
     changes: Changes,
 }
 
-/// On its own cache line, because gets use the other fields all the time.
+/// Change counters. They have their own cache line, because gets constantly access the other
+/// fields.
 #[derive(Debug)]
 #[repr(align(64))]
 struct Changes {
@@ -71,15 +72,15 @@ impl OrderedState {
 /// The reason why keys are removed by their hashes.
 #[derive(Debug, Clone, Copy)]
 pub enum Removal<'a> {
-    /// Their values have expired.
+    /// The values have expired.
     Expired,
-    /// Their table exceeds its limits.
+    /// The table exceeds its cache limits.
     Evicted,
-    /// They lie in a range: its first key, and the first key after it.
+    /// The keys lie in a deleted range, given by its inclusive start and exclusive end.
     Range(&'a [u8], Option<&'a [u8]>),
 }
 
-/// The state of a table before rows were copied from its pages.
+/// The state of a table just before a scan copied rows from its pages.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Moment {
     changes: u64,
@@ -88,7 +89,8 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// True if the keydir may have lost a row with this expiry time before the moment.
+    /// Returns whether a row with this expiry time may have been stale (already removed from the
+    /// keydir) at this moment.
     #[must_use]
     #[inline]
     pub const fn may_be_stale(self, expires_ms: Option<u64>) -> bool {
@@ -129,8 +131,8 @@ impl Ordered<'_> {
         Moment { changes, has_stale, any_is_stale: self.state.any_is_stale.load(Acquire) }
     }
 
-    /// Passes the row of a key to `f`, also if it has expired. `f` runs under a lock that writers need. It may read the
-    /// keydir, and nothing else of the store.
+    /// Passes the row of a key to `f`, even if the row has expired. `f` runs under a lock that
+    /// writers need. It may read the keydir, but must not otherwise use the store.
     #[inline]
     pub fn get<T>(self, key: &[u8], f: impl FnOnce(Option<Row<'_>>) -> T) -> T {
         self.state.pages.get(key, |row| {
@@ -153,7 +155,8 @@ impl Ordered<'_> {
         moment
     }
 
-    /// True if a row that [`Ordered::read`] has copied is still the current one. May return false although it is.
+    /// Returns true if a row that [`Ordered::read`] has copied is still current. False negatives
+    /// are possible.
     #[must_use]
     #[inline]
     pub fn is_current(self, moment: Moment, key: &[u8], row: &CopiedRow) -> bool {
@@ -163,7 +166,8 @@ impl Ordered<'_> {
             return true;
         }
         let hash = self.hash(key);
-        // In this order: if the keydir has the key because of a later put, that put is counted already.
+        // Check the keydir first: if a later put has added the key, that put is then already
+        // counted.
         (!may_be_stale || self.keydir.get(hash).is_some())
             && (changes.last(hash).load(Acquire) <= moment.changes
                 || mutants::active("page_copy_ignores_changes"))
@@ -190,7 +194,7 @@ impl Ordered<'_> {
         })
     }
 
-    /// Counts a stale row that was replaced or removed. Returns `old`.
+    /// Decrements the count of stale rows if the replaced or removed row was stale. Returns `old`.
     #[inline]
     fn settle(self, had_row: bool, old: Option<Location>) -> Option<Location> {
         if had_row && old.is_none() {
@@ -254,8 +258,9 @@ impl Ordered<'_> {
         }
     }
 
-    /// Returns the value of a record that was read from disk to its page, if the keydir still points to `at`. The value
-    /// must [fit](Row::fits). Without `evicts`, it returns only if the cache has free room.
+    /// Stores a value that was read from disk in its page, if the keydir still points to `at`. The
+    /// value must [fit](Row::fits). If `evicts` is false, the value is stored only if the cache has
+    /// free room.
     pub fn restore(self, cache: &Cache, at: Location, record: &CachedRecord, evicts: bool) {
         let value = Some(Value { sequence: record.sequence(), bytes: record.value() });
         let row = Row { key: record.key(), expires_ms: record.deadline_ms(), value };
@@ -267,7 +272,7 @@ impl Ordered<'_> {
         }
     }
 
-    /// Removes all rows. `clear_keydir` runs in the same step.
+    /// Removes all rows, and runs `clear_keydir` under the same lock.
     pub(crate) fn clear(self, clear_keydir: impl FnOnce()) {
         self.state.pages.clear(|| {
             (0..GROUPS as u16).for_each(|stripe| self.touch(KeyHash { stripe, stored: 0 }));

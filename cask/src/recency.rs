@@ -1,34 +1,38 @@
-//! When, or how often, the rows of a table were last used.
+//! Tracks how recently or how often the rows of a cache table were used.
 //!
-//! Each row has a stamp of 16 bits. Its place follows from the hash of the key, so a read costs at most one write to
-//! memory, and no lock. Few rows share a stamp; a row that is not used stays longer if it shares the stamp of one that
-//! is. So there are two to four stamps for each row.
+//! Each row maps to a 16-bit stamp by the hash of its key, so a read costs at most one memory write
+//! and takes no lock. An unused row survives longer if it shares its stamp with a used one. To keep
+//! such collisions rare, there are two to four stamps per row.
 //!
-//! Time is counted in new rows: it advances by one step while a 256th of the table is replaced.
+//! Time is measured in inserted rows: it advances by one tick each time 1/256 of the table has been
+//! replaced. The LFU counter follows Morris, "Counting large numbers of events in small registers",
+//! 1978.
 //!
-//! | order | content of a stamp |
+//! | policy | content of a stamp |
 //! | --- | --- |
-//! | by the last use | the time |
-//! | by the number of uses | 8 bits of time, and a counter that grows ever more slowly and decreases with time, as in Redis (Morris, "Counting large numbers of events in small registers", 1978) |
+//! | LRU | the time of the last use |
+//! | LFU | 8 bits of time, and a probabilistic counter that decays over time, as in Redis |
 
 use crate::hash::{KeyHash, STRIPE_BITS};
 use std::cell::Cell;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
 
-/// Number of steps of time in which new rows replace all others.
+/// Number of ticks that pass while the whole table is replaced once.
 const STEPS: u64 = 256;
-/// Time at the start. A row without a stamp is older than all others.
+/// The initial time. It makes a row with a zero stamp older than all others.
 const START: u16 = 1 << 15;
-/// The counter decreases by one in this number of steps, as a power of two. Faster decay lost hits in simulations.
+/// The LFU counter decreases by one every 2^`DECAY_BITS` ticks. Faster decay lowered the hit rate
+/// in simulations.
 const DECAY_BITS: u32 = 8;
-/// The counter of a new row. From there on, each step takes one use more than the step before, on average.
+/// The LFU counter of a new row. On average, each further increment takes one more use than the
+/// previous one.
 const COUNT_NEW: u8 = 5;
 /// Minimum number of stamps for each row.
 const STAMPS_MIN: u64 = 2;
-/// Number of stamps of the first array, as a power of two.
+/// The first array has 2^`BITS_MIN` stamps.
 const BITS_MIN: u32 = 10;
-/// Enough for more stamps than a process has memory.
+/// Maximum number of arrays. The largest would exceed the memory of any process.
 const ARRAYS: usize = 40;
 
 /// The stamps of a table.
@@ -36,15 +40,15 @@ const ARRAYS: usize = 40;
 pub(crate) struct Recency {
     /// Each array is twice as long as the one before. The longest is in use; readers may still see a shorter one.
     arrays: [OnceLock<Box<[AtomicU16]>>; ARRAYS],
-    /// The array in use.
+    /// Index of the array in use.
     longest: AtomicU32,
     now: AtomicU16,
-    /// New rows until the next step of time.
+    /// Number of inserts until the next tick.
     left: AtomicU64,
 }
 
 impl Recency {
-    /// Stamps for `rows` rows.
+    /// Creates the stamps for a table with `rows` rows.
     pub(crate) fn new(rows: u64) -> Self {
         let recency = Self {
             arrays: [const { OnceLock::new() }; ARRAYS],
@@ -70,7 +74,8 @@ impl Recency {
     #[inline]
     fn stamp(&self, hash: KeyHash) -> Option<&AtomicU16> {
         let number = self.longest.load(Ordering::Acquire);
-        // In the order of the keydir, so that neighbours there are neighbours here.
+        // Stamps follow the keydir's hash order, so that a sample of adjacent keys has adjacent
+        // stamps.
         let rank = u64::from(hash.stripe) << (u64::BITS - STRIPE_BITS) | hash.stored >> STRIPE_BITS;
         let at = rank >> (u64::BITS - BITS_MIN - number);
         self.arrays.get(number as usize)?.get()?.get(at as usize)
@@ -82,13 +87,14 @@ impl Recency {
         let Some(stamp) = self.stamp(hash) else { return };
         let (before, now) = (stamp.load(Ordering::Relaxed), self.now.load(Ordering::Relaxed));
         let after = if counts { counted(before, now, is_new) } else { now };
-        // Not an atomic increment: of concurrent uses, one may not count.
+        // Not an atomic increment, so concurrent uses may be counted only once.
         if after != before {
             stamp.store(after, Ordering::Relaxed);
         }
     }
 
-    /// Notes a new row, with which there are `rows`. The caller excludes other writers.
+    /// Records an insert. `rows` is the row count including the new row. The caller excludes other
+    /// writers.
     #[inline]
     pub(crate) fn note_new(&self, rows: u64) {
         match self.left.load(Ordering::Relaxed) {
@@ -109,7 +115,7 @@ impl Recency {
         }
     }
 
-    /// Makes all rows as idle as those that were never used.
+    /// Resets all rows to never used.
     pub(crate) fn forget(&self) {
         let number = self.longest.load(Ordering::Acquire) as usize;
         let stamps = self.arrays.get(number).and_then(OnceLock::get);
@@ -121,7 +127,8 @@ impl Recency {
         arrays.map(|array| size_of_val(&**array)).sum()
     }
 
-    /// A row with a higher number was not used for longer or, with `counts`, is used less often.
+    /// Returns the eviction rank of a row. A higher value means less recently used or, with
+    /// `counts`, less frequently used.
     pub(crate) fn idleness(&self, hash: KeyHash, counts: bool) -> u16 {
         let stamp = self.stamp(hash).map_or(0, |stamp| stamp.load(Ordering::Relaxed));
         let now = self.now.load(Ordering::Relaxed);
@@ -133,7 +140,7 @@ fn time_of_count(now: u16) -> u8 {
     (now >> DECAY_BITS) as u8
 }
 
-/// The counter of a stamp after its decay.
+/// Returns the LFU counter of a stamp, after applying its decay.
 fn count(stamp: u16, now: u16) -> u8 {
     let (time, count) = ((stamp >> 8) as u8, stamp as u8);
     count.saturating_sub(time_of_count(now).wrapping_sub(time))
@@ -149,7 +156,7 @@ fn counted(stamp: u16, now: u16, is_new: bool) -> u16 {
     u16::from(time_of_count(now)) << 8 | u16::from(count)
 }
 
-/// Draws whether a counter grows with a use.
+/// Decides at random whether a use increments the LFU counter.
 fn grows(count: u8) -> bool {
     thread_local! {
         static DRAWN: Cell<u32> = const { Cell::new(1) };

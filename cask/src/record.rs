@@ -25,10 +25,10 @@ impl CachedRecord {
     /// Copies a record that was decoded from the start of `bytes`, and decompresses its value.
     ///
     /// # Errors
-    /// When the extension is invalid, or the value cannot be decompressed.
+    /// Fails if the extension is invalid or the value cannot be decompressed.
     ///
     /// # Panics
-    /// When `bytes` are shorter than the record.
+    /// Panics if `bytes` are shorter than the record.
     pub fn of(record: &Record<'_>, bytes: &[u8]) -> Result<Self, Reason> {
         deadline_of(record.extension)?;
         let value_at = RecordHeader::SIZE + record.extension.len() + record.key.len();
@@ -71,21 +71,21 @@ impl CachedRecord {
         RecordImage(&self.image)
     }
 
-    /// Table.
+    /// Returns the table id.
     #[must_use]
     #[inline]
     pub fn table(&self) -> u32 {
         self.image().table()
     }
 
-    /// Key.
+    /// Returns the key.
     #[must_use]
     #[inline]
     pub fn key(&self) -> &[u8] {
         self.image().key()
     }
 
-    /// Value.
+    /// Returns the uncompressed value.
     #[must_use]
     #[inline]
     pub fn value(&self) -> &[u8] {
@@ -114,8 +114,8 @@ impl<'a> RecordImage<'a> {
         Self(bytes)
     }
 
-    /// Borrows a put from the bytes that it was written with, which may go on behind it. `None` if its value is
-    /// compressed.
+    /// Borrows the encoded put at the start of `bytes`, ignoring any bytes after it. Returns `None`
+    /// if its value is compressed.
     #[must_use]
     #[inline]
     pub fn of_log(bytes: &'a [u8]) -> Option<Self> {
@@ -176,7 +176,7 @@ impl<'a> RecordImage<'a> {
         self.key_at() + usize::from(self.header().key_len.get())
     }
 
-    /// Table.
+    /// Returns the table id.
     #[must_use]
     #[inline]
     pub fn table(self) -> u32 {
@@ -190,14 +190,14 @@ impl<'a> RecordImage<'a> {
         self.header().sequence.get()
     }
 
-    /// Key.
+    /// Returns the key.
     #[must_use]
     #[inline]
     pub fn key(self) -> &'a [u8] {
         &self.0[self.key_at()..self.value_at()]
     }
 
-    /// Value.
+    /// Returns the uncompressed value.
     #[must_use]
     #[inline]
     pub fn value(self) -> &'a [u8] {

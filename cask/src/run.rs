@@ -1,7 +1,8 @@
-//! Records of ordered tables that a merge gathers, to write them by table and key.
+//! Sorted runs: a merge buffers the records of ordered tables, and writes them sorted by table and
+//! key.
 //!
-//! Neighbouring keys then have their records in few stretches of the files, one for each run, and a scan reads many of
-//! them at once.
+//! The records of neighbouring keys then lie in one contiguous range per run, so a scan can fetch
+//! many of them with one read.
 
 use crate::hash::KeyHash;
 use crate::location::Location;
@@ -11,7 +12,7 @@ use std::num::NonZeroU64;
 
 /// A run is written when its records have this many bytes.
 const RUN_SIZE: usize = 16 << 20;
-/// Larger records gain nothing from their neighbours.
+/// Maximum size of a record in a run. Larger records gain nothing from being sorted.
 pub(crate) const GATHERED_MAX: usize = 32 << 10;
 
 /// A live put that is to be copied.
@@ -20,7 +21,7 @@ pub(crate) struct Live {
     pub hash: KeyHash,
     pub from: Location,
     pub deadline_ms: Option<NonZeroU64>,
-    /// It was read from the log's memory.
+    /// Whether the record was read from the log's memory.
     pub is_in_memory: bool,
 }
 
@@ -37,11 +38,11 @@ struct Item {
     live: Live,
 }
 
-/// Gathers records until it is closed, then returns them in order.
+/// A buffer that collects records until it is closed, and then returns them in sorted order.
 #[derive(Debug, Default)]
 pub(crate) struct Run {
     bytes: Vec<u8>,
-    /// Once the run is closed, the next record is the last item.
+    /// The records. Closing sorts them in descending order, so that `pop` takes from the end.
     items: Vec<Item>,
     is_closed: bool,
 }
@@ -74,7 +75,8 @@ impl Run {
         self.is_closed = !self.items.is_empty();
     }
 
-    /// Returns the next record of a closed run. After the last one, the run gathers again.
+    /// Returns the next record of a closed run. After the last one, the run is empty and accepts
+    /// records again.
     pub(crate) fn pop(&mut self) -> Option<(&[u8], Live)> {
         let Some(item) = self.items.pop() else {
             self.bytes.clear();

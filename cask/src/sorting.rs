@@ -10,8 +10,8 @@ pub(crate) struct Sorting {
 }
 
 impl Sorting {
-    /// Sorts `items` by `rank`. `bits` must ascend with `rank` and should be evenly distributed. Otherwise the result
-    /// is still correct, but sorting is as slow as with comparisons.
+    /// Sorts `items` by `rank`. `bits` must be monotonic in `rank`. It should also be evenly
+    /// distributed; if not, the result is still correct, but no faster than a comparison sort.
     ///
     /// # Panics
     /// With 2^32 items or more.
@@ -37,7 +37,8 @@ impl Sorting {
             *end = sum;
         }
         for bucket in 0..self.ends.len() {
-            // Swaps the item at this position to its bucket, until the item that comes back belongs here.
+            // Swap the item at this position into its bucket, and repeat until the item swapped in
+            // belongs here.
             while self.nexts[bucket] < self.ends[bucket] {
                 let at = self.nexts[bucket] as usize;
                 let belongs = home(&items[at]);
@@ -53,7 +54,7 @@ impl Sorting {
                 0 | 1 => {}
                 2 if rank(&items[start]) <= rank(&items[start + 1]) => {}
                 2 => items.swap(start, start + 1),
-                // Larger buckets contain one key that was written often.
+                // A larger bucket usually holds many versions of one key.
                 _ => items[start..end].sort_unstable_by_key(rank),
             }
             start = end;

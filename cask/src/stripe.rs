@@ -1,18 +1,21 @@
 //! A stripe of a keydir: an ordered hash table (Amble and Knuth, "Ordered hash tables", 1974).
 //!
-//! Invariants
-//!  - entries ascend by their stored bits over the whole array, apart from empty places;
-//!  - each entry is at its home or after it, without an empty place in between.
+//! Invariants:
+//!  - Entries are sorted by their stored hash bits across the whole array, ignoring empty
+//!    positions.
+//!  - Each entry lies at or after its home, with no empty position in between.
 //!
-//! The home of an entry ascends with its stored bits, which makes both invariants compatible. A search ends at the
-//! first larger entry, and a stripe is rebuilt in one pass.
+//! The *home* of an entry is the position where probing starts. It increases with the entry's
+//! stored bits, which makes the two invariants compatible. A search stops at the first larger
+//! entry, and a stripe is rebuilt in one pass.
 
 use crate::hash::STRIPES;
 use crate::location::Location;
 use slotcask_io::{STEP_WORDS, Words};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// An entry: 64 bits of the key's hash, and the place of its record; 0 for an empty place.
+/// An entry: 64 bits of the key's hash, and the location of its record. A location of 0 marks an
+/// empty position.
 #[derive(Debug, Clone, Copy, Default)]
 struct Entry {
     stored: u64,
@@ -21,34 +24,37 @@ struct Entry {
 
 /// A stripe grows when it has more than this number of entries per 16 homes.
 const FULL: usize = 14;
-/// The limit if growing would allocate memory for all stripes. It lets the few fullest stripes wait for the others.
+/// The higher load limit that applies if growing would allocate memory for all stripes. It lets the
+/// few fullest stripes wait for the others.
 const FULL_ALONE: usize = 15;
-/// The number of homes to which both limits refer.
+/// The denominator of both load limits.
 const FULL_OF: usize = 16;
 /// A stripe grows by the factor 9/8. Larger steps would waste memory permanently; smaller ones only cost time when
 /// entries move.
 const GROWTH: (usize, usize) = (9, 8);
 const HOMES_MIN: usize = 8;
-/// Additional places after the last home.
+/// Number of overflow positions after the last home.
 const SLACK: usize = 32;
-/// The same for a stripe that is smaller than a piece.
+/// Like [`SLACK`], for a stripe that is smaller than a piece.
 const SLACK_SMALL: usize = 16;
 /// Number of words in an entry.
 const WORDS: usize = 2;
 /// Number of words in a cache line.
 const LINE_WORDS: usize = 8;
-/// Number of cache lines to prefetch for a put of a new key. In a nearly full stripe it moves some tens of entries.
+/// Number of cache lines to prefetch for inserting a new key. In a nearly full stripe, an insert
+/// shifts tens of entries.
 const LINES_AHEAD: usize = 4;
 /// Number of cache lines to prefetch for a search, which reads about five entries in a nearly full stripe.
 const LINES_OF_SEARCH: usize = 2;
-/// Number of words in a piece, which is a stripe's part of an allocation step: 2 KiB.
+/// Number of words in a piece (2 KiB). Each allocation step of the keydir provides one piece per
+/// stripe.
 const PIECE_WORDS: usize = STEP_WORDS / STRIPES;
 /// Number of entries in a piece.
 const PIECE: usize = PIECE_WORDS / WORDS;
 
-/// The memory of a stripe. It consists of pieces in the shared memory of the keydir. Hashes are evenly distributed, so
-/// all stripes grow at about the same time. Therefore piece *n* of each stripe lies in allocation step *n*, at an
-/// offset determined by the stripe's number, and no table of pieces is needed.
+/// The memory of a stripe: one piece from each allocation step of the keydir. Hashes are evenly
+/// distributed, so all stripes grow at about the same time. Piece *n* of every stripe can therefore
+/// lie in step *n*, at an offset given by the stripe's number, and no table of pieces is needed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Room<'a> {
     pub words: &'a Words,
@@ -56,7 +62,8 @@ pub(crate) struct Room<'a> {
     pub stripe: usize,
 }
 
-/// The stripe's lock orders all access. The words are atomic only because [`Words`] requires it.
+/// One stripe of a keydir. Its lock orders all access; the words are atomic only because [`Words`]
+/// requires it.
 #[derive(Debug, Default)]
 pub(crate) struct Stripe {
     /// All entries, while they fit in less than a piece. Empty when the entries are in pieces.
@@ -119,7 +126,8 @@ impl Stripe {
         entry.store(self.words(room, at).expect("there is room"));
     }
 
-    /// Finds `stored`: `Ok` with its position and place, or `Err` with the position where it would be inserted.
+    /// Finds `stored`. Returns `Ok` with its position and record location, or `Err` with the
+    /// position where it would be inserted.
     #[inline]
     fn search(&self, room: &Room<'_>, stored: u64) -> Result<(usize, u64), usize> {
         let mut at = self.home(stored);
@@ -168,7 +176,7 @@ impl Stripe {
         }
     }
 
-    /// Sets the place of an entry; returns the previous place.
+    /// Sets the record location of an entry, and returns the previous location.
     pub(crate) fn put(&mut self, room: &Room<'_>, stored: u64, to: Location) -> Option<Location> {
         let entry = Entry { stored, place: to.bits() };
         match self.search(room, stored) {
@@ -190,7 +198,7 @@ impl Stripe {
             self.grow(room);
             at = self.search(room, entry.stored).map_or_else(|at| at, |(at, _)| at);
         }
-        // Moves the following entries by one position, up to the first empty place.
+        // Shift the following entries by one, up to the first empty position.
         let mut carried = entry;
         'room: loop {
             if self.words(room, at).is_none() {
@@ -252,7 +260,8 @@ impl Stripe {
         let pieces = (homes + SLACK) / PIECE;
         match pieces {
             0 => homes_of_whole_pieces((homes * times / over).max(homes + HOMES_MIN)),
-            // The first stripe that grows allocates a step for all stripes, so it grows by one piece at a time.
+            // The first stripe that grows allocates a step for all stripes, so growth proceeds in
+            // whole pieces.
             _ => (pieces * times / over).max(pieces + 1) * PIECE - SLACK,
         }
     }
@@ -381,14 +390,14 @@ impl Stripe {
             .filter_map(|entry| Some((entry.stored, Location::from_bits(entry.place)?)))
     }
 
-    /// The entries behind the home of `stored`.
+    /// Returns the entries from the home of `stored` onwards.
     pub(crate) fn places_from<'a>(
         &'a self,
         room: &'a Room<'_>,
         stored: u64,
     ) -> impl Iterator<Item = (u64, Location)> + 'a {
         let homes = self.homes as usize;
-        // Behind the last home, the first empty place is the end.
+        // After the last home, the first empty position ends the stripe.
         let entries = (self.home(stored)..).map_while(move |at| {
             self.entry(room, at).filter(|entry| at < homes || entry.place != 0)
         });
@@ -411,12 +420,12 @@ impl Stripe {
     }
 }
 
-/// Number of additional places after the last of `homes` homes.
+/// Returns the number of overflow positions for a stripe with `homes` homes.
 fn slack_of(homes: usize) -> usize {
     if homes + SLACK_SMALL <= PIECE { SLACK_SMALL } else { SLACK }
 }
 
-/// Rounds `homes` up, so that they fill whole pieces together with the additional places.
+/// Rounds `homes` up, so that homes and overflow positions together fill whole pieces.
 fn homes_of_whole_pieces(homes: usize) -> usize {
     let slack = slack_of(homes);
     let places = homes + slack;

@@ -22,23 +22,23 @@ use zerocopy::little_endian::{U16, U32, U64};
 /// Size of a frame in bytes, unless a single record is larger.
 const FRAME_SIZE: usize = 256 << 10;
 
-/// A frame that was written, in memory.
+/// The in-memory copy of a frame that a merge has written.
 #[derive(Debug)]
 pub struct Frame {
-    /// Generation of its file.
+    /// Generation of the file.
     pub generation: u64,
-    /// Its place in the file.
+    /// Offset of the frame in the file.
     pub offset: u64,
-    /// The frame, and the buffer behind it.
+    /// The buffer that starts with the frame.
     pub bytes: AlignedBuf,
-    /// Its bytes without padding.
+    /// Length of the frame without padding.
     pub used: usize,
 }
 
 /// A complete and synced data file that the manifest does not list yet.
 #[derive(Debug)]
 pub struct Output {
-    /// Frames that [`crate::Merge::take_frames`] has not given yet.
+    /// Frames that [`crate::Merge::take_frames`] has not returned yet.
     pub(crate) frames: Vec<Frame>,
     /// The manifest entry of the file.
     pub state: DataFileState,
@@ -66,7 +66,7 @@ pub(crate) struct DataWriter {
     sequence_min: u64,
     epoch_max: u32,
     previous: u64,
-    /// Frames are kept when they are written.
+    /// Whether written frames are kept in `frames`.
     pub(crate) keeps_frames: bool,
     pub(crate) frames: Vec<Frame>,
 }
@@ -83,8 +83,8 @@ impl DataWriter {
         Ok(Self::of(env, ident, generation, hash_seed, (temporary, file)))
     }
 
-    /// Like [`DataWriter::create`], in the space that is reserved for merges on a full disk. The file is renamed for
-    /// that time, so that no other task can use the same space.
+    /// Like [`DataWriter::create`], but writes into the space reserved for merges on a full disk.
+    /// The reserve file is renamed while in use, so that no other task can take the same space.
     pub(crate) fn in_reserve(
         env: &Env,
         ident: &CaskIdent,
@@ -132,7 +132,7 @@ impl DataWriter {
         self.offset + round_up(self.used) as u64
     }
 
-    /// Appends an encoded record and returns its place.
+    /// Appends an encoded record and returns its location.
     pub(crate) fn append(&mut self, record: &Record<'_>, bytes: &[u8]) -> Result<Location> {
         if self.count > 0 && self.used + bytes.len() > FRAME_SIZE {
             self.write_frame()?;

@@ -1,13 +1,15 @@
-//! A part of the cache: slots by hash, two rings of records, and the eviction policy.
+//! One part of the cache: a hash table of slots, two ring buffers of records, and the eviction
+//! policy.
 //!
-//! The policy is S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023). New records enter
-//! a small ring. At its end, a record that was read since moves on to the main ring; others are evicted, and leave a
-//! mark behind. A record with a mark enters the main ring directly. A record in the main ring gets another round for
-//! each time that it was read, at most three. While the main ring has free space, all records move on to it.
+//! The policy is S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP
+//! 2023). New records enter a small ring. A record that reaches its end moves to the main ring if
+//! it was read. Otherwise it is evicted and leaves a *mark* (a ghost entry), which admits it
+//! directly to the main ring the next time. The main ring reinserts a record once for each read, up
+//! to three times. While the main ring has free space, all records move into it.
 //!
-//! Invariants
-//!  - each slot is at the home of its tag or after it, without an empty slot in between;
-//!  - each slot points to an entry of its ring. An entry without a slot is dead.
+//! Invariants:
+//!  - Each slot lies at or after its home position, with no empty slot in between (linear probing).
+//!  - Each slot points to an entry in one of the rings. An entry without a slot is dead.
 
 use super::ring::{Header, Ring, size_of_entry};
 use crate::location::Location;
@@ -20,19 +22,20 @@ use std::sync::atomic::{AtomicU32, Ordering};
 const READS: u32 = 0b011;
 const IN_MAIN: u32 = 0b100;
 const NOTES: u32 = READS | IN_MAIN;
-/// Size of the small ring, in percent of both.
+/// Size of the small ring, as a percentage of both rings.
 const SMALL_PERCENT: usize = 10;
 /// Slots and marks take one eighth of the capacity.
 const SLOTS_SHARE: usize = 8;
 const SLOTS_MIN: usize = 16;
-/// The number of slots grows when there are more than 4 records per 5 slots.
+/// The hash table grows above a load of `FULL` records per 5 slots.
 const FULL: usize = 4;
-/// Maximum number of records that get another round before one is evicted regardless. Limits the time of an insert.
+/// Maximum number of reinsertions before a record is evicted regardless of its reads. This bounds
+/// the time of an insert.
 const ROUNDS_MAX: usize = 64;
 /// Request huge pages after the rings have used this much memory.
 const HUGE_FROM: usize = 512 << 10;
-/// Records from this size on are cached when they are read, and not when they are written: the copy would cost the
-/// writer more than it saves the reader.
+/// Records of at least this size are cached only when read, not when written: the copy would cost
+/// the writer more than it saves the reader.
 const LARGE: usize = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -64,7 +67,7 @@ enum Image<'a> {
     Written(&'a Record<'a>),
 }
 
-/// The home of a tag among `places` places.
+/// Returns the home position of a tag (where probing starts) in a table of `places` slots.
 #[inline]
 fn home(tag: u32, places: usize) -> usize {
     ((u64::from(tag & !NOTES) * places as u64) >> 32) as usize
@@ -132,7 +135,7 @@ impl Part {
         (self.small.used() + self.main.used() + slots) as u64
     }
 
-    /// Memory that was used at least once.
+    /// Returns the bytes of memory that have been touched.
     #[inline]
     pub(super) fn memory(&self) -> usize {
         let slots = self.slots.len() * (size_of::<Slot>() + size_of::<u32>());
@@ -167,7 +170,7 @@ impl Part {
         &self.slots
     }
 
-    /// Returns the record of a hash, if it has this place.
+    /// Returns the record of a hash, if its location is `at`.
     #[inline]
     pub(super) fn get(&self, hash: u64, at: Location) -> Option<RecordImage<'_>> {
         let (slot, offset, header) = self.find(hash)?;
@@ -183,7 +186,8 @@ impl Part {
         self.image(offset, &header)
     }
 
-    /// Adds a record that was read from disk. Keeps a newer record of the same key, which a writer has added since.
+    /// Adds a record that was read from disk. No-op if a writer has cached a newer record of the
+    /// same key in the meantime.
     pub(super) fn insert(&mut self, hash: u64, at: Location, record: &CachedRecord) {
         let there = self.find(hash).and_then(|(_, offset, header)| self.image(offset, &header));
         if there.is_some_and(|there| there.sequence() > record.sequence()) {
@@ -201,7 +205,8 @@ impl Part {
         }
     }
 
-    /// Adds a record to the main ring, unless that evicts another one. Replaces the previous one of the same key.
+    /// Adds a record to the main ring if no eviction is needed. Replaces the previous record of the
+    /// same key.
     pub(super) fn fill(&mut self, hash: u64, at: Location, record: &Record<'_>) {
         let image = Image::Written(record);
         if let Some((slot, _, header)) = self.find(hash) {
@@ -219,8 +224,8 @@ impl Part {
         }
     }
 
-    /// Adds a record from the log's memory. Replaces an older record of the same key. Evicts others only if the record was
-    /// read.
+    /// Adds a record from the log's memory. Replaces an older record of the same key. Evicts others
+    /// only if the record was read.
     pub(super) fn write_evicted(
         &mut self,
         hash: u64,
@@ -254,7 +259,8 @@ impl Part {
         }
     }
 
-    /// Moves the entry of a hash from place `from` to place `to`. Replaces the record if `written` is given.
+    /// Moves the entry of a hash from location `from` to location `to`. Replaces the record if
+    /// `written` is given.
     pub(super) fn follow(
         &mut self,
         hash: u64,
@@ -398,7 +404,8 @@ impl Part {
             }
         }
         let marks = std::mem::replace(&mut self.left, vec![0; count]);
-        // A mark lacks the bits that determine its home, so its new position is estimated.
+        // A mark does not store the hash bits that determine its position, so scale its old
+        // position instead.
         for (at, mark) in marks.iter().enumerate().filter(|(_, mark)| **mark != 0) {
             self.left[at * count / marks.len()] = *mark;
         }
@@ -422,7 +429,7 @@ impl Part {
         let mut next = self.next(at);
         while self.slots[next].entry != 0 {
             let from = home(self.slots[next].tag(), count);
-            // True if the home of the next slot is not between `at` and that slot, going around the end.
+            // Move the slot back unless its home lies (cyclically) between `at` and the slot.
             if (next + count - from) % count >= (next + count - at) % count {
                 self.slots.swap(at, next);
                 at = next;
@@ -455,8 +462,9 @@ impl Part {
         found.map(|(slot, ..)| slot)
     }
 
-    /// Removes the oldest entry of the small ring. Returns false if the ring is empty. The entry moves to the main ring
-    /// if it was read, or if there is free space and `may_go_on` is set.
+    /// Removes the oldest entry of the small ring. Returns false if the ring is empty. The entry
+    /// moves to the main ring if it was read, or if that ring has free space and `may_go_on` is
+    /// set.
     fn leave_small(&mut self, may_go_on: bool) -> bool {
         let popped = self.buf.as_deref().and_then(|buf| self.small.pop(buf));
         let Some((offset, header)) = popped else { return false };
@@ -484,15 +492,15 @@ impl Part {
         true
     }
 
-    /// Removes the oldest entry of the main ring, or gives it another round if it was read and `may_stay` is set.
-    /// Returns false if the ring is empty.
+    /// Evicts the oldest entry of the main ring, or reinserts it if it was read and `may_stay` is
+    /// set. Returns false if the ring is empty.
     fn leave_main(&mut self, may_stay: bool) -> bool {
         let popped = self.buf.as_deref().and_then(|buf| self.main.pop(buf));
         let Some((offset, header)) = popped else { return false };
         let Some(slot) = self.slot_of(offset, &header) else { return true };
         let Some(buf) = &mut self.buf else { return false };
         let tag = self.slots[slot].tag();
-        // The entry may have to move to the start of the ring, for which there is not always room.
+        // Reinsertion may wrap around to the start of the ring, so check that there is room.
         if may_stay && tag & READS > 0 && self.main.has_room(header.size()) {
             // The target lies before the source, or at the start of the ring, so writing the header does not overwrite
             // the data.

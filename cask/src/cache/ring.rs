@@ -1,4 +1,4 @@
-//! A ring buffer of entries within a part of a larger buffer: first in, first out.
+//! A FIFO ring buffer of entries, stored in a region of a larger buffer.
 
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
@@ -7,7 +7,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 #[repr(C)]
 pub(super) struct Header {
     pub hash: u64,
-    /// The place of the record, encoded as bits.
+    /// The location of the record, encoded as bits.
     pub at: u64,
     /// Number of bytes after the header.
     pub len: u32,
@@ -76,13 +76,13 @@ impl Ring {
         usize::try_from(self.head).unwrap_or(usize::MAX).min(self.size)
     }
 
-    /// Number of bytes from `at` to the end of the ring's memory.
+    /// Returns the number of bytes from `at` to the end of the ring's region.
     fn rest(&self, at: u64) -> usize {
         self.size - (at % self.size.max(1) as u64) as usize
     }
 
-    /// Number of bytes that an entry of this size takes now. If it does not fit before the end of the memory, this
-    /// includes the unused rest.
+    /// Returns the bytes needed to add an entry of this size. If the entry must wrap around, this
+    /// includes the unused bytes at the end of the region.
     fn needed(&self, size: usize) -> usize {
         let rest = self.rest(self.head);
         if rest < size { rest + size } else { size }
@@ -126,8 +126,8 @@ impl Ring {
         (header.kind == RECORD).then_some(header)
     }
 
-    /// Removes the oldest entry. Returns its header, and its offset, where it can be read until the next entry is
-    /// added.
+    /// Removes the oldest entry, and returns its offset and header. The entry stays readable until
+    /// the next one is added.
     pub(super) fn pop(&mut self, buf: &[u8]) -> Option<(usize, Header)> {
         while self.tail < self.head {
             let rest = self.rest(self.tail);

@@ -71,8 +71,8 @@ proptest! {
         let mut part = Part::new(capacity, true);
         let mut model = BTreeMap::new();
         for (number, (kind, key, crowd, len)) in steps.into_iter().enumerate() {
-            // Evenly distributed hashes, hashes clustered at the end, so that slots wrap around, and hashes with
-            // equal slot bits.
+            // Three kinds of hashes: evenly distributed, clustered at the end (so that probing
+            // wraps around), and with equal slot bits.
             let hash = match crowd {
                 0 => u64::MAX - (key << 35),
                 1 => u64::MAX - key,
@@ -118,7 +118,7 @@ fn a_reader_does_not_displace_what_was_written_since() {
     part.keeps(spread(1), place(1), 1, 100);
     let found = part.get(spread(1), place(2)).map(CachedRecord::of_image);
     assert_eq!(found, Some(made(2, 100)));
-    // The same record at another place, after a merge.
+    // The same record at another location, after a merge.
     part.keeps(spread(1), place(3), 2, 100);
     assert!(part.get(spread(1), place(3)).is_some());
 }
