@@ -5,15 +5,15 @@ use slotcask_format::slot::SlotLayout;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A shard takes at most 1/64 of a table's slots at once. Otherwise the shards could use up a small table with pages
-/// that hold a single key each.
+/// A shard takes at most 1/`GRANTS_MIN` of a table's slots at once. Otherwise a few shards with one
+/// key each could exhaust a small table.
 const GRANTS_MIN: u32 = 64;
 
 /// Counts the slots that the shards of a table have taken, so that they never exceed `slot_count_max` in total. Clones
 /// share the count. Usable from any thread.
 ///
-/// Each shard takes a page of slots at a time, or less in small tables. So one shard may find no slots left while
-/// another still has up to one grant unused.
+/// A shard takes slots in *grants* of one page, or less in small tables. One shard may therefore
+/// run out of slots while another still has up to one grant unused.
 #[derive(Debug, Clone)]
 pub struct SlotBudget(Arc<Inner>);
 

@@ -24,15 +24,17 @@ use std::sync::Arc;
 /// Maximum length of a single write in bytes.
 const WRITE_LEN_MAX: usize = 256 << 10;
 
-/// Smallest buffer that a table keeps for its next checkpoint, in bytes.
+/// Minimum size in bytes of a buffer that a table keeps for its next checkpoint. Smaller buffers
+/// are freed.
 const BUF_KEPT_MIN: usize = 256 << 10;
 
 /// Maximum number of consecutive clean pages to write, so that the dirty pages on both sides go out in one write.
 /// Without this, a table with mostly dirty pages takes four times as many writes, whose completions interrupt writers.
 const BRIDGE_MAX: u32 = 4;
 
-/// A running checkpoint. Only `copy_batch` requires the shard lock. End it with [`Checkpoint::finish`] and
-/// [`FixedTable::checkpoint_done`], or with [`FixedTable::checkpoint_failed`].
+/// A running checkpoint. Only `copy_batch` requires the shard lock. End the checkpoint with
+/// [`Checkpoint::finish`] and [`FixedTable::checkpoint_done`], or with
+/// [`FixedTable::checkpoint_failed`].
 #[derive(Debug)]
 pub struct Checkpoint {
     parts: Parts,
@@ -52,7 +54,7 @@ pub struct Checkpoint {
     next: Option<u32>,
     /// Pages before this one are written even if they are clean.
     bridge_end: u32,
-    /// Numbers of dirty and clean pages written since the last gap.
+    /// Counts of the dirty and clean pages in the current run of consecutive pages.
     run_dirty: u32,
     run_clean: u32,
     batch: Vec<u32>,
@@ -78,8 +80,8 @@ pub struct Parts {
     unsynced: bool,
 }
 
-/// A checkpoint with durable pages and map. Commit it with a manifest record, then pass it to
-/// [`FixedTable::checkpoint_done`].
+/// A checkpoint whose pages and page map are durable. Commit it with a manifest record, then pass
+/// it to [`FixedTable::checkpoint_done`].
 #[derive(Debug)]
 #[must_use = "the table must have its page map back"]
 pub struct Finished {
@@ -108,18 +110,20 @@ impl From<Finished> for Parts {
 }
 
 impl FixedTable {
-    /// Begins the checkpoint `number`, which must ascend, and takes over the dirty pages. Fast; requires the lock. Redo
-    /// must start at the first record that is not yet applied in memory.
+    /// Begins checkpoint `number` and takes over the dirty pages. Checkpoint numbers must increase.
+    /// The call is fast and requires the shard lock. The checkpoint's redo point must be the first
+    /// record that is not yet applied in memory.
     ///
     /// # Panics
-    /// When a checkpoint of this table is already running, or the table was opened for reading.
+    /// Panics if a checkpoint of this table is already running, or the table was opened for
+    /// reading.
     pub fn checkpoint_begin(&mut self, number: u64) -> Checkpoint {
         let map = self.map.take().expect("one checkpoint of a table at a time");
         let files = self.files.as_ref().expect("a table opened for reading has no checkpoints");
         let dirty = std::mem::replace(&mut self.dirty, std::mem::take(&mut self.spare));
         let page_size = self.place.layout.page_size;
         let pages_max = (self.options.batch_bytes / page_size).max(1);
-        // Up to as many clean pages are written with them.
+        // Allow for one clean page per dirty page, to bridge gaps.
         let bytes = pages_max.min(2 * dirty.len() as usize) * page_size;
         let buf = self.buf.take().filter(|buf| buf.capacity() >= bytes);
         let mut buf = buf.unwrap_or_else(|| AlignedBuf::with_capacity(bytes));
@@ -195,7 +199,8 @@ impl FixedTable {
         dirty.clear();
         self.spare = dirty;
         self.map = Some(map);
-        // Small ones are cheap to allocate, and there may be thousands of tables.
+        // Free small buffers: they are cheap to allocate again, and there may be thousands of
+        // tables.
         self.buf = buf.filter(|buf| buf.capacity() >= BUF_KEPT_MIN);
     }
 }
@@ -229,7 +234,8 @@ impl Checkpoint {
     /// pages are left to copy.
     ///
     /// # Panics
-    /// When called between `seal_batch` and `write_batch`, or with a table that did not begin the checkpoint.
+    /// Panics if called between `seal_batch` and `write_batch`, or with a table that did not begin
+    /// the checkpoint.
     pub fn copy_batch(&mut self, table: &FixedTable, pages_max: usize) -> bool {
         assert!(!self.sealed, "a sealed batch is written before the next page is copied");
         assert!(Arc::ptr_eq(&self.place, &table.place), "the checkpoint is of another table");
@@ -288,8 +294,9 @@ impl Checkpoint {
         Some(next)
     }
 
-    /// Computes the checksums of the pages copied since the last call. Call it without the lock, between two calls of
-    /// `copy_batch`, so that writers can proceed. [`Checkpoint::seal_batch`] handles the rest.
+    /// Computes the checksums of the pages copied since the last call. Call this between two calls
+    /// of `copy_batch`, without the shard lock, so that writers can proceed.
+    /// [`Checkpoint::seal_batch`] checksums any remaining pages.
     pub fn seal_copied(&mut self) {
         let layout = &self.place.layout;
         let buf = self.parts.buf.as_mut().expect("the buffer is here until the end");
@@ -325,7 +332,7 @@ impl Checkpoint {
     /// repeated.
     ///
     /// # Panics
-    /// When the batch is not sealed.
+    /// Panics if the batch is not sealed.
     pub fn claim_batch(&self) -> Result<()> {
         assert!(self.sealed || self.batch.is_empty(), "a batch is sealed before it is written");
         if self.batches == 0 {
@@ -343,10 +350,10 @@ impl Checkpoint {
     /// durable through the sequence that [`Checkpoint::seal_batch`] returned.
     ///
     /// # Errors
-    /// [`crate::FixedError::Io`]. The checkpoint has failed then.
+    /// [`crate::FixedError::Io`], after which the checkpoint has failed.
     ///
     /// # Panics
-    /// When the batch is not sealed.
+    /// Panics if the batch is not sealed.
     pub fn write_batch(&mut self) -> Result<u64> {
         if self.batch.is_empty() {
             return Ok(0);
@@ -356,7 +363,8 @@ impl Checkpoint {
         let bytes = self.batch.len() * page_size;
         let images = &self.parts.buf.as_ref().expect("the buffer is here until the end")[..bytes];
         if let Some(area) = self.area.as_ref().filter(|_| !mutants::active("skip_double_write")) {
-            // The area protects the previous batch until that batch is durable in place.
+            // Sync the previous batch in place before overwriting its copy in the double-write
+            // area.
             if self.parts.unsynced {
                 self.files.slots.sync()?;
                 self.parts.unsynced = false;
@@ -385,10 +393,10 @@ impl Checkpoint {
     /// pass `self` to [`FixedTable::checkpoint_failed`].
     ///
     /// # Errors
-    /// [`crate::FixedError::Io`]. The checkpoint has failed then.
+    /// [`crate::FixedError::Io`], after which the checkpoint has failed.
     ///
     /// # Panics
-    /// When some pages have not been copied or written.
+    /// Panics if some pages have not been copied or written.
     pub fn finish(&mut self) -> Result<Finished> {
         assert!(self.next.is_none() && self.batch.is_empty(), "pages are left to write");
         if self.parts.unsynced && !mutants::active("checkpoint_without_page_sync") {

@@ -1,24 +1,25 @@
-//! The double-write area, one file for each shard. A batch of pages is written here and synced before it is written in
-//! place. So a page that a power failure destroys half-way can be restored.
+//! The double-write area, one file per shard. Each batch of pages is written here and synced before
+//! it is written in place, so that a page torn by a power failure can be restored.
 //!
 //! The area always holds the last batch that was written on its shard, for any of the tables. States after a crash:
 //!
-//! | crash | area | in place | the opening |
+//! | time of the crash | double-write area | slot file | recovery |
 //! | --- | --- | --- | --- |
 //! | while the area was written | no complete batch | the previous batch is synced | does nothing |
-//! | after the area was synced, before or while pages were written in place | complete | each page is old, new or destroyed | restores pages with damaged slots; old pages stay, and redo updates them |
+//! | after that, until the pages are synced | complete | old, new or torn pages | restores torn pages; redo updates old ones |
 //! | after the pages were synced | complete | all pages are new | does nothing, as no slot is damaged |
-//! | much later, and a page has decayed | complete | new, but damaged | restores the page from the area, which has its last version |
-//! | while an opening restores pages | complete | as above, or torn by the restoring | restores them again |
-//! | while an opening erases the area | complete or empty | restored and synced | finds nothing to restore |
+//! | later, after a page has decayed | complete | new, but damaged | restores the page's last version from the area |
+//! | while recovery restores pages | complete | as above, or torn by the restore | restores the pages again |
+//! | while recovery erases the area | complete or empty | restored and synced | has nothing to restore |
 //!
-//! Two rules make this safe. First, a page without damaged slots is never replaced, because it may be newer than the
-//! area. Second, the area is never older than a damaged page: every write in place is preceded by one to the area, and
-//! each opening for writing erases the area after restoring from it. So no old batch survives a period in which pages
-//! are written without protection.
+//! Two rules make this safe. First, a page without damaged slots is never replaced, because it may
+//! be newer than the area. Second, the area is never older than a damaged page: every in-place
+//! write follows a write to the area, and every writable opening erases the area after restoring
+//! from it. An old batch therefore never survives a period in which pages are written without
+//! protection.
 //!
-//! The page map is not consulted. The batch may belong to a checkpoint that is not committed, which the map does not
-//! know.
+//! Recovery does not consult the page map, because the batch may belong to an uncommitted
+//! checkpoint that the map does not cover.
 
 use crate::error::{Corruption, FixedError, Result};
 use crate::files::Place;
@@ -104,9 +105,10 @@ pub struct Restored {
     pub pages_restored: u32,
 }
 
-/// Restores destroyed pages of a shard from its double-write area, syncs them and erases the area. Call it once for
-/// each shard before its tables are written, even if the options do not request protection: they may have done so
-/// before the crash. `tables` are those of the manifest. Can be repeated after a crash at any point.
+/// Restores the torn pages of a shard from its double-write area, syncs them, and erases the area.
+/// Call this once per shard before its tables are written, even if protection is off: it may have
+/// been on before the crash. `tables` are the tables in the manifest. The call can be repeated
+/// after a crash at any point.
 ///
 /// # Errors
 /// [`FixedError::Io`]; [`FixedError::Newer`]; [`FixedError::Corrupt`] when the area is complete but does not match
@@ -185,7 +187,8 @@ fn has_bad_slot(place: &Place, page: u32, bytes: &[u8]) -> bool {
     slots.zip(0..).any(|(slot, at)| decode_slot(seed, first.wrapping_add(at), slot).is_err())
 }
 
-/// Page images of one table, for an opening that must not write.
+/// One table's pages from the double-write area. They replace torn pages in memory, without writing
+/// to disk.
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
     bytes: Option<AlignedBuf>,
@@ -216,7 +219,8 @@ impl Overlay {
         Ok(Self { bytes: Some(bytes), pages })
     }
 
-    /// Replaces pages with damaged slots in a run that begins with page `first`. Returns their number.
+    /// Replaces the pages with damaged slots in `run`, which begins with page `first`. Returns the
+    /// number of replaced pages.
     pub(crate) fn apply(&self, place: &Place, first: u32, run: &mut [u8]) -> u32 {
         let Some(bytes) = &self.bytes else { return 0 };
         let page_size = place.layout.page_size;

@@ -25,7 +25,7 @@ pub enum FixedError {
          slot_count_max and move the data"
     )]
     SlotsExhausted {
-        /// Table.
+        /// Id of the table.
         table: u32,
         /// Maximum number of slots of all shards.
         slot_count_max: u32,
@@ -33,7 +33,7 @@ pub enum FixedError {
     /// The slot file must grow before a new key fits. Run [`crate::FixedTable::grow_plan`] and retry.
     #[error("the slot file of table {table} must grow to {needed} bytes before it takes a new key")]
     NoRoom {
-        /// Table.
+        /// Id of the table.
         table: u32,
         /// Required size of the slot file in bytes.
         needed: u64,
@@ -44,31 +44,31 @@ pub enum FixedError {
     /// A file belongs to another store, shard or table.
     #[error("{}: {reason}; the file belongs to another store, shard or table: put the right one back", path.display())]
     Foreign {
-        /// File.
+        /// Path of the file.
         path: PathBuf,
-        /// The mismatch.
+        /// Description of the mismatch.
         reason: String,
     },
     /// A file was written by a newer slotcask.
     #[error("{}: {reason}; open the store with the newer slotcask", path.display())]
     Newer {
-        /// File.
+        /// Path of the file.
         path: PathBuf,
-        /// Versions found and supported.
+        /// The file's version and the highest supported version.
         reason: String,
     },
 }
 
-/// A place on disk whose data no crash can explain.
+/// Damage on disk that no crash can explain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Corruption {
     /// The kind of the damaged item: "slot", "page", "map block", "key", ...
     pub what: &'static str,
-    /// The file.
+    /// Path of the file.
     pub path: PathBuf,
-    /// Table.
+    /// Id of the table.
     pub table: u32,
-    /// Shard.
+    /// Number of the shard.
     pub shard: u8,
     /// Number of the slot, page or block; 0 for a whole file.
     pub at: u64,

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zerocopy::IntoBytes;
 
-/// Table, shard and file paths. Creates the corruption errors for them.
+/// The identity and file paths of a table on a shard. Also builds its corruption errors.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) ident: ShardIdent,
@@ -87,8 +87,8 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Creates both files with headers, and syncs them. Deletes existing files first: a crash left them before the
-    /// creation of the table was committed.
+    /// Creates both files with their headers, and syncs them. Existing files are deleted first:
+    /// they are left from a crash before the table's creation was committed.
     pub(crate) fn create(env: &Env, place: &Place) -> Result<Self> {
         let make = |path: &Path, magic: u32| -> Result<Arc<dyn File>> {
             remove_if_there(&*env.disk, path)?;
@@ -131,8 +131,8 @@ impl Files {
         Ok((files, damaged))
     }
 
-    /// Allocates space for `pages` pages in both files and syncs their sizes. So no page in use lies beyond the end of
-    /// a file after a crash.
+    /// Allocates space for `pages` pages in both files and syncs their sizes, so that no used page
+    /// lies beyond the end of a file after a crash.
     pub(crate) fn allocate(&self, place: &Place, pages: u32) -> Result<()> {
         self.slots.allocate(place.page_offset(pages))?;
         self.map.allocate(Place::map_size(pages))?;
@@ -196,7 +196,7 @@ fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// True if the table has files, or one of them is left.
+/// Returns whether the table's slot file or page map exists.
 ///
 /// # Errors
 /// [`FixedError::Io`] when the disk fails.

@@ -12,13 +12,14 @@ use std::sync::Arc;
 
 /// Maximum number of findings to report.
 const FINDINGS_MAX: usize = 1000;
-/// Fewest keys for which several threads are worth their start.
+/// Minimum number of live keys to use several threads.
 const LIVE_MIN: u64 = 100_000;
 
 impl Loading {
-    /// Checks the loaded slots and builds the index and the allocator. `log_end` is the last sequence of the log.
-    /// `valid` tells whether the history contains a record of this epoch and sequence; if it does, it must contain all
-    /// lower sequences of the epoch as well. `hash` is the hash function that callers of the table use.
+    /// Checks the loaded slots, and builds the index and the allocator. `log_end` is the last
+    /// sequence of the log. `valid(epoch, sequence)` must return whether the epoch history contains
+    /// that record; if it does, it must also contain all lower sequences of the epoch. `hash` must
+    /// be the hash function that callers of the table use.
     ///
     /// # Errors
     /// [`FixedError::Corrupt`] with the first finding; [`FixedError::Io`] when disk space for the redone slots cannot
@@ -41,7 +42,7 @@ impl Loading {
     /// table, after the whole store has been checked.
     ///
     /// # Errors
-    /// As [`Loading::finish`].
+    /// Same as [`Loading::finish`].
     pub fn finish_reading(
         mut self,
         log_end: u64,
@@ -67,8 +68,9 @@ impl Loading {
         (self.findings, self.report)
     }
 
-    /// As [`Loading::check`], for a log that cannot be read to its end. Reports the damage that no lost record could explain:
-    /// none if a checkpoint was writing pages when the store stopped.
+    /// Like [`Loading::check`], for a log that cannot be read to its end. Reports only damage that
+    /// the lost records could not explain. If a checkpoint was writing pages when the store
+    /// stopped, they could explain any damaged slot or page.
     #[must_use]
     pub fn check_without_log(mut self) -> (Vec<Corruption>, LoadReport) {
         if self.at_rest {
@@ -204,7 +206,8 @@ impl Loading {
         if let Some(order) = &order {
             self.load_order(order, high_water);
         }
-        // Pages after the last slot in use are not written. Their slots will be allocated as new ones.
+        // Do not write pages after the last used slot. Their slots will later be allocated as new
+        // ones.
         let mut dirty = PageSet::default();
         for page in self.dirty.iter().take_while(|page| *page < used_pages) {
             dirty.insert(page);
@@ -238,7 +241,7 @@ impl Loading {
         Ok((table, self.report))
     }
 
-    /// Builds the order from the keys of all live slots.
+    /// Builds the tree of an ordered table from the keys of all live slots.
     fn load_order(&self, order: &Order, high_water: u32) {
         let width = self.place.layout.key_len;
         let mut keys = vec![0; width * self.seen.live as usize];

@@ -9,14 +9,14 @@ use slotcask_io::Env;
 use std::fmt;
 use std::sync::Arc;
 
-/// Least bytes of the first growth.
+/// Minimum size of the first growth step in bytes.
 pub(crate) const FIRST_BYTES: u64 = 64 << 10;
 
-/// The files that grow.
+/// The files that a plan grows.
 pub(crate) enum Source {
-    /// Files that exist.
+    /// The table's existing files.
     Files(Arc<Files>),
-    /// None: a small table needs files.
+    /// The table is small and has no files yet, so the plan creates them.
     None(Env, FixedOptions),
 }
 
@@ -50,7 +50,8 @@ impl GrowPlan {
         self.place.page_offset(self.pages)
     }
 
-    /// Allocates and syncs the disk space, in new files for a small table, and touches memory ahead of use. Slow: call it without the lock.
+    /// Allocates and syncs the disk space, creating the files first for a small table, and
+    /// prefaults memory. This is slow, so call it without the shard lock.
     ///
     /// # Errors
     /// [`crate::FixedError::Io`] when there is no space. Nothing has changed then, and the plan can be executed again.

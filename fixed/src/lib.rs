@@ -4,8 +4,8 @@
 //! sequence the log must be durable before a page may be written. The shard lock protects each [`FixedTable`]. Slow
 //! work (growing, sealing, writing, syncing) is done by separate objects, without that lock.
 //!
-//! Suggested reading order: [`table`] (the writes), [`checkpoint`] (from memory to disk), [`recovery`] (the meaning of
-//! each state of the disk) and [`loading`] (the reading of that state).
+//! Suggested reading order: [`table`] (writes), [`checkpoint`] (from memory to disk), [`recovery`]
+//! (the rules for each state on disk) and [`loading`] (reading a table back).
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! Opens a table that the manifest lists: reads and verifies its files, page map and pages. Then follow redo (`redo`)
-//! and the final checks (`settle`).
+//! Opens a table that the manifest lists: reads and verifies its files, page map and pages. Redo
+//! (`redo.rs`) and the final checks (`finish_load.rs`) follow.
 
 use crate::budget::SlotBudget;
 use crate::double_write::Overlay;
@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 /// Bytes to read at once: large enough for the device, small enough to be verified in the CPU cache.
 const READ_LEN: usize = 1 << 20;
-/// Fewest reads for which a thread is started.
+/// Minimum number of reads per loading thread.
 const RUNS_MIN: usize = 4;
 /// Maximum number of detailed reasons to keep. A torn page causes only a few.
 const REASONS_MAX: usize = 64;
@@ -35,13 +35,13 @@ pub struct LoadReport {
     pub keys: u64,
     /// Number of pages read.
     pub pages_read: u64,
-    /// Number of damaged header copies, of four.
+    /// Number of damaged header copies. Each of the two files has two copies.
     pub headers_damaged: u32,
     /// Number of slots with a wrong checksum, including those that were repaired.
     pub slots_damaged: u64,
     /// Number of pages that differ from the last checkpoint, including those that were repaired.
     pub pages_unexpected: u64,
-    /// Number of pages taken from the double-write area by an opening for reading.
+    /// Number of pages that were taken from the double-write area in memory only.
     pub pages_overlaid: u32,
     /// Number of records that redo wrote to their slots.
     pub records_redone: u64,
@@ -88,10 +88,10 @@ pub(crate) struct Seen {
     pub(crate) reasons: Vec<(u32, Reason)>,
     /// Pages that differ from the map and are not explained yet.
     pub(crate) suspects: PageSet,
-    /// Highest sequence of each epoch.
+    /// Highest sequence found for each epoch.
     pub(crate) epochs: Vec<(u32, u64)>,
     pub(crate) live: u64,
-    /// Number after the last slot that is live or a tombstone.
+    /// One past the last slot that is live or a tombstone.
     pub(crate) high_water: u32,
     /// Number of slots that a clear has freed.
     pub(crate) cleared: u64,
@@ -109,9 +109,11 @@ impl fmt::Debug for Loading {
 }
 
 impl Loading {
-    /// Opens the files of a table and reads its state as of checkpoint `number`, or takes the slots of a small table from
-    /// `state`. Destroyed pages are read from the double-write area. When a shard is opened for writing, [`crate::restore_double_write`] must run before its
-    /// tables are written. Damage does not stop the loading, because redo may explain it; it is reported at the end.
+    /// Opens the files of a table and reads its state as of checkpoint `number`. A small table is
+    /// loaded from the slots in `state` instead. Torn pages are read from the double-write area. If
+    /// the shard is opened for writing, [`crate::restore_double_write`] must run before its tables
+    /// are written. Damage does not stop loading, because redo may repair it; any that remains is
+    /// reported at the end.
     ///
     /// # Errors
     /// [`crate::FixedError::Io`], [`crate::FixedError::Memory`], [`crate::FixedError::Foreign`],
@@ -148,8 +150,9 @@ impl Loading {
         Ok(loading)
     }
 
-    /// Sets whether the store stopped without a running checkpoint. If so, each page must match the map. Records after
-    /// the checkpoint are no excuse then, because they changed only memory.
+    /// Sets whether the store stopped while no checkpoint was running. If so, every page must match
+    /// the page map: later records changed only memory, so they cannot explain a difference on
+    /// disk.
     pub fn set_at_rest(&mut self, at_rest: bool) {
         self.at_rest = at_rest;
     }
@@ -159,11 +162,12 @@ impl Loading {
         self.epoch_last = epoch_last;
     }
 
-    /// Loads a table without checkpoint, whose creation redo has replayed. Existing files with its name are leftovers
-    /// of a crash; [`FixedTable::begin_writing`](crate::FixedTable::begin_writing) replaces them.
+    /// Starts loading a table that has no checkpoint, because redo has just replayed its creation.
+    /// Any files with its name are leftovers of a crash;
+    /// [`FixedTable::begin_writing`](crate::FixedTable::begin_writing) replaces them.
     ///
     /// # Errors
-    /// [`crate::FixedError::Memory`].
+    /// [`crate::FixedError::Memory`] if memory for the slots cannot be reserved.
     #[expect(clippy::too_many_arguments, reason = "each is another thing, and there is one caller")]
     pub fn create_missing(
         env: &Env,
@@ -248,7 +252,7 @@ impl Loading {
         let verify = Verify::new(&self.place, &self.map, self.clear_sequence);
         let run_len = (READ_LEN / layout.page_size).max(1) * layout.page_size;
         let place = &self.place;
-        // The next runs are read while one is verified.
+        // Verify each run of pages while the next ones are being read.
         let load = |(first_page, bytes): (u32, &mut [u8])| -> Result<(Seen, u32)> {
             let (mut seen, mut overlaid, mut first) = (Seen::default(), 0, 0);
             let mut verify_run = |arrived: &mut [u8]| {
@@ -295,7 +299,7 @@ impl Loading {
         Ok(())
     }
 
-    /// Hands out the slots of the first `pages` pages, which were verified.
+    /// Makes the slots of the first `pages` pages available, after they were verified.
     pub(crate) fn finish_pages(&mut self, pages: u32) {
         self.seen.high_water = self.seen.high_water.min(self.schema.slot_count_max);
         self.writer.finish_load(self.seen.high_water);
@@ -345,7 +349,7 @@ impl<'a> Verify<'a> {
         tail.fill(0);
     }
 
-    /// As [`Verify::page`], for slots from number `first` on.
+    /// Like [`Verify::page`], for the slots from number `first` on.
     #[inline]
     fn slots(&self, first: u32, slots: &mut [u8], seen: &mut Seen) {
         for (slot, number) in slots.chunks_exact_mut(self.layout.slot_size).zip(first..) {

@@ -45,8 +45,8 @@ pub(crate) struct PageMap {
 }
 
 impl PageMap {
-    /// Reads the map of the committed `checkpoint` with this `number`. Problems are added to `findings`; the pages then
-    /// have no checksums.
+    /// Reads the page map of the committed checkpoint `number`. Problems are added to `findings`,
+    /// and the pages then have no checksums.
     pub(crate) fn load(
         place: &Place,
         file: &dyn File,
@@ -107,7 +107,7 @@ impl PageMap {
                 Ok(decoded) => decoded,
                 Err(reason @ Reason::Version { .. }) => return Err(reason),
                 Err(reason) => {
-                    // A copy that was never written is no error.
+                    // A copy that was never written is not an error.
                     if bytes.iter().any(|byte| *byte != 0) {
                         bad = reason;
                     }
@@ -161,8 +161,8 @@ impl PageMap {
         self.blocks.iter().any(|block| block.stale)
     }
 
-    /// Writes the changed blocks of the first `pages` pages, as checkpoint `number`. Returns the number of bytes. The
-    /// caller syncs.
+    /// Writes the changed map blocks that cover the first `pages` pages, tagged with checkpoint
+    /// `number`. Returns the number of bytes written. The caller syncs the file.
     pub(crate) fn write(
         &mut self,
         place: &Place,

@@ -2,12 +2,12 @@
 
 use slotcask_format::StoreId;
 
-/// Identifies a shard. Seeds all checksums.
+/// The identity of a shard, which seeds all of its checksums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardIdent {
-    /// Store.
+    /// Id of the store.
     pub store: StoreId,
-    /// Shard.
+    /// Number of the shard.
     pub shard: u8,
 }
 
@@ -16,7 +16,7 @@ pub struct ShardIdent {
 pub struct GrowthOptions {
     /// Minimum growth in bytes.
     pub min_bytes: u64,
-    /// Growth relative to the allocated size: 1/`fraction` of it.
+    /// Each step also grows the file by at least 1/`fraction` of its allocated size.
     pub fraction: u64,
 }
 
@@ -38,9 +38,10 @@ pub struct FixedOptions {
     pub growth: GrowthOptions,
     /// Bytes of pages that a checkpoint copies and writes at once; at least one page.
     pub batch_bytes: usize,
-    /// Bytes of slots that a table on a shard may have without files. The manifest holds them. 0 for tables with files from the start.
+    /// Maximum bytes of slots that a table on a shard stores in the manifest instead of its own
+    /// files. With 0, every table has files from the start.
     pub small_bytes: usize,
-    /// Threads that load a large table.
+    /// Number of threads that load a large table.
     pub load_threads: usize,
 }
 

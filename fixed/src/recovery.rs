@@ -1,10 +1,11 @@
 //! The recovery rules of fixed tables: decides from the state of a slot or page whether a crash explains it. Loading,
 //! redo and the final checks use these tables, and a test covers each row.
 //!
-//! A crash during checkpoint N + 1 leaves some of its pages old, new or torn between sectors, while the manifest still
-//! names checkpoint N. All changes between the two have records in the log: they come after the redo start of N, and no
-//! page is written before its records are durable. So a damaged slot, or a page that differs from the map, is harmless
-//! if records after the redo start explain it. Otherwise it is corruption.
+//! A crash during checkpoint N + 1 leaves each of its pages old, new, or torn between sectors,
+//! while the manifest still names checkpoint N. Every change between the two checkpoints has a
+//! record in the log: it comes after the redo point of N, and no page is written before its records
+//! are durable. A damaged slot, or a page that differs from the map, is therefore harmless if
+//! records after the redo point explain it. Otherwise it is corruption.
 //!
 //! One fault cannot be detected: a lost page write of checkpoint N, if redo has changed another slot of that page. The
 //! record then seems to explain why the page differs from the map.
@@ -17,7 +18,7 @@
 //! | both headers are damaged, or the file is missing or too short | corrupt |
 //! | a header names another store, shard, table or layout | refuse as foreign |
 //! | a newer version wrote the file | refuse as newer |
-//! | one copy of a map block is newer than the checkpoint | a crash interrupted that checkpoint: use the other copy; the next checkpoint overwrites this one |
+//! | one copy of a map block is newer than the checkpoint | use the other copy; the next checkpoint overwrites this leftover of a crash |
 //! | a map block has no valid copy, or the root does not match | corrupt |
 //! | a record has a slot or length that is impossible in this table | corrupt |
 //! | two live slots hold the same key | corrupt |
@@ -29,7 +30,8 @@ pub struct SlotCase {
     pub good: bool,
     /// Redo wrote a record to the slot.
     pub redone: bool,
-    /// The table was cleared after the slot was written. For a damaged slot: redo replayed a clear.
+    /// The table was cleared after the slot was written. For a damaged slot, this means that redo
+    /// replayed a clear.
     pub cleared: bool,
     /// The slot's sequence is not beyond the end of the log.
     pub in_log: bool,
@@ -66,24 +68,25 @@ pub enum SlotDecision {
     BeyondHistory,
 }
 
-/// A row of the table: conditions, in which `None` matches both values, and a decision. The first matching row counts.
+/// A recovery rule for slots: conditions, where `None` matches both values, and a decision. The
+/// first matching rule wins.
 #[derive(Debug, Clone, Copy)]
 pub struct SlotRule {
     /// Name of the case.
     pub name: &'static str,
-    /// [`SlotCase::good`].
+    /// Required value of [`SlotCase::good`].
     pub good: Option<bool>,
-    /// [`SlotCase::redone`].
+    /// Required value of [`SlotCase::redone`].
     pub redone: Option<bool>,
-    /// [`SlotCase::cleared`].
+    /// Required value of [`SlotCase::cleared`].
     pub cleared: Option<bool>,
-    /// [`SlotCase::in_log`].
+    /// Required value of [`SlotCase::in_log`].
     pub in_log: Option<bool>,
-    /// [`SlotCase::in_epochs`].
+    /// Required value of [`SlotCase::in_epochs`].
     pub in_epochs: Option<bool>,
-    /// [`SlotCase::in_history`].
+    /// Required value of [`SlotCase::in_history`].
     pub in_history: Option<bool>,
-    /// The decision.
+    /// The decision if all conditions match.
     pub decision: SlotDecision,
 }
 
@@ -115,7 +118,7 @@ pub const SLOT_RULES: &[SlotRule] = &[
 /// Returns the decision about a slot.
 ///
 /// # Panics
-/// Never: the rules cover all cases, which a test shows.
+/// Does not panic in practice: a test checks that the rules cover all cases.
 #[must_use]
 pub fn decide_slot(case: SlotCase) -> SlotDecision {
     let fits = |cell: Option<bool>, is: bool| cell.is_none_or(|want| want == is);
@@ -144,10 +147,11 @@ pub enum PageDecision {
     Bad,
 }
 
-/// A rule for pages: name, matches the map, changed by redo, cleared, decision.
+/// A recovery rule for pages: its name, three conditions (matches the map, changed by redo,
+/// cleared), and the decision.
 pub type PageRule = (&'static str, Option<bool>, Option<bool>, Option<bool>, PageDecision);
 
-/// The rules for pages. The first matching row counts.
+/// The rules for pages. The first matching rule wins.
 pub const PAGE_RULES: &[PageRule] = &[
     ("touched by redo", ANY, YES, ANY, PageDecision::Rewrite),
     ("as the checkpoint wrote it", YES, NO, ANY, PageDecision::Keep),
@@ -158,7 +162,7 @@ pub const PAGE_RULES: &[PageRule] = &[
 /// Returns the decision about a page.
 ///
 /// # Panics
-/// Never: the rules cover all cases, which a test shows.
+/// Does not panic in practice: a test checks that the rules cover all cases.
 #[must_use]
 pub fn decide_page(matches_map: bool, touched: bool, cleared: bool) -> PageDecision {
     let fits = |cell: Option<bool>, is: bool| cell.is_none_or(|want| want == is);
@@ -178,8 +182,8 @@ pub enum RedoDecision {
     Leave,
 }
 
-/// Decides whether redo writes a record to its slot. A damaged slot is always written. In both cases the next
-/// checkpoint writes the page again.
+/// Decides whether redo writes a record to its slot. A damaged slot is always written. Whatever the
+/// decision, the next checkpoint rewrites the page.
 #[must_use]
 #[inline]
 pub fn decide_redo(slot_good: bool, slot_sequence: u64, record_sequence: u64) -> RedoDecision {

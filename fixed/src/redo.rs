@@ -12,15 +12,15 @@ use slotcask_index::SlotMeta;
 use zerocopy::little_endian::U32;
 
 impl Loading {
-    /// Applies a record of this table: a put, delete, range delete or expiry. The caller must pass all such records
-    /// after the redo start, in order of sequence. The page of the record may then differ from the checkpoint without
-    /// being an error, and the next checkpoint writes it again.
+    /// Applies a put, delete, range delete or expiry of this table. The caller must pass every such
+    /// record after the redo point, in sequence order. The record's page is then allowed to differ
+    /// from the checkpoint, and the next checkpoint rewrites it.
     ///
     /// # Errors
     /// [`FixedError::Corrupt`] when the record cannot belong to this table; [`FixedError::Memory`].
     ///
     /// # Panics
-    /// With a record of another table, or of another kind.
+    /// Panics if the record belongs to another table or has another kind.
     pub fn apply(&mut self, record: &Record<'_>) -> Result<()> {
         assert_eq!(record.table, self.place.table, "a record of another table");
         let kind = match record.kind {
@@ -142,8 +142,9 @@ impl Loading {
         Ok(if mutants::active("redo_forgets_deadlines") { 0 } else { deadline })
     }
 
-    /// Replays a clear of the table: all slots up to `sequence` become free. Call it for each clear after the redo
-    /// start, even if the manifest already includes it, because a later checkpoint may have left torn pages.
+    /// Replays a clear of the table: all slots written up to `sequence` become free. Call this for
+    /// every clear after the redo point, even if the manifest already includes it, because a later
+    /// checkpoint may have left torn pages.
     pub fn clear(&mut self, sequence: u64) {
         let cleared = |good| SlotCase { good, cleared: true, ..SlotCase::CHECKPOINTED };
         assert_eq!(decide_slot(cleared(false)), SlotDecision::Free);

@@ -15,7 +15,8 @@ pub enum Verdict {
     Good,
     /// The page is being replaced, or a checkpoint has ended since it was read. No conclusion is possible.
     Unknown,
-    /// The page differs from what the last checkpoint wrote. Call [`FixedTable::mark_dirty`] and count it.
+    /// The page differs from the one that the last checkpoint wrote. The caller should count it and
+    /// call [`FixedTable::mark_dirty`].
     Damaged,
 }
 

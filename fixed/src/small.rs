@@ -1,6 +1,6 @@
-//! Small tables: a table has no files until its slots take more than [`FixedOptions::small_bytes`]. Until then each
-//! checkpoint stores them in the manifest record that commits it, so that thousands of tables with a few rows cost neither
-//! files nor syncs.
+//! Small tables. A table has no files until its slots exceed [`FixedOptions::small_bytes`]. Until
+//! then, each checkpoint stores the slots in its manifest record, so that thousands of tables with
+//! a few rows need no files or syncs of their own.
 
 use crate::double_write::Area;
 use crate::error::Result;
@@ -20,18 +20,19 @@ pub(crate) struct Small {
     pub(crate) is_full: bool,
 }
 
-/// The slots of a small table for the manifest. Pass it to [`FixedTable::small_ended`].
+/// A copy of a small table's slots for the manifest. Pass it to [`FixedTable::small_ended`] when
+/// the checkpoint ends.
 #[derive(Debug)]
 #[must_use = "the table must know whether they were committed"]
 pub struct SmallSlots {
-    /// For [`slotcask_format::manifest::TableState::slots`].
+    /// The value for [`slotcask_format::manifest::TableState::slots`].
     pub slots: Arc<[u8]>,
     /// The log must be durable through this sequence before the slots are committed.
     pub highest: u64,
     life: u64,
 }
 
-/// Files that a table has got, with its double-write area.
+/// The newly created files of a table, and its double-write area.
 pub(crate) type Made = (Arc<Files>, Option<Arc<Area>>);
 
 impl Small {
@@ -72,7 +73,8 @@ impl FixedTable {
         if self.is_small() { self.high_water as usize * self.place.layout.slot_size } else { 0 }
     }
 
-    /// Makes the next growth create files. For small tables that together take too much of the manifest.
+    /// Makes the next growth step create files for a small table. Used when the small tables
+    /// together take too much space in the manifest.
     pub fn outgrow(&mut self) {
         if let Some(small) = &mut self.small {
             small.is_full = true;
@@ -90,7 +92,7 @@ impl FixedTable {
     /// [`FixedTable::small_ended`] reports a failure.
     ///
     /// # Panics
-    /// When the table has files.
+    /// Panics if the table has files.
     pub fn small_slots(&mut self) -> SmallSlots {
         assert!(self.is_small(), "a table with files has checkpoints of its own");
         self.dirty.clear();
@@ -118,7 +120,8 @@ impl FixedTable {
         }
     }
 
-    /// Takes over files that were created for the table. They are empty, so that the next checkpoint writes all pages.
+    /// Takes over the files that were created for a small table. They are empty, so all pages are
+    /// marked dirty.
     pub(crate) fn take_files(&mut self, (files, area): Made) {
         (self.files, self.area, self.small) = (Some(files), area, None);
         self.mark_all_dirty();

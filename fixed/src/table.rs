@@ -28,7 +28,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The space of a table on its shard.
+/// The slot and page usage of a table on its shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Room {
     /// Number of slots that were used before and are free now.
@@ -42,7 +42,7 @@ pub struct Room {
 /// A table on one shard, protected by the shard lock. Readers use [`FixedTable::reader`] without the lock.
 pub struct FixedTable {
     pub(crate) place: Arc<Place>,
-    /// `None` in a small table, and in a table that was opened for reading.
+    /// `None` for a small table, and for a table that was opened read-only.
     pub(crate) files: Option<Arc<Files>>,
     pub(crate) small: Option<Small>,
     pub(crate) area: Option<Arc<Area>>,
@@ -60,10 +60,10 @@ pub struct FixedTable {
     pub(crate) dirty: PageSet,
     /// An empty set that replaces `dirty` when a checkpoint begins.
     pub(crate) spare: PageSet,
-    /// `None` while a checkpoint uses it.
+    /// The page map. `None` while a checkpoint has borrowed it.
     pub(crate) map: Option<PageMap>,
     pub(crate) buf: Option<AlignedBuf>,
-    /// Number of clears. A checkpoint compares it to notice a clear.
+    /// Number of clears so far. A running checkpoint uses it to detect a clear.
     pub(crate) life: u64,
     /// Value of `life` in the last committed checkpoint.
     pub(crate) committed_life: u64,
@@ -86,7 +86,7 @@ pub(crate) fn memory(
     Ok(slot_table(layout, options)?)
 }
 
-/// Creates the empty order of an ordered table.
+/// Creates the empty key tree of an ordered table; `None` for other tables.
 pub(crate) fn order(schema: &TableSchema) -> Option<Arc<Order>> {
     schema.ordered.then(|| Arc::new(Order::new(schema.key_len as usize)))
 }
@@ -104,8 +104,9 @@ impl fmt::Debug for FixedTable {
 }
 
 impl FixedTable {
-    /// Creates an empty table. Unless it may be small, creates its files too, and syncs them; the caller syncs the directory. Files of the same name
-    /// are leftovers of a crash, and are replaced.
+    /// Creates an empty table. Unless it starts as a small table, this also creates and syncs its
+    /// files, and the caller must sync the directory. Existing files of the same name are leftovers
+    /// of a crash and are replaced.
     ///
     /// # Errors
     /// [`FixedError::Io`] and [`FixedError::Memory`].
@@ -158,7 +159,7 @@ impl FixedTable {
     /// the double-write area. The caller syncs the directory.
     ///
     /// # Errors
-    /// [`FixedError::Io`].
+    /// [`FixedError::Io`] if the files cannot be created or grown.
     pub fn begin_writing(&mut self, env: &Env) -> Result<()> {
         let files = match self.files.take() {
             Some(files) => files,
@@ -236,7 +237,7 @@ impl FixedTable {
         self.writer.value_of(slot, out);
     }
 
-    /// Copies key and value of a slot, one behind the other.
+    /// Returns the concatenated key and value of a slot.
     #[must_use]
     pub fn row_of(&self, slot: u32) -> Box<[u8]> {
         let key_len = self.schema.key_len as usize;
@@ -253,8 +254,9 @@ impl FixedTable {
         &self.writer
     }
 
-    /// Reserves a slot for a new key: the one that was freed first, or a new one. The caller must use it in
-    /// [`FixedTable::put`], or return it with [`FixedTable::unreserve`], before releasing the lock.
+    /// Reserves a slot for a new key: the oldest free slot, or else a new one. Before releasing the
+    /// shard lock, the caller must use it in [`FixedTable::put`] or return it with
+    /// [`FixedTable::unreserve`].
     ///
     /// # Errors
     /// [`FixedError::SlotsExhausted`]; [`FixedError::NoRoom`] when the files must grow first; [`FixedError::Memory`].
@@ -301,10 +303,11 @@ impl FixedTable {
         self.free.push_front(slot);
     }
 
-    /// Writes the current slot of `key` if `existed` is set, or a new slot from [`FixedTable::reserve`].
+    /// Writes a key and value to `slot`. This is the key's current slot if `existed` is set, and a
+    /// slot from [`FixedTable::reserve`] otherwise.
     ///
     /// # Panics
-    /// When the lengths do not match the schema, or the slot was never allocated.
+    /// Panics if the lengths do not match the schema, or the slot was never allocated.
     pub fn put(
         &mut self,
         hash: u64,
@@ -329,7 +332,7 @@ impl FixedTable {
     /// Turns the live slot of `key` into a tombstone. `meta` describes the record of the delete; its `kind` is ignored.
     ///
     /// # Panics
-    /// When the slot is not indexed under `hash`.
+    /// Panics if the slot is not indexed under `hash`.
     pub fn delete(&mut self, hash: u64, slot: u32, meta: SlotMeta, key: &[u8]) {
         let was_there = self.writer.remove(hash, slot);
         assert!(was_there, "slot {slot} is not indexed under the hash of its key");
@@ -369,7 +372,7 @@ impl FixedTable {
         self.high_water.div_ceil(self.place.layout.slots_per_page as u32)
     }
 
-    /// The space that the table has.
+    /// Returns the table's slot and page usage.
     #[must_use]
     pub fn room(&self) -> Room {
         Room {
@@ -379,8 +382,9 @@ impl FixedTable {
         }
     }
 
-    /// Returns a plan to grow the files when less than half a step is left, or less than half of the files. `None` if there is enough space, or
-    /// `slot_count_max` is reached. Cheap enough to call after every new key.
+    /// Returns a plan to grow the files once their free space is below half a growth step (or half
+    /// of their size, if that is less). Returns `None` if there is enough space or `slot_count_max`
+    /// is reached. Cheap enough to call after every new key.
     #[must_use]
     pub fn grow_plan(&self) -> Option<GrowPlan> {
         let source = match (&self.files, &self.small) {
@@ -395,7 +399,7 @@ impl FixedTable {
         }
         let page_size = layout.page_size as u64;
         let growth = self.options.growth;
-        // The first steps are shorter, so that a table of a few pages takes no more.
+        // The first steps are smaller, so that a table of a few pages stays small on disk.
         let allocated = u64::from(self.allocated_pages) * page_size;
         let least = growth.min_bytes.min((3 * allocated).max(FIRST_BYTES));
         let step = (least / page_size)
@@ -409,7 +413,8 @@ impl FixedTable {
         Some(GrowPlan { place: Arc::clone(&self.place), source, reader: self.reader(), pages })
     }
 
-    /// Releases memory that was prepared for new keys, if there were none since the last call.
+    /// Releases memory that was prefaulted for new keys, if no new key has arrived since the last
+    /// call.
     pub fn trim_memory(&mut self) {
         self.writer.trim();
     }
@@ -422,8 +427,8 @@ impl FixedTable {
         self.allocated_pages = self.allocated_pages.max(grown.pages);
     }
 
-    /// True when the next checkpoint has work for this table. Until that checkpoint is done, the redo start in the
-    /// manifest must not advance.
+    /// Returns whether the next checkpoint has work for this table. Until that checkpoint is done,
+    /// the redo point in the manifest must not advance.
     #[must_use]
     pub fn has_dirty(&self) -> bool {
         !self.dirty.is_empty()
@@ -440,7 +445,7 @@ impl FixedTable {
     /// Makes the next checkpoint write this page again from memory.
     ///
     /// # Panics
-    /// When no slot of the page was ever allocated.
+    /// Panics if no slot of the page was ever allocated.
     pub fn mark_dirty(&mut self, page: u32) {
         assert!(page < self.used_pages(), "page {page} is not in use");
         self.dirty.insert(page);

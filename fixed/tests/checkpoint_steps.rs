@@ -55,7 +55,8 @@ fn a_batch_ends_when_the_buffer_is_full() {
     rig.close().open_and_compare("batches");
 }
 
-/// Ten checkpointed pages, of which these are dirty again. Also returns the number of slots in a page.
+/// Returns a table of ten checkpointed pages in which the pages `dirty` have changed again, and the
+/// number of slots per page.
 fn ten_pages_of_which_dirty(dirty: &[u64]) -> (Rig, u64) {
     pages_of_which_dirty(Rig::small(), 10, dirty)
 }
@@ -100,7 +101,8 @@ fn a_clean_page_is_not_written_where_nothing_joins_it() {
     rig.close().open_and_compare("a batch that ends at a gap");
 }
 
-/// Number of pages that a checkpoint writes, if these of 40 pages are dirty and a batch holds 36.
+/// Returns the number of pages that a checkpoint writes for a table of 40 pages, given the dirty
+/// ones. A batch holds 36 pages.
 fn written(dirty: impl IntoIterator<Item = u64>) -> u64 {
     let options = FixedOptions { batch_bytes: 36 << 12, ..options() };
     let rig = Rig::new(Profile::Sector512, schema(16, 64, 100_000), options);

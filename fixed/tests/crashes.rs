@@ -157,7 +157,8 @@ fn protected_against_torn_pages() {
     }
 }
 
-/// Checks the test itself: without protection, the same disk loses pages, and the loss is detected.
+/// A canary for the crash test: without torn page protection, the same disk must lose pages, and
+/// the loss must be detected.
 #[test]
 fn unprotected_blocks_are_lost_and_it_is_said() {
     let refused = (0..20).filter(|seed| {

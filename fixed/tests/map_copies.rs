@@ -1,4 +1,5 @@
-//! The two copies of a page map block: only the committed one is used, whatever a crash left in the other.
+//! Each page map block has two copies. Only the committed one is used, whatever a crash left in the
+//! other.
 
 mod common;
 

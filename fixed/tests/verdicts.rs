@@ -1,4 +1,5 @@
-//! Invalid slots and records at opening: beyond the log, cut off by later epochs, duplicate keys, impossible fields.
+//! Opening a table with invalid slots or records: beyond the end of the log, discarded by later
+//! epochs, with duplicate keys, or with impossible fields.
 
 mod common;
 

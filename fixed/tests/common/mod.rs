@@ -1,4 +1,5 @@
-//! A table on a simulated disk, with a list as its log, a struct as its manifest, and a model to compare with.
+//! Test rig: a table on a simulated disk, with an in-memory log and manifest, and a model to
+//! compare against.
 #![allow(dead_code, reason = "each test uses a part")]
 
 use slotcask_fixed::{
