@@ -1,10 +1,10 @@
-//! Byte strings packed into one piece of memory.
+//! Byte strings packed into one allocation.
 
 use slotcask_io::prefetch;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-/// Keys stored one after another. Offsets are only kept once keys have different lengths.
+/// A packed list of keys. Offsets are stored only if the keys have different lengths.
 #[derive(Debug, Clone, Default)]
 pub struct Keys {
     bytes: Vec<u8>,
@@ -18,7 +18,7 @@ pub struct Keys {
 #[must_use]
 #[inline]
 pub fn compare(a: &[u8], b: &[u8]) -> Ordering {
-    // Most keys differ in their first 8 bytes, which needs no call.
+    // Most keys differ in their first 8 bytes. Comparing those inline avoids a call to `memcmp`.
     if let (Some(a), Some(b)) = (a.first_chunk(), b.first_chunk()) {
         let word = |bytes: &[u8; 8]| u64::from_le_bytes(*bytes).swap_bytes();
         let (a, b) = (word(a), word(b));
@@ -29,7 +29,8 @@ pub fn compare(a: &[u8], b: &[u8]) -> Ordering {
     a.cmp(b)
 }
 
-/// Converts the first eight bytes to a number with the same order. Missing bytes are zeros.
+/// Converts the first eight bytes to an integer that sorts in the same order. Shorter input is
+/// padded with zeros.
 #[must_use]
 #[inline]
 pub fn word_of(bytes: &[u8]) -> u64 {
@@ -67,10 +68,10 @@ impl Keys {
         self.len() == 0
     }
 
-    /// Returns key number `at`.
+    /// Returns the key at index `at`.
     ///
     /// # Panics
-    /// If `at` is out of bounds.
+    /// Panics if `at` is out of bounds.
     #[must_use]
     #[inline]
     pub fn get(&self, at: usize) -> &[u8] {
@@ -78,7 +79,7 @@ impl Keys {
         &self.bytes[start..end]
     }
 
-    /// Offset of key number `at`. For `at == len`, the end of the last key.
+    /// Returns the offset of the key at index `at`, or the end of the last key if `at == len`.
     #[inline]
     fn start(&self, at: usize) -> usize {
         match (self.width, at) {
@@ -131,7 +132,7 @@ impl Keys {
     /// Appends a key.
     ///
     /// # Panics
-    /// If the keys exceed 4 GiB in total.
+    /// Panics if the keys exceed 4 GiB in total.
     #[inline]
     pub fn push(&mut self, key: &[u8]) {
         self.expect(key.len());
@@ -147,7 +148,7 @@ impl Keys {
         self.ends.clear();
     }
 
-    /// Inserts a key before key number `at`.
+    /// Inserts a key at index `at`.
     pub(crate) fn insert(&mut self, at: usize, key: &[u8]) {
         self.expect(key.len());
         let (start, old_len) = (self.start(at), self.bytes.len());
@@ -177,7 +178,7 @@ impl Keys {
         shrink(&mut self.ends);
     }
 
-    /// Moves the keys from number `at` on to a new list.
+    /// Moves the keys from index `at` on to a new list.
     pub(crate) fn split_off(&mut self, at: usize) -> Self {
         let start = self.start(at);
         let bytes = self.bytes.split_off(start);
@@ -266,15 +267,15 @@ pub(crate) fn grow<T>(items: &mut Vec<T>, count: usize) {
     }
 }
 
-/// Releases unused memory when it exceeds a third.
+/// Releases unused capacity once it exceeds a third of the allocation.
 pub(crate) fn shrink<T>(items: &mut Vec<T>) {
     if items.capacity() > items.len() + items.len() / 2 + 16 {
         items.shrink_to(items.len() + items.len() / 8);
     }
 }
 
-/// Shortest separator of two neighbouring keys: greater than `below`, and at most `at`. `at` must be greater than
-/// `below`.
+/// Returns the shortest separator of two neighbouring keys: greater than `below`, and at most `at`.
+/// `at` must be greater than `below`.
 pub(crate) fn separator<'a>(below: &[u8], at: &'a [u8]) -> &'a [u8] {
     &at[..(common_len(below, at) + 1).min(at.len())]
 }

@@ -1,14 +1,15 @@
-//! Leaves of the tree: some consecutive keys with their slots.
+//! Leaves of the tree. Each holds a run of consecutive keys with their slots.
 
 use crate::keys::{Keys, compare, grow, prefetch_all, shrink};
 use std::ops::Bound;
 
 /// Maximum number of keys in a leaf.
 pub(crate) const LEAF_KEYS_MAX: usize = 64;
-/// A leaf with more bytes of keys is split, if it has at least `LEAF_KEYS_MIN` keys.
+/// A leaf is split when its keys exceed this many bytes, provided that it has at least
+/// `LEAF_KEYS_MIN` keys.
 const LEAF_BYTES_MAX: usize = 2048;
 const LEAF_KEYS_MIN: usize = 4;
-/// Number for a missing leaf.
+/// Leaf index that means "no leaf".
 pub(crate) const NONE: u32 = u32::MAX;
 
 #[derive(Debug)]
@@ -77,7 +78,7 @@ impl Leaf {
         shrink(&mut self.slots);
     }
 
-    /// Moves the keys from number `at` on to a new leaf without links.
+    /// Moves the keys from index `at` on to a new, unlinked leaf.
     pub(crate) fn split_off(&mut self, at: usize) -> Self {
         let (keys, slots) = (self.keys.split_off(at), self.slots.split_off(at));
         let mut right = Self { keys, slots, before: NONE, after: NONE };
@@ -99,7 +100,7 @@ impl Leaf {
         self.slots.push(slot);
     }
 
-    /// Number of the first key in a range that begins with `from`.
+    /// Returns the index of the first key within the lower bound `from`.
     pub(crate) fn start_of(&self, from: Bound<&[u8]>) -> usize {
         match from {
             Bound::Unbounded => 0,
@@ -108,9 +109,9 @@ impl Leaf {
         }
     }
 
-    /// Number of the first key after a range that ends with `to`.
+    /// Returns the index of the first key beyond the upper bound `to`.
     pub(crate) fn end_of(&self, to: Bound<&[u8]>) -> usize {
-        // Most leaves of a range lie in it completely, so compare with the last key first.
+        // Most leaves of a scan lie entirely within its range, so compare with the last key first.
         match (to, self.len().checked_sub(1)) {
             (Bound::Unbounded, _) | (_, None) => self.len(),
             (Bound::Included(key) | Bound::Excluded(key), Some(last))

@@ -1,9 +1,9 @@
-//! Ordered tables on one shard: B+trees in memory. They are built at the opening of a store from slots or data files;
-//! this crate reads no files.
+//! In-memory B+trees for the ordered tables of one shard. The caller builds them from slots or data
+//! files when a store is opened; this crate reads no files.
 //!
 //! | table | tree | leaves |
 //! | --- | --- | --- |
-//! | fixed | [`Order`], beside the index that finds single keys | keys and their slots in 1 to 2 KiB; overwrites do not change them |
+//! | fixed | [`Order`], for ranges (gets use the hash index) | keys and slot numbers in 1 to 2 KiB; overwrites leave them unchanged |
 //! | cask | [`Pages`], which also serves gets | keys, expiry times and cached values in 8 KiB |
 //!
 //! Writers hold the shard lock. Readers copy a [`Chunk`] under the locks of the tree, which takes some microseconds.

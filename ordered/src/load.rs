@@ -4,14 +4,15 @@ use crate::keys::{Keys, separator};
 use crate::leaf::{LEAF_KEYS_MAX, Leaf, NONE};
 use crate::tree::{CHILDREN_MAX, Inner, Tree};
 
-/// Fill of new leaves and inner nodes. The spare room keeps the first insert from splitting them.
+/// Fill factor (7/8) of bulk-loaded leaves and inner nodes. The spare room keeps the first insert
+/// from splitting them.
 const FILL: (usize, usize) = (7, 8);
 
 impl Tree {
     /// Builds a tree from ascending, distinct keys.
     ///
     /// # Panics
-    /// If the keys do not ascend.
+    /// Panics if the keys do not ascend.
     pub(crate) fn load<K: AsRef<[u8]>>(
         width: usize,
         sorted: impl Iterator<Item = (K, u32)>,

@@ -1,4 +1,4 @@
-//! The tree and its lock.
+//! The sorted keys of a fixed table: a B+tree behind a read-write lock.
 
 use crate::scan::{Chunk, Direction};
 use crate::tree::Tree;
@@ -8,23 +8,24 @@ use std::ops::Bound;
 
 /// The keys of one fixed table on one shard, in byte order.
 ///
-/// Writers also hold the shard lock, so that index and order agree. Readers hold the lock of the tree only while they
-/// copy some keys.
+/// Writers also hold the shard lock, which keeps the tree consistent with the hash index. Readers
+/// hold the tree's lock only while they copy a chunk of keys.
 pub struct Order {
     tree: RwLock<Tree>,
 }
 
 impl Order {
-    /// Creates an empty order. `width` is the length of all keys, or 0 if it varies.
+    /// Creates an empty tree. `width` is the length of all keys, or 0 if it varies.
     #[must_use]
     pub fn new(width: usize) -> Self {
         Self { tree: RwLock::new(Tree::new(width)) }
     }
 
-    /// Replaces the content by ascending, distinct keys with their slots.
+    /// Replaces the contents with the given keys and slots. The keys must be ascending and
+    /// distinct.
     ///
     /// # Panics
-    /// If the keys do not ascend.
+    /// Panics if the keys do not ascend.
     pub fn load<K: AsRef<[u8]>>(&self, sorted: impl Iterator<Item = (K, u32)>) {
         let width = self.tree.read().width;
         let loaded = Tree::load(width, sorted);
@@ -53,8 +54,9 @@ impl Order {
         Chunk::new(self.tree.read().width)
     }
 
-    /// Appends the first `max` keys of a range to `chunk`, or the last `max` if `direction` is descending. The keys
-    /// ascend either way. An ascending read ends early when the keys reach [`crate::CHUNK_BYTES_MAX`] bytes.
+    /// Appends the first `max` keys of a range to `chunk`, or the last `max` if `direction` is
+    /// descending. The chunk is in ascending order in both cases. An ascending read ends early when
+    /// the keys reach [`crate::CHUNK_BYTES_MAX`] bytes.
     pub fn read(
         &self,
         from: Bound<&[u8]>,

@@ -9,10 +9,10 @@ use std::ops::{Bound, Range};
 /// Maximum number of keys for which a chunk reserves memory in advance.
 const RESERVED_MAX: usize = 512;
 
-/// Size in bytes at which a chunk takes no further leaf.
+/// A read adds no further leaf once the chunk's keys reach this many bytes.
 pub const CHUNK_BYTES_MAX: usize = 1 << 30;
 
-/// Slot of a key that has none, among others that have.
+/// Placeholder for a key without a slot, in a chunk whose other keys have slots.
 const NO_SLOT: u32 = u32::MAX;
 
 /// Direction of a scan.
@@ -29,20 +29,20 @@ pub enum Direction {
 pub struct CopiedRow {
     /// Expiry time in milliseconds since 1970.
     pub expires_ms: Option<u64>,
-    /// Sequence of its record, if the page had the value.
+    /// Sequence of the row's record, if the page had the value cached.
     pub sequence: Option<u64>,
     /// Start and end of the value in the chunk, if it was copied.
     value: Option<(u32, u32)>,
 }
 
-/// A copy of some consecutive keys, in ascending order for either direction.
+/// A copy of consecutive keys. They are in ascending order, whatever the direction of the scan.
 #[derive(Debug, Default)]
 pub struct Chunk {
     /// The keys.
     pub keys: Keys,
     /// Slots of the keys; empty for a cask table.
     pub slots: Vec<u32>,
-    /// The rest of the rows; empty for a fixed table.
+    /// The metadata of each row; empty for a fixed table.
     rows: Vec<CopiedRow>,
     values: Vec<u8>,
 }
@@ -66,14 +66,14 @@ impl Chunk {
         self.keys.is_empty()
     }
 
-    /// The row of key number `at`, in a cask table.
+    /// Returns the cask row of the key at index `at`.
     #[must_use]
     #[inline]
     pub fn row(&self, at: usize) -> CopiedRow {
         self.rows.get(at).copied().unwrap_or_default()
     }
 
-    /// The value of key number `at`, if it was copied.
+    /// Returns the value of the key at index `at`, if it was copied.
     #[must_use]
     #[inline]
     pub fn value(&self, at: usize) -> Option<&[u8]> {
@@ -115,14 +115,15 @@ impl Chunk {
         self.values.clear();
     }
 
-    /// Adds keys, without slots and values, and leaves `max` of all: the first ones, or, descending, the last.
+    /// Merges `keys`, which have no slots or values, into the chunk. Then truncates the chunk to
+    /// its first `max` keys, or its last `max` if `direction` is descending.
     pub fn add(&mut self, mut keys: Vec<Box<[u8]>>, direction: Direction, max: usize) {
         keys.sort_unstable();
         keys.dedup();
         let mut all: Vec<(&[u8], Option<usize>)> =
             self.keys.iter().enumerate().map(|(at, key)| (key, Some(at))).collect();
         all.extend(keys.iter().map(|key| (&**key, None)));
-        // Of equal keys the one that was there comes first, and stays.
+        // Among equal keys, the chunk's own sorts first and survives deduplication.
         all.sort_by(|(a, at), (b, bt)| a.cmp(b).then(bt.cmp(at)));
         all.dedup_by_key(|(key, _)| *key);
         let count = all.len().min(max);

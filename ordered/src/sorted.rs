@@ -4,7 +4,8 @@ use crate::keys::word_of;
 use slotcask_io::side_by_side;
 use std::cmp::Ordering;
 
-/// A key's first bytes behind what all keys begin with, as a number of the same order, and what belongs to the key.
+/// An item with its sort word: the first eight bytes of its key after the common prefix, as an
+/// integer.
 type Worded<T> = (u64, T);
 
 /// Sorts `items` by their keys on `threads` threads.
@@ -38,7 +39,7 @@ fn order<'k, T: Copy>(a: &Worded<T>, b: &Worded<T>, key: impl Fn(T) -> &'k [u8])
     a.0.cmp(&b.0).then_with(|| key(a.1).cmp(key(b.1)))
 }
 
-/// Bytes that all keys begin with.
+/// Returns the length of the prefix that all keys share.
 fn same_len<'k, T: Copy>(items: &[T], key: impl Fn(T) -> &'k [u8]) -> usize {
     let Some(first) = items.first().map(|first| key(*first)) else { return 0 };
     items.iter().fold(first.len(), |same, item| {

@@ -15,9 +15,9 @@ pub(crate) const CHILDREN_MAX: usize = 64;
 /// An inner node.
 #[derive(Debug)]
 pub(crate) struct Inner {
-    /// Keys between the children; one less than there are children.
+    /// The keys between the children. There is one fewer than there are children.
     pub separators: Keys,
-    /// Numbers of inner nodes, or of leaves on the lowest level.
+    /// Indexes of the child nodes, or of leaves on the lowest level.
     pub children: Vec<u32>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Tree {
     pub leaves: Vec<Leaf>,
     pub inners: Vec<Inner>,
     inners_free: Vec<u32>,
-    /// Number of an inner node, or of a leaf if `height` is 0.
+    /// Index of the root: an inner node, or a leaf if `height` is 0.
     pub root: u32,
     /// Levels of inner nodes.
     pub height: usize,
@@ -47,8 +47,8 @@ pub(crate) struct Tree {
     pub leaf_bytes: usize,
     /// Path from the root to the leaf found last: inner nodes, each with the position of the next child.
     path: Vec<(u32, usize)>,
-    /// The leaf at the end of `path`, until a change of the nodes. Writers of neighbouring keys find it without a
-    /// descent.
+    /// The leaf at the end of `path`, valid until the inner nodes change. It lets writes to
+    /// neighbouring keys skip the descent.
     recent: Option<u32>,
 }
 
@@ -82,7 +82,7 @@ impl Tree {
         node
     }
 
-    /// As `leaf_of`, and stores the path.
+    /// Like `leaf_of`, and records the path.
     fn descend(&mut self, key: &[u8]) -> u32 {
         self.path.clear();
         let mut node = self.root;
@@ -98,7 +98,7 @@ impl Tree {
         node
     }
 
-    /// As `descend`, but first tries the leaf found last.
+    /// Like `descend`, but first tries the most recently found leaf.
     #[inline]
     fn find_leaf(&mut self, key: &[u8]) -> u32 {
         match self.recent {
@@ -141,7 +141,7 @@ impl Tree {
         }
         if leaf.is_full(key.len()) {
             let count = leaf.len();
-            // Keys that arrive in ascending order fill their leaves completely.
+            // For ascending inserts, split at the end, so that the left leaf stays full.
             let split = if at == count && leaf.after == NONE { count } else { count / 2 };
             if let Some(right) = self.split(at_leaf, split, key) {
                 at_leaf = right;
@@ -153,8 +153,8 @@ impl Tree {
         true
     }
 
-    /// Moves the keys from number `at` on to a new leaf. Returns this leaf if `key` belongs there. `path` must lead to
-    /// the old leaf.
+    /// Moves the keys from index `at` on to a new leaf. Returns the new leaf if `key` belongs in
+    /// it. `path` must lead to the old leaf.
     fn split(&mut self, leaf: u32, at: usize, key: &[u8]) -> Option<u32> {
         let mut right = self.change(leaf, |leaf| leaf.split_off(at));
         let left = &self.leaves[leaf as usize];
@@ -164,7 +164,7 @@ impl Tree {
         right.before = leaf;
         right.after = after;
         if right.len() == 0 {
-            // The keys ascend, so expect more of them.
+            // Keys are arriving in ascending order, so expect this leaf to fill up.
             right.reserve(key.len());
         }
         self.leaf_bytes += right.memory_bytes();
@@ -186,7 +186,7 @@ impl Tree {
         (self.leaves.len() - 1) as u32
     }
 
-    /// Removes an empty leaf without links from the array, and moves the last leaf to its place.
+    /// Removes an empty, unlinked leaf from the array, and moves the last leaf to its index.
     fn release_leaf(&mut self, number: u32) {
         let moved = (self.leaves.len() - 1) as u32;
         self.leaf_bytes -= self.leaves[number as usize].memory_bytes();

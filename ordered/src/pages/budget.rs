@@ -1,7 +1,7 @@
-//! The memory of the values in all pages of a shard, and their eviction.
+//! The memory budget for the values in all pages of a shard, and their eviction.
 //!
-//! The policy is CLOCK. A hand passes the pages of one table after the other. It drops the values that were not read
-//! since its last round, and packs the pages that have become sparse.
+//! The policy is CLOCK. The clock hand sweeps the pages, table by table. It drops the values that
+//! were not read since its last sweep, and packs pages that have become sparse.
 
 use super::row::Row;
 use super::table::Pages;
@@ -22,12 +22,13 @@ pub struct Budget {
 #[derive(Debug, Default)]
 struct Hand {
     tables: Vec<Weak<Pages>>,
-    /// The next page: the number of its table, and a key that belongs to it.
+    /// Position of the clock hand: the index of a table, and a key within the next page to sweep.
     table: usize,
     key: Vec<u8>,
 }
 
-/// Memory that values of this size take, in pages that are two thirds full. Random inserts leave them 69 % full.
+/// Returns the memory charged for `size` bytes of values, assuming that pages are two thirds full.
+/// Random inserts leave them 69 % full.
 pub(super) const fn charged(size: usize) -> usize {
     size + size / 2
 }
@@ -61,8 +62,9 @@ impl Budget {
         hand.tables.push(Arc::downgrade(pages));
     }
 
-    /// Evicts values until they take at most `room` bytes, in at most `steps` steps of some microseconds. Returns whether
-    /// that sufficed. The caller must hold no lock of any pages.
+    /// Evicts values until they take at most `room` bytes. Stops after `steps` steps of a few
+    /// microseconds each. Returns whether the target was reached. The caller must not hold any page
+    /// or tree lock.
     #[cold]
     pub fn evict(&self, room: usize, steps: usize) -> bool {
         // Another thread is evicting.

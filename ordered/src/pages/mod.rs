@@ -1,15 +1,16 @@
-//! The rows of an ordered cask table on one shard: a B+tree whose pages hold key, expiry time and, while the budget
-//! allows, sequence and value. See `docs/decisions/0009-ordered-pages.md`.
+//! The rows of an ordered cask table on one shard, as a B+tree. Its pages hold each row's key and
+//! expiry time. They also cache its sequence and value while the budget allows. See
+//! `docs/decisions/0009-ordered-pages.md`.
 //!
-//! | operation | tree | page |
+//! | operation | tree lock | page lock |
 //! | --- | --- | --- |
 //! | get, range | shared | shared |
-//! | put, delete or return of a value, within a page | shared | exclusive |
+//! | put, delete or restore of a value, within one page | shared | exclusive |
 //! | split, pack, eviction, clear | exclusive | |
 //!
-//! The lock of the tree consists of several, so that readers on different threads do not share a cache line. Callers
-//! pass closures that run under these locks, to change or read the keydir in the same step. Such a closure must not use
-//! the pages.
+//! The tree lock is sharded, so that readers on different threads do not share a cache line.
+//! Callers pass closures that run under these locks, to read or update the keydir atomically with
+//! the page. Such a closure must not use the pages.
 
 mod budget;
 mod node;

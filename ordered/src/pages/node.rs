@@ -1,4 +1,4 @@
-//! The inner nodes above the pages. Each node owns its children, so there are no links to keep right.
+//! The inner nodes above the pages. Each node owns its children, so there are no links to maintain.
 //!
 //! Invariants
 //!  1. A node has one separator less than children, and at least one child.
@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use slotcask_format::mutants;
 
 const CHILDREN_MAX: usize = 64;
-/// Children of a node after an opening.
+/// Number of children of a bulk-loaded node.
 const CHILDREN_LOADED: usize = CHILDREN_MAX / 8 * 7;
 
 /// A page and its lock, in one cache line.
@@ -35,7 +35,7 @@ enum Children {
     Pages(Vec<Slot>),
 }
 
-/// The pages of a node on the lowest level, during a change.
+/// Mutable access to the pages under one lowest-level node.
 pub(super) struct Siblings<'a> {
     separators: &'a mut Separators,
     pages: &'a mut Vec<Slot>,
@@ -105,7 +105,8 @@ impl Node {
         }
     }
 
-    /// Passes pages to `f` until it returns false, from that of `start` on. Returns false if it did.
+    /// Passes pages to `f` in `direction`, beginning with the page that holds `start`. Stops and
+    /// returns false as soon as `f` returns false.
     pub(super) fn visit<'a>(
         &'a self,
         mut start: Option<&[u8]>,
@@ -134,8 +135,8 @@ impl Node {
         true
     }
 
-    /// Passes the page for `key` to `f`, by its number among its siblings. `f` may add one page, and remove any. Must be
-    /// called on the root.
+    /// Finds the page for `key`, and calls `f` with its siblings and its index among them. `f` may
+    /// add one page and remove any number. Must be called on the root.
     pub(super) fn change<T>(&mut self, key: &[u8], f: impl FnOnce(Siblings<'_>, usize) -> T) -> T {
         let result = self.change_below(key, None, f);
         if self.len() > CHILDREN_MAX {
@@ -236,7 +237,7 @@ impl Node {
     }
 }
 
-/// Inserts a child behind another one.
+/// Inserts a child at index `at`, which must be at least 1.
 fn insert_child<T>(
     separators: &mut Separators,
     children: &mut Vec<T>,
@@ -249,7 +250,7 @@ fn insert_child<T>(
     children.insert(at, child);
 }
 
-/// Removes a child. Its keys go to the one before, if there is one.
+/// Removes a child. The previous child, if there is one, takes over its key range.
 fn remove_child<T>(separators: &mut Separators, children: &mut Vec<T>, at: usize) -> T {
     if children.len() > 1 {
         separators.change(|keys| keys.remove(at.saturating_sub(1)));
@@ -266,7 +267,8 @@ impl Siblings<'_> {
         self.pages[at].0.get_mut()
     }
 
-    /// The lowest key that belongs behind page `at`; `None` for the last page of the tree.
+    /// Returns the exclusive upper bound of the keys of page `at`, or `None` for the last page of
+    /// the tree.
     pub(super) fn end_of(&self, at: usize) -> Option<&[u8]> {
         self.separators.get(at).or(self.end)
     }
@@ -279,7 +281,8 @@ impl Siblings<'_> {
         remove_child(self.separators, self.pages, at);
     }
 
-    /// Fills page `left` with rows of the next one; see [`Page::pack`]. Returns true if that one is gone.
+    /// Fills page `left` with rows of its right neighbour; see [`Page::pack`]. Returns true if the
+    /// neighbour became empty and was removed.
     pub(super) fn pack(&mut self, left: usize) -> bool {
         let [Slot(page), Slot(right), ..] = &mut self.pages[left..] else { return false };
         let Some(separator) = page.get_mut().pack(right.get_mut()) else {

@@ -4,8 +4,9 @@
 //! prefix | entries, by key -> | free | <- rows, in any order, with holes
 //! ```
 //!
-//! All keys begin with the prefix. An entry has the next four bytes of its key, so a search rarely reads a row (Graefe
-//! and Larson, "B-tree indexes and CPU caches", 2001). Holes stay until the page is filled anew.
+//! All keys in a page share the prefix. Each entry stores the next four bytes of its key, so a
+//! search rarely has to read a row (Graefe and Larson, "B-tree indexes and CPU caches", 2001).
+//! Holes remain until the page is rebuilt.
 
 use super::row::{ENTRY, HAS_VALUE, IS_LONG, OFFSET, Row, take};
 use crate::keys::{common_len, separator, word_of};
@@ -16,18 +17,21 @@ use std::ops::{Bound, Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub(super) const PAGE_SIZE: usize = Block::SIZE;
-/// Bytes to which an opening and a pack fill a page. The spare room keeps the first insert from splitting it.
+/// Number of bytes to which bulk loading and packing fill a page. The spare room keeps the first
+/// insert from splitting it.
 pub(super) const FILL: usize = PAGE_SIZE / 8 * 7;
-/// A page that would be fuller is split instead of compacted, because it would soon be compacted again.
+/// A page with more used bytes than this is split instead of compacted, because it would soon need
+/// compacting again.
 const COMPACTED_MAX: usize = PAGE_SIZE / 16 * 15;
 const PREFIX_MAX: usize = 128;
-/// Bytes of a page that share a read mark.
+/// Bytes of a page covered by one read mark.
 const MARKED: usize = PAGE_SIZE / 64;
 
 /// The memory of a page.
 #[derive(Debug)]
 pub(super) enum Bytes {
-    /// The first pages of a table. Its only page may be smaller than [`PAGE_SIZE`].
+    /// Heap memory, used for the first pages of a table. A table's only page may be smaller than
+    /// [`PAGE_SIZE`].
     Heap(Box<[u8]>),
     Pooled(Block),
 }
@@ -60,21 +64,23 @@ impl DerefMut for Bytes {
     }
 }
 
-/// The long keys of a page by their numbers; empty for a free number.
+/// The keys that are too long to be stored in the page, by number. An empty key marks a free
+/// number.
 #[derive(Debug, Default)]
 struct LongKeys(Vec<Box<[u8]>>);
 
-/// A row, and whether it was read lately.
+/// A row, and whether it was read since the last eviction sweep.
 pub(super) type Marked<'a> = (Row<'a>, bool);
 
-/// The number of a key's entry, or the number that it would get.
+/// Result of a search: `Ok` with the index of the key's entry, or `Err` with its insertion point.
 pub(super) type Found = Result<usize, usize>;
 
 #[derive(Debug)]
 pub(super) struct Page {
     bytes: Bytes,
     long: Option<Box<LongKeys>>,
-    /// Bit n is set if a row that begins in part n of the page was read since the last eviction.
+    /// Read marks. Bit n is set if a row that begins in the nth 64th of the page was read since the
+    /// last eviction sweep.
     marks: AtomicU64,
     count: u16,
     prefix: u16,
@@ -159,7 +165,8 @@ impl Page {
     #[inline]
     pub(super) fn search(&self, key: &[u8]) -> Found {
         let (entries, prefix) = (self.entries(), usize::from(self.prefix));
-        // A binary search would load one cache line after another.
+        // Prefetch all entries at once, because a binary search would load one cache line after
+        // another.
         let front = &self.bytes[..prefix + entries.len() * ENTRY];
         front.chunks(64).take(12).for_each(|line| prefetch(&line[0]));
         if prefix > 0 {
@@ -190,7 +197,8 @@ impl Page {
         Err(low)
     }
 
-    /// Number of the rows that come before a range (`is_end` false) or before its end.
+    /// Returns the number of rows before `bound`, which is the end of a range if `is_end` is set,
+    /// and its start otherwise.
     #[inline]
     pub(super) fn rank(&self, bound: Bound<&[u8]>, is_end: bool) -> usize {
         let (key, is_behind) = match bound {
@@ -201,7 +209,7 @@ impl Page {
         self.search(key).map_or_else(|at| at, |at| at + usize::from(is_behind))
     }
 
-    /// Encodes a row at `offset`, and returns its place.
+    /// Encodes a row at `offset`. Returns the offset combined with the row's flags.
     #[inline]
     fn write(&mut self, offset: u16, row: &Row<'_>) -> u16 {
         let long = (row.long_size() > 0).then(|| {
@@ -225,7 +233,7 @@ impl Page {
         }
     }
 
-    /// Inserts a row that has the prefix, and fits into the free bytes.
+    /// Inserts a row at index `at`. The row must have the page's prefix and fit in the free space.
     #[inline]
     fn insert(&mut self, at: usize, row: &Row<'_>) {
         let prefix = usize::from(self.prefix);
@@ -282,7 +290,7 @@ impl Page {
         true
     }
 
-    /// Returns a copy, from which this page can be filled anew.
+    /// Returns a copy of the page, from which the page can then be rebuilt.
     pub(super) fn detach(&mut self) -> Self {
         let (bytes, marks) = (Bytes::Heap((*self.bytes).into()), self.marks.load(Relaxed).into());
         Self { bytes, long: self.long.take(), marks, ..*self }
@@ -302,7 +310,7 @@ impl Page {
         rows
     }
 
-    /// Replaces the contents by ascending rows, which must fit into [`PAGE_SIZE`] bytes.
+    /// Replaces the contents with ascending rows, which must fit in [`PAGE_SIZE`] bytes.
     pub(super) fn fill(&mut self, rows: &[Marked<'_>]) {
         let prefix = match rows {
             [(first, _), .., (last, _)] => &first.key[..common_len(first.key, last.key)],
@@ -317,7 +325,7 @@ impl Page {
             self.bytes = Bytes::heap((size + size / 4).next_power_of_two().min(PAGE_SIZE));
         }
         let room = self.capacity().checked_sub(size).expect("the rows fit");
-        // One byte does not pay for its comparison.
+        // A one-byte prefix is not worth the extra comparison.
         let prefix = Some(prefix.len().min(PREFIX_MAX).min(room))
             .filter(|len| *len > 1)
             .map_or(&[][..], |len| &prefix[..len]);
@@ -335,14 +343,14 @@ impl Page {
         self.marks = marks.into();
     }
 
-    /// Adds or replaces a row that does not fit, and moves the upper rows to the empty page `right`. Returns the separator
-    /// of the pages.
+    /// Splits the page to add or replace a row that does not fit. The upper rows move to the empty
+    /// page `right`. Returns the separator of the two pages.
     pub(super) fn split(&mut self, found: Found, row: &Row<'_>, right: &mut Self) -> Vec<u8> {
-        // Keys that arrive in ascending order leave full pages behind.
+        // For ascending inserts, split at the insertion point, so that the left page stays full.
         let ascending =
             found.err().filter(|at| *at > 0 && self.place(at - 1) & OFFSET == self.heap);
         if ascending == Some(self.len()) {
-            // The next keys probably differ as much as those of this page.
+            // Guess that the coming keys will share a prefix as long as this page's.
             let prefix = &row.key[..common_len(self.row(0).key, row.key)];
             right.fill_behind(prefix, &[(*row, false)]);
             return separator(self.row(self.len() - 1).key, row.key).to_vec();
@@ -356,8 +364,8 @@ impl Page {
         separator(rows[cut - 1].0.key, rows[cut].0.key).to_vec()
     }
 
-    /// Moves rows of the next page here, up to [`FILL`] bytes. This page must not be fuller than that. Returns the new
-    /// separator, or `None` if all rows have moved.
+    /// Moves rows from the page `right` into this one until it holds [`FILL`] bytes. This page must
+    /// not already exceed that. Returns the new separator, or `None` if all rows have moved.
     pub(super) fn pack(&mut self, right: &mut Self) -> Option<Vec<u8>> {
         let (old, old_right) = (self.detach(), right.detach());
         let rows: Vec<_> = old.rows().chain(old_right.rows()).collect();
@@ -367,7 +375,7 @@ impl Page {
         rows.get(cut).map(|(first, _)| separator(rows[cut - 1].0.key, first.key).to_vec())
     }
 
-    /// Drops the values that were not read since the last call. Returns their bytes.
+    /// Drops the values that were not read since the last call. Returns the number of bytes freed.
     pub(super) fn evict(&mut self) -> usize {
         let before = self.used;
         for at in 0..self.len() {
@@ -390,7 +398,7 @@ impl Page {
     }
 }
 
-/// Number of the first rows that have at most `size` bytes together.
+/// Returns how many leading rows fit in `size` bytes.
 fn count_within(rows: &[Marked<'_>], size: usize) -> usize {
     let mut sum = 0;
     let fits = |(row, _): &&Marked<'_>| {

@@ -15,9 +15,10 @@ const RESERVED_MAX: usize = 512;
 pub enum Wanted {
     /// Keys, expiry times and sequences.
     Keys,
-    /// Also the values, which are marked as read.
+    /// Like `Keys`, plus the values. They are marked as read.
     Values,
-    /// Also the values, without marks. A long scan must not keep its values at the cost of others.
+    /// Like `Values`, but the values are not marked as read, so that a long scan does not push
+    /// other values out of the cache.
     ValuesInPassing,
 }
 
@@ -29,8 +30,9 @@ fn key_of(bound: Bound<&[u8]>) -> Option<&[u8]> {
 }
 
 impl Pages {
-    /// Appends the first `max` rows of a range to `chunk`, or the last `max` if `direction` is descending. The keys
-    /// ascend either way. An ascending read ends early when the keys reach [`CHUNK_BYTES_MAX`] bytes.
+    /// Appends the first `max` rows of a range to `chunk`, or the last `max` if `direction` is
+    /// descending. The chunk is in ascending order in both cases. An ascending read ends early when
+    /// the keys reach [`CHUNK_BYTES_MAX`] bytes.
     pub fn read(
         &self,
         (mut from, mut to): (Bound<&[u8]>, Bound<&[u8]>),
@@ -52,7 +54,8 @@ impl Pages {
             });
             return;
         }
-        // No deadlock: all threads that hold several pages lock them in this order, and writers hold only one.
+        // This cannot deadlock: all threads that hold several pages lock them in this order, and
+        // writers hold only one.
         let mut parts = Vec::new();
         root.visit(key_of(to), direction, &mut |page| {
             let page = page.read();

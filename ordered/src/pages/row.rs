@@ -1,11 +1,11 @@
-//! A row, and its bytes in a page.
+//! A row, and its encoding in a page.
 //!
 //! ```text
 //! u16 key length | [u64 expiry time] | key | [u16 value length | u64 sequence | value]
 //! ```
 //!
-//! The flags in the row's entry tell which parts there are. A long key lies outside the page; its number takes the place
-//! of the length.
+//! The flags in the row's entry indicate which optional parts are present. A long key is stored
+//! outside the page, and the length field then holds its number.
 
 /// Flags in the upper bits of an entry's offset.
 pub(super) const HAS_VALUE: u16 = 1 << 15;
@@ -15,11 +15,11 @@ pub(super) const OFFSET: u16 = IS_LONG - 1;
 
 /// Size of an entry: four bytes of the key, and the offset of the row with its flags.
 pub(super) const ENTRY: usize = 6;
-/// Longer keys lie outside the page.
+/// Maximum length of a key in a page. Longer keys are stored outside it.
 const KEY_MAX: usize = 1024;
-/// Maximum bytes of a key and a value that a page holds together. Four such rows fit.
+/// Maximum combined length of a key and its cached value. Four such rows fit in a page.
 const PAIR_MAX: usize = 1880;
-/// Bytes before a value.
+/// Size of the value's length and sequence, which precede it.
 const VALUE_HEAD: usize = 10;
 
 /// A row of an ordered cask table.
@@ -29,14 +29,14 @@ pub struct Row<'a> {
     pub key: &'a [u8],
     /// Expiry time in milliseconds since 1970.
     pub expires_ms: Option<u64>,
-    /// `None` if the value is only in its record.
+    /// The cached value. `None` if the value must be read from its record.
     pub value: Option<Value<'a>>,
 }
 
 /// A value in a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Value<'a> {
-    /// Sequence of its record.
+    /// Sequence of the record that wrote the value.
     pub sequence: u64,
     /// The uncompressed value.
     pub bytes: &'a [u8],

@@ -1,12 +1,13 @@
-//! The keys between the children of a node.
+//! The separator keys between the children of an inner node.
 
 use crate::keys::{Keys, common_len, prefetch_all, word_of};
 use std::cmp::Ordering;
 
-/// A shorter common prefix does not pay for its comparison.
+/// Minimum length of a common prefix. A shorter one is not worth the extra comparison.
 const PREFIX_MIN: usize = 4;
 
-/// Ascending keys. A search compares numbers: the eight bytes behind the prefix that all keys share.
+/// Ascending separator keys. A search compares integers (`heads`), made from the eight bytes after
+/// the prefix that all keys share.
 #[derive(Debug, Default)]
 pub(super) struct Separators {
     heads: Vec<u64>,
@@ -19,7 +20,8 @@ impl Separators {
         (at < self.heads.len()).then(|| self.keys.get(at))
     }
 
-    /// Number of the child for `key`: the number of separators that are not greater.
+    /// Returns the index of the child for `key`, which is the number of separators less than or
+    /// equal to it.
     #[inline]
     pub(super) fn child_of(&self, key: &[u8]) -> usize {
         let (heads, prefix) = (&self.heads, self.prefix);

@@ -1,4 +1,4 @@
-//! Gets and changes of rows.
+//! Reads and writes of single rows in the pages of a table.
 
 use super::budget::{Budget, charged};
 use super::node::{Node, Siblings};
@@ -10,9 +10,9 @@ use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError};
 
-/// Pages that one step of eviction passes.
+/// Number of pages that one eviction step sweeps.
 const PAGES_PER_STEP: usize = 8;
-/// An opening takes the first pages of a table from the heap.
+/// Number of pages that bulk loading allocates on the heap before it uses the pool.
 const HEAP_PAGES: usize = 32;
 
 /// The rows of one table on one shard, in the byte order of their keys. May be shared by threads.
@@ -64,7 +64,8 @@ impl Pages {
         }
     }
 
-    /// Small tables leave the pool alone, which takes a huge page at once.
+    /// Allocates a page. Small tables use the heap, because the pool allocates a whole huge page at
+    /// once.
     fn new_page(&self, is_small: bool) -> Page {
         Page::new(match is_small {
             true => Bytes::heap(PAGE_SIZE),
@@ -84,14 +85,15 @@ impl Pages {
         }))
     }
 
-    /// Adds or replaces a row, whose value must [fit](Row::fits). `then` runs before any reader sees the change, and
-    /// learns whether a row was replaced.
+    /// Adds or replaces a row, whose value must [fit](Row::fits). `then` runs before any reader
+    /// sees the change, and receives whether a row was replaced.
     #[inline]
     pub fn put<T>(&self, row: &Row<'_>, then: impl FnOnce(bool) -> T) -> T {
         self.put_if(row, |_| true, then).expect("the put has no condition")
     }
 
-    /// Replaces a row that has no value by `row`, if `stands` returns true under the lock of the page.
+    /// Puts an evicted value back: replaces the row with `row` if it currently has no value and
+    /// `stands` returns true. `stands` runs under the page's lock.
     pub fn restore(&self, row: &Row<'_>, stands: impl Fn() -> bool) {
         self.put_if(row, |old| old.is_some_and(|old| old.value.is_none()) && stands(), |_| ());
     }
@@ -134,7 +136,8 @@ impl Pages {
         Some(then(found.is_ok()))
     }
 
-    /// Removes the row of `key`. `then` runs before any reader sees the change, and learns whether there was one.
+    /// Removes the row of `key`. `then` runs before any reader sees the change, and receives
+    /// whether the row existed.
     #[inline]
     pub fn remove<T>(&self, key: &[u8], then: impl FnOnce(bool) -> T) -> T {
         let (result, has_shrunk) = {
@@ -167,10 +170,11 @@ impl Pages {
         drop(old);
     }
 
-    /// Replaces the contents by rows with ascending, distinct keys, whose values must [fit](Row::fits).
+    /// Replaces the contents with rows whose keys are ascending and distinct, and whose values
+    /// [fit](Row::fits).
     ///
     /// # Panics
-    /// If the keys do not ascend.
+    /// Panics if the keys do not ascend.
     pub fn load<'a>(&self, sorted: impl Iterator<Item = Row<'a>>) {
         let (mut sorted, mut sizes) = (sorted.peekable(), (0, 0));
         let (mut pages, mut rows, mut last) = (Vec::new(), Vec::new(), None);
@@ -194,7 +198,8 @@ impl Pages {
         self.replace(Node::load(pages), sizes, || {});
     }
 
-    /// Evicts the values of some pages, from that of `key` on. Returns a key of the next page, if there is one.
+    /// Sweeps up to [`PAGES_PER_STEP`] pages, starting with the page of `key`, and evicts their
+    /// unread values. Returns a key of the next page, if there is one.
     pub(super) fn evict_from(&self, key: &[u8]) -> Option<Vec<u8>> {
         if self.values.load(Relaxed) == 0 {
             return None;
@@ -218,14 +223,15 @@ impl Pages {
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         let (all, values) = (self.shared().memory_bytes(), self.values.load(Relaxed));
-        // Pages that are fuller than the budget assumes still hold their keys.
+        // If pages are fuller than the budget assumes, the first estimate undercounts the keys.
         let keys = all.saturating_sub(charged(values)).max(all.saturating_sub(values) / 2);
         (keys + self.long.load(Relaxed)) as u64
     }
 }
 
-/// True if page `left` should take rows of the next one. Pages that are well filled are left alone, unless one page can hold
-/// the rows of both; otherwise each pack would leave a gap that causes the next.
+/// Returns whether page `left` should take rows from its right neighbour. Well-filled pages are
+/// packed only if all their rows fit in one page; otherwise each pack would leave a sparse page
+/// that triggers the next.
 fn is_to_pack(siblings: &mut Siblings<'_>, left: usize) -> bool {
     let (a, b) = (siblings.page(left).used(), siblings.page(left + 1).used());
     a + b <= FILL || a.min(b) < PAGE_SIZE / 8 * 3 && a.max(b) < PAGE_SIZE / 16 * 13

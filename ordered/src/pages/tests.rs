@@ -1,4 +1,4 @@
-//! Pages against a `BTreeMap`, in trees of several levels.
+//! Compares the pages with a `BTreeMap`, in trees of several levels.
 
 use super::{Budget, Pages, Row, Value, Wanted};
 use crate::scan::{Chunk, Direction};
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// The sequence of each key, from which the rest of its row follows.
+/// Maps each key to its sequence, from which the rest of its row is derived.
 type Model = BTreeMap<Vec<u8>, u64>;
 
 static FILLER: [u8; 2048] = {
@@ -142,7 +142,7 @@ fn a_deep_tree_keeps_its_rows_while_it_grows_and_shrinks() {
     let budget = Arc::new(Budget::new(false));
     let (pages, mut model) = (Pages::new(&budget), Model::new());
     for number in 0..KEYS {
-        // Values of 1,500 bytes: more pages than two levels of nodes hold.
+        // Use values of 1,500 bytes, to get more pages than two levels of nodes can hold.
         let key = key_of(number, true);
         pages.put(&row(&key, 4), |_| ());
         model.insert(key.to_vec(), 4);
