@@ -1,8 +1,8 @@
 //! Measures one table: `cargo run --release -p slotcask-index --example probe -- [keys] [small]`.
 //!
-//! Prints nanoseconds of processor time per operation, one thread, random keys of 16 bytes, values of 64; and what the machine
-//! allows: copies of random slots by their number, without the index.
-//! `small` turns huge pages off.
+//! Prints nanoseconds of CPU time per operation on one thread, with random 16-byte keys and 64-byte
+//! values. As a baseline, it also copies random slots by number, without the index. `small` turns
+//! huge pages off.
 
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{SlotMeta, SlotReader, TableOptions, adopt_slot, slot_table};
@@ -31,7 +31,7 @@ fn hash(key: &[u8]) -> u64 {
     words.iter().fold(7, |hash, word| mix(hash ^ u64::from_le_bytes(*word)))
 }
 
-/// Processor time of this thread, because the machine is shared.
+/// A point in this thread's CPU time. Wall time would include other load on the machine.
 #[derive(Clone, Copy)]
 struct Instant(Duration);
 
@@ -53,7 +53,7 @@ fn report(what: &str, count: u32, begin: Instant) {
     println!("{what:<28}{:8.1} ns", begin.elapsed().as_nanos() as f64 / f64::from(count));
 }
 
-/// Best of three, because the machine is shared.
+/// Prints the best of three runs, to reduce noise from other load on the machine.
 fn measure(what: &str, count: u32, mut run: impl FnMut()) {
     let best = (0..3)
         .map(|_| {
@@ -67,7 +67,7 @@ fn measure(what: &str, count: u32, mut run: impl FnMut()) {
 }
 
 fn lookups(keys: u32, reader: &SlotReader) {
-    // Numbers are drawn before, so that drawing is not measured; hashing is.
+    // Draw the key numbers in advance, so that only hashing and lookups are measured.
     let draw = |from: u32| -> Vec<u32> {
         (0..LOOKUPS).map(|i| from + (mix(u64::from(i) << 20) % u64::from(keys)) as u32).collect()
     };
@@ -110,7 +110,8 @@ fn lookups(keys: u32, reader: &SlotReader) {
             let key = key(number ^ last);
             let found = reader.get(hash(&key), &key, &mut value);
             assert!(found.is_some());
-            // Always 0, which the processor cannot know before the value has arrived.
+            // This byte is always 0, but the CPU must wait for the value to know that. The next
+            // lookup depends on it.
             last = u32::from(value[40]);
         }
     });

@@ -1,14 +1,15 @@
-//! A bucket of the index: one cache line with 12 places.
+//! A bucket of the hash index: one cache line with 12 *places* for entries.
 //!
-//! A place is a tag (8 bits of the hash) and a slot number. Tag 0 is an empty place. Tag 255 may stand in the last place only: the
-//! slot number there is then the number of an overflow bucket, which continues this one.
-//! Everything in a chain is guarded by the version of its head.
+//! Each place holds a tag (8 bits of the hash) and a slot number. Tag 0 marks an empty place. Tag
+//! 255 marks a link and is allowed only in the last place: its slot number is then the number of an
+//! overflow bucket that continues this one. The version of a chain's first bucket guards the whole
+//! chain.
 
 use crate::sync::{AtomicU32, AtomicU64, Ordering, fence};
 
-/// Places in a bucket.
+/// Number of places in a bucket.
 pub(crate) const PLACES: usize = 12;
-/// The place that a link takes.
+/// The place that holds the link to an overflow bucket.
 pub(crate) const LINK_PLACE: usize = PLACES - 1;
 
 const TAG_EMPTY: u8 = 0;
@@ -16,7 +17,7 @@ const TAG_LINK: u8 = 255;
 const TAGS_LOW: usize = 4;
 const EACH: u64 = 0x0101_0101_0101_0101;
 
-/// See the head of this file.
+/// A version and 12 places in one cache line. The module documentation describes the layout.
 #[repr(C, align(64))]
 pub(crate) struct Bucket {
     version: AtomicU32,
@@ -28,10 +29,10 @@ pub(crate) struct Bucket {
 #[cfg(not(loom))]
 const _: () = assert!(std::mem::size_of::<Bucket>() == 64);
 
-/// The tag of a hash: never one of the two that mean something else.
+/// Returns the tag of a hash. It is never `TAG_EMPTY` or `TAG_LINK`.
 #[inline(always)]
 pub(crate) const fn tag_of(hash: u64) -> u8 {
-    // 256 values onto 254, without a branch.
+    // Map 0..=255 to 1..=254 without a branch.
     ((hash >> 56) as u32 * 254 / 256 + 1) as u8
 }
 
@@ -42,7 +43,7 @@ pub(crate) struct Tags {
     high: u64,
 }
 
-/// Places, as a set that is iterated in no particular order.
+/// A set of places in a bucket, iterated in no particular order.
 #[derive(Clone, Copy)]
 pub(crate) struct Places(u64);
 
@@ -55,12 +56,12 @@ impl Iterator for Places {
         }
         let bit = self.0.trailing_zeros() as usize;
         self.0 &= self.0 - 1;
-        // Bit 8k + 7 is place 4 + k, bit 8k + 6 is place k.
+        // Bit 8k + 7 represents place 4 + k, and bit 8k + 6 represents place k.
         Some(bit / 8 + if bit & 1 == 1 { TAGS_LOW } else { 0 })
     }
 }
 
-/// Sets bit 7 of each byte of `word` that equals `tag`, exactly.
+/// Returns a word with bit 7 set in exactly those bytes of `word` that equal `tag`.
 #[inline(always)]
 const fn bytes_equal(word: u64, tag: u8) -> u64 {
     let differs = word ^ (EACH * tag as u64);
@@ -69,15 +70,15 @@ const fn bytes_equal(word: u64, tag: u8) -> u64 {
 }
 
 impl Tags {
-    /// The places that hold this tag.
+    /// Returns the places in the bucket that hold this tag.
     #[inline(always)]
     pub(crate) const fn places_of(self, tag: u8) -> Places {
-        // The upper half of the low word are no tags.
+        // Mask out the upper half of the widened low word, which holds no tags.
         let low = bytes_equal(self.low as u64, tag) & 0x8080_8080;
         Places(bytes_equal(self.high, tag) | (low >> 1))
     }
 
-    /// A place that holds nothing.
+    /// Returns an empty place, if there is one.
     #[inline(always)]
     pub(crate) fn free_place(self) -> Option<usize> {
         self.places_of(TAG_EMPTY).next()
@@ -97,13 +98,13 @@ impl Tags {
         }
     }
 
-    /// The places that hold entries.
+    /// Returns the places in the bucket that hold entries.
     pub(crate) fn entries(self) -> impl Iterator<Item = usize> {
         (0..PLACES).filter(move |&place| !matches!(self.tag(place), TAG_EMPTY | TAG_LINK))
     }
 }
 
-/// Head of a bucket, before its slot numbers: the version and a copy of the tags.
+/// A copy of a bucket's version and tags.
 #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
 #[derive(Clone, Copy)]
 pub(crate) struct Front {
@@ -118,7 +119,7 @@ impl Front {
         Self { version: bucket.version.load(Ordering::Acquire), tags: bucket.tags() }
     }
 
-    /// Odd while the chain is being changed.
+    /// Returns the version, which is odd while the chain is being changed.
     #[inline(always)]
     pub(crate) fn version(self) -> u32 {
         self.version
@@ -135,7 +136,7 @@ impl Front {
     }
 }
 
-/// Head of a bucket, before its slot numbers: version and tags in one register.
+/// A copy of a bucket's version and tags in one SSE register.
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 #[derive(Clone, Copy)]
 pub(crate) struct Front(std::arch::x86_64::__m128i);
@@ -145,11 +146,13 @@ impl Front {
     #[inline(always)]
     fn load(bucket: &Bucket) -> Self {
         let loaded;
-        // SAFETY: the instruction reads the first 16 bytes of the bucket, which is borrowed and aligned to 64, into a register that
-        // is declared; SSE2 is part of the architecture. The writer may be storing to these words: to the language an asm block
-        // is one read that it does not look into, and for the processor a load that races with stores gives for each word a
-        // value that was there; whether they belong together the version tells, which is compared again after the last load. No later
-        // load is moved before this one: not by the architecture, and not by the compiler, for which the block may change any memory.
+        // SAFETY: the instruction reads the first 16 bytes of the bucket, which is borrowed and
+        // aligned to 64, into a declared output register. SSE2 is part of x86-64. The writer may
+        // store to these words concurrently. That is no data race in Rust, because an asm block is
+        // opaque to the language, and the CPU returns for each word a value that was stored there.
+        // The caller detects a mix of old and new words by checking the version again after its
+        // last load. No later load is reordered before this one: x86-64 does not reorder loads, and
+        // the compiler must assume that the block changes any memory.
         unsafe {
             std::arch::asm!(
                 "movdqa {loaded}, xmmword ptr [{bucket}]",
@@ -162,17 +165,17 @@ impl Front {
         Self(loaded)
     }
 
-    /// Odd while the chain is being changed.
+    /// Returns the version, which is odd while the chain is being changed.
     #[inline(always)]
     pub(crate) fn version(self) -> u32 {
-        // SAFETY: on registers alone; SSE2 is part of the architecture.
+        // SAFETY: the intrinsic uses only registers, and SSE2 is part of x86-64.
         unsafe { std::arch::x86_64::_mm_cvtsi128_si32(self.0) }.cast_unsigned()
     }
 
     #[inline(always)]
     pub(crate) fn places_of(self, tag: u8) -> impl Iterator<Item = usize> {
         use std::arch::x86_64::{_mm_cmpeq_epi8, _mm_movemask_epi8, _mm_set1_epi8};
-        // SAFETY: on registers alone; SSE2 is part of the architecture.
+        // SAFETY: the intrinsics use only registers, and SSE2 is part of x86-64.
         let equal =
             unsafe { _mm_movemask_epi8(_mm_cmpeq_epi8(self.0, _mm_set1_epi8(tag.cast_signed()))) };
         // The first four bytes are the version.
@@ -186,7 +189,7 @@ impl Front {
 
     #[inline(always)]
     pub(crate) fn has_link(self) -> bool {
-        // SAFETY: on registers alone; SSE2 is part of the architecture.
+        // SAFETY: the intrinsic uses only registers, and SSE2 is part of x86-64.
         unsafe { std::arch::x86_64::_mm_extract_epi16::<7>(self.0) >> 8 == i32::from(TAG_LINK) }
     }
 }
@@ -202,18 +205,19 @@ impl Bucket {
         }
     }
 
-    /// The version and the tags. Loads that follow are not moved before that of the version.
+    /// Loads the version and the tags. Later loads are not reordered before the load of the
+    /// version.
     #[inline(always)]
     pub(crate) fn front(&self) -> Front {
         Front::load(self)
     }
 
-    /// True when nothing in the chain changed since its head had this version, as far as loads before this
-    /// call have seen.
+    /// Returns whether the chain still has `version`. If so, all of the caller's earlier loads saw
+    /// that version of the chain.
     #[inline(always)]
     pub(crate) fn is_unchanged(&self, version: u32) -> bool {
-        // Pairs with the fence of `begin`: if a load before it saw a word of a later change, then the load behind it sees
-        // the odd version of that change, or one that is later still.
+        // Pairs with the fence in `begin`. If an earlier load saw a word of a later change, the
+        // load below sees that change's odd version or a newer one.
         fence(Ordering::Acquire);
         self.version.load(Ordering::Relaxed) == version
     }
@@ -231,7 +235,7 @@ impl Bucket {
         self.slots[place].load(Ordering::Relaxed)
     }
 
-    /// Begins a change of the chain that starts with this bucket. Writer only.
+    /// Begins a change of the chain that starts with this bucket. Only the writer may call this.
     #[inline]
     pub(crate) fn begin(&self) {
         let version = self.version.load(Ordering::Relaxed);
@@ -240,7 +244,7 @@ impl Bucket {
         fence(Ordering::Release);
     }
 
-    /// Ends the change. Writer only.
+    /// Ends the change. Only the writer may call this.
     #[inline]
     pub(crate) fn end(&self) {
         let version = self.version.load(Ordering::Relaxed);
@@ -248,7 +252,7 @@ impl Bucket {
         self.version.store(version.wrapping_add(1), Ordering::Release);
     }
 
-    /// Copies a bucket to a place that nobody reads yet.
+    /// Copies a bucket to a destination that readers cannot see yet.
     pub(crate) fn copy(from: &Self, to: &Self) {
         to.version.store(from.version.load(Ordering::Relaxed), Ordering::Relaxed);
         to.tags_low.store(from.tags_low.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -258,7 +262,8 @@ impl Bucket {
         }
     }
 
-    /// Empties all places. Writer only, in a change, as are all that follow.
+    /// Empties all places. Like the other mutators below, only the writer may call this, between
+    /// `begin` and `end`.
     pub(crate) fn clear(&self) {
         self.tags_low.store(0, Ordering::Relaxed);
         self.tags_high.store(0, Ordering::Relaxed);
@@ -291,7 +296,7 @@ impl Bucket {
         self.set_tag(place, TAG_EMPTY);
     }
 
-    /// A place that holds nothing.
+    /// Returns an empty place, if there is one.
     pub(crate) fn free_place(&self) -> Option<usize> {
         self.tags().free_place()
     }
@@ -316,7 +321,8 @@ mod tests {
             state
         };
         for _ in 0..20_000 {
-            // Few different bytes, so that neighbours of a match differ by one bit often.
+            // Use few distinct bytes, so that the neighbours of a match often differ from it by
+            // only one bit.
             let high = next() & 0x0101_0181_0101_0181;
             let tags = Tags { low: next() as u32 & 0x0181_0101, high };
             for tag in [0, 1, 0x80, 0x81, 255] {

@@ -1,8 +1,9 @@
-//! The one writer: entries of the index.
+//! Inserts and removes index entries. Only the single writer runs this code.
 //!
-//! A chain is a bucket and the overflow buckets behind it. Invariants, between two calls:
-//!  - all buckets of a chain but the last are full (11 entries and a link);
-//!  - the last overflow bucket holds at least two entries, else they would have a place in front of it.
+//! A chain is a bucket and its overflow buckets. Invariants between calls:
+//!  - All buckets of a chain except the last are full (11 entries and a link).
+//!  - The last overflow bucket holds at least two entries. A single entry would replace the link to
+//!    it.
 
 use crate::bucket::{Bucket, LINK_PLACE, PLACES, tag_of};
 use crate::copy;
@@ -10,18 +11,18 @@ use crate::sync::Ordering;
 use crate::writer::SlotWriter;
 
 impl SlotWriter {
-    /// Adds an entry for a slot. The caller guarantees that the key is not in the index. The work is bounded: one bucket, and
-    /// at most two buckets are split.
+    /// Adds an index entry for a slot. The caller guarantees that the key is not in the index. The
+    /// work is bounded: the call changes one chain and splits at most two buckets.
     ///
     /// # Panics
-    /// When the slot was not handed out.
+    /// Panics if the slot is not allocated.
     pub fn insert(&mut self, hash: u64, slot: u32) {
         self.slot(slot).remember(&self.shared.geometry, hash);
         self.add_entry(hash, slot);
         self.grow();
     }
 
-    /// Adds an entry, without growth.
+    /// Adds an entry without growing the index.
     pub(crate) fn add_entry(&mut self, hash: u64, slot: u32) {
         let number = self.bucket_number(hash);
         self.bucket(number).begin();
@@ -31,7 +32,8 @@ impl SlotWriter {
         len.store(len.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
-    /// Adds an entry unless the index contains the key; then returns the slot of the existing entry. There must be no readers.
+    /// Adds an entry for `key`. If the index already contains the key, returns the existing slot
+    /// instead. There must be no readers.
     #[inline]
     pub(crate) fn add_unless_known(&mut self, hash: u64, slot: u32, key: &[u8]) -> Option<u32> {
         let (number, tag) = (self.bucket_number(hash), tag_of(hash));
@@ -63,7 +65,7 @@ impl SlotWriter {
         None
     }
 
-    /// Removes the entry for a slot. False when there was none.
+    /// Removes the index entry for a slot. Returns false if there was none.
     pub fn remove(&mut self, hash: u64, slot: u32) -> bool {
         let number = self.bucket_number(hash);
         let Some((at, place)) = self.locate(number, tag_of(hash), slot) else { return false };
@@ -87,12 +89,12 @@ impl SlotWriter {
         &self.shared.spaces.now().memory.overflow()[number as usize]
     }
 
-    /// The bucket behind `at` in the chain of bucket `head`.
+    /// Returns overflow bucket `at`, or bucket `head` if `at` is `None`.
     fn at(&self, head: u32, at: Option<u32>) -> &Bucket {
         at.map_or_else(|| self.bucket(head), |number| self.overflow(number))
     }
 
-    /// Where an entry is: in an overflow bucket or the head, and in which place.
+    /// Finds an entry in a chain. Returns its overflow bucket (`None` for the head) and its place.
     fn locate(&self, head: u32, tag: u8, slot: u32) -> Option<(Option<u32>, usize)> {
         let mut at = None;
         loop {
@@ -106,7 +108,7 @@ impl SlotWriter {
         }
     }
 
-    /// Adds an entry to a chain that is in change.
+    /// Adds an entry to a chain. The caller has called `begin` on its head.
     pub(crate) fn push(&mut self, head: u32, tag: u8, slot: u32) {
         let mut at = None;
         loop {
@@ -129,7 +131,8 @@ impl SlotWriter {
         }
     }
 
-    /// Takes an entry out of a chain that is in change, and fills the hole from the chain's last bucket.
+    /// Removes an entry from a chain, and fills the hole from the chain's last bucket. The caller
+    /// has called `begin` on its head.
     fn take(&mut self, head: u32, at: Option<u32>, place: usize) {
         let (mut parent, mut last) = (None, None);
         while let Some(link) = self.at(head, last).link() {
@@ -171,7 +174,8 @@ impl SlotWriter {
         number
     }
 
-    /// Moves all entries of a chain into `out`, and its overflow buckets to the free ones. The head is in change, and empty then.
+    /// Moves all entries of a chain into `out`, and frees its overflow buckets. The caller has
+    /// called `begin` on the head, which is empty afterwards.
     pub(crate) fn drain(&mut self, head: u32, out: &mut Vec<(u8, u32)>) {
         let mut at = None;
         loop {

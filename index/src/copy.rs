@@ -1,10 +1,10 @@
-//! Copies and comparisons between bytes and words that others may be reading. Words are relaxed atomics; bytes
-//! that do not fill the last word are zero there.
+//! Copies and compares byte slices with words that other threads may access concurrently. The words
+//! are relaxed atomics. A partial last word is padded with zeros.
 
 use crate::sync::{AtomicU64, Ordering};
 use std::mem::MaybeUninit;
 
-/// Up to seven bytes as the low bytes of a word.
+/// Packs up to seven bytes into the low bytes of a word.
 #[inline(always)]
 fn tail_word(tail: &[u8]) -> u64 {
     let mut word = [0; 8];
@@ -22,7 +22,7 @@ fn whole_word(bytes: &[u8; 8]) -> u64 {
 pub(crate) fn is_equal(words: &[AtomicU64], bytes: &[u8]) -> bool {
     let (whole, tail) = bytes.as_chunks::<8>();
     let (first, rest) = words.split_at(whole.len());
-    // Without a branch for each word: nearly every comparison is with the right key.
+    // Avoid a branch per word: nearly every comparison is with the matching key.
     let mut differs = 0;
     for (word, bytes) in first.iter().zip(whole) {
         differs |= word.load(Ordering::Relaxed) ^ whole_word(bytes);
@@ -54,7 +54,7 @@ pub(crate) fn zero(words: &[AtomicU64]) {
     }
 }
 
-/// Copies words out and fills `bytes`.
+/// Fills `bytes` from `words`.
 #[inline(always)]
 pub(crate) fn load(words: &[AtomicU64], bytes: &mut [MaybeUninit<u8>]) {
     let (lines, bytes) = bytes.as_chunks_mut::<64>();
@@ -82,24 +82,27 @@ pub(crate) fn load(words: &[AtomicU64], bytes: &mut [MaybeUninit<u8>]) {
 
 #[inline(always)]
 fn load_word(word: &AtomicU64, bytes: &mut [MaybeUninit<u8>; 8]) {
-    // Mapping the array would compile to eight stores of a byte.
+    // Write through a pointer, because mapping the array would compile to eight one-byte stores.
     let word = word.load(Ordering::Relaxed).to_le_bytes();
-    // SAFETY: `bytes` is eight bytes, exclusively borrowed; `[u8; 8]` has their layout and asks for no alignment.
+    // SAFETY: `bytes` is eight exclusively borrowed bytes. `[u8; 8]` has the same layout and an
+    // alignment of 1.
     unsafe { bytes.as_mut_ptr().cast::<[u8; 8]>().write(word) };
 }
 
-/// Copies two words at once. The copy is read in units of 16 bytes, and a processor that finds two younger stores of
-/// 8 bytes under such a load waits until both have left for the cache: behind the cache misses of the lookup.
+/// Copies two words with one 16-byte store. Callers read the copy in 16-byte units, and the CPU
+/// cannot forward two 8-byte stores to such a load. The load would stall until both stores reach
+/// the cache, which happens only after the lookup's cache misses.
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 #[inline(always)]
 fn load_pair(words: &[AtomicU64; 2], bytes: &mut [MaybeUninit<u8>; 16]) {
     use std::arch::x86_64::{__m128i, _mm_storeu_si128};
     let loaded: __m128i;
-    // SAFETY: the instruction reads the 16 bytes of `words`, which are borrowed, and writes a register that is declared; SSE2 is
-    // part of the architecture. Others may be storing to these words: to the language an asm block is one read that it
-    // does not look into, and for the processor a load that races with stores gives for each byte a value that was there. The two
-    // may belong to different changes, as with two loads; the versions around tell. Loads are not moved across each other by
-    // this architecture, nor by the compiler, for which the block may read any memory and is volatile.
+    // SAFETY: the instruction reads the 16 borrowed bytes of `words` into a declared output
+    // register. SSE2 is part of x86-64. The writer may store to these words concurrently. That is
+    // no data race in Rust, because an asm block is opaque to the language, and the CPU returns for
+    // each byte a value that was stored there. As with two separate loads, the two words may come
+    // from different writes; the caller's version checks detect that. x86-64 does not reorder
+    // loads, and neither does the compiler, because the block is volatile and may read any memory.
     unsafe {
         std::arch::asm!(
             "movdqu {loaded}, xmmword ptr [{words}]",
@@ -108,7 +111,7 @@ fn load_pair(words: &[AtomicU64; 2], bytes: &mut [MaybeUninit<u8>; 16]) {
             options(nostack, preserves_flags, readonly)
         );
     }
-    // SAFETY: `bytes` is sixteen bytes, exclusively borrowed; the store asks for no alignment.
+    // SAFETY: `bytes` is sixteen exclusively borrowed bytes, and the store needs no alignment.
     unsafe { _mm_storeu_si128(bytes.as_mut_ptr().cast(), loaded) };
 }
 
@@ -121,14 +124,15 @@ fn load_pair(words: &[AtomicU64; 2], bytes: &mut [MaybeUninit<u8>; 16]) {
     }
 }
 
-/// As `load_pair`, four times, with one address.
+/// Like `load_pair`, but copies 64 bytes from one base address.
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 #[inline(always)]
 fn load_line(words: &[AtomicU64; 8], bytes: &mut [MaybeUninit<u8>; 64]) {
     use std::arch::x86_64::{__m128i, _mm_storeu_si128};
     let (a, b, c, d): (__m128i, __m128i, __m128i, __m128i);
-    // SAFETY: the instructions read the 64 bytes of `words`, which are borrowed, and write registers that are declared; all else is
-    // as in `load_pair`. No output is written before the last use of the address: it is in a register of another class.
+    // SAFETY: the instructions read the 64 borrowed bytes of `words` into declared output
+    // registers. The rest of the argument is the same as in `load_pair`. No output can overwrite
+    // the address before its last use, because the address is in a different register class.
     unsafe {
         std::arch::asm!(
             "movdqu {a}, xmmword ptr [{words}]",
@@ -144,7 +148,7 @@ fn load_line(words: &[AtomicU64; 8], bytes: &mut [MaybeUninit<u8>; 64]) {
         );
     }
     for (loaded, bytes) in [a, b, c, d].into_iter().zip(bytes.as_chunks_mut::<16>().0) {
-        // SAFETY: `bytes` is sixteen bytes, exclusively borrowed; the store asks for no alignment.
+        // SAFETY: `bytes` is sixteen exclusively borrowed bytes, and the store needs no alignment.
         unsafe { _mm_storeu_si128(bytes.as_mut_ptr().cast(), loaded) };
     }
 }
@@ -158,12 +162,13 @@ fn load_line(words: &[AtomicU64; 8], bytes: &mut [MaybeUninit<u8>; 64]) {
     }
 }
 
-/// Initialised bytes as the place for a copy.
+/// Views initialised bytes as a destination for [`load`].
 #[inline(always)]
 pub(crate) fn as_uninit(bytes: &mut [u8]) -> &mut [MaybeUninit<u8>] {
     let len = bytes.len();
-    // SAFETY: `MaybeUninit<u8>` has the layout of `u8`, and the result borrows from `bytes` exclusively. No caller
-    // can de-initialise a byte through it: it stays in this crate, where `load` alone writes to it, initialised bytes.
+    // SAFETY: `MaybeUninit<u8>` has the layout of `u8`, and the result borrows `bytes` exclusively.
+    // No byte can become uninitialised: the slice never leaves this crate, where only `load` writes
+    // to it, and `load` writes initialised bytes.
     unsafe { std::slice::from_raw_parts_mut(bytes.as_mut_ptr().cast(), len) }
 }
 

@@ -1,6 +1,6 @@
-//! Errors of the index: all concern memory.
+//! Errors of the index. All of them are allocation failures.
 
-/// Reason for a failed allocation of a table.
+/// The reason why memory for a table could not be allocated.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IndexError {
@@ -10,36 +10,36 @@ pub enum IndexError {
          lower slot_count_max, or raise the limits (ulimit -v, vm.overcommit_memory)"
     )]
     Memory {
-        /// Bytes asked for.
+        /// Requested size in bytes.
         bytes: u64,
-        /// Slots they were to hold.
+        /// Maximum number of slots of the table.
         slot_max: u32,
-        /// Size of one slot, bytes.
+        /// Size of one slot in bytes.
         slot_size: usize,
-        /// Answer of the system.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// The system has the address space, and promises no memory for it.
+    /// The address space is reserved, but the system refused to commit memory for it.
     #[error(
         "no memory for {slot_count} slots: the system refused to promise {bytes} bytes ({source}). With vm.overcommit_memory=2 it promises no \
          more than it has: raise vm.overcommit_ratio, add swap, or set vm.overcommit_memory to 0; or raise the limit on data (ulimit -d)"
     )]
     NotPromised {
-        /// Bytes asked for.
+        /// Requested size in bytes.
         bytes: u64,
-        /// Slots that were to have memory.
+        /// Number of slots that needed memory.
         slot_count: u32,
-        /// Answer of the system.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// More slots were asked for than the table was made for.
+    /// The requested number of slots exceeds the table's maximum.
     #[error(
         "{asked} slots were asked for, the table holds at most {slot_max}; raise slot_count_max"
     )]
     SlotMax {
-        /// Slots asked for.
+        /// Requested number of slots.
         asked: u32,
-        /// Slots the table was made for.
+        /// Maximum number of slots of the table.
         slot_max: u32,
     },
 }

@@ -2,10 +2,10 @@
 
 use slotcask_format::slot::SlotLayout;
 
-/// Words of the header: version, sequence, epoch with kind.
+/// Number of words in a slot's header: version, sequence, and epoch with kind.
 pub(crate) const HEADER_WORDS: usize = 3;
 
-/// A [`SlotLayout`] in words, made for the hot path.
+/// A [`SlotLayout`] converted to words and precomputed for the hot path.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Geometry {
     pub(crate) key_len: usize,
@@ -19,7 +19,8 @@ pub(crate) struct Geometry {
     has_deadline: bool,
     /// 2^63 / slots_per_page, rounded up.
     page_factor: u64,
-    /// Low bits of a version word that are the version. The others remember the hash.
+    /// Mask of the version counter in a slot's version word. The upper bits store part of the key's
+    /// hash.
     pub(crate) version_mask: u64,
 }
 
@@ -29,7 +30,7 @@ impl Geometry {
         assert!(layout.slot_size.is_multiple_of(8) && layout.page_size.is_multiple_of(8));
         assert!(layout.key_offset.is_multiple_of(8) && layout.value_offset.is_multiple_of(8));
         let slots_per_page = layout.slots_per_page as u64;
-        // The accessors of a slot rely on these.
+        // The unchecked accesses in `Slot` rely on these assertions.
         assert!(layout.slot_size >= 8 * HEADER_WORDS);
         assert!(layout.key_offset + layout.key_len <= layout.slot_size);
         assert!(layout.value_offset + layout.value_len <= layout.slot_size);
@@ -49,9 +50,10 @@ impl Geometry {
         }
     }
 
-    /// Page of a slot: slot / slots_per_page by a multiplication, which is exact because the factor is too large by less than
-    /// one part in 2^63 / slots_per_page, and slot and slots_per_page together have less than 63 bits
-    /// (D. Lemire, O. Kaser, N. Kurz, Faster Remainder by Direct Computation, 2019).
+    /// Returns the page of a slot, computing `slot / slots_per_page` by multiplication. The result
+    /// is exact: the factor is too large by less than one part in `2^63 / slots_per_page`, and
+    /// `slot` and `slots_per_page` together have fewer than 63 bits (D. Lemire, O. Kaser, N. Kurz,
+    /// Faster Remainder by Direct Computation, 2019).
     #[inline(always)]
     pub(crate) const fn page_of(&self, slot: u32) -> u32 {
         ((self.page_factor as u128 * (slot as u128 * 2)) >> 64) as u32
@@ -70,19 +72,20 @@ impl Geometry {
         slot_count.div_ceil(self.slots_per_page)
     }
 
-    /// The word that is the deadline, if slots have one.
+    /// Returns the index of the expiry time within a slot, if slots have one.
     #[inline(always)]
     pub(crate) const fn deadline_word(&self) -> Option<usize> {
         if self.has_deadline { Some(HEADER_WORDS) } else { None }
     }
 
-    /// The bits of a version word that remember a hash.
+    /// Returns the hash bits to store in a slot's version word.
     #[inline]
     pub(crate) const fn hash_bits(&self, hash: u64) -> u64 {
         (crate::mapping::place_of(hash) as u64).wrapping_shl(self.version_mask.count_ones())
     }
 
-    /// Inverse of [`hash_bits`](Self::hash_bits): the low bits of the hash's place.
+    /// Inverse of [`hash_bits`](Self::hash_bits). Returns the stored hash bits, which select the
+    /// bucket.
     #[inline]
     pub(crate) const fn place_in(&self, version_word: u64) -> u32 {
         (version_word >> self.version_mask.count_ones()) as u32

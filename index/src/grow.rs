@@ -1,15 +1,15 @@
-//! How the only writer changes the number of buckets: it adds some as the index grows, and clears the index.
+//! Grows and clears the hash index. Only the single writer runs this code.
 
 use crate::mapping::{BUCKETS_MIN, bucket_of, is_growth_due, parent_of};
 use crate::prefetch;
 use crate::sync::Ordering;
 use crate::writer::SlotWriter;
 
-/// Buckets that one insert splits at most. One split makes room for almost six entries.
+/// Maximum number of bucket splits per insert. One split makes room for almost six entries.
 const SPLITS_MAX: usize = 2;
 
 impl SlotWriter {
-    /// Splits buckets as far as it is due.
+    /// Splits up to [`SPLITS_MAX`] buckets while the index exceeds its load factor.
     pub(crate) fn grow(&mut self) {
         for _ in 0..SPLITS_MAX {
             let count = self.shared.bucket_count.load(Ordering::Relaxed);
@@ -22,10 +22,11 @@ impl SlotWriter {
         }
     }
 
-    /// Adds bucket number `count`, and moves entries to it from the only bucket that has any for it.
+    /// Adds bucket number `count` by splitting its parent bucket.
     ///
-    /// Both are in change until the new count is public: a reader with the old count finds its bucket's version changed, or, if
-    /// it came late, that the count leads elsewhere; one with the new count waits for the new bucket.
+    /// Both buckets have an odd version until the new count is published. A reader with the old
+    /// count either sees its bucket's version change or, if it arrives after the split, finds that
+    /// the new count maps its hash elsewhere. A reader with the new count waits for the new bucket.
     fn split(&mut self, count: u32) {
         let parent = parent_of(count);
         let mut entries = std::mem::take(&mut self.split);
@@ -61,7 +62,7 @@ impl SlotWriter {
         }
     }
 
-    /// Notes that a bucket is used.
+    /// Records that the memory of a bucket is in use.
     pub(crate) fn touch_bucket(&self, number: u32) {
         let touched = &self.shared.counters.buckets_touched;
         if number >= touched.load(Ordering::Relaxed) {
@@ -70,11 +71,13 @@ impl SlotWriter {
         }
     }
 
-    /// Empties the index, and takes all slots back: [`extend`](SlotWriter::extend) hands them out again from 0, wiped. It
-    /// takes constant time: old contents of buckets and slots become unreachable and are overwritten on reuse.
+    /// Empties the index and deallocates all slots. [`extend`](SlotWriter::extend) then allocates
+    /// them again from 0, zeroed. This takes constant time: old buckets and slots become
+    /// unreachable, and are overwritten when they are reused.
     pub fn clear(&mut self) {
         let shared = &*self.shared;
-        // The first buckets are marked as changing while the count falls, so that a reader sees either the old table or the empty one.
+        // Mark the first buckets as changing while the count is reset, so that a reader sees either
+        // the old table or the empty one.
         for number in 0..BUCKETS_MIN {
             self.bucket(number).begin();
             self.bucket(number).clear();
@@ -90,13 +93,14 @@ impl SlotWriter {
         self.split_prefetched = 0;
     }
 
-    /// Starts an empty index with this many buckets.
+    /// Sets the number of buckets of an empty index.
     pub(crate) fn presize(&mut self, bucket_count: u32) {
         let shared = &*self.shared;
         assert!(shared.counters.len.load(Ordering::Relaxed) == 0);
         let before = shared.bucket_count.load(Ordering::Relaxed);
         let touched = shared.counters.buckets_touched.load(Ordering::Relaxed);
-        // Buckets of a life before `clear`. They are out of reach until the count is public.
+        // Clear the buckets that were in use before the last `clear`. Readers cannot reach them
+        // until the new count is published.
         for number in before..bucket_count.min(touched) {
             self.bucket(number).begin();
             self.bucket(number).clear();
@@ -117,7 +121,7 @@ mod tests {
 
     const META: SlotMeta = SlotMeta { sequence: 1, epoch: 1, kind: SlotKind::Live, deadline_ms: 0 };
 
-    /// Hashes of which many fall into few buckets, so that chains grow long, shrink and are split.
+    /// A hash that sends many keys to a few buckets, so that chains grow long, shrink and split.
     fn clustered(key: u32) -> u64 {
         let mixed = u64::from(key).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         if key.is_multiple_of(3) { mixed } else { mixed & !0xff_ff00 }
@@ -137,7 +141,7 @@ mod tests {
             let slot = (state >> 33) as u32 % SLOTS;
             let hash = clustered(slot);
             let entry = &mut is_in[slot as usize];
-            // Fills for a while, then empties for a while.
+            // Alternate between phases of filling and emptying.
             let is_filling = step / 8000 % 2 == 0;
             if *entry && (!is_filling || state.is_multiple_of(5)) {
                 assert!(writer.remove(hash, slot));

@@ -1,17 +1,18 @@
 //! The slots of one fixed table on one shard, in memory: a hash index over an arena, one writer, lock-free readers.
 //!
-//! [`slot_table`] creates the writer; [`SlotWriter::reader`] returns the reader, shared by any number of threads.
-//! A slot stands in memory byte for byte as on disk, except that its first word is not a checksum but the
-//! slot's *version word*.
+//! [`slot_table`] creates the writer. [`SlotWriter::reader`] returns the reader, which any number
+//! of threads can share. A slot has the same bytes in memory as on disk, except that its first word
+//! holds a *version word* instead of a checksum.
 //!
-//! Protocol, in full in [`reader`](crate::SlotReader) and [`writer`](crate::SlotWriter):
+//! The protocol between the [`reader`](crate::SlotReader) and the [`writer`](crate::SlotWriter):
 //!  1. There is one writer: the shard lock protects the `&mut SlotWriter`.
-//!  2. All that a reader touches is an atomic word in memory that stays mapped until the last reader is gone.
-//!  3. A version is odd while its bucket chain or slot is being changed, and never runs backwards.
-//!  4. A reader answers only from a bucket whose version, and whose place for this hash, did not change from
-//!     before its first load to after its last; else it starts over. So a miss is never guessed.
-//!  5. Slots and buckets never move and are never given back, so that a reader that is late reads old
-//!     words, which its checks refuse, and never foreign memory.
+//!  2. Readers access only atomic words, in memory that stays mapped until the last reader is gone.
+//!  3. The version of a bucket chain or slot is odd during a change, and never decreases.
+//!  4. A reader returns a result only if the bucket's version, and the bucket that the hash maps
+//!     to, were unchanged from before its first load until after its last. Otherwise it retries, so
+//!     it never reports a false miss.
+//!  5. Slots and buckets are never moved or freed. A slow reader may read outdated words, which its
+//!     checks reject, but never unrelated memory.
 
 #[cfg(not(all(target_pointer_width = "64", target_endian = "little")))]
 compile_error!("slotcask needs a 64-bit little-endian target: slots are read and written as words");

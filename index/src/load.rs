@@ -15,36 +15,40 @@ use std::sync::Arc;
 
 /// Prefetch distance, in slots and entries.
 const AHEAD: u32 = 24;
-/// Number of slots that a thread hashes before their entries go into the index. It is large for several threads,
-/// because they wait for each other after each round; a single thread takes only as many as fit in a cache.
+/// Number of slots that each thread hashes per round, before the entries go into the index. With
+/// several threads it is large, because they synchronise after each round. A single thread takes
+/// only as many as fit in the CPU cache.
 const SHARE: u32 = 1 << 18;
 const SHARE_ALONE: u32 = 1 << 11;
 
-/// Replaces the checksum that a file has in front of a slot by the first version word.
+/// Converts a slot from its disk form to its memory form, by replacing its checksum with the
+/// initial version word.
 ///
 /// # Panics
-/// When `slot` is shorter than a slot's header.
+/// Panics if `slot` is shorter than a slot's header.
 #[inline]
 pub fn adopt_slot(slot: &mut [u8]) {
     slot[..8].fill(0);
 }
 
 impl SlotWriter {
-    /// Makes sure of the memory of the first `pages` pages, and of the index over their slots.
+    /// Allocates memory for the first `pages` pages, and for the index over their slots.
     ///
     /// # Errors
-    /// When the system promises none.
+    /// Fails if the system refuses the memory.
     pub fn prepare_load(&mut self, pages: u32) -> Result<(), IndexError> {
         let geometry = &self.shared.geometry;
         let slots = pages.saturating_mul(geometry.slots_per_page).min(geometry.slot_max);
         self.shared.open(slots)
     }
 
-    /// Memory of a range of pages, for reading them from a file. It is aligned to a block. The content must be
-    /// verified, and then [`adopt_slot`] called for each slot, before [`finish_load`](Self::finish_load).
+    /// Returns the block-aligned memory of a range of pages, to read them into from a file. The
+    /// caller must verify the contents and call [`adopt_slot`] for each slot before
+    /// [`finish_load`](Self::finish_load).
     ///
     /// # Panics
-    /// If there are readers, or the pages lie beyond the table or the range of [`prepare_load`](Self::prepare_load).
+    /// Panics if there are readers, or the pages lie beyond the table or the range of
+    /// [`prepare_load`](Self::prepare_load).
     pub fn load_pages(&mut self, first_page: u32, pages: u32) -> &mut [u8] {
         let prepared = self.prepare_load(first_page.saturating_add(pages));
         prepared.expect("`prepare_load` has found memory for them");
@@ -69,21 +73,21 @@ impl SlotWriter {
         &mut memory.arena_bytes(end as usize * page_size)[first_page as usize * page_size..]
     }
 
-    /// Hands out the slots that were loaded.
+    /// Marks the first `slot_count` loaded slots as allocated.
     ///
     /// # Panics
-    /// When the table holds fewer, or fewer were loaded.
+    /// Panics if fewer than `slot_count` slots were loaded.
     pub fn finish_load(&mut self, slot_count: u32) {
         let counters = &self.shared.counters;
         assert!(slot_count <= counters.slots_touched.load(Ordering::Relaxed));
         counters.slot_count.store(slot_count, Ordering::Release);
     }
 
-    /// Builds the index over all live slots, on `threads` threads. The index is empty before. Two live slots with the same key are reported as (first, second); the
-    /// second is not in the index.
+    /// Builds the index over all live slots, on `threads` threads. If two live slots have the same
+    /// key, the pair is added to `duplicates` and only the first is indexed.
     ///
     /// # Panics
-    /// When the index is not empty.
+    /// Panics if the index is not empty.
     pub fn index_all(
         &mut self,
         threads: usize,
@@ -94,7 +98,8 @@ impl SlotWriter {
         self.presize(buckets_for(u64::from(slot_count)));
         let threads = threads.max(1);
         let share = if threads == 1 { SHARE_ALONE } else { SHARE };
-        // By the thread that hashed them, and by the one that has their buckets.
+        // `hashed[a][b]` lists the entries that thread `a` has hashed for the buckets of thread
+        // `b`.
         let mut hashed = vec![vec![Vec::new(); threads]; threads];
         let (mut first, mut filled) = (0, Filled::default());
         while first < slot_count {
@@ -121,7 +126,7 @@ impl SlotWriter {
         duplicates.sort_unstable();
     }
 
-    /// Hashes the keys of live slots, and lists them by the thread that has their buckets.
+    /// Hashes the keys of live slots, and groups the entries by the thread that owns their bucket.
     fn hash_slots(
         &self,
         slots: Range<u32>,
@@ -148,7 +153,8 @@ impl SlotWriter {
         lists
     }
 
-    /// Adds entries to buckets that belong to this thread. The caller adds the entries of full buckets.
+    /// Adds entries to the buckets that this thread owns. Entries whose bucket is full are returned
+    /// for the caller to add.
     fn fill_buckets<'h>(&self, lists: impl Iterator<Item = &'h Vec<Hashed>>) -> Filled {
         let geometry = &self.shared.geometry;
         let (mut filled, mut key) = (Filled::default(), vec![0; geometry.key_len]);
@@ -185,11 +191,11 @@ type Hashed = (u64, u32);
 /// Outcome of [`SlotWriter::fill_buckets`].
 #[derive(Default)]
 struct Filled {
-    /// Number of entries in the index.
+    /// Number of entries that were added.
     len: u64,
-    /// Entries of full buckets.
+    /// Entries that were not added because their bucket was full.
     left: Vec<Hashed>,
-    /// Slots with the same key.
+    /// Pairs of slots with the same key.
     duplicates: Vec<(u32, u32)>,
 }
 

@@ -1,33 +1,34 @@
-//! Linear hashing: which bucket a hash belongs to, and when one more bucket is due.
+//! Linear hashing: maps hashes to buckets, and decides when to add a bucket.
 //!
-//! With `n` buckets, a hash belongs to the bucket of its low bits under the mask of the next power of two, or, if there is
-//! no such bucket yet, under half of that mask (W. Litwin, Linear Hashing, VLDB 1980). One more bucket takes its
-//! entries from exactly one other, so growing never pauses.
+//! With `n` buckets, a hash is masked to the next power of two. If that bucket does not exist yet,
+//! the mask's top bit is dropped (W. Litwin, Linear Hashing, VLDB 1980). A new bucket takes its
+//! entries from exactly one existing bucket, so growth never needs a full rehash.
 //!
-//! The lowest 8 bits of a hash are left out: the shard may have been chosen by them, and all keys of
-//! a shard would then agree in them. The highest 8 are the tag.
+//! The lowest 8 bits of a hash are not used: they may have selected the shard, and would then be
+//! equal for all of its keys. The highest 8 bits are the tag.
 
-/// Buckets of an empty table.
+/// Number of buckets in an empty table.
 #[cfg(not(loom))]
 pub(crate) const BUCKETS_MIN: u32 = 8;
-/// A model has one, so that the first splits come early.
+/// Loom models start with one bucket, so that splits happen early.
 #[cfg(loom)]
 pub(crate) const BUCKETS_MIN: u32 = 1;
 
-/// Entries over buckets, times ten, above which a bucket is split. Buckets have 12 places; at 5.9 entries the index takes
-/// between 10.9 and 11.3 bytes a key, overflow included, and 1.5 % of the keys lie in overflow buckets.
+/// The load factor (entries per bucket, times ten) above which a bucket is split. Buckets have 12
+/// places. At 5.9 entries per bucket, the index takes 10.9 to 11.3 bytes per key including overflow
+/// buckets, which hold 1.5 % of the keys.
 #[cfg(not(loom))]
 const LOAD_TIMES_TEN: u64 = 59;
 #[cfg(loom)]
 const LOAD_TIMES_TEN: u64 = 10;
 
-/// The bits of a hash that choose buckets.
+/// Returns the bits of a hash that select its bucket.
 #[inline(always)]
 pub(crate) const fn place_of(hash: u64) -> u32 {
     (hash >> 8) as u32
 }
 
-/// The bucket of a hash among `bucket_count`, which is not 0.
+/// Returns the bucket of a hash. `bucket_count` must not be 0.
 #[inline(always)]
 pub(crate) const fn bucket_of(hash: u64, bucket_count: u32) -> u32 {
     let mask = u32::MAX.unbounded_shr((bucket_count - 1).leading_zeros());
@@ -35,12 +36,13 @@ pub(crate) const fn bucket_of(hash: u64, bucket_count: u32) -> u32 {
     if bucket >= bucket_count { bucket & (mask >> 1) } else { bucket }
 }
 
-/// A number of buckets with the mask that leads hashes to them, in one word, so that a lookup computes neither.
+/// The bucket count and its hash mask, packed into one word so that a lookup gets both with one
+/// load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Extent(u64);
 
 impl Extent {
-    /// `bucket_count` is not 0.
+    /// Packs `bucket_count`, which must not be 0, with its mask.
     pub(crate) const fn new(bucket_count: u32) -> Self {
         let mask = u32::MAX.unbounded_shr((bucket_count - 1).leading_zeros());
         Self((mask as u64) << 32 | bucket_count as u64)
@@ -61,7 +63,7 @@ impl Extent {
         self.0 as u32
     }
 
-    /// As [`bucket_of`].
+    /// Like the function [`bucket_of`], with the precomputed mask.
     #[inline(always)]
     pub(crate) const fn bucket_of(self, hash: u64) -> u32 {
         let mask = (self.0 >> 32) as u32;
@@ -70,7 +72,7 @@ impl Extent {
     }
 }
 
-/// The bucket from which bucket number `bucket_count` takes its entries when it is added.
+/// Returns the bucket that is split when bucket number `bucket_count` is added.
 #[inline]
 pub(crate) const fn parent_of(bucket_count: u32) -> u32 {
     bucket_count - (1 << bucket_count.ilog2())
@@ -82,7 +84,7 @@ pub(crate) const fn is_growth_due(entries: u64, bucket_count: u32) -> bool {
     entries * 10 > bucket_count as u64 * LOAD_TIMES_TEN
 }
 
-/// Buckets for that many entries.
+/// Returns the number of buckets needed for `entries` entries.
 pub(crate) const fn buckets_for(entries: u64) -> u32 {
     let buckets = entries * 10 / LOAD_TIMES_TEN + 1;
     if buckets < BUCKETS_MIN as u64 { BUCKETS_MIN } else { buckets as u32 }

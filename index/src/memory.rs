@@ -1,12 +1,13 @@
 //! The memory of one table: one reservation of address space, in which nothing ever moves.
 //!
-//! It holds three regions, each aligned to a huge page unless all are smaller: the arena of slots, the buckets, the overflow
-//! buckets. Only pages that were touched cost memory. Memory that never was touched reads as zeros: an unused
-//! slot, an empty bucket.
+//! The reservation has three regions: the arena of slots, the buckets, and the overflow buckets.
+//! They are aligned to huge pages unless all three are small. Only touched pages cost memory.
+//! Untouched memory reads as zeros, which encode an unused slot or an empty bucket.
 //!
-//! A system that promises no more memory than it has (vm.overcommit_memory = 2), and a limit on data (`ulimit -d`), count a reservation
-//! that may be written as if all of it were used. Where such a one is refused the address space is reserved without access, and is
-//! opened piece by piece as slots are handed out ([`Memory::open`]).
+//! Strict overcommit (`vm.overcommit_memory = 2`) and the data size limit (`ulimit -d`) count a
+//! writable reservation as fully used. If the system refuses a writable reservation, the address
+//! space is reserved without access instead, and made accessible piece by piece as slots are
+//! allocated ([`Memory::open`]).
 //!
 //! A write that needs more memory than the system gives is refused with an error.
 
@@ -16,33 +17,37 @@ use crate::sync::AtomicU64;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// Size and alignment of a huge page, and the step of faulting in ahead, bytes.
+/// Size and alignment of a huge page in bytes. Also the step in which memory is prefaulted.
 pub(crate) const STEP: usize = 2 << 20;
-/// Unused bytes that `trim` leaves mapped after the used ones: the next slots need them, and freeing less is not worth a system call.
+/// Unused bytes that `trim` leaves mapped after the used ones: the next slots need them, and
+/// freeing less is not worth a system call.
 const TRIM_SLACK: usize = 64 << 10;
 /// Size of a small page, or a multiple of it.
 const SMALL_PAGE: usize = 4096;
-/// Alignment of regions that never get huge pages: the largest size of a small page on any machine.
+/// Alignment of regions that never get huge pages: the largest base page size of any machine.
 const SMALL_STEP: usize = 64 << 10;
-/// Regions that use less get small pages, to keep small stores small.
+/// A region gets huge pages only once it uses this many bytes, which keeps small stores small.
 const HUGE_FROM: usize = 1 << 20;
 
 /// A part of the reservation.
 struct Region {
     base: NonNull<u8>,
-    /// Bytes that may be used; the reservation goes on to the next multiple of [`STEP`], or of [`SMALL_STEP`] if all regions are small.
+    /// Usable bytes. The reservation extends to the next multiple of [`STEP`], or of [`SMALL_STEP`]
+    /// if all regions are small.
     len: usize,
     is_advised: AtomicBool,
-    /// Bytes that were faulted in ahead of use.
+    /// Number of prefaulted bytes.
     populated: AtomicUsize,
-    /// Bytes in use when [`Memory::trim`] last looked, and when it last gave anything back.
+    /// Bytes in use at the last call of [`Memory::trim`] (`seen`), and at the last call that
+    /// released memory (`trimmed`).
     seen: AtomicUsize,
     trimmed: AtomicUsize,
-    /// Bytes that may be accessed.
+    /// Number of bytes that are readable and writable.
     open: AtomicUsize,
 }
 
-/// See the head of this file. Regions are named by their index.
+/// The address space of one table. Regions are identified by [`ARENA`], [`BUCKETS`] and
+/// [`OVERFLOW`].
 pub(crate) struct Memory {
     mapping: NonNull<libc::c_void>,
     mapping_len: usize,
@@ -60,11 +65,12 @@ pub(crate) const OVERFLOW: usize = 2;
 // SAFETY: the mapping belongs to this value alone and is bound to no thread. Shared access goes through
 // atomics (`arena`, `buckets`, `overflow`) or through `&mut self` (`arena_bytes`).
 unsafe impl Send for Memory {}
-// SAFETY: see above; `madvise` may be called by any thread at any time.
+// SAFETY: the argument for `Send` applies, and any thread may call `madvise` at any time.
 unsafe impl Sync for Memory {}
 
 impl Memory {
-    /// Reserves room for that many words and buckets, all zero.
+    /// Reserves zeroed address space for the given numbers of slot words, buckets and overflow
+    /// buckets.
     pub(crate) fn reserve(
         arena_words: u64,
         bucket_max: u32,
@@ -81,11 +87,12 @@ impl Memory {
         let is_small = lens.iter().all(|len| *len < HUGE_FROM as u64);
         let align = if is_small { SMALL_STEP } else { STEP };
         let step = align as u64;
-        // One step more, because the system aligns to small pages only.
+        // Add one step for alignment, because `mmap` aligns only to small pages.
         let total = lens.iter().fold(step, |sum, &len| {
             sum.saturating_add(len.checked_next_multiple_of(step).unwrap_or(u64::MAX))
         });
-        // More than this is no address space at all, and every sum below fits.
+        // No machine has a larger address space. This bound also keeps the sums below from
+        // overflowing.
         if total > 1 << 56 {
             return Err((total, std::io::Error::from(std::io::ErrorKind::OutOfMemory)));
         }
@@ -118,10 +125,11 @@ impl Memory {
         Ok(Self { mapping, mapping_len, regions, huge_pages })
     }
 
-    /// Makes sure that the first `used` bytes of a region may be accessed, and some more, so that this is seldom called.
+    /// Makes the first `used` bytes of a region accessible, plus some headroom to keep system calls
+    /// rare.
     ///
     /// # Errors
-    /// The requested size and the error of the system.
+    /// Returns the requested size and the operating system's error.
     #[inline]
     pub(crate) fn open(&self, region: usize, used: usize) -> Result<(), (u64, std::io::Error)> {
         let region = &self.regions[region];
@@ -132,10 +140,12 @@ impl Memory {
     #[inline(always)]
     pub(crate) fn arena(&self) -> &[AtomicU64] {
         let region = &self.regions[ARENA];
-        // SAFETY: the region is mapped for as long as `self` lives, `len` bytes long, and aligned to more than 8. Every bit pattern is an
-        // `AtomicU64`. Nothing but atomics accesses it while a shared borrow of `self` lives: `arena_bytes` borrows exclusively. It is
-        // readable and writable up to what `open` was called for, and `extend` and `load_pages` call it before any slot there is accessed;
-        // of words that may change at any time the compiler reads none that the program does not read.
+        // SAFETY: the region is mapped for as long as `self` lives, is `len` bytes long, and is
+        // aligned to more than 8. Every bit pattern is a valid `AtomicU64`. While `self` is shared,
+        // all access is atomic, because `arena_bytes` borrows exclusively. The region is readable
+        // and writable as far as `open` was called, and `extend` and `load_pages` call `open`
+        // before any slot there is accessed. The compiler adds no speculative reads of atomic
+        // words, so the inaccessible rest is never touched.
         unsafe { std::slice::from_raw_parts(region.base.cast().as_ptr(), region.len / 8) }
     }
 
@@ -155,25 +165,27 @@ impl Memory {
     fn bucket_region(&self, region: usize) -> &[Bucket] {
         let region = &self.regions[region];
         let count = region.len / std::mem::size_of::<Bucket>();
-        // SAFETY: as in `arena`; a `Bucket` is nothing but atomics, without padding, and its alignment (64)
-        // divides that of the region. Nothing ever makes a reference to these bytes of another type.
+        // SAFETY: the argument in `arena` applies. A `Bucket` consists only of atomics, has no
+        // padding, and its alignment (64) divides that of the region. These bytes are never
+        // referenced as another type.
         unsafe { std::slice::from_raw_parts(region.base.cast().as_ptr(), count) }
     }
 
     /// The first `len` bytes of the slots, for loading a file into them. The exclusive borrow rules out other access.
     ///
     /// # Panics
-    /// When they were not opened.
+    /// Panics if [`Memory::open`] has not made `len` bytes accessible.
     pub(crate) fn arena_bytes(&mut self, len: usize) -> &mut [u8] {
         let region = &mut self.regions[ARENA];
         assert!(len <= *region.open.get_mut(), "the memory of {len} bytes of slots was not opened");
-        // SAFETY: mapped, initialised (anonymous memory reads as zeros), and writable as the assertion says; `&mut self` is
-        // the only borrow of this value, so no other reference into the region exists while this one does.
+        // SAFETY: the range is mapped, initialised (anonymous memory reads as zeros), and writable
+        // according to the assertion. `&mut self` rules out any other reference into the region
+        // while the slice exists.
         unsafe { std::slice::from_raw_parts_mut(region.base.as_ptr(), len) }
     }
 
-    /// True if huge pages should be requested for a region now: `used` bytes are enough for them, and they were not
-    /// requested before.
+    /// Returns whether it is time to request huge pages for a region: `used` has reached
+    /// [`HUGE_FROM`], and they have not been requested yet.
     #[inline]
     pub(crate) fn is_advice_due(&self, region: usize, used: usize) -> bool {
         self.huge_pages
@@ -191,7 +203,8 @@ impl Memory {
         }
     }
 
-    /// Faults in the pages that follow `used` bytes of a region, ahead of use. Returns true if it did.
+    /// Prefaults the pages after the first `used` bytes of a region. Returns whether it did
+    /// anything.
     pub(crate) fn populate(&self, region: usize, used: usize) -> bool {
         if used < HUGE_FROM {
             return false;
@@ -202,7 +215,7 @@ impl Memory {
             self.advise(region);
         }
         let region = &self.regions[region];
-        // One whole step ahead of the one in use.
+        // Stay one whole step ahead of the step in use.
         let target = (used.next_multiple_of(STEP) + STEP).min(region.len.next_multiple_of(STEP));
         let done = region.populated.load(Ordering::Relaxed);
         if done >= target {
@@ -210,7 +223,7 @@ impl Memory {
         }
         region.populated.fetch_max(target, Ordering::Relaxed);
         if done == 0 && huge_pages {
-            // Pages touched before the advice are small.
+            // Pages touched before huge pages were requested are small, so collapse them.
             region.madvise(0, used / STEP * STEP + STEP, libc::MADV_COLLAPSE);
         }
         let from = done.max(used / STEP * STEP);
@@ -218,8 +231,10 @@ impl Memory {
         true
     }
 
-    /// Gives back what lies behind the `used` bytes of a region, if there are as many as at the last call: the rest of a huge page, and what
-    /// was faulted in ahead. Nothing behind them was ever written, nor is being written. True when it did something.
+    /// Releases the memory after the first `used` bytes of a region, if `used` has not changed
+    /// since the last call. This frees the rest of a huge page and any prefaulted pages. The caller
+    /// guarantees that nothing after `used` was written or is being written. Returns whether memory
+    /// was released.
     pub(crate) fn trim(&self, region: usize, used: usize) -> bool {
         let region = &self.regions[region];
         let grew = region.seen.swap(used, Ordering::Relaxed) != used;
@@ -243,8 +258,8 @@ impl Memory {
 /// Reserves address space.
 fn map(len: usize, access: libc::c_int) -> std::io::Result<NonNull<libc::c_void>> {
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-    // SAFETY: a new private anonymous mapping at an address of the system's choice touches no memory that
-    // exists. NORESERVE: the size is a limit, not a claim.
+    // SAFETY: a new private anonymous mapping at an address that the kernel chooses affects no
+    // existing memory. With `MAP_NORESERVE`, the size is only an upper limit and commits no memory.
     let mapping = unsafe { libc::mmap(std::ptr::null_mut(), len, access, flags, -1, 0) };
     if mapping == libc::MAP_FAILED {
         return Err(std::io::Error::last_os_error());
@@ -253,14 +268,16 @@ fn map(len: usize, access: libc::c_int) -> std::io::Result<NonNull<libc::c_void>
 }
 
 impl Region {
-    /// As [`Memory::open`], where something is missing.
+    /// The slow path of [`Memory::open`]: extends the accessible range.
     #[cold]
     fn open_to(&self, used: usize) -> Result<(), (u64, std::io::Error)> {
-        // Some ahead, which also leaves as much to everything else where there is not enough.
+        // Open an eighth more than needed. If memory runs out, the failure then also leaves that
+        // much for the rest of the process.
         let to = (used + used / 8).next_multiple_of(STEP).min(self.len);
         let access = libc::PROT_READ | libc::PROT_WRITE;
-        // SAFETY: the range is the front of the region, which is mapped by `reserve` for as long as `self` lives and aligned to pages.
-        // Access is only added, so that no reference into it becomes invalid; contents stay.
+        // SAFETY: the range is the start of the region, which `reserve` mapped page-aligned for as
+        // long as `self` lives. The call only adds access rights and keeps the contents, so no
+        // reference becomes invalid.
         if unsafe { libc::mprotect(self.base.as_ptr().cast(), to, access) } != 0 {
             return Err((to as u64, std::io::Error::last_os_error()));
         }
@@ -268,13 +285,16 @@ impl Region {
         Ok(())
     }
 
-    /// Advice about `len` bytes from `offset`, of a kind that never changes what is read, or about bytes that are zeros. An error means that the
-    /// kernel does not know the advice, or has no memory right now: then pages come as they are touched.
+    /// Calls `madvise` on `len` bytes at `offset`. The advice must preserve the contents, or the
+    /// range must contain only zeros. Errors are ignored: they mean that the kernel lacks this
+    /// advice or is short of memory, and pages are then faulted in on first use.
     fn madvise(&self, offset: usize, len: usize, advice: libc::c_int) {
         debug_assert!(offset + len <= self.len.next_multiple_of(STEP));
-        // SAFETY: the range is within the region with its slack, all of it mapped by `reserve`. HUGEPAGE, COLLAPSE and
-        // POPULATE_WRITE keep the contents of every page, also under concurrent access. DONTNEED makes zeros of the range: all that
-        // borrows it are atomic words, for which any value is valid at any time, and `trim` passes only bytes that were zeros.
+        // SAFETY: the range lies within the region and its slack, all mapped by `reserve`.
+        // HUGEPAGE, COLLAPSE and POPULATE_WRITE preserve the contents, even under concurrent
+        // access. DONTNEED zeroes the range. That is sound because the range is borrowed only as
+        // atomic words, for which any value is valid at any time, and `trim` passes only bytes that
+        // are already zero.
         unsafe {
             libc::madvise(self.base.as_ptr().add(offset).cast(), len, advice);
         }
@@ -283,7 +303,8 @@ impl Region {
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        // SAFETY: `mapping` and `mapping_len` are what mmap gave; references into it borrow from `self`, so none is left.
+        // SAFETY: `mapping` and `mapping_len` come from `mmap`. All references into the mapping
+        // borrow from `self`, so none is left.
         let result = unsafe { libc::munmap(self.mapping.as_ptr(), self.mapping_len) };
         debug_assert_eq!(result, 0);
     }
@@ -294,7 +315,7 @@ pub(crate) fn not_promised((bytes, source): (u64, std::io::Error), slot_count: u
     IndexError::NotPromised { bytes, slot_count, source }
 }
 
-/// The error of [`Memory::reserve`], with what was to be held.
+/// Converts an error of [`Memory::reserve`] for a table of `slot_max` slots.
 pub(crate) fn refused(
     (bytes, source): (u64, std::io::Error),
     slot_max: u32,

@@ -1,4 +1,4 @@
-//! The memory of a table in a loom model: the same words and buckets, from the heap and few.
+//! A replacement for `memory.rs` in loom models: a few words and buckets on the heap.
 
 use crate::bucket::Bucket;
 use crate::error::IndexError;
@@ -21,7 +21,7 @@ impl Memory {
         overflow_max: u32,
         _huge_pages: bool,
     ) -> Result<Self, (u64, std::io::Error)> {
-        // Loom counts its atomics: a model asks for few slots, of which it needs the first ones only.
+        // Loom tracks every atomic, so allocate only the first few slots. The models use no more.
         const WORDS_MAX: u64 = 64;
         const BUCKETS_MAX: u32 = 3;
         Ok(Self {

@@ -1,4 +1,4 @@
-//! Memory in use, and memory that will be.
+//! Allocates, prefaults, measures and trims the memory of a table.
 
 use crate::error::IndexError;
 use crate::memory::{ARENA, BUCKETS, OVERFLOW, not_promised};
@@ -12,13 +12,13 @@ impl SlotReader {
     /// Ensures that memory for `slot_count` slots and their index entries is available.
     ///
     /// # Errors
-    /// When the system promises none.
+    /// Fails if the system refuses the memory.
     pub(crate) fn open(&self, slot_count: u32) -> Result<(), IndexError> {
         self.make_space(slot_count)?;
         self.open_in(self.spaces.now(), slot_count)
     }
 
-    /// As [`SlotReader::open`], in a memory that has room for them.
+    /// Like [`SlotReader::open`], for a `space` that already has room for `slot_count` slots.
     pub(crate) fn open_in(&self, space: &Space, slot_count: u32) -> Result<(), IndexError> {
         let pages = self.geometry.pages_for(slot_count) as usize;
         let (buckets, overflow) = index_size(slot_count);
@@ -57,7 +57,8 @@ impl SlotReader {
         }
     }
 
-    /// Bytes of memory in use: slots that ever were handed out, in whole pages, and the index.
+    /// Returns the memory in use in bytes: the index, plus the pages of all slots that were ever
+    /// allocated.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         self.arena_used() as u64 + self.index_bytes()
@@ -69,8 +70,9 @@ impl SlotReader {
         (self.buckets_used() + self.overflow_used()) as u64
     }
 
-    /// Faults in the memory that the next slots and buckets will take, so that no writer does it under its lock. Any thread may
-    /// call it, at any time. True when there was something to do.
+    /// Prefaults the memory of the next slots and buckets, so that the writer does not take page
+    /// faults under its lock. Any thread may call this at any time. Returns whether it did
+    /// anything.
     pub fn populate_ahead(&self) -> bool {
         let memory = &self.spaces.now().memory;
         let arena = memory.populate(ARENA, self.arena_used());
@@ -81,10 +83,12 @@ impl SlotReader {
 }
 
 impl SlotWriter {
-    /// Gives memory that was faulted in and never used back to the system, where no slot or bucket came into use since the last call.
-    /// True when there was some. A table that grows again touches it again, in small pages at first.
+    /// Releases unused prefaulted memory in each region that has not grown since the last call.
+    /// Returns whether any was released. If the table grows again, it faults the memory back in, in
+    /// small pages at first.
     pub fn trim(&mut self) -> bool {
-        // A writer marks space as used before it writes there, and needs this `&mut` to do so.
+        // `&mut self` excludes concurrent writes, and the writer marks space as used before writing
+        // to it.
         let shared = &self.shared;
         let memory = &shared.spaces.now().memory;
         let arena = memory.trim(ARENA, shared.arena_used());

@@ -1,22 +1,26 @@
 //! Lock-free reading.
 //!
-//! One lookup, in order:
-//!  1. load the number of buckets (Acquire), which says the bucket of the hash, and then the memory, for all loads that follow;
-//!  2. load the version of that bucket (Acquire); odd: over again;
-//!  3. load its tags; for each that matches, load the slot number and probe the slot under the slot's own version. A slot in change:
-//!     over again;
-//!  4. before any answer, hit or miss: the number of buckets (Acquire) must still lead the hash to the same bucket, else
-//!     over again;
-//!  5. after that, and before a link is followed: fence, then the version of the *head* must be the one of step 2, else
-//!     over again. This comes last: the table may have been cleared, and have grown again to a count that leads here; then this bucket
-//!     was begun anew before that count was public.
+//! The steps of a lookup:
+//!  1. Load the bucket count (Acquire), which determines the bucket of the hash. Then load the
+//!     current reservation, and use it for all remaining steps.
+//!  2. Load the version of that bucket (Acquire). Retry if it is odd.
+//!  3. Load the bucket's tags. For each match, load the slot number and probe the slot under the
+//!     slot's own version. Retry if the slot is being changed.
+//!  4. Before returning a hit or a miss, reload the bucket count (Acquire). Retry if the hash now
+//!     maps to another bucket.
+//!  5. After step 4, and also before following a link, fence and reload the version of the chain's
+//!     *head*. Retry if it differs from step 2. This check must come last: the table may have been
+//!     cleared and regrown to a count that maps to the same bucket, and the bucket's version then
+//!     changed before that count was published.
 //!
-//! Why a miss is right: by 4 and 5 the chain did not change between two moments within the call, and was the
-//! place of this hash; a key that was in the index all the time was therefore in this chain, in a place that was
-//! examined; its slot held the key (only a change of the index may take a live key out of its slot), so it was a hit.
-//! Why a hit is right: key and value were copied under one version of the slot, and the entry was in the index
-//! before and after. The second half is needed: a late reader with an old entry could otherwise see a key that is written to a reused slot
-//! but not in the index yet, and the next lookup would miss it.
+//! A miss is correct because of steps 4 and 5: for an interval within the call, the chain was
+//! unchanged and was the chain of this hash. A key that was in the index throughout was therefore
+//! in a place that the lookup examined. Its slot held the key, because a live key leaves its slot
+//! only together with a change of the index, so the lookup would have hit it. A hit is correct
+//! because key and value were copied under one version of the slot, and the entry was in the index
+//! before and after the copy. The second condition is necessary: a slow reader with an old entry
+//! could otherwise see a key that was written to a reused slot but not yet indexed, and its next
+//! lookup would miss that key.
 
 use crate::bucket::{Bucket, tag_of};
 use crate::copy;
@@ -30,12 +34,14 @@ use slotcask_format::slot::SlotLayout;
 use std::mem::MaybeUninit;
 use zerocopy::FromBytes;
 
-/// Counters changed by each insert, on cache lines of their own so that lookups do not share them.
+/// Counters that every insert updates. They have their own cache lines, so that they do not slow
+/// down lookups.
 #[repr(align(128))]
 pub(crate) struct Counters {
     pub(crate) len: AtomicU64,
     pub(crate) slot_count: AtomicU32,
-    /// Slots that ever were in use; as many have been touched in memory.
+    /// High-water marks: the numbers of slots, overflow buckets and buckets whose memory was ever
+    /// used.
     pub(crate) slots_touched: AtomicU32,
     pub(crate) overflow_touched: AtomicU32,
     pub(crate) buckets_touched: AtomicU32,
@@ -106,10 +112,11 @@ impl SlotReader {
         &self.layout
     }
 
-    /// Looks a key up and copies its value. After `None`, `value` may hold anything.
+    /// Looks up a key and copies its value into `value`. Returns the slot number and its metadata.
+    /// On a miss, the contents of `value` are unspecified.
     ///
     /// # Panics
-    /// When `key` or `value` has not the length of the layout.
+    /// Panics if the length of `key` or `value` does not match the layout.
     #[inline]
     pub fn get(&self, hash: u64, key: &[u8], value: &mut [u8]) -> Option<(u32, SlotMeta)> {
         assert_eq!(value.len(), self.geometry.value_len);
@@ -119,17 +126,17 @@ impl SlotReader {
     /// Looks up a key; returns its value as a `V` with the metadata of the slot.
     ///
     /// # Panics
-    /// When `key` has not the length of the layout, or `V` not the size of a value.
+    /// Panics if the length of `key` or the size of `V` does not match the layout.
     #[inline]
     pub fn get_into<V: FromBytes>(&self, hash: u64, key: &[u8]) -> Option<(V, SlotMeta)> {
         self.value_and(hash, key, |slot, geometry| slot.meta(geometry))
     }
 
-    /// Looks a key up and gives its value as a `V`, copied once, if `is_wanted` agrees to its deadline (milliseconds since 1970, 0 for
-    /// none).
+    /// Looks up a key and returns its value as a `V`, with a single copy. Returns `None` if
+    /// `is_wanted` rejects the value's expiry time (milliseconds since 1970, or 0 for none).
     ///
     /// # Panics
-    /// When `key` has not the length of the layout, or `V` not the size of a value.
+    /// Panics if the length of `key` or the size of `V` does not match the layout.
     #[inline(always)]
     pub fn value_if<V: FromBytes>(
         &self,
@@ -152,18 +159,19 @@ impl SlotReader {
         let size = std::mem::size_of::<V>();
         assert!(size == self.geometry.value_len, "the value has a wrong length");
         let mut value = MaybeUninit::<V>::uninit();
-        // SAFETY: the bytes of `value`, exclusively borrowed as long as the slice is used; bytes that need not be
-        // initialised have no other requirement.
+        // SAFETY: the slice covers the bytes of `value`, which stays exclusively borrowed while the
+        // slice is used. `MaybeUninit<u8>` has no validity requirements.
         let bytes = unsafe { std::slice::from_raw_parts_mut(value.as_mut_ptr().cast(), size) };
         let seen = self.lookup(hash, key, bytes, |_, slot| read(slot, &self.geometry))?;
-        // SAFETY: a hit has filled all `size_of::<V>()` bytes, and by `FromBytes` any initialised bytes are a `V`.
+        // SAFETY: a hit has initialised all `size_of::<V>()` bytes, and `FromBytes` guarantees that
+        // any initialised bytes are a valid `V`.
         Some((unsafe { value.assume_init() }, seen))
     }
 
-    /// Looks a key up without its value.
+    /// Looks up a key and returns its metadata, without copying the value.
     ///
     /// # Panics
-    /// When `key` has not the length of the layout.
+    /// Panics if the length of `key` does not match the layout.
     #[inline]
     pub fn contains(&self, hash: u64, key: &[u8]) -> Option<SlotMeta> {
         self.lookup_meta(hash, key, &mut []).map(|(_, meta)| meta)
@@ -180,8 +188,9 @@ impl SlotReader {
         self.lookup(hash, key, value, |number, slot| (number, slot.meta(&self.geometry)))
     }
 
-    /// See the head of this file. `value` has the length of a value, or is empty. After a hit, the result of `read` belongs
-    /// to the same version of the slot as the value.
+    /// Looks up a key by the protocol in the module documentation. `value` must have the length of
+    /// a value, or be empty. On a hit, the result of `read` comes from the same version of the slot
+    /// as the value.
     #[inline(always)]
     fn lookup<T>(
         &self,
@@ -197,8 +206,9 @@ impl SlotReader {
         }
     }
 
-    /// The first attempt goes no further than the first candidate, which nearly always is the right one: a processor begins the next
-    /// lookup while it waits for the memory of this one, if few enough instructions lie between.
+    /// The fast path, which probes only the first matching tag. That is nearly always the right
+    /// one. Keeping this path short lets the CPU start the next lookup while this one waits for
+    /// memory.
     #[inline(always)]
     fn attempt_first<T>(
         &self,
@@ -221,7 +231,8 @@ impl SlotReader {
                 let Some(slot) = space.slot_checked(&self.geometry, number) else {
                     return Err(Undecided);
                 };
-                // SAFETY: `lookup` has compared the length of the key, and its callers that of the value.
+                // SAFETY: `lookup` has checked the length of the key, and its callers have checked
+                // the length of the value.
                 let probe =
                     unsafe { slot.probe(&self.geometry, key, value, |slot| read(number, slot)) };
                 let Probe::Hit(seen) = probe else { return Err(Undecided) };
@@ -234,7 +245,7 @@ impl SlotReader {
         if is_still && head.is_unchanged(version) { Ok(answer) } else { Err(Undecided) }
     }
 
-    /// Attempts that look at all candidates, until nothing changed during one.
+    /// The slow path: probes all matching tags, and retries until no concurrent change interferes.
     #[cold]
     #[inline(never)]
     fn search<T>(
@@ -280,7 +291,8 @@ impl SlotReader {
                     let Some(slot) = space.slot_checked(&self.geometry, number) else {
                         return Err(Changed);
                     };
-                    // SAFETY: `lookup` has compared the length of the key, and its callers that of the value.
+                    // SAFETY: `lookup` has checked the length of the key, and its callers have
+                    // checked the length of the value.
                     let probe = unsafe {
                         slot.probe(&self.geometry, key, value, |slot| read(number, slot))
                     };
@@ -310,14 +322,15 @@ impl SlotReader {
         &self.spaces.now().memory.buckets()[number as usize]
     }
 
-    /// True when the hash is still led to the bucket to which `extent` led it.
+    /// Returns whether `hash` still maps to bucket `number`, as it did under `extent`.
     #[inline(always)]
     fn is_still(&self, hash: u64, extent: Extent, number: u32) -> bool {
         let now = self.bucket_count.extent(Ordering::Acquire);
         now == extent || now.bucket_of(hash) == number
     }
 
-    /// A slot by a number that was read while it may have been changing.
+    /// Returns a slot, or `None` if the number is out of range. Use this for numbers read during a
+    /// possible concurrent change.
     #[inline(always)]
     pub(crate) fn slot_checked(&self, slot: u32) -> Option<Slot<'_>> {
         self.spaces.now().slot_checked(&self.geometry, slot)
@@ -328,11 +341,11 @@ impl SlotReader {
         Slot::new(self.spaces.now().memory.arena(), &self.geometry, slot)
     }
 
-    /// Copies the content of a slot consistently. The result has its kind; a slot that was never used is free. `None`
-    /// if the slot was never allocated.
+    /// Copies a consistent version of a slot's key and value, and returns its metadata. A slot that
+    /// was never written has the kind `Free`. Returns `None` if the slot is not allocated.
     ///
     /// # Panics
-    /// When `key` or `value` has not the length of the layout.
+    /// Panics if the length of `key` or `value` does not match the layout.
     pub fn read_slot(&self, slot: u32, key: &mut [u8], value: &mut [u8]) -> Option<SlotMeta> {
         let geometry = &self.geometry;
         assert_eq!((key.len(), value.len()), (geometry.key_len, geometry.value_len));
@@ -354,17 +367,18 @@ impl SlotReader {
         }
     }
 
-    /// Copies the value of a slot that holds `key`, alive. `None` when it holds something else or is being changed: then
-    /// [`SlotReader::get`] knows more. `value` may hold anything after that.
+    /// Copies the value of `slot` if it holds the live key `key`, without using the index. Returns
+    /// `None` if the slot holds another key or is being changed; the caller should then fall back
+    /// to [`SlotReader::get`]. On `None`, the contents of `value` are unspecified.
     ///
     /// # Panics
-    /// When `key` or `value` has not the length of the layout.
+    /// Panics if the length of `key` or `value` does not match the layout.
     #[inline]
     pub fn get_in(&self, slot: u32, key: &[u8], value: &mut [u8]) -> Option<SlotMeta> {
         let geometry = &self.geometry;
         assert!(key.len() == geometry.key_len && value.len() == geometry.value_len);
         let slot = self.slot_checked(slot)?;
-        // SAFETY: both lengths are those that were asserted.
+        // SAFETY: both lengths were asserted above.
         match unsafe {
             slot.probe(geometry, key, copy::as_uninit(value), |slot| slot.meta(geometry))
         } {
@@ -373,7 +387,7 @@ impl SlotReader {
         }
     }
 
-    /// Asks for the memory of a slot that [`SlotReader::get_in`] will be called for. A hint.
+    /// Prefetches a slot for a later call of [`SlotReader::get_in`].
     #[inline]
     pub fn prefetch_in(&self, slot: u32) {
         if let Some(slot) = self.slot_checked(slot) {
@@ -381,13 +395,13 @@ impl SlotReader {
         }
     }
 
-    /// Slots handed out so far, free ones and tombstones included.
+    /// Returns the number of allocated slots, including free slots and tombstones.
     #[must_use]
     pub fn slot_count(&self) -> u32 {
         self.counters.slot_count.load(Ordering::Acquire)
     }
 
-    /// Keys in the index.
+    /// Returns the number of keys in the index.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.counters.len.load(Ordering::Relaxed)
@@ -399,13 +413,13 @@ impl SlotReader {
         self.len() == 0
     }
 
-    /// Asks for the cache line of the bucket of a hash. A hint.
+    /// Prefetches the bucket of a hash.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
         prefetch::line(self.bucket_for(hash));
     }
 
-    /// Asks for the cache lines of the slot that probably holds the key of a hash; reads the bucket for it. A hint.
+    /// Reads the bucket of a hash, and prefetches the slot that probably holds the key.
     #[inline]
     pub fn prefetch_slot(&self, hash: u64) {
         let bucket = self.bucket_for(hash);
@@ -417,7 +431,8 @@ impl SlotReader {
     }
 }
 
-/// The overflow bucket behind one that has a link. As the chain did not change, it has an end.
+/// Follows the link of `bucket` to its overflow bucket. Fails if the chain has changed, which
+/// guarantees that a walk along the links terminates.
 #[cold]
 fn follow<'a>(
     space: &'a Space,
@@ -432,10 +447,11 @@ fn follow<'a>(
     space.memory.overflow().get(link as usize).ok_or(Changed)
 }
 
-/// Something changed while it was read: over again.
+/// A concurrent change interfered with the read, which must be retried.
 struct Changed;
 
-/// The first candidate was not the key, or there is more to look at, or something changed.
+/// The fast path could not decide: the first candidate was another key, the chain continues, or a
+/// concurrent change interfered.
 struct Undecided;
 
 impl std::fmt::Debug for SlotReader {

@@ -1,18 +1,20 @@
-//! Many lookups at once: the memory answers several requests in the time of one, if it gets them together.
+//! Batched lookups, which overlap their cache misses by prefetching.
 
 use crate::copy;
 use crate::reader::SlotReader;
 use crate::slot::SlotMeta;
 
-/// Lookups in flight. Processors keep 10 to 16 lines in flight, so more would only push each other out.
+/// Number of lookups to prefetch together. CPUs can fetch 10 to 16 cache lines at once, so a larger
+/// group would not help.
 const GROUP: usize = 16;
 
 impl SlotReader {
-    /// Looks many keys up. `keys` and `values` are the keys and values one behind the other, in the order of `hashes`.
-    /// The value of a key that is not found may be anything. Each lookup stands for itself: together they are no snapshot.
+    /// Looks up many keys. `keys` and `values` hold the concatenated keys and values, in the order
+    /// of `hashes`. The value of a missing key is unspecified. Each lookup is atomic, but the batch
+    /// is not a snapshot.
     ///
     /// # Panics
-    /// When the lengths do not fit each other.
+    /// Panics if the lengths of the slices do not match the number of hashes.
     pub fn get_many(
         &self,
         hashes: &[u64],
@@ -33,7 +35,7 @@ impl SlotReader {
             for &hash in &hashes[at..end] {
                 self.prefetch_slot(hash);
             }
-            // The buckets of the next group come in while the slots of this one are copied.
+            // Prefetch the buckets of the next group while this group's slots are copied.
             for &hash in hashes[end..].iter().take(GROUP) {
                 self.prefetch(hash);
             }

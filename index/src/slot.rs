@@ -1,8 +1,9 @@
 //! The words of one slot, and the sequence lock that guards them.
 //!
-//! The first word is the version word. Its low bits (how many depends on the size of the table, at least 32) count changes, odd
-//! while one goes on; the bits above remember the hash of the key, so that a split of a bucket need not hash
-//! keys. The protocol is the one of H. Boehm, Can Seqlocks Get Along With Programming Language Memory Models, 2012.
+//! The first word is the version word. Its low bits (at least 32, depending on the table's size)
+//! count changes, and are odd while a change is in progress. The upper bits store part of the key's
+//! hash, so that splitting a bucket need not rehash keys. The protocol follows H. Boehm, Can
+//! Seqlocks Get Along With Programming Language Memory Models, 2012.
 
 use crate::copy;
 use crate::geometry::{Geometry, HEADER_WORDS};
@@ -17,27 +18,27 @@ const EPOCH_AND_KIND: usize = 2;
 /// Metadata of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotMeta {
-    /// Sequence of the record that wrote the slot; 0 when it never was written.
+    /// Sequence of the record that wrote the slot, or 0 if it was never written.
     pub sequence: u64,
     /// Epoch of that record.
     pub epoch: u32,
-    /// State.
+    /// Whether the slot is live, a tombstone, or free.
     pub kind: SlotKind,
-    /// Deadline in milliseconds since 1970; 0 for none.
+    /// Expiry time in milliseconds since 1970, or 0 for none.
     pub deadline_ms: u64,
 }
 
 /// Result of probing a slot.
 pub(crate) enum Probe<T> {
-    /// The slot contains the key, alive. Holds the result of `read`.
+    /// The slot holds the key, and it is live. Contains the result of `read`.
     Hit(T),
-    /// Something else, at a moment within the call.
+    /// At some moment during the call, the slot did not hold the live key.
     Other,
-    /// A change was going on, so nothing is known.
+    /// The writer was changing the slot, so the result is unknown.
     Busy,
 }
 
-/// One slot.
+/// A view of one slot's words.
 #[derive(Clone, Copy)]
 pub(crate) struct Slot<'a> {
     pub(crate) words: &'a [AtomicU64],
@@ -47,17 +48,17 @@ impl<'a> Slot<'a> {
     /// The slot with this number.
     ///
     /// # Panics
-    /// When the arena has no such slot.
+    /// Panics if the slot is outside the arena.
     #[inline(always)]
     pub(crate) fn new(arena: &'a [AtomicU64], geometry: &Geometry, slot: u32) -> Self {
         let first = geometry.word_of(slot);
         Self { words: &arena[first..first + geometry.slot_words] }
     }
 
-    /// The slot with this number.
+    /// Like [`Slot::new`], without the bounds check.
     ///
     /// # Safety
-    /// The arena has such a slot.
+    /// The slot must lie within the arena.
     #[cfg(not(loom))]
     #[inline(always)]
     pub(crate) unsafe fn new_unchecked(
@@ -67,7 +68,7 @@ impl<'a> Slot<'a> {
     ) -> Self {
         let first = geometry.word_of(slot);
         debug_assert!(first + geometry.slot_words <= arena.len());
-        // SAFETY: by the contract these words are in the arena.
+        // SAFETY: the caller guarantees that these words lie within the arena.
         Self { words: unsafe { arena.get_unchecked(first..first + geometry.slot_words) } }
     }
 
@@ -76,11 +77,13 @@ impl<'a> Slot<'a> {
     fn header<const AT: usize>(self) -> &'a AtomicU64 {
         const { assert!(AT < HEADER_WORDS) };
         debug_assert!(self.words.len() >= HEADER_WORDS);
-        // SAFETY: a slot has `slot_words` words of a geometry, which has asserted that the header is among them.
+        // SAFETY: a slot has `slot_words` words, and `Geometry::new` has asserted that they include
+        // the header.
         unsafe { self.words.get_unchecked(AT) }
     }
 
-    /// Begins to read: the version to compare with later, unless a change is going on.
+    /// Begins a read. Returns the version to validate later, or `None` while a change is in
+    /// progress.
     #[inline(always)]
     pub(crate) fn version(self) -> Option<u64> {
         let version = self.header::<VERSION>().load(Ordering::Acquire);
@@ -90,17 +93,19 @@ impl<'a> Slot<'a> {
     /// True if all loads since [`version`](Self::version) saw the same version of the slot.
     #[inline(always)]
     pub(crate) fn is_unchanged(self, version: u64) -> bool {
-        // Pairs with the fence of `begin`: if a load before it saw a word of a later change, then the load behind it
-        // sees that change's odd version, or one that is later still.
+        // Pairs with the fence in `begin`. If an earlier load saw a word of a later change, the
+        // load below sees that change's odd version or a newer one.
         fence(Ordering::Acquire);
         self.header::<VERSION>().load(Ordering::Relaxed) == version
     }
 
-    /// Looks whether this slot holds the key, and copies its value. `value` is filled after a hit, and may be after others. `read` is
-    /// called once; after a hit its result belongs to the same version as key and value.
+    /// Checks whether this slot holds the key, and copies its value. `value` is valid only after a
+    /// hit, but may be overwritten in any case. `read` is called at most once; on a hit, its result
+    /// comes from the same version as key and value.
     ///
     /// # Safety
-    /// `key` has the length of a key, and `value` that of a value, or it is empty.
+    /// `key` must have the layout's key length. `value` must have the layout's value length, or be
+    /// empty.
     #[inline(always)]
     pub(crate) unsafe fn probe<T>(
         self,
@@ -114,8 +119,9 @@ impl<'a> Slot<'a> {
         debug_assert!(key.len() == geometry.key_len);
         debug_assert!(value.is_empty() || value.len() == geometry.value_len);
         let (key_at, value_at) = (geometry.key_word, geometry.value_word);
-        // SAFETY: a slot has all words of the geometry that it was made with, which has asserted that key and value lie in them;
-        // by the contract `key` and `value` are no longer than those.
+        // SAFETY: a slot has all the words of its geometry, and `Geometry::new` has asserted that
+        // key and value lie within them. The caller guarantees that `key` and `value` are no longer
+        // than the layout's.
         let (key_words, value_words) = unsafe {
             (
                 self.words.get_unchecked(key_at..key_at + key.len().div_ceil(8)),
@@ -141,7 +147,7 @@ impl<'a> Slot<'a> {
         (word >> 32) as u8 == SlotKind::Live as u8
     }
 
-    /// The deadline as it stands; 0 for none.
+    /// Loads the expiry time (0 for none), without checking for a concurrent write.
     #[inline(always)]
     pub(crate) fn deadline_ms(self, geometry: &Geometry) -> u64 {
         match geometry.deadline_word() {
@@ -163,7 +169,8 @@ impl<'a> Slot<'a> {
         }
     }
 
-    /// Begins a change. Writer only. Gives the version word that ends it.
+    /// Begins a change, and returns the version word to store when it ends. Only the writer may
+    /// call this.
     #[inline]
     fn begin(self, geometry: &Geometry) -> u64 {
         let version = self.words[VERSION].load(Ordering::Relaxed);
@@ -173,7 +180,7 @@ impl<'a> Slot<'a> {
         (version & !mask) | ((version | 1).wrapping_add(1) & mask)
     }
 
-    /// Writes the whole slot. Writer only.
+    /// Writes the whole slot. Only the writer may call this.
     #[inline]
     pub(crate) fn write(self, geometry: &Geometry, meta: SlotMeta, key: &[u8], value: &[u8]) {
         let kind = meta.kind;
@@ -197,26 +204,27 @@ impl<'a> Slot<'a> {
         self.words[VERSION].store(after, Ordering::Release);
     }
 
-    /// Makes the slot one that never was used. Writer only.
+    /// Resets the slot to its never-used state. Only the writer may call this.
     pub(crate) fn wipe(self, geometry: &Geometry) {
         let after = self.begin(geometry);
         copy::zero(&self.words[SEQUENCE..]);
         self.words[VERSION].store(after, Ordering::Release);
     }
 
-    /// Remembers the hash of the slot's key. Writer only.
+    /// Stores bits of the key's hash in the version word. Only the writer may call this.
     #[inline]
     pub(crate) fn remember(self, geometry: &Geometry, hash: u64) {
         let version = self.words[VERSION].load(Ordering::Relaxed);
         let (mask, bits) = (geometry.version_mask, geometry.hash_bits(hash));
         if version & !mask != bits {
-            // One store changes nothing but the version word, so it needs no busy mark. The count goes on all the same.
+            // This single store changes only the version word, so it needs no odd version. The
+            // version still advances.
             let count = version.wrapping_add(2) & mask;
             self.words[VERSION].store(bits | count, Ordering::Release);
         }
     }
 
-    /// Hash bits stored by [`remember`](Self::remember): the low bits of the hash's place.
+    /// Returns the hash bits that [`remember`](Self::remember) stored, which select the bucket.
     #[inline]
     pub(crate) fn place(self, geometry: &Geometry) -> u32 {
         geometry.place_in(self.words[VERSION].load(Ordering::Relaxed))

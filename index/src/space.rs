@@ -1,10 +1,13 @@
-//! Where the slots of a table are: in a small memory at first, and in one with room for all once they outgrow it.
+//! The two reservations of a table. Its slots start in a small one, and move to one with room for
+//! all slots when they outgrow it.
 //!
-//! A store may have thousands of tables of a few rows, and a process has address space for thousands of large ones at most.
+//! A store may have thousands of tables with a few rows each. Full-size reservations for all of
+//! them could exhaust the address space.
 //!
-//! The writer copies the small memory once, between two changes, and from then on changes the copy alone. A reader uses one memory for
-//! a whole attempt. One that still has the small memory began before the copy was public, and gets an answer that was true
-//! at that moment. It cannot have a number of buckets that belongs to the copy: it loads that number first.
+//! The writer copies the small reservation once, between two changes, and from then on changes only
+//! the copy. A reader uses one reservation for a whole attempt. If that is the small one, the
+//! attempt began before the copy was published, and its result was true at that moment. Such a
+//! reader cannot have seen a bucket count of the copy, because it loads the count first.
 
 use crate::bucket::Bucket;
 use crate::error::IndexError;
@@ -16,11 +19,11 @@ use crate::sync::{AtomicU64, Ordering};
 use crate::table::index_size;
 use std::sync::OnceLock;
 
-/// The small memory has this many bytes of slots, or a page.
+/// Bytes of slots in the small reservation, which holds at least one page.
 #[cfg(not(loom))]
 const FIRST_LEN: usize = 64 << 10;
 
-/// A memory, and the slots that it has room for.
+/// A reservation, and the number of slots that it has room for.
 pub(crate) struct Space {
     pub(crate) memory: Memory,
     pub(crate) slot_max: u32,
@@ -30,7 +33,7 @@ impl Space {
     /// Reserves room for `slot_max` slots and their index.
     ///
     /// # Errors
-    /// When the system refuses the address space.
+    /// Fails if the system refuses the address space.
     fn reserve(geometry: &Geometry, slot_max: u32, huge_pages: bool) -> Result<Self, IndexError> {
         let (bucket_max, overflow_max) = index_size(slot_max);
         let words = u64::from(geometry.pages_for(slot_max)) * geometry.page_words as u64;
@@ -41,7 +44,8 @@ impl Space {
         Ok(Self { memory, slot_max })
     }
 
-    /// A slot by a number that was read while it may have been changing.
+    /// Returns a slot, or `None` if the number is out of range. Use this for numbers read during a
+    /// possible concurrent change.
     #[inline(always)]
     pub(crate) fn slot_checked<'a>(&'a self, geometry: &Geometry, slot: u32) -> Option<Slot<'a>> {
         if slot >= self.slot_max {
@@ -54,7 +58,8 @@ impl Space {
         Some(unsafe { Slot::new_unchecked(self.memory.arena(), geometry, slot) })
     }
 
-    /// Copies the first words and buckets of another memory into this one, which nobody reads yet.
+    /// Copies the leading words and buckets of `other` into this space, which readers cannot see
+    /// yet.
     fn copy_from(&self, other: &Self, words: usize, buckets: usize, overflow: usize) {
         let copy = |from: &AtomicU64, to: &AtomicU64| {
             to.store(from.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -67,19 +72,20 @@ impl Space {
     }
 }
 
-/// The memories of a table.
+/// The small and the full reservation of a table.
 pub(crate) struct Spaces {
-    /// Not changed any more once `full` is there.
+    /// The small reservation. It never changes again once `full` is set.
     first: Space,
     full: OnceLock<Space>,
     huge_pages: bool,
 }
 
 impl Spaces {
-    /// Memory for the first slots of a table.
+    /// Creates the small reservation of a table.
     ///
     /// # Errors
-    /// When the system refuses the address space for these, or for all slots of the geometry.
+    /// Fails if the system refuses the address space for the small reservation, or would refuse it
+    /// for the full one.
     pub(crate) fn new(geometry: &Geometry, huge_pages: bool) -> Result<Self, IndexError> {
         let slot_max = geometry.slot_max;
         #[cfg(loom)]
@@ -90,20 +96,21 @@ impl Spaces {
             slot_max.min(pages.saturating_mul(geometry.slots_per_page))
         };
         if first < slot_max {
-            // A table that is too large for the process is refused when it is made, not when it is filled.
+            // Try the full reservation now, so that an oversized table fails when it is created,
+            // not when it fills up.
             drop(Space::reserve(geometry, slot_max, huge_pages)?);
         }
         let first = Space::reserve(geometry, first, huge_pages)?;
         Ok(Self { first, full: OnceLock::new(), huge_pages })
     }
 
-    /// The memory that the writer changes.
+    /// Returns the current reservation: the full one if it exists, otherwise the small one.
     #[inline(always)]
     pub(crate) fn now(&self) -> &Space {
         self.full.get().unwrap_or(&self.first)
     }
 
-    /// As [`Spaces::now`], without readers.
+    /// Like [`Spaces::now`], with exclusive access.
     pub(crate) fn now_mut(&mut self) -> &mut Space {
         if self.full.get().is_some() {
             return self.full.get_mut().expect("it is there");
@@ -113,10 +120,11 @@ impl Spaces {
 }
 
 impl SlotReader {
-    /// Moves to the memory for all slots, unless `slot_count` slots have room where they are. Only the writer may call it, between two changes.
+    /// Moves the table to its full reservation, unless `slot_count` slots fit in the current one.
+    /// Only the writer may call this, between two changes.
     ///
     /// # Errors
-    /// When the system refuses the address space.
+    /// Fails if the system refuses the address space.
     pub(crate) fn make_space(&self, slot_count: u32) -> Result<(), IndexError> {
         let (spaces, geometry) = (&self.spaces, &self.geometry);
         if slot_count <= spaces.now().slot_max {
@@ -128,7 +136,7 @@ impl SlotReader {
         let (buckets, overflow) = (&counters.buckets_touched, &counters.overflow_touched);
         let (buckets, overflow) =
             (buckets.load(Ordering::Relaxed), overflow.load(Ordering::Relaxed));
-        // Where memory is promised piece by piece, the copy needs some as well.
+        // Under strict overcommit, the destination must be made accessible first.
         self.open_in(&full, touched)?;
         let words = geometry.pages_for(touched) as usize * geometry.page_words;
         full.copy_from(&spaces.first, words, buckets as usize, overflow as usize);

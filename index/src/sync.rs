@@ -1,4 +1,4 @@
-//! Atomics and waiting, real or loom's.
+//! Atomics and backoff, from the standard library or from loom.
 
 #[cfg(not(loom))]
 pub(crate) use std::sync::atomic::{AtomicU32, AtomicU64, Ordering, fence};
@@ -6,8 +6,8 @@ pub(crate) use std::sync::atomic::{AtomicU32, AtomicU64, Ordering, fence};
 #[cfg(loom)]
 pub(crate) use loom::sync::atomic::{AtomicU32, AtomicU64, Ordering, fence};
 
-/// Waits a little for a writer that is in the middle of a change. A change takes well under a
-/// microsecond, unless its thread lost the processor; then the reader gives up its own.
+/// Backoff for a reader that waits for the writer to finish a change. A change takes well under a
+/// microsecond, so the reader spins first. It then yields, in case the writer was preempted.
 #[derive(Default)]
 pub(crate) struct Backoff {
     #[cfg(not(loom))]

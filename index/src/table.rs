@@ -1,4 +1,4 @@
-//! Making a table.
+//! Creates a table.
 
 use crate::error::IndexError;
 use crate::geometry::Geometry;
@@ -9,23 +9,24 @@ use crate::writer::SlotWriter;
 use slotcask_format::slot::SlotLayout;
 use std::sync::Arc;
 
-/// How a table is held in memory.
+/// Memory options of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableOptions {
-    /// Slots it can ever hold. Address space for all of them is reserved once the table has more than a few; memory is taken as slots
-    /// are used.
+    /// Maximum number of slots. Address space for all of them is reserved once the table outgrows
+    /// its first few pages, but memory is allocated only as slots are used.
     pub slot_max: u32,
-    /// Ask the system for huge pages, once a table uses more than a mebibyte.
+    /// Request huge pages once the table uses more than 1 MiB.
     pub huge_pages: bool,
 }
 
-/// An empty table without slots. Readers are had from [`SlotWriter::reader`].
+/// Creates an empty table and returns its writer. [`SlotWriter::reader`] returns the reader.
 ///
 /// # Errors
-/// When the address space cannot be reserved.
+/// Fails if the address space cannot be reserved.
 ///
 /// # Panics
-/// When the layout is not one that [`SlotLayout::new`] makes.
+/// Panics if `layout` is inconsistent, for example misaligned. Layouts from [`SlotLayout::new`] are
+/// always valid.
 pub fn slot_table(layout: SlotLayout, options: TableOptions) -> Result<SlotWriter, IndexError> {
     let TableOptions { slot_max, huge_pages } = options;
     let (bucket_max, _) = index_size(slot_max);
@@ -38,6 +39,6 @@ pub fn slot_table(layout: SlotLayout, options: TableOptions) -> Result<SlotWrite
 
 /// Upper bounds for the buckets and overflow buckets of `slot_count` entries.
 pub(crate) const fn index_size(slot_count: u32) -> (u32, u32) {
-    // An overflow bucket continues one that is full: 11 entries and the link.
+    // An overflow bucket follows only a full bucket, which holds 11 entries and the link.
     (buckets_for(slot_count as u64) + 1, slot_count / 11 + 2)
 }

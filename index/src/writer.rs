@@ -1,4 +1,4 @@
-//! The one writer: slots.
+//! The single writer of a table, and its operations on slots.
 
 use crate::copy;
 use crate::error::IndexError;
@@ -10,20 +10,22 @@ use crate::sync::Ordering;
 use slotcask_format::slot::SlotKind;
 use std::sync::Arc;
 
-/// The single writer of a table. Exclusion is by `&mut`; threads that share a writer need a lock around it.
+/// The single writer of a table. Changes require `&mut self`, so threads that share a writer must
+/// put it behind a lock.
 ///
-/// Slots and index are changed by separate calls. A new key: [`write`](Self::write), then [`insert`](Self::insert). A key that goes:
-/// [`remove`](Self::remove) and [`write`](Self::write), in any order. A new value: [`write`](Self::write) alone. Readers then see
-/// each key either as it was or as it is.
+/// Slots and index are changed by separate calls. To add a key, call [`write`](Self::write) and
+/// then [`insert`](Self::insert). To remove a key, call [`remove`](Self::remove) and
+/// [`write`](Self::write) in either order. To change a value, call only [`write`](Self::write).
+/// Readers then see either the old or the new state of each key.
 pub struct SlotWriter {
     pub(crate) shared: Arc<SlotReader>,
-    /// Overflow buckets that are in no chain.
+    /// Free list of overflow buckets.
     pub(crate) overflow_free: Vec<u32>,
-    /// Overflow buckets that ever were in a chain since the index was empty.
+    /// The next overflow bucket that has not been used since the index was last empty.
     pub(crate) overflow_next: u32,
-    /// Room for the entries of a chain that is split.
+    /// Buffer for the entries of a chain that is being split.
     pub(crate) split: Vec<(u8, u32)>,
-    /// Number of buckets whose next split was prefetched.
+    /// The bucket count for which the next split was last prefetched.
     pub(crate) split_prefetched: u32,
 }
 
@@ -50,29 +52,29 @@ impl SlotWriter {
         &self.shared
     }
 
-    /// Looks a key up.
+    /// Looks up a key. Returns its slot number and metadata.
     ///
     /// # Panics
-    /// When `key` has not the length of the layout.
+    /// Panics if the length of `key` does not match the layout.
     #[inline]
     #[must_use]
     pub fn find(&self, hash: u64, key: &[u8]) -> Option<(u32, SlotMeta)> {
         self.shared.lookup_meta(hash, key, &mut [])
     }
 
-    /// Asks for the cache line of the bucket of a hash. A hint, to be given well before [`find`](Self::find).
+    /// Prefetches the bucket of a hash. Call this well before [`find`](Self::find).
     #[inline]
     pub fn prefetch_find(&self, hash: u64) {
         self.shared.prefetch(hash);
     }
 
-    /// Asks for the cache lines of the slot that probably holds the key of a hash; reads the bucket for it. A hint.
+    /// Reads the bucket of a hash, and prefetches the slot that probably holds the key.
     #[inline]
     pub fn prefetch_slot(&self, hash: u64) {
         self.shared.prefetch_slot(hash);
     }
 
-    /// The slot `slot`, which was handed out.
+    /// Returns an allocated slot. Panics if the slot is not allocated.
     #[inline]
     pub(crate) fn slot(&self, slot: u32) -> Slot<'_> {
         let slot_count = self.shared.counters.slot_count.load(Ordering::Relaxed);
@@ -83,7 +85,7 @@ impl SlotWriter {
     /// Copies the value of a slot.
     ///
     /// # Panics
-    /// When the slot was not handed out, or `out` has not the length of a value.
+    /// Panics if the slot is not allocated, or if `out` is not exactly as long as a value.
     pub fn value_of(&self, slot: u32, out: &mut [u8]) {
         let geometry = &self.shared.geometry;
         assert_eq!(out.len(), geometry.value_len);
@@ -93,7 +95,7 @@ impl SlotWriter {
     /// Copies the key of a slot.
     ///
     /// # Panics
-    /// When the slot was not handed out, or `out` has not the length of a key.
+    /// Panics if the slot is not allocated, or if `out` is not exactly as long as a key.
     pub fn key_of(&self, slot: u32, out: &mut [u8]) {
         let geometry = &self.shared.geometry;
         assert_eq!(out.len(), geometry.key_len);
@@ -103,16 +105,16 @@ impl SlotWriter {
     /// Metadata of a slot. A slot that was never used is free.
     ///
     /// # Panics
-    /// When the slot was not handed out.
+    /// Panics if the slot is not allocated.
     #[must_use]
     pub fn meta(&self, slot: u32) -> SlotMeta {
         self.slot(slot).meta(&self.shared.geometry)
     }
 
-    /// Hands out slots until there are `slot_count`; does nothing when there are. New ones are all zero.
+    /// Allocates zeroed slots until there are `slot_count`. No-op if there are already enough.
     ///
     /// # Errors
-    /// When the table was made for fewer, or the system promises no memory for as many.
+    /// Fails if `slot_count` exceeds the table's maximum, or if the system refuses the memory.
     pub fn extend(&mut self, slot_count: u32) -> Result<(), IndexError> {
         let shared = &*self.shared;
         let slot_max = shared.geometry.slot_max;
@@ -126,7 +128,8 @@ impl SlotWriter {
         }
         shared.open(slot_count)?;
         let touched = counters.slots_touched.load(Ordering::Relaxed);
-        // Slots of a life before `clear`, or behind the last one of a file.
+        // Wipe slots that hold old data: from before a `clear`, or from beyond the last used slot
+        // of a loaded file.
         for slot in before..slot_count.min(touched) {
             shared.slot(slot).wipe(&shared.geometry);
         }
@@ -142,11 +145,12 @@ impl SlotWriter {
         Ok(())
     }
 
-    /// Writes a whole slot. A tombstone has no value and a free slot neither key nor value: the arguments for
-    /// them are ignored and zeros written.
+    /// Writes a whole slot. For a tombstone, `value` is ignored; for a free slot, both `key` and
+    /// `value` are. Ignored parts are written as zeros.
     ///
     /// # Panics
-    /// When the slot was not handed out, or a length does not fit the layout, or there is a deadline and the layout has no place for it.
+    /// Panics if the slot is not allocated, if a length does not match the layout, or if `meta` has
+    /// an expiry time that the layout cannot store.
     #[inline]
     pub fn write(&mut self, slot: u32, meta: SlotMeta, key: &[u8], value: &[u8]) {
         let geometry = &self.shared.geometry;
@@ -156,7 +160,7 @@ impl SlotWriter {
         self.slot(slot).write(geometry, meta, key, value);
     }
 
-    /// Asks for the lines of a slot that is about to be written. A hint.
+    /// Prefetches a slot that is about to be written.
     #[inline]
     pub fn prefetch_write(&self, slot: u32) {
         if let Some(slot) = self.shared.slot_checked(slot) {
@@ -164,10 +168,10 @@ impl SlotWriter {
         }
     }
 
-    /// Copies a page as it goes to disk, with zeros where the checksums of the slots belong.
+    /// Copies a page in its on-disk form, with zeros in place of the slot checksums.
     ///
     /// # Panics
-    /// When the table has no such page, or `out` is not a page long.
+    /// Panics if the table has no such page, or `out` is not a page long.
     pub fn copy_page(&self, page: u32, out: &mut [u8]) {
         let geometry = &self.shared.geometry;
         assert_eq!(out.len(), geometry.page_words * 8);

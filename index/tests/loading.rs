@@ -1,5 +1,5 @@
-//! Pages are copied out, checksummed, read into another table, adopted and indexed: the other table answers like the first.
-//! A second live slot with the same key is reported.
+//! A table that is loaded from another table's pages gives the same answers as the original. Two
+//! live slots with the same key are reported.
 
 mod common;
 
@@ -67,7 +67,7 @@ fn a_loaded_table_answers_like_the_one_that_was_copied() {
             assert_eq!(one, two);
         }
     }
-    // It goes on growing from there.
+    // The loaded table can keep growing.
     second.extend(SLOTS + 500).expect("they fit");
     for slot in SLOTS..SLOTS + 500 {
         assert_eq!(second.meta(slot).sequence, 0);

@@ -1,5 +1,6 @@
-//! Models of the protocol under every interleaving (with at most a few preemptions) that the memory model allows. Run with
-//! `RUSTFLAGS="--cfg loom" cargo test --release -p slotcask-index --test loom`.
+//! Models of the protocol under every interleaving (with at most a few preemptions) that the memory
+//! model allows. Run with `RUSTFLAGS="--cfg loom" cargo test --release -p slotcask-index --test
+//! loom`.
 #![cfg(loom)]
 
 use loom::thread;
@@ -11,7 +12,8 @@ const KEY: [u8; 8] = [1; 8];
 const OTHER: [u8; 8] = [2; 8];
 const THIRD: [u8; 8] = [3; 8];
 
-/// Hashes that agree in their tags, so that a reader probes slots of other keys; `OTHER` goes to another bucket when there are two.
+/// A hash with the same tag for all keys, so that a reader probes the slots of other keys. With two
+/// buckets, `OTHER` maps to the second.
 fn hash(key: &[u8; 8]) -> u64 {
     0x4200_0000_0000_0000 | (u64::from(key[0] == 2) << 8)
 }
@@ -124,7 +126,8 @@ fn a_key_that_moves_to_another_slot_is_seen_in_order() {
         put(&mut writer, 0, &KEY, 1);
         let reader = writer.reader().clone();
         let thread = thread::spawn(move || {
-            // A reader may see 1, no value, 2, in this order; it may skip each.
+            // A reader may see value 1, then no value, then value 2. It may skip states, but never
+            // go back.
             let place = |seen: Option<u8>| seen.map_or(1, |count| if count == 1 { 0 } else { 2 });
             let first = place(get(&reader, &KEY));
             let second = place(get(&reader, &KEY));
@@ -164,7 +167,7 @@ fn nothing_from_before_clear_is_seen_by_who_saw_it_done() {
         let thread = thread::spawn(move || {
             let first = get(&reader, &OTHER);
             let second = get(&reader, &OTHER);
-            // 1, nothing, 2.
+            // The states are ordered: value 1, no value, value 2.
             let place = |seen: Option<u8>| seen.map_or(1, |count| if count == 1 { 0 } else { 2 });
             assert!(place(first) <= place(second), "{first:?} and then {second:?}");
         });

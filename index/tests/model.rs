@@ -1,5 +1,5 @@
-//! A table and a `HashMap` are told the same; they must answer the same, for several layouts, through growth, deletion,
-//! reuse of slots and `clear`.
+//! A table and a `HashMap` receive the same operations and must give the same answers. Covers
+//! several layouts, growth, deletion, reuse of slots and `clear`.
 
 mod common;
 
@@ -170,7 +170,7 @@ impl Model {
 
     fn run(&mut self, steps: u32) {
         for step in 0..steps {
-            // Deletes win in every third stretch.
+            // In every third phase, deletes outnumber puts.
             let puts_of_ten = if step / 4000 % 3 == 2 { 3 } else { 7 };
             if self.random.below(10) < puts_of_ten {
                 self.put()

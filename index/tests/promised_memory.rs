@@ -1,6 +1,6 @@
-//! A system that promises no more memory than it has counts address space that may be written as if it were used. The limit on data does the
-//! same to one process. Tables are made and filled there as long as what they use is within the limit, and say which setting it is when it is not.
-//! Alone in its process: the limit is for all of it.
+//! Strict overcommit and the data size limit both count writable address space as used memory.
+//! Under such a limit, a table must work while its actual use fits, and otherwise fail with an
+//! error that names the setting. The test needs its own process, because the limit is process-wide.
 
 #![cfg(all(target_os = "linux", not(loom)))]
 
@@ -29,7 +29,7 @@ fn put(table: &mut SlotWriter, key: u32) {
 fn tables_take_memory_as_they_grow_where_none_is_promised_ahead() {
     limit_data(LIMIT);
     let layout = SlotLayout::new(4, 1000, false);
-    // 16 GiB of slots, of which the limit has room for a few.
+    // The table may grow to 16 GiB of slots, far beyond the limit.
     let options = TableOptions { slot_max: 16 << 20, huge_pages: true };
     let mut table = slot_table(layout, options).expect("address space is no memory");
     let refused = (0..).find_map(|key| match table.extend(key + 1) {
@@ -50,7 +50,7 @@ fn tables_take_memory_as_they_grow_where_none_is_promised_ahead() {
     for key in 0..count {
         assert!(reader.get(hash(key), &key.to_le_bytes(), &mut value).is_some(), "key {key}");
     }
-    // A slot file is loaded into such memory as well, or refused.
+    // Loading a slot file under the limit also works, or fails with an error.
     let mut other = slot_table(layout, options).unwrap();
     assert!(matches!(other.prepare_load(16 << 20), Err(IndexError::NotPromised { .. })));
     drop((table, reader));

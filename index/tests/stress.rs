@@ -1,4 +1,5 @@
-//! Readers and one writer, real threads, random operations through growth, reuse of slots and `clear`.
+//! Concurrent readers and one writer on real threads, with random operations that cover growth,
+//! reuse of slots and `clear`.
 //!
 //! Each value contains its key and write counter, twice. A reader checks that a value
 //! is consistent and belongs to its key, that no counter runs backwards, and that permanent keys are never missed.
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Keys that are written first and never deleted.
 const STEADY: u64 = 200;
-/// All keys.
+/// Total number of keys.
 const KEYS: u64 = 4000;
 const VALUE_LEN: usize = 40;
 
@@ -26,7 +27,7 @@ fn value_of(key: u64, count: u64) -> [u8; VALUE_LEN] {
     value
 }
 
-/// Checks a value, and gives the count at which it was written.
+/// Checks a value, and returns the write counter stored in it.
 fn check(key: u64, value: &[u8]) -> u64 {
     let count = u64::from_le_bytes(*value[8..].first_chunk().expect("a value has 40 bytes"));
     assert_eq!(value, value_of(key, count), "torn, or of another key");
@@ -38,7 +39,7 @@ fn read(reader: &SlotReader, newest: &AtomicU64, seed: u64, done: &AtomicBool) -
     let mut last = vec![0; KEYS as usize];
     let mut value = [0; VALUE_LEN];
     let mut hits = 0;
-    // At least once around, however quick the writer was.
+    // Run at least once, even if the writer has already finished.
     loop {
         for _ in 0..64 {
             let key = if random.below(3) == 0 { random.below(STEADY) } else { random.below(KEYS) };
@@ -157,7 +158,8 @@ fn readers_survive_clear() {
     let mut writer = slot_table(layout, options).expect("there is memory");
     let reader = writer.reader().clone();
     let done = AtomicBool::new(false);
-    // Of each life of the table, by its number, whether it is over: then nothing of it may be seen by who begins later.
+    // The current generation of the table. Each `clear` starts a new one, and later reads must not
+    // see values of earlier generations.
     let life = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for seed in 0..2 {
@@ -179,7 +181,7 @@ fn readers_survive_clear() {
         for number in 1..400 {
             let count = random.below(KEYS) as u32;
             for slot in 0..count {
-                // Another slot for each key in each life.
+                // Give each key a different slot in each generation.
                 let key = (u64::from(slot) * 7 + number) % KEYS;
                 let bytes = key.to_le_bytes();
                 writer.extend(slot + 1).expect("there are more slots than keys");

@@ -20,7 +20,7 @@ impl Random {
     }
 }
 
-/// A hash of some bytes, good enough to spread.
+/// A simple hash that spreads keys well enough for tests.
 pub fn hash(bytes: &[u8]) -> u64 {
     let mut hash = 0x9e37_79b9_7f4a_7c15_u64;
     for chunk in bytes.chunks(8) {
@@ -32,12 +32,12 @@ pub fn hash(bytes: &[u8]) -> u64 {
     hash.wrapping_mul(0xd6e8_feb8_6659_fd93) ^ (hash >> 29)
 }
 
-/// The meta of a live slot.
+/// Returns the metadata of a live slot.
 pub fn live(sequence: u64) -> SlotMeta {
     SlotMeta { sequence, epoch: 1, kind: SlotKind::Live, deadline_ms: 0 }
 }
 
-/// The meta of a slot that is no longer live.
+/// Returns the metadata of a slot that is no longer live.
 pub fn gone(sequence: u64, kind: SlotKind) -> SlotMeta {
     SlotMeta { sequence, epoch: 1, kind, deadline_ms: 0 }
 }
