@@ -1,10 +1,10 @@
 //! Blocks of 8 KiB on huge pages, for the pages of ordered tables.
 //!
-//! Blocks from the allocator lie on small pages: filling one costs two page faults, and a lookup of cold data waits for
-//! the page table before it waits for the memory.
+//! Blocks from the global allocator lie on small pages. Filling one costs two page faults, and
+//! reading a cold one costs a TLB miss on top of the cache miss.
 //!
-//! Invariant: each block of the mappings is in one place only: not handed out yet, in one of the free lists, or in one
-//! [`Block`].
+//! Invariant: each block of the mappings is in exactly one state: never allocated, in one of the
+//! free lists, or owned by one [`Block`].
 
 use crate::pages::{Pages, STEP};
 use parking_lot::Mutex;
@@ -14,12 +14,12 @@ use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 use std::sync::Arc;
 
-/// Each mapping is twice as large as the one before, up to this power of two of a huge page.
+/// Each mapping is twice as large as the previous one, up to 2^`DOUBLINGS` huge pages.
 const DOUBLINGS: usize = 9;
-/// Free blocks keep their memory up to this number, plus an eighth of the blocks in use.
+/// The pool keeps the memory of this many free blocks, plus an eighth of the number in use.
 const WARM_MIN: usize = STEP / Block::SIZE;
 
-/// A source of blocks. May be shared by threads.
+/// A thread-safe allocator of [`Block`]s.
 #[derive(Default)]
 pub struct BlockPool {
     huge_pages: bool,
@@ -29,11 +29,11 @@ pub struct BlockPool {
 #[derive(Default)]
 struct State {
     mappings: Vec<Pages>,
-    /// Bytes of the last mapping that were handed out.
+    /// Number of bytes allocated from the last mapping.
     taken: usize,
     /// Free blocks that still have their memory.
     warm: Vec<Start>,
-    /// Free blocks whose memory was given back.
+    /// Free blocks whose memory was returned to the system.
     cold: Vec<Start>,
     /// Number of blocks in use.
     used: usize,
@@ -43,25 +43,27 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Start(NonNull<u8>);
 
-// SAFETY: the address is bound to no thread. Only a `Block` accesses it, as its own borrow allows.
+// SAFETY: the address is not tied to a thread. Only a `Block` accesses it, under the usual borrow
+// rules.
 unsafe impl Send for Start {}
-// SAFETY: see above.
+// SAFETY: the argument for `Send` applies.
 unsafe impl Sync for Start {}
 
-/// [`Block::SIZE`] bytes, which return to their pool when they are dropped.
+/// A buffer of [`Block::SIZE`] bytes that returns to its pool when dropped.
 pub struct Block {
     start: Start,
     pool: Arc<BlockPool>,
 }
 
 impl BlockPool {
-    /// Creates a pool without memory. With `huge_pages` false the system decides about pages.
+    /// Creates an empty pool. If `huge_pages` is false, the system's default page size applies.
     #[must_use]
     pub fn new(huge_pages: bool) -> Self {
         Self { huge_pages, state: Mutex::default() }
     }
 
-    /// Returns a block with any contents. If the system has no memory the process ends, as it does when a vector grows.
+    /// Allocates a block with unspecified contents. Aborts the process if memory runs out, as `Vec`
+    /// does.
     #[must_use]
     pub fn take(self: &Arc<Self>) -> Block {
         let mut state = self.state.lock();
@@ -90,20 +92,21 @@ impl State {
         }
     }
 
-    /// Gives the memory of the free blocks back to the system.
+    /// Returns the memory of the free blocks to the system.
     #[cold]
     fn give_back(&mut self) {
         self.warm.sort_unstable();
         // Blocks of different mappings are never neighbours, because each mapping has a margin.
         for run in self.warm.chunk_by(|a, b| a.0.addr().get() + Block::SIZE == b.0.addr().get()) {
-            // SAFETY: the blocks lie side by side in a mapping of `self`, and no reference to a free block exists.
+            // SAFETY: the blocks are adjacent in one mapping of `self`, and no reference to a free
+            // block exists.
             unsafe { discard(run[0].0, run.len() * Block::SIZE) };
         }
         self.cold.append(&mut self.warm);
     }
 }
 
-/// Frees the pages of the system that lie completely within these bytes.
+/// Releases the memory pages that lie entirely within this range.
 ///
 /// # Safety
 /// The bytes are part of a private anonymous mapping, and no reference to them exists.
@@ -116,7 +119,8 @@ unsafe fn discard(start: NonNull<u8>, len: usize) {
     let skipped = start.addr().get().next_multiple_of(page) - start.addr().get();
     let len = len.saturating_sub(skipped) / page * page;
     if len > 0 {
-        // SAFETY: the range lies within the caller's bytes. It stays mapped, and holds zeros or its contents afterwards.
+        // SAFETY: the range lies within the caller's bytes. It stays mapped, and afterwards holds
+        // either zeros or its old contents.
         unsafe { libc::madvise(start.as_ptr().add(skipped).cast(), len, libc::MADV_DONTNEED) };
     }
 }

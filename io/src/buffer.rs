@@ -5,11 +5,11 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::ptr::null_mut;
 
-/// Alignment and granularity, bytes.
+/// Alignment and size granularity in bytes.
 const ALIGN: usize = 4096;
 
-/// A byte buffer of fixed capacity, aligned to 4096 bytes, with a length. Capacity is whole blocks. Bytes between
-/// length and capacity are zeros or former content.
+/// A byte buffer that is aligned to 4096 bytes. Its capacity is fixed and a multiple of 4096. The
+/// bytes between length and capacity are zeros or earlier contents.
 pub struct AlignedBuf {
     /// Allocated by [`allocate`] with `capacity`.
     data: *mut u8,
@@ -17,19 +17,22 @@ pub struct AlignedBuf {
     len: usize,
 }
 
-/// From this capacity on a buffer is a mapping of its own: its pages are zeroed on first use, unused pages cost nothing, and the
-/// memory returns to the system when it is dropped, where an allocator would keep it.
+/// Buffers of at least this capacity get their own mapping. Their pages are then zeroed on first
+/// use, unused pages cost nothing, and dropping the buffer returns its memory to the system instead
+/// of the allocator.
 const LARGE: usize = 128 << 10;
 
 fn layout(capacity: usize) -> Layout {
     Layout::from_size_align(capacity, ALIGN).expect("a buffer is smaller than isize::MAX")
 }
 
-/// `capacity` zeros, aligned; `capacity` is whole blocks and not 0.
+/// Allocates `capacity` zeroed, aligned bytes. `capacity` must be a non-zero multiple of the block
+/// size.
 fn allocate(capacity: usize) -> *mut u8 {
     let layout = layout(capacity);
     let data = if capacity >= LARGE {
-        // SAFETY: a new private anonymous mapping at an address of the system's choice touches no memory that exists.
+        // SAFETY: a new private anonymous mapping at an address that the kernel chooses affects no
+        // existing memory.
         let mapped = unsafe {
             libc::mmap(
                 null_mut(),
@@ -57,7 +60,7 @@ unsafe impl Send for AlignedBuf {}
 unsafe impl Sync for AlignedBuf {}
 
 impl AlignedBuf {
-    /// An empty buffer that holds `capacity` bytes, rounded up to blocks.
+    /// Creates an empty buffer with room for `capacity` bytes, rounded up to whole blocks.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         let capacity = capacity.max(1).next_multiple_of(ALIGN);
@@ -86,10 +89,10 @@ impl AlignedBuf {
         self.capacity
     }
 
-    /// Sets the length. Bytes added by it are zeros or former content.
+    /// Sets the length. Newly exposed bytes are zeros or earlier contents.
     ///
     /// # Panics
-    /// When `len` is over the capacity.
+    /// Panics if `len` exceeds the capacity.
     pub fn set_len(&mut self, len: usize) {
         assert!(len <= self.capacity);
         self.len = len;
@@ -115,7 +118,8 @@ impl DerefMut for AlignedBuf {
 impl Drop for AlignedBuf {
     fn drop(&mut self) {
         if self.capacity >= LARGE {
-            // SAFETY: `data` and `capacity` are those of a mapping that this value alone owns and that goes with it.
+            // SAFETY: `data` and `capacity` describe a mapping that only this value owns, and the
+            // value is being dropped.
             let result = unsafe { libc::munmap(self.data.cast(), self.capacity) };
             debug_assert_eq!(result, 0);
         } else {

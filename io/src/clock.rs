@@ -1,4 +1,4 @@
-//! Time.
+//! Monotonic and wall clocks.
 
 use std::fmt::Debug;
 #[cfg(target_os = "linux")]
@@ -7,19 +7,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Where the engine reads time.
+/// The engine's source of time.
 pub trait Clock: Send + Sync + Debug {
-    /// Time since some fixed moment; never goes back.
+    /// Returns the time since an arbitrary fixed moment. It never decreases.
     fn monotonic(&self) -> Duration;
-    /// Milliseconds since 1970 by the wall clock; may jump.
+    /// Returns the wall clock time in milliseconds since 1970. It may jump.
     fn wall_ms(&self) -> u64;
-    /// The same as exactly as the clock has it.
+    /// Like [`Clock::wall_ms`], at the clock's full precision.
     fn wall(&self) -> Duration {
         Duration::from_millis(self.wall_ms())
     }
 }
 
-/// The machine's clock. On Linux its monotonic time includes suspension, so that values expire at the right time of day.
+/// The system clock. On Linux its monotonic time keeps running during suspend, so that values still
+/// expire on time.
 #[derive(Debug)]
 pub struct SystemClock {
     start: Duration,
@@ -28,7 +29,8 @@ pub struct SystemClock {
 /// Time since some fixed moment.
 #[cfg(target_os = "linux")]
 fn since_boot() -> Duration {
-    // One of the two from the first look on: a time of one says nothing about a time of the other. In nanoseconds, or one of the words below.
+    // Offset of the boot clock from the monotonic clock in nanoseconds, or one of the two markers
+    // below. The first measurement is kept, so that all later readings use the same time base.
     static AHEAD: AtomicU64 = AtomicU64::new(NOT_LOOKED);
     const NOT_LOOKED: u64 = u64::MAX;
     const REFUSED: u64 = u64::MAX - 1;
@@ -43,15 +45,15 @@ fn since_boot() -> Duration {
     time_by(clock, (ahead != REFUSED).then(|| Duration::from_nanos(ahead)))
 }
 
-/// How far `clock` is ahead of the monotonic clock, which stands still while the machine sleeps; None where it is refused, as a sandbox may do,
-/// and a kernel before 2.6.39.
+/// Returns how far `clock` is ahead of the monotonic clock, which stops during suspend. Returns
+/// `None` if `clock` is unavailable, as in some sandboxes and on kernels before 2.6.39.
 #[cfg(target_os = "linux")]
 fn ahead_of_monotonic(clock: libc::clockid_t) -> Option<Duration> {
     Some(time_of(clock)?.saturating_sub(time_of(libc::CLOCK_MONOTONIC)?))
 }
 
-/// The time of `clock`, which was `ahead` of the monotonic clock at the first look. Where it is refused the latter goes on: from the beginning, or from
-/// a later moment, when the process enters a sandbox.
+/// Reads `clock`. If it is unavailable, returns the monotonic clock plus `ahead`, the offset
+/// measured at first use. This keeps time continuous if the process enters a sandbox later.
 #[cfg(target_os = "linux")]
 fn time_by(clock: libc::clockid_t, ahead: Option<Duration>) -> Duration {
     let time = ahead.and_then(|_| time_of(clock));
@@ -61,11 +63,12 @@ fn time_by(clock: libc::clockid_t, ahead: Option<Duration>) -> Duration {
     })
 }
 
-/// Reads a kernel clock; `None` if the kernel does not know its number.
+/// Reads a kernel clock. Returns `None` if the clock is unavailable.
 #[cfg(target_os = "linux")]
 fn time_of(clock: libc::clockid_t) -> Option<Duration> {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is exclusively borrowed for the call, which writes a whole timespec or nothing; an unknown clock is an error.
+    // SAFETY: `time` is exclusively borrowed for the call, which writes a whole timespec or
+    // nothing; an unknown clock is an error.
     let answer = unsafe { libc::clock_gettime(clock, &raw mut time) };
     (answer == 0)
         .then(|| Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32))
@@ -127,7 +130,7 @@ mod tests {
         let boot = libc::CLOCK_BOOTTIME;
         let ahead = ahead_of_monotonic(boot);
         assert!(ahead.is_some(), "this kernel has no boot-time clock");
-        // Two clocks are not read at one moment.
+        // The two clocks are read at slightly different moments.
         let tolerance = Duration::from_secs(60);
         let before = time_by(boot, ahead);
         let refused = time_by(1 << 20, ahead);

@@ -1,11 +1,13 @@
-//! The disk that the engine is written against.
+//! The disk abstraction that the engine uses for all file access.
 //!
-//! Rules of every implementation
-//!  - Offsets and lengths are whole blocks (4096 bytes) and buffers are aligned to blocks ([`crate::AlignedBuf`]), so that
-//!    any file can be opened with O_DIRECT. Implementations assert it.
-//!  - A write that returns an error leaves the bytes of its range unknown.
-//!  - Written bytes are durable after [`File::sync`]; names after [`Disk::sync_dir`] of their directory.
-//!  - Interrupted and short calls are retried inside; callers never see them.
+//! Rules for every implementation:
+//!  - Offsets and lengths are multiples of the block size (4096 bytes), and buffers are aligned to
+//!    it ([`crate::AlignedBuf`]), so that any file can be opened with O_DIRECT. Implementations
+//!    assert this.
+//!  - After a failed write, the contents of its range are unspecified.
+//!  - Written bytes are durable after [`File::sync`]. File names are durable after
+//!    [`Disk::sync_dir`] on their directory.
+//!  - Interrupted and short system calls are retried internally; callers never see them.
 
 use crate::error::Result;
 use std::fmt::Debug;
@@ -16,46 +18,48 @@ use std::sync::Arc;
 /// How to open a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
-    /// For reading; it must be there.
+    /// Read an existing file.
     Read,
-    /// For reading, one of many; it must be there, and stay as long as it is. The disk may close its descriptor between reads and open
-    /// it again by name, so that there may be more such files than descriptors. One that is removed or renamed stays readable.
+    /// Read an existing file through the descriptor pool. The file's length must not change. The
+    /// disk may close the descriptor between reads and reopen it by name, so there can be more such
+    /// files than descriptors. The file stays readable if it is removed or renamed through this
+    /// disk.
     Pooled,
-    /// As `Pooled`, through the page cache, in memory, where the disk can: a file that gets
-    /// shorter, or a device that fails to read, may end the process.
+    /// Like `Pooled`, but memory-mapped if the disk supports it. If the file shrinks or the device
+    /// fails a read, the process may be killed.
     Map,
-    /// For reading and writing; it must be there.
+    /// Read and write an existing file.
     ReadWrite,
-    /// For reading and writing; it must not be there yet.
+    /// Create a file for reading and writing. It must not exist yet.
     Create,
 }
 
-/// Metadata of a name.
+/// Metadata of a file or directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stat {
-    /// Bytes.
+    /// Size in bytes.
     pub len: u64,
     /// True for a directory.
     pub is_dir: bool,
-    /// Number that tells this file from its copies (the inode).
+    /// The inode number, which distinguishes the file from its copies.
     pub identity: u64,
 }
 
-/// One name in a directory.
+/// An entry of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
-    /// Its name, without the directory. Names that are not UTF-8 are given lossily.
+    /// The file name, without the directory. Invalid UTF-8 is converted lossily.
     pub name: String,
-    /// Metadata.
+    /// The entry's metadata.
     pub stat: Stat,
 }
 
 /// One write of [`File::write_many`].
 #[derive(Debug, Clone, Copy)]
 pub struct Write<'a> {
-    /// Where, bytes.
+    /// Offset in the file in bytes.
     pub offset: u64,
-    /// Data; aligned, whole blocks.
+    /// The bytes to write: whole blocks, in a block-aligned buffer.
     pub data: &'a [u8],
 }
 
@@ -64,107 +68,113 @@ pub type Arrived<'a> = dyn FnMut(&mut [u8]) -> ControlFlow<()> + 'a;
 
 /// A held lock on a file; released when dropped (and by the kernel when the process ends).
 pub trait FileLock: Send + Sync + Debug {
-    /// The name that was locked. It does not keep the lock.
+    /// Returns a handle for verifying the locked path. The handle does not keep the lock alive.
     fn name(&self) -> Arc<dyn LockedName>;
 }
 
-/// The name of a file that was locked.
+/// The path of a locked file, used to detect that the file was moved or replaced.
 pub trait LockedName: Send + Sync + Debug {
-    /// Makes sure that the name still is that of the file that was locked.
+    /// Checks that the path still refers to the file that was locked.
     ///
     /// # Errors
-    /// Kind `Moved` when it is not; otherwise as the operating system says.
+    /// Fails with kind `Moved` if it does not, or with the operating system's error.
     fn verify(&self) -> Result<()>;
 
-    /// Makes sure that `dir`, the directory of the lock or one below it, is the one that had this name at the first call, for as long as the
-    /// lock is held. A disk whose directories cannot be moved by others has nothing to compare.
+    /// Checks that `dir` is still the same directory as at the first call with this path. `dir` is
+    /// the lock's directory or one below it, and the check applies while the lock is held. No-op on
+    /// disks whose directories cannot be moved externally.
     ///
     /// # Errors
-    /// As [`LockedName::verify`].
+    /// Same as [`LockedName::verify`].
     fn verify_dir(&self, _dir: &Path) -> Result<()> {
         Ok(())
     }
 }
 
-/// Files and directories.
+/// A file system: opens files, and changes and syncs directories.
 pub trait Disk: Send + Sync + Debug {
     /// Opens a file.
     ///
     /// # Errors
-    /// As the operating system says; kinds `NotFound`, `AlreadyExists`, `PermissionDenied`, `NoDescriptors` above all.
+    /// Returns the operating system's error, typically of kind `NotFound`, `AlreadyExists`,
+    /// `PermissionDenied` or `NoDescriptors`.
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>>;
 
-    /// The names in a directory, sorted.
+    /// Returns the entries of a directory, sorted by name.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>>;
 
     /// Returns the metadata of `path`; `None` if it does not exist.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn stat(&self, path: &Path) -> Result<Option<Stat>>;
 
-    /// Creates one directory; its parent must be there.
+    /// Creates a directory. Its parent must exist.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn create_dir(&self, dir: &Path) -> Result<()>;
 
     /// Renames a file, replacing an existing one.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn rename(&self, from: &Path, to: &Path) -> Result<()>;
 
     /// Removes a file. Open handles can still read it.
     ///
     /// # Errors
-    /// As the operating system says. Kind `NoDescriptors` when too many files that were removed are held open.
+    /// Returns the operating system's error, or kind `NoDescriptors` if too many removed files are
+    /// still open.
     fn remove(&self, path: &Path) -> Result<()>;
 
-    /// Removes a directory with all that is in it, if it is there. When it fails, or the power does, some of that is left.
+    /// Removes a directory and its contents, if it exists. After an error or a power loss, some of
+    /// the contents may remain.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn remove_dir_all(&self, dir: &Path) -> Result<()>;
 
     /// Makes the names in `dir` durable.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn sync_dir(&self, dir: &Path) -> Result<()>;
 
-    /// Locks the file `path` (made if it is not there) for this process alone.
+    /// Takes an exclusive lock on the file `path`, creating the file if necessary.
     ///
     /// # Errors
-    /// Kind `Locked` when another open of the same file holds it; otherwise as the operating system says.
+    /// Fails with kind `Locked` if the file is already locked, or with the operating system's
+    /// error.
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>>;
 
     /// Makes `path` independent of the working directory.
     ///
     /// # Errors
-    /// When the working directory cannot be had.
+    /// Fails if the working directory cannot be determined.
     fn absolute(&self, path: &Path) -> Result<PathBuf> {
         Ok(path.to_owned())
     }
 
-    /// Locks the file `path`, which must be there, shared with other readers; excludes [`Disk::lock`]. A disk that
-    /// has no shared locks takes an exclusive one.
+    /// Takes a shared lock on the existing file `path`, which excludes [`Disk::lock`]. A disk
+    /// without shared locks takes an exclusive one.
     ///
     /// # Errors
-    /// As [`Disk::lock`]; kind `NotFound`.
+    /// Same as [`Disk::lock`], and kind `NotFound` if the file does not exist.
     fn lock_shared(&self, path: &Path) -> Result<Box<dyn FileLock>> {
         self.lock(path)
     }
 
-    /// Bytes that files under `dir` may still take, where that is known.
+    /// Returns the free bytes on the file system of `dir`, if known.
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         None
     }
 
-    /// Features that this disk lacks (O_DIRECT, io_uring, ...), one sentence each with advice.
+    /// Describes each feature that this disk lacks (O_DIRECT, io_uring, ...) in one sentence, with
+    /// advice.
     fn fallbacks(&self) -> Vec<String>;
 }
 
@@ -173,15 +183,18 @@ pub trait File: Send + Sync + Debug {
     /// Fills `buf` from `offset`.
     ///
     /// # Errors
-    /// Kind `UnexpectedEof` when the file is shorter: `buf` then begins with the bytes up to its end. Otherwise as the operating system says.
+    /// Fails with kind `UnexpectedEof` if the file is too short; `buf` then starts with the bytes
+    /// up to the end of the file. Otherwise returns the operating system's error.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<()>;
 
-    /// Fills `buf` from `offset` in pieces of `piece_len` bytes (whole blocks; the last may be shorter) and calls `arrived` after each
-    /// with all of `buf` that is there by then. Further pieces are read meanwhile where the disk can. Ends early when `arrived`
-    /// breaks; the bytes after those passed last are undefined then.
+    /// Fills `buf` from `offset` in pieces of `piece_len` bytes, a multiple of the block size.
+    /// After each piece, calls `arrived` with the part of `buf` filled so far, while reading ahead
+    /// if the disk supports it. If `arrived` returns `Break`, the read stops and the rest of `buf`
+    /// is unspecified.
     ///
     /// # Errors
-    /// As [`File::read_at`], when the piece is due that could not be read.
+    /// Same as [`File::read_at`]. An error is returned only after all earlier pieces were
+    /// delivered.
     fn read_in_pieces(
         &self,
         offset: u64,
@@ -193,47 +206,53 @@ pub trait File: Send + Sync + Debug {
     /// Writes all of `data` at `offset`.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()>;
 
-    /// Does all writes, in any order, many at once where the disk can; returns when all are done.
+    /// Performs all writes in any order, concurrently if the disk supports it. Returns when all are
+    /// done.
     ///
     /// # Errors
-    /// The first error; then any of the writes may or may not have happened.
+    /// Returns the first error. Any of the writes may then have happened.
     fn write_many(&self, writes: &[Write<'_>]) -> Result<()>;
 
     /// Makes all writes durable, with the size needed to read them.
     ///
     /// # Errors
-    /// As the operating system says. A later success proves nothing about writes before a failure.
+    /// Returns the operating system's error. After a failure, a later successful sync does not make
+    /// the earlier writes durable.
     fn sync(&self) -> Result<()>;
 
     /// Size in bytes.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn size(&self) -> Result<u64>;
 
-    /// Makes the file at least `size` bytes long with space reserved for all of it; new bytes read as zeros.
-    /// Not to be called while another thread writes behind the end of the file: a refusal cuts the file back to its size before.
+    /// Extends the file to at least `size` bytes and reserves disk space for all of it. New bytes
+    /// read as zeros. Do not call this while another thread writes beyond the end of the file,
+    /// because a failure truncates the file to its previous size.
     ///
     /// # Errors
-    /// Kinds `DiskFull` and `FileTooLarge` when there is no room; nothing that was there is changed.
+    /// Fails with kind `DiskFull` or `FileTooLarge` if there is no room. The existing contents are
+    /// unchanged.
     fn allocate(&self, size: u64) -> Result<()>;
 
-    /// Makes sure that a write to `len` bytes at `offset`, which are there, finds its space, where that is not so anyway: a copy of the file may
-    /// share its blocks until one of the two is written to. To be called before such a write, as far as its failure would do harm.
+    /// Ensures that overwriting `len` existing bytes at `offset` needs no new disk space. This
+    /// matters if a reflink copy shares the file's blocks. Call it before any overwrite that must
+    /// not fail.
     ///
     /// # Errors
-    /// Kind `DiskFull` when there is no room; nothing has changed.
+    /// Fails with kind `DiskFull` if there is no room. Nothing has changed in that case.
     fn claim(&self, _offset: u64, _len: u64) -> Result<()> {
         Ok(())
     }
 
-    /// Cuts the file to `size` bytes, whole blocks or not, which gives back the space behind them. A crash before the next sync may leave it as long as it was.
-    /// Not to be called while others read or write behind `size`.
+    /// Truncates the file to `size` bytes, which need not be whole blocks, and frees the rest. A
+    /// crash before the next sync may restore the old length. Do not call this while other threads
+    /// access bytes beyond `size`.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Returns the operating system's error.
     fn truncate(&self, size: u64) -> Result<()>;
 }

@@ -1,8 +1,8 @@
-//! Randomness.
+//! Sources of random bytes.
 
 use std::fmt::Debug;
 
-/// Where ids and secrets come from.
+/// The source of random ids and secrets.
 pub trait Entropy: Send + Sync + Debug {
     /// Fills `bytes` with random bytes.
     fn fill(&self, bytes: &mut [u8]);

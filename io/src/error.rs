@@ -1,4 +1,4 @@
-//! Errors of file operations, classified by the possible reaction of the caller.
+//! Errors of file operations, classified by how the caller can react.
 
 use std::path::{Path, PathBuf};
 
@@ -9,28 +9,27 @@ pub type Result<T> = std::result::Result<T, IoError>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum IoErrorKind {
-    /// Nothing has that name.
+    /// The file or directory does not exist.
     NotFound,
-    /// Something has that name already.
+    /// The file or directory already exists.
     AlreadyExists,
-    /// The user may not do this.
+    /// The user lacks permission.
     PermissionDenied,
     /// The file system is mounted read-only.
     ReadOnly,
     /// No space or no quota left (ENOSPC, EDQUOT).
     DiskFull,
-    /// Larger than the file system or a limit of the process allows (EFBIG).
+    /// The file would exceed a size limit of the file system or the process (EFBIG).
     FileTooLarge,
     /// No file descriptors left (EMFILE, ENFILE).
     NoDescriptors,
     /// Another process holds the lock.
     Locked,
-    /// The lock file of a directory in use is not the one that was locked: directory moved or replaced, or lock file removed. Or a
-    /// directory below it is another one than it was.
+    /// A directory in use was moved or replaced, or its lock file was removed.
     Moved,
-    /// The file ends before the bytes asked for.
+    /// The file ends before the requested bytes.
     UnexpectedEof,
-    /// Anything else; EIO above all.
+    /// Any other error, most often EIO.
     Other,
 }
 
@@ -40,13 +39,13 @@ pub enum IoErrorKind {
 pub struct IoError {
     /// Attempted operation.
     pub op: &'static str,
-    /// On which path.
+    /// The path that the operation was applied to.
     pub path: PathBuf,
     /// Class of the error.
     pub kind: IoErrorKind,
-    /// Number of the error of the operating system, if it came from there.
+    /// The `errno` value, if the error came from the operating system.
     pub os_error: Option<i32>,
-    /// Text of the operating system, with advice if the text has none.
+    /// The error message, with advice added where the operating system gives none.
     pub message: String,
 }
 
@@ -75,7 +74,7 @@ impl IoError {
         Self { op, path: path.to_owned(), kind, os_error: error.raw_os_error(), message }
     }
 
-    /// The lock file at `path` is not the one that was locked.
+    /// Creates the error for a lock file at `path` that was moved, replaced or removed.
     #[must_use]
     pub fn moved(path: &Path) -> Self {
         let message = "this directory was moved or replaced, or its lock file removed, while the store was open; this process stops \
@@ -83,7 +82,7 @@ impl IoError {
         Self::new("verify the lock", path, IoErrorKind::Moved, message)
     }
 
-    /// The directory at `path`, below one that is locked, is not the one that it was.
+    /// Creates the error for a subdirectory at `path` that was moved or replaced.
     #[must_use]
     pub fn moved_below(path: &Path) -> Self {
         let message = "this directory was moved or replaced while the store was open; this process stops writing to the store: close it, put \
@@ -91,7 +90,8 @@ impl IoError {
         Self::new("verify the directory", path, IoErrorKind::Moved, message)
     }
 
-    /// True when space, quota, size limit or descriptors ran out: a state that passes.
+    /// Returns whether space, quota, the size limit or descriptors ran out. Such errors are
+    /// temporary.
     #[must_use]
     pub const fn is_out_of_resources(&self) -> bool {
         matches!(

@@ -1,31 +1,33 @@
-//! Handling of fork(2): ends the child's use of its parent's stores.
+//! Handles fork(2): prevents a child from using its parent's stores.
 //!
-//! A child gets a copy of the memory and of the descriptors, but no other threads. Its operations on an open store would affect
-//! that of its parent. So the C library calls [`in_child`] before the child continues. Other threads may have held any lock at the fork: the function
-//! takes no lock and allocates nothing.
+//! A child inherits the parent's memory and descriptors, but not its other threads. Using an
+//! inherited store would interfere with the parent's. The C library therefore calls [`in_child`]
+//! before the child continues. That function takes no lock and allocates nothing, because other
+//! threads may have held any lock during the fork.
 //!
-//! [`in_child`] marks all open stores as forked, so that calls need only compare a number. It also gives up the descriptors that would keep the parent's
-//! locks after the parent's death. A child made by a direct system call, past the C library, is not detected.
+//! [`in_child`] marks all open stores as forked, so that later calls only compare a number. It also
+//! releases the descriptors that would keep the parent's locks alive after the parent dies. A child
+//! created by a raw system call, bypassing the C library, is not detected.
 
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicPtr, AtomicU8, AtomicU32, Ordering};
 
-/// How many forks lie between the first process that used this crate and this one.
+/// Number of forks between the first process that used this crate and the current one.
 static GENERATION: AtomicU32 = AtomicU32::new(0);
 
-/// A process, to be told from the children that it forks.
+/// The identity of a process, which distinguishes it from its forked children.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Process(u32);
 
 impl Process {
-    /// The one that calls.
+    /// Returns the calling process.
     #[must_use]
     pub fn this() -> Self {
         listen();
         Self(GENERATION.load(Ordering::Relaxed))
     }
 
-    /// False in a forked child of it.
+    /// Returns whether the caller is this process, and not a forked child of it.
     #[inline]
     #[must_use]
     pub fn is_this(self) -> bool {
@@ -35,17 +37,18 @@ impl Process {
 
 /// Registers [`in_child`] with the C library. Children made by a direct system call are not detected.
 fn listen() {
-    // Not a `Once`: a child forked in the middle of one would wait for ever. Concurrent callers may register twice, which is harmless.
+    // Not a `Once`: a child forked in the middle of one would wait for ever. Concurrent callers may
+    // register twice, which is harmless.
     static LISTENS: AtomicBool = AtomicBool::new(false);
     if LISTENS.load(Ordering::Acquire) {
         return;
     }
-    // SAFETY: `in_child` is a function for the whole life of the process, and does only what is allowed between a fork and the next exec in a
-    // process that had several threads: atomic loads and stores, and calls of the system.
+    // SAFETY: `in_child` lives as long as the process. It uses only operations that are allowed
+    // after a multi-threaded process forks: atomic loads and stores, and system calls.
     let refused = unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
     if refused != 0 {
         tracing::warn!(
-            "forks are not noticed, for want of memory: no forked child may use a store that was open before"
+            "no memory to install the fork handler: a forked child must not use its parent's stores"
         );
     }
     LISTENS.store(true, Ordering::Release);
@@ -66,29 +69,33 @@ const OPEN: u8 = 0;
 const ENDED: u8 = 1;
 const FORKED: u8 = 2;
 
-/// One use of something that belongs to the process that opened it. On a cache line of its own: it is read by every call.
+/// The shared state of a [`Using`]. It has its own cache line, because every call into a store
+/// reads it.
 #[derive(Debug)]
 #[repr(align(64))]
 struct Use {
     state: AtomicU8,
     is_taken: AtomicBool,
-    /// Never changes once the use is in the list.
+    /// The next list node. Never changes once this node is in the list.
     next: *mut Use,
 }
 
-/// All uses, the newest first. They are used again, and never freed: a child may be forked at any moment.
+/// List of all [`Use`] nodes, newest first. Nodes are reused but never freed, because a forked
+/// child may walk the list at any moment.
 static USES: AtomicPtr<Use> = AtomicPtr::new(std::ptr::null_mut());
 
-/// Whether something is open in the process that opened it. A forked child finds it ended, so the check for forks adds no cost.
+/// An "is open" flag for a resource such as a store. A forked child sees the flag as closed, so
+/// checking it also detects forks at no extra cost.
 #[derive(Debug)]
 pub struct Using {
     of: &'static Use,
     process: Process,
 }
 
-// SAFETY: a `Use` is atomics and a pointer that never changes and is only read by `in_child` and `Using::new`.
+// SAFETY: a `Use` consists of atomics and an immutable pointer, which only `in_child` and
+// `Using::new` read.
 unsafe impl Sync for Use {}
-// SAFETY: as above; it is bound to no thread.
+// SAFETY: the argument for `Sync` applies, and a `Use` is not tied to a thread.
 unsafe impl Send for Use {}
 
 impl Default for Using {
@@ -98,7 +105,7 @@ impl Default for Using {
 }
 
 impl Using {
-    /// Something that this process opens now.
+    /// Creates the flag for a resource that this process is opening.
     #[must_use]
     pub fn new() -> Self {
         let process = Process::this();
@@ -127,26 +134,27 @@ impl Using {
             // SAFETY: `added` was just allocated and is not shared before the exchange below succeeds.
             unsafe { (*added).next = first };
             match USES.compare_exchange_weak(first, added, Ordering::AcqRel, Ordering::Acquire) {
-                // SAFETY: it is never freed, and from now on only its atomics change.
+                // SAFETY: the node is never freed, and from now on only its atomics change.
                 Ok(_) => return unsafe { &*added },
                 Err(other) => first = other,
             }
         }
     }
 
-    /// True when it was ended, or this is a forked child.
+    /// Returns whether [`Using::end`] was called, or the caller is a forked child.
     #[inline]
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.of.state.load(Ordering::Acquire) != OPEN
     }
 
-    /// Ends it; true when it was over before.
+    /// Marks the resource as closed. Returns true if [`Using::is_over`] was already true.
     pub fn end(&self) -> bool {
         self.of.state.compare_exchange(OPEN, ENDED, Ordering::AcqRel, Ordering::Acquire).is_err()
     }
 
-    /// True in a child of the process that opened it, be it ended or not: there nothing that belongs to it may be used or dropped.
+    /// Returns whether the caller is a forked child of the process that opened the resource, closed
+    /// or not. A child must neither use nor drop the resource.
     #[must_use]
     pub fn is_of_parent(&self) -> bool {
         !self.process.is_this()
@@ -159,16 +167,18 @@ impl Drop for Using {
     }
 }
 
-/// Descriptors that a child must not keep open: the lock of a killed process is released only with the last of them.
+/// Descriptors that a child must not keep open. The lock of a killed process is released only when
+/// its last descriptor is closed.
 static DESCRIPTORS: [AtomicI32; 256] = [const { AtomicI32::new(NONE) }; 256];
 const NONE: i32 = -1;
 
-/// Has children give `fd` up, until this is dropped, which has to be before `fd` is closed.
+/// A guard that makes forked children release a descriptor. It must be dropped before the
+/// descriptor is closed.
 #[derive(Debug)]
 pub(crate) struct KeptFromChildren(Option<&'static AtomicI32>, RawFd);
 
 impl KeptFromChildren {
-    /// If the table is full, children keep further descriptors open.
+    /// Registers `fd`. If the table is full, children keep the descriptor open.
     pub(crate) fn new(fd: RawFd) -> Self {
         let take = |place: &&AtomicI32| {
             place.compare_exchange(NONE, fd, Ordering::AcqRel, Ordering::Relaxed).is_ok()
@@ -180,13 +190,14 @@ impl KeptFromChildren {
 impl Drop for KeptFromChildren {
     fn drop(&mut self) {
         if let Some(place) = self.0 {
-            // In a child it may be another value's by now.
+            // In a forked child, the table entry may already belong to another guard.
             let _ = place.compare_exchange(self.1, NONE, Ordering::AcqRel, Ordering::Relaxed);
         }
     }
 }
 
-/// Replaces each by an empty file, so that its number stays in use and a later close hits no other file.
+/// Replaces each registered descriptor with a dummy. Its number stays in use, so that a later close
+/// cannot hit an unrelated file.
 fn give_up_descriptors() {
     let mut instead = NONE;
     for place in &DESCRIPTORS {
@@ -203,16 +214,17 @@ fn give_up_descriptors() {
         }
         // SAFETY: the call takes no pointers. `fd` belongs to a value of this crate, which does not use it in a child.
         unsafe { libc::dup3(instead, fd, libc::O_CLOEXEC) };
-        // The child may close it, and open something else of its own by that number.
+        // Unregister the number, because the child may close it and reuse it for its own file.
         let _ = place.compare_exchange(fd, NONE, Ordering::AcqRel, Ordering::Relaxed);
     }
     if instead != NONE {
-        // SAFETY: it was opened above and is not shared.
+        // SAFETY: `instead` was opened above and is not shared.
         unsafe { libc::close(instead) };
     }
 }
 
-/// A value that each process has of its own: a child begins with a new one, as its parent's may be locked for ever.
+/// A static value with one instance per process. A forked child gets a new instance, because its
+/// parent's may be locked forever.
 pub(crate) struct PerProcess<T: 'static> {
     current: AtomicPtr<Own<T>>,
     make: fn() -> T,
@@ -232,7 +244,8 @@ impl<T: Send + Sync> PerProcess<T> {
         let process = Process::this();
         let mut current = self.current.load(Ordering::Acquire);
         loop {
-            // SAFETY: null, or a value that was leaked below: it is never freed, and there is no `&mut` to it.
+            // SAFETY: `current` is null or points to a value leaked below, which is never freed or
+            // mutably borrowed.
             if let Some(own) = unsafe { current.as_ref() }
                 && own.process == process
             {
@@ -240,10 +253,10 @@ impl<T: Send + Sync> PerProcess<T> {
             }
             let own = Box::into_raw(Box::new(Own { process, value: (self.make)() }));
             match self.current.compare_exchange(current, own, Ordering::AcqRel, Ordering::Acquire) {
-                // SAFETY: it is never freed from now on.
+                // SAFETY: `own` is now published and is never freed.
                 Ok(_) => return unsafe { &(*own).value },
                 Err(other) => {
-                    // SAFETY: it was just allocated and never shared.
+                    // SAFETY: `own` was just allocated and was never shared.
                     drop(unsafe { Box::from_raw(own) });
                     current = other;
                 }

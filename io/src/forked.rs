@@ -9,14 +9,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 pub struct ForkedChild(libc::pid_t);
 
 impl ForkedChild {
-    /// Forks a child that calls `work` and ends without destructors. A lock that another thread holds now is never given back there: `work` uses
-    /// nothing that other threads of this process use.
+    /// Forks a child that calls `work` and exits without running destructors. `work` must not use
+    /// anything that other threads of this process use: a lock held during the fork is never
+    /// released in the child.
     ///
     /// # Errors
-    /// When the system has no room for a process.
+    /// Fails if the system cannot create a process.
     pub fn run(work: impl FnOnce() -> bool) -> io::Result<Self> {
-        // SAFETY: the child has a copy of the memory and one thread, which goes on here. It touches what lies in the copy, all of which is as
-        // valid as it was, and leaves by `_exit` below, so that it never returns into frames that the caller left in both processes.
+        // SAFETY: the child has a copy of the memory and a single thread, which continues here. It
+        // accesses only that copy, which is as valid as the original. It exits through `_exit`
+        // below, so it never returns into the caller's frames.
         match unsafe { libc::fork() } {
             -1 => Err(io::Error::last_os_error()),
             0 => {
@@ -31,7 +33,7 @@ impl ForkedChild {
     /// Waits for the child and returns the result of `work`; false if it panicked or was killed.
     ///
     /// # Errors
-    /// If the child was already reaped.
+    /// Fails if the child was already reaped.
     pub fn wait(self) -> io::Result<bool> {
         let mut status = 0;
         crate::retry::uninterrupted(|| {

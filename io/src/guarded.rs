@@ -1,11 +1,13 @@
-//! The disk as used by the holder of a directory's lock.
+//! A disk wrapper that detects when a store's directory is moved or replaced.
 //!
-//! Names lead to files anew each time. When the directory is moved while a store is open in it and another store takes its
-//! place, the same names lead to the files of the other one. So each operation by name first compares the lock file with
-//! the one that was locked, and the directory of the name with what it was when it was used first: one below the lock may be moved
-//! alone, and a copy take its place. Open files need no such look: they stay what they are, wherever their directory went.
+//! Paths are resolved on every use. If an open store's directory is moved and another store takes
+//! its place, the same paths lead to the other store's files. Before each operation by path, the
+//! wrapper therefore checks that the lock file is still the one that was locked. It also checks
+//! that the path's directory is the same as at its first use, because a subdirectory can be
+//! replaced on its own. Open files need no check: they are unaffected by a move.
 //!
-//! After a mismatch the store stops writing. Writes acknowledged before are in the open files, and so in the directory that was moved.
+//! After a mismatch, the store stops writing. All acknowledged writes went to the open files, and
+//! are therefore in the moved directory.
 
 use crate::disk::{DirEntry, Disk, File, FileLock, LockedName, OpenMode, Stat};
 use crate::error::{IoError, IoErrorKind, Result};
@@ -13,14 +15,14 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-/// Callback for the loss of the directory.
+/// Callback for when the directory is found to be moved or replaced.
 type Lost = Box<dyn Fn(&IoError) + Send + Sync>;
 
-/// A disk that opens files and changes names only while a lock file is the one that was locked, and the directory is the one that it
-/// was. Kind `Moved` otherwise.
+/// A disk that opens files and changes directories only while the lock file and the directories are
+/// unchanged. Otherwise operations fail with kind `Moved`.
 ///
-/// A move between the check and the operation is noticed by the next call, if this one does
-/// not fail.
+/// A move between the check and the operation is detected when that operation fails, or else by the
+/// next one.
 pub struct GuardedDisk {
     disk: Arc<dyn Disk>,
     name: Arc<dyn LockedName>,
@@ -28,23 +30,24 @@ pub struct GuardedDisk {
 }
 
 impl GuardedDisk {
-    /// `disk` for as long as the name that `lock` locked is the file that it locked. The lock itself is not held.
+    /// Wraps `disk`, guarded by the file that `lock` has locked. The wrapper does not keep the lock
+    /// alive.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, lock: &dyn FileLock) -> Self {
         Self { disk, name: lock.name(), lost: OnceLock::new() }
     }
 
-    /// Has `lost` called, by the thread that notices, each time that the lock file or a directory is another one. It may hold locks of its
-    /// caller. A second call changes nothing.
+    /// Registers `lost` to be called whenever a move is detected. It runs on the detecting thread,
+    /// which may hold locks. Only the first registration has an effect.
     pub fn when_lost(&self, lost: impl Fn(&IoError) + Send + Sync + 'static) {
         let _ = self.lost.set(Box::new(lost));
     }
 
-    /// Does `call`, which goes by names in `dir`.
+    /// Verifies `dir`, then runs `call`, which uses paths in `dir`.
     fn within<T>(&self, dir: &Path, call: impl FnOnce() -> Result<T>) -> Result<T> {
         self.verify(dir)?;
         call().map_err(|error| match self.verify(dir) {
-            // It went in between, and the call failed because of that.
+            // The call failed because the directory was moved after the check.
             Err(moved) if moved.kind == IoErrorKind::Moved => moved,
             _ => error,
         })

@@ -1,12 +1,12 @@
 //! Returns freed memory from the allocator to the system.
 
-/// Size of processed files from which on the memory used for them is returned.
+/// Minimum number of processed file bytes for which trimming the heap is worthwhile.
 const WORTH_FROM: u64 = 4 << 20;
 
-/// Gives memory back to the system that was freed, after work that took much of it for a while; `file_bytes` are the bytes of
-/// files that went through memory. glibc serves a size from the heap once a block of that size was freed, and keeps its
-/// heaps, one for each of some threads, up to twice the largest. With other allocators this changes nothing. Takes
-/// some tens of microseconds, and milliseconds when there is much to give back.
+/// Returns freed heap memory to the system after a memory-intensive job. `file_bytes` is the amount
+/// of file data that the job processed. Once glibc has freed a large block, it serves that size
+/// from its per-thread heaps, and lets each heap keep up to twice the largest such block. No-op
+/// with other allocators. Takes tens of microseconds, or milliseconds if there is much to release.
 pub fn give_back(file_bytes: u64) {
     if file_bytes < WORTH_FROM {
         return;
@@ -19,12 +19,13 @@ pub fn give_back(file_bytes: u64) {
     }
 }
 
-/// Size from which on blocks go back to the system when they are freed.
+/// Blocks of at least this size are returned to the system when they are freed.
 #[cfg(all(target_env = "gnu", not(miri)))]
 const LARGE: libc::c_int = 1 << 20;
 
-/// Has the allocator give large blocks back as soon as they are freed. By default, glibc keeps blocks of up to 32 MiB in
-/// the heaps of up to eight threads per core. For programs, before their first large block.
+/// Makes the allocator return large blocks to the system as soon as they are freed. By default,
+/// glibc keeps blocks of up to 32 MiB in up to eight heaps per core. Programs (not libraries)
+/// should call this before their first large allocation.
 pub fn return_large_blocks() {
     #[cfg(all(target_env = "gnu", not(miri)))]
     // SAFETY: mallopt takes no pointer, and changes parameters of the allocator under its lock; any thread may call it.

@@ -1,23 +1,24 @@
-//! Disk space reserved by a file without content, for necessary writes on a full disk.
+//! Reserves disk space in a placeholder file, for writes that must succeed on a full disk.
 
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoError, Result};
 use std::io;
 use std::path::Path;
 
-/// Bytes that the file at `path` holds; 0 when it is not there.
+/// Returns the bytes reserved by the file at `path`, or 0 if it does not exist.
 ///
 /// # Errors
-/// As the operating system says.
+/// Returns the operating system's error.
 pub fn held_bytes(disk: &dyn Disk, path: &Path) -> Result<u64> {
     Ok(disk.stat(path)?.map_or(0, |stat| stat.len))
 }
 
-/// Makes the file at `path`, or lengthens it, to hold `size` bytes, whole blocks. The caller syncs the directory. Where there is less nothing is
-/// tried: a file system may allocate all its space before it fails, and other writers find none in the meantime.
+/// Creates or extends the file at `path` to reserve `size` bytes, a multiple of the block size. The
+/// caller syncs the directory. Fails without trying if the free space is too small: a file system
+/// may allocate all remaining space before it fails, which would starve other writers.
 ///
 /// # Errors
-/// As the operating system says; kind `DiskFull` keeps the former reservation.
+/// Returns the operating system's error. After `DiskFull`, the previous reservation remains.
 pub fn hold(disk: &dyn Disk, path: &Path, size: u64) -> Result<()> {
     let there = disk.stat(path)?;
     let (is_there, held) = (there.is_some(), there.map_or(0, |stat| stat.len));
@@ -33,15 +34,16 @@ pub fn hold(disk: &dyn Disk, path: &Path, size: u64) -> Result<()> {
         && !is_there
         && let Err(error) = disk.remove(path)
     {
-        tracing::warn!(%error, "a file that was to hold space could not be removed");
+        tracing::warn!(%error, "could not remove the file of a failed space reservation");
     }
     held
 }
 
-/// Releases `bytes` of the reservation at `path`, in whole blocks, or all of it; returns false if it is empty.
+/// Releases `bytes` (whole blocks) of the reservation at `path`, or all of it if it is smaller.
+/// Returns false if the reservation was empty.
 ///
 /// # Errors
-/// As the operating system says.
+/// Returns the operating system's error.
 pub fn lend(disk: &dyn Disk, path: &Path, bytes: u64) -> Result<bool> {
     let held = held_bytes(disk, path)?;
     if held == 0 {

@@ -1,7 +1,8 @@
-//! Disks (the operating system's and a simulated one), aligned buffers, directory lock, clock, entropy.
+//! The engine's interface to the system: real and simulated disks, aligned buffers, file locks,
+//! clocks and randomness.
 //!
-//! The engine is written against [`Disk`] and [`File`] and reaches the world through nothing else. Unsafe code is
-//! allowed in this room and in `index`; each block carries its proof.
+//! The engine accesses files only through [`Disk`] and [`File`]. Unsafe code is allowed only in
+//! this crate and in `index`, and each block carries its safety argument.
 
 mod block_pool;
 pub mod buffer;
@@ -44,19 +45,19 @@ pub use words::{STEP_WORDS, Words};
 
 use std::sync::Arc;
 
-/// The world that an engine lives in: its disk, its clock, its entropy. Cheap to clone.
+/// The environment of an engine: its disk, clock and source of randomness. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Env {
     /// Files and directories.
     pub disk: Arc<dyn Disk>,
-    /// Time.
+    /// Monotonic and wall clock time.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of random bytes.
     pub entropy: Arc<dyn Entropy>,
 }
 
 impl Env {
-    /// The machine's own: the operating system's disk, clock and random numbers.
+    /// Creates the real environment, with the operating system's disk, clock and random numbers.
     #[must_use]
     pub fn system(options: OsOptions) -> Self {
         Self {

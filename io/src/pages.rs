@@ -1,14 +1,14 @@
-//! Memory by the page: mappings that begin at a huge page.
+//! Anonymous memory mappings that are aligned to huge pages.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 use std::sync::atomic::AtomicU64;
 
-/// Size and alignment of a huge page, bytes.
+/// Size and alignment of a huge page in bytes.
 pub(crate) const STEP: usize = 2 << 20;
 
-/// Zeroed memory that takes pages as they are touched.
+/// A zeroed mapping whose pages are allocated on first use.
 pub(crate) struct Pages {
     mapping: NonNull<libc::c_void>,
     mapping_len: usize,
@@ -16,19 +16,21 @@ pub(crate) struct Pages {
     len: usize,
 }
 
-// SAFETY: the mapping belongs to this value alone and is bound to no thread. Shared access goes through atomics (`words`), or through a
-// `PageBuf` or a `Block`, which give out references as their own borrow allows.
+// SAFETY: only this value owns the mapping, which is not tied to a thread. Shared access goes
+// through atomics (`words`), or through a `PageBuf` or `Block`, which follow the usual borrow
+// rules.
 unsafe impl Send for Pages {}
-// SAFETY: see above; `madvise` may be called by any thread at any time.
+// SAFETY: the argument for `Send` applies, and any thread may call `madvise` at any time.
 unsafe impl Sync for Pages {}
 
 impl Pages {
-    /// Maps `len` bytes, a multiple of 8; `None` when the system has none.
+    /// Maps `len` bytes, which must be a multiple of 8. Returns `None` if the system refuses.
     pub(crate) fn map(len: usize) -> Option<Self> {
         debug_assert!(len.is_multiple_of(8));
-        // One step more, because the system aligns to small pages only.
+        // Add one step for alignment, because `mmap` aligns only to small pages.
         let mapping_len = len.checked_next_multiple_of(STEP)?.checked_add(STEP)?;
-        // SAFETY: a new private anonymous mapping at an address of the system's choice touches no memory that exists.
+        // SAFETY: a new private anonymous mapping at an address that the kernel chooses affects no
+        // existing memory.
         let mapping = unsafe {
             libc::mmap(
                 std::ptr::null_mut(),
@@ -52,8 +54,10 @@ impl Pages {
     /// The whole mapping as words. Callers must not mix this with other accessors.
     #[inline]
     pub(crate) fn words(&self) -> &[AtomicU64] {
-        // SAFETY: `len` bytes from `base` are mapped, readable and writable for as long as `self` lives, and `base` is aligned to more than 8; memory
-        // of an anonymous mapping is initialised, and every bit pattern is an `AtomicU64`. `Words` makes references of no other type.
+        // SAFETY: `len` bytes from `base` are mapped, readable and writable for as long as `self`
+        // lives, and `base` is aligned to more than 8; memory of an anonymous mapping is
+        // initialised, and every bit pattern is an `AtomicU64`. `Words` makes references of no
+        // other type.
         unsafe { std::slice::from_raw_parts(self.base.cast().as_ptr(), self.len / 8) }
     }
 
@@ -69,7 +73,8 @@ impl Pages {
         self.advise(self.len.next_multiple_of(STEP), libc::MADV_HUGEPAGE);
     }
 
-    /// Replaces the small pages of the first `len` bytes by huge ones, except for an incomplete last one. Takes some hundred microseconds per page.
+    /// Collapses the complete huge pages within the first `len` bytes. Takes a few hundred
+    /// microseconds per huge page.
     fn collapse(&self, len: usize) {
         #[cfg(target_os = "linux")]
         self.advise(len / STEP * STEP, libc::MADV_COLLAPSE);
@@ -77,7 +82,8 @@ impl Pages {
         let _ = len;
     }
 
-    /// Makes zeros of everything and gives the memory back; false when the system does not. All that borrows it are words.
+    /// Zeroes the mapping and releases its memory. Returns false if the system does not support
+    /// that. The mapping may be borrowed only through `words`.
     pub(crate) fn give_back(&self) -> bool {
         // On other systems the advice may keep the content.
         cfg!(target_os = "linux") && self.advise(self.len, libc::MADV_DONTNEED)
@@ -85,8 +91,10 @@ impl Pages {
 
     fn advise(&self, len: usize, advice: libc::c_int) -> bool {
         debug_assert!(len <= self.len.next_multiple_of(STEP));
-        // SAFETY: the range is within the mapping, which goes on to the next multiple of a step. HUGEPAGE and COLLAPSE keep what every page holds. DONTNEED makes zeros of it, and is only asked for by
-        // `give_back`, where all that borrows it are atomic words, for which any value is valid at any time.
+        // SAFETY: the range is within the mapping, which extends to the next multiple of `STEP`.
+        // HUGEPAGE and COLLAPSE preserve the contents. DONTNEED zeroes them, but only `give_back`
+        // uses it. The mapping is then borrowed only as atomic words, for which any value is valid
+        // at any time.
         let result = unsafe { libc::madvise(self.base.as_ptr().cast(), len, advice) };
         result == 0
     }
@@ -94,13 +102,15 @@ impl Pages {
 
 impl Drop for Pages {
     fn drop(&mut self) {
-        // SAFETY: `mapping` and `mapping_len` are what mmap gave; references into it borrow from `self`, so none is left.
+        // SAFETY: `mapping` and `mapping_len` come from `mmap`. All references into the mapping
+        // borrow from `self`, so none is left.
         let result = unsafe { libc::munmap(self.mapping.as_ptr(), self.mapping_len) };
         debug_assert_eq!(result, 0);
     }
 }
 
-/// Bytes, zero at first, that take memory as they are touched: small pages at first, huge ones when that is asked for.
+/// A zeroed byte buffer whose memory is allocated on first use. It starts with small pages, and can
+/// switch to huge pages.
 pub struct PageBuf(Pages);
 
 impl PageBuf {
@@ -110,8 +120,8 @@ impl PageBuf {
         Pages::map(len).map(Self)
     }
 
-    /// Switches to huge pages and moves the first `used` bytes to them. Takes some hundred
-    /// microseconds for each two MiB of those.
+    /// Switches to huge pages and moves the first `used` bytes to them. Takes a few hundred
+    /// microseconds per 2 MiB moved.
     pub fn use_huge_pages(&mut self, used: usize) {
         self.0.advise_huge();
         self.0.collapse(used.min(self.0.len).next_multiple_of(STEP));
@@ -123,8 +133,9 @@ impl Deref for PageBuf {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: `len` bytes from `base` are mapped, readable and initialised for as long as `self` lives; a `PageBuf` never gives out words, so that
-        // they change only through `deref_mut`, which borrows exclusively.
+        // SAFETY: `len` bytes from `base` are mapped, readable and initialised while `self` lives.
+        // A `PageBuf` never exposes them as atomic words, so they change only through `deref_mut`,
+        // which borrows exclusively.
         unsafe { std::slice::from_raw_parts(self.0.base.as_ptr(), self.0.len) }
     }
 }

@@ -1,8 +1,8 @@
-//! The loops that hide interrupted and short calls, shared by every disk.
+//! Retry loops for interrupted and short calls, shared by all disks.
 //!
-//! A disk implements [`RawFile`], whose calls may be interrupted or short as the kernel's are. [`RetryFile`] makes a
-//! [`File`] of it. The simulated disk injects EINTR and short counts below this line, so that the loops that run in
-//! production are the loops that are tested.
+//! A disk implements [`RawFile`], whose calls may be interrupted or short, like system calls.
+//! [`RetryFile`] wraps it as a [`File`]. The simulated disk injects EINTR and short counts at the
+//! `RawFile` level, so that tests exercise the same loops as production.
 
 use crate::disk::{Arrived, File, Write};
 use crate::error::{IoError, Result};
@@ -10,13 +10,13 @@ use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Granularity of offsets, lengths and buffer addresses, bytes.
+/// Alignment of offsets, lengths and buffer addresses in bytes.
 pub(crate) const BLOCK: usize = 4096;
 
-/// How often a call may return without progress before it counts as failed.
+/// Maximum number of consecutive calls without progress before an operation fails.
 const STALLS_MAX: u32 = 1024;
 
-/// One open file, one system call a method: may be interrupted, may do less than asked.
+/// An open file with one system call per method. A call may be interrupted or short.
 pub(crate) trait RawFile: Send + Sync + Debug {
     /// Reads at `offset`; returns how many bytes were read, 0 at the end of the file.
     fn pread(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
@@ -28,20 +28,22 @@ pub(crate) trait RawFile: Send + Sync + Debug {
     fn len(&self) -> io::Result<u64>;
     /// Grows to at least `size` bytes with space reserved. May be interrupted; may be repeated.
     fn allocate(&self, size: u64) -> io::Result<()>;
-    /// Cuts to `size` bytes if it is longer. May be interrupted; may be repeated.
+    /// Truncates the file to `size` bytes if it is longer. May be interrupted; may be repeated.
     fn truncate(&self, size: u64) -> io::Result<()>;
-    /// Makes sure that a range that is there can be written to without new space. May be interrupted; may be repeated.
+    /// Ensures that an existing range can be overwritten without new space. May be interrupted; may
+    /// be repeated.
     fn claim(&self, _offset: u64, _len: u64) -> io::Result<()> {
         Ok(())
     }
     /// True when calls must start at whole blocks (O_DIRECT).
     fn is_direct(&self) -> bool;
-    /// Tries each write once; `results` gets one entry a write, in order. No write is in flight on return.
+    /// Tries each write once, and appends its result to `results` in order. No write is in flight
+    /// on return.
     fn pwrite_each(&self, writes: &[Write<'_>], results: &mut Vec<io::Result<usize>>) {
         results.extend(writes.iter().map(|write| self.pwrite(write.offset, write.data)));
     }
-    /// Reads as [`File::read_in_pieces`] says. The rest of an incomplete attempt is read by `finish`, which is given the offset and the whole
-    /// piece. No read is in flight on return.
+    /// Implements [`File::read_in_pieces`]. If a piece is not read completely, `finish` is called
+    /// with its offset and the whole piece. No read is in flight on return.
     fn pread_pieces(
         &self,
         offset: u64,
@@ -63,7 +65,7 @@ pub(crate) trait RawFile: Send + Sync + Debug {
     }
 }
 
-/// Reads a whole piece, with repetitions.
+/// Callback that reads a whole piece, retrying as necessary.
 pub(crate) type Finish<'a> = dyn FnMut(u64, &mut [u8]) -> io::Result<()> + 'a;
 
 /// Repeats `call` while it is interrupted.
@@ -76,7 +78,7 @@ pub(crate) fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::R
     }
 }
 
-/// How far one transfer of `len` bytes has come.
+/// The progress of a read or write of `len` bytes.
 #[derive(Debug)]
 struct Progress {
     len: usize,
@@ -94,13 +96,13 @@ impl Progress {
         self.done >= self.len
     }
 
-    /// Takes in the result of one call that was given everything from `done` on.
+    /// Processes the result of one call for the bytes from `done` on.
     fn step(&mut self, result: io::Result<usize>) -> io::Result<()> {
         let moved = match result {
             Ok(count) => {
                 assert!(count <= self.len - self.done, "a call moved more than it was given");
                 let reached = self.done + count;
-                // O_DIRECT takes whole blocks only, so the piece of a block is done again.
+                // O_DIRECT accepts only whole blocks, so a partial block is transferred again.
                 let reached = if self.direct && reached < self.len {
                     reached - reached % BLOCK
                 } else {
@@ -111,7 +113,7 @@ impl Progress {
                 moved
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
-            // A ring cancels and defers writes for reasons that have nothing to do with them.
+            // io_uring may cancel or defer a write for unrelated reasons, so retry it.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ECANCELED)) => {
                 std::thread::yield_now();
                 self.stall(error)?;
@@ -155,7 +157,7 @@ impl<R: RawFile> RetryFile<R> {
             let result = self.raw.pread(offset + done as u64, &mut buf[done..]);
             if let Ok(count) = result
                 && count < progress.len - done
-                // A short count in the middle of a file is continued; one that reaches the end is the end.
+                // Continue after a short read, unless it has reached the end of the file.
                 && offset + (done + count) as u64 >= uninterrupted(|| self.raw.len())?
             {
                 return Err(io::Error::new(

@@ -1,17 +1,17 @@
-//! Work on several threads at once, for as long as a call takes.
+//! Runs a job on several scoped threads.
 
 use parking_lot::Mutex;
 
-/// Calls `work` with each item, all at once as far as the system gives threads, and returns the results in the order of the items. The calling thread does a part
-/// itself, and all that no thread could be started for.
+/// Calls `work` on all items in parallel, and returns the results in item order. The calling thread
+/// processes one item itself, plus any for which no thread could be started.
 ///
 /// # Panics
-/// When `work` does.
+/// Panics if `work` panics.
 pub fn side_by_side<T: Send, U: Send>(items: Vec<T>, work: impl Fn(T) -> U + Sync) -> Vec<U> {
     if items.len() < 2 {
         return items.into_iter().map(work).collect();
     }
-    // A closure that no thread took is gone: the items stay here.
+    // Keep the items outside the closures, because a failed spawn drops its closure.
     let items: Vec<_> = items.into_iter().map(|item| Mutex::new(Some(item))).collect();
     let do_one = |item: &Mutex<Option<T>>| {
         let item = item.lock().take();
@@ -25,7 +25,7 @@ pub fn side_by_side<T: Send, U: Send>(items: Vec<T>, work: impl Fn(T) -> U + Syn
             match thread.spawn_scoped(scope, move || do_one(item)) {
                 Ok(thread) => threads.push(thread),
                 Err(error) => {
-                    tracing::warn!(%error, "no more threads can be started: {} do this work", threads.len() + 1);
+                    tracing::warn!(%error, "could not start another thread; continuing with {}", threads.len() + 1);
                     break;
                 }
             }

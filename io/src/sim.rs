@@ -1,21 +1,26 @@
-//! A simulated disk that can lose power at any call and come back in any state that a real disk may.
+//! A simulated disk that can lose power at any call, and restart in any state that a real disk
+//! could.
 //!
-//! Possible states after a power loss
-//!  - R1 A unit is old or new as a whole: 512 bytes in [`Profile::Sector512`]; in [`Profile::Block4k`] 4096 bytes, and a unit
-//!    in flight may also be garbage.
-//!  - R2 Any subset of the units written since the last successful sync of their file, in any order; a unit written
-//!    several times holds any of its versions or the old one.
-//!  - R3 A size between the last synced and the current one; grown space without a kept write is zeros or garbage.
-//!  - R4 Any subset of the name changes made since the last sync of their directory; a rename within a directory is
-//!    atomic; syncing a file does not make its name durable.
-//!  - R5 After a failed write or sync the units concerned are unknown for good: a later sync that succeeds does not bring back
-//!    the lost data, though reads return it until the power fails.
-//!  - R6 The disk after a crash is a disk like any other: it can crash again, inside recovery.
-//!  - R7 Media faults (flipped bits, lost, stale and misdirected sectors, cut and missing files) on demand.
+//! Rules for the state after a power loss:
+//!  - R1: Each unit is entirely old or entirely new. A unit has 512 bytes in
+//!    [`Profile::Sector512`]. In [`Profile::Block4k`] it has 4096 bytes, and a unit in flight may
+//!    also become garbage.
+//!  - R2: Any subset of the units written since their file's last successful sync may survive,
+//!    regardless of order. A unit written several times holds any of its versions, or the old one.
+//!  - R3: A file's size lies between its last synced size and its current size. Added space without
+//!    a surviving write holds zeros or garbage.
+//!  - R4: Any subset of the name changes since their directory's last sync may survive. A rename
+//!    within a directory is atomic. Syncing a file does not make its name durable.
+//!  - R5: After a failed write or sync, the affected units stay undefined. A later successful sync
+//!    does not restore the lost data, although reads return it until the power fails.
+//!  - R6: The disk can crash again after a crash, including during recovery.
+//!  - R7: Tests can add media faults: flipped bits; lost, stale or misdirected sectors; truncated
+//!    or missing files.
 //!
-//! [`SimDisk`] is deterministic: the same calls with the same seed give the same states and the same
-//! [`SimDisk::trace_hash`]. It is meant for one thread at a time, and safe with several. Content is shared in blocks that
-//! are copied on write, so that a crash image of a store costs little more than its pending writes.
+//! [`SimDisk`] is deterministic: the same calls with the same seed give the same states and the
+//! same [`SimDisk::trace_hash`]. It is thread-safe, but meant for one thread at a time. File
+//! contents are copy-on-write blocks, so a crash image of a store costs little more than its
+//! pending writes.
 
 mod block;
 mod choose;
@@ -48,15 +53,15 @@ pub use state::{Profile, SimOptions};
 use crate::Env;
 use std::sync::Arc;
 
-/// A simulated world: a [`SimDisk`], a [`SimClock`] and a [`SimEntropy`], all seeded with `seed`. The disk is returned a second
-/// time for operations that [`crate::Disk`] lacks.
+/// Creates a simulated environment with a [`SimDisk`], a [`SimClock`] and a [`SimEntropy`], seeded
+/// with `seed`. Also returns the disk itself, for the operations that [`crate::Disk`] lacks.
 #[must_use]
 pub fn sim_env(seed: u64, options: SimOptions) -> (Env, SimDisk) {
     let disk = SimDisk::new(SimOptions { seed, ..options });
     (env_of(seed, &disk), disk)
 }
 
-/// A simulated world around a disk that is there already, such as a crash image.
+/// Creates a simulated environment around an existing disk, such as a crash image.
 #[must_use]
 pub fn env_of(seed: u64, disk: &SimDisk) -> Env {
     Env {

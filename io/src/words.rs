@@ -1,8 +1,8 @@
-//! Zeroed words on huge pages, as many as are asked for: for tables of many small parts that are looked up at random.
+//! A growable array of zeroed atomic words on huge pages, for hash tables with random access.
 //!
-//! Allocated memory lies on small pages: a lookup of cold data then waits for the page table
-//! and after that for the memory. Words never move. They are atomic, so that their users need no proof of exclusion: two users of the same words by
-//! mistake see each other's words, and nothing worse.
+//! Memory from the global allocator lies on small pages, so a cold lookup costs a TLB miss on top
+//! of the cache miss. The words here never move. They are atomic so that callers need no unsafe
+//! code: if two callers overlap by mistake, they only see each other's values.
 
 use crate::pages::{Pages, STEP};
 use parking_lot::Mutex;
@@ -11,12 +11,13 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// Words of a step, as many as a huge page has. The first block has one step, each block twice as many as the one before.
+/// Number of words in one allocation step, which is one huge page. The first mapping holds one
+/// step, and each later one twice as many as the previous.
 pub const STEP_WORDS: usize = STEP / size_of::<AtomicU64>();
-/// 8 PiB of them.
+/// Maximum number of mappings, enough for 8 PiB.
 const BLOCKS: usize = 32;
 
-/// Words in steps of [`STEP_WORDS`]. May be shared by threads.
+/// A thread-safe array of atomic words that grows in steps of [`STEP_WORDS`].
 pub struct Words {
     huge_pages: bool,
     blocks: [OnceLock<Block>; BLOCKS],
@@ -24,11 +25,11 @@ pub struct Words {
     growing: Mutex<()>,
 }
 
-/// A part of the words.
+/// One mapping of the array.
 struct Block(Pages);
 
 impl Words {
-    /// No words yet. With `huge_pages` false the system decides about pages.
+    /// Creates an empty array. If `huge_pages` is false, the system's default page size applies.
     #[must_use]
     pub fn new(huge_pages: bool) -> Self {
         Self {
@@ -39,7 +40,7 @@ impl Words {
         }
     }
 
-    /// The words of a step; none of one that is not there.
+    /// Returns the words of a step, or an empty slice if the step is not allocated.
     #[must_use]
     #[inline]
     pub fn step(&self, number: usize) -> &[AtomicU64] {
@@ -53,11 +54,11 @@ impl Words {
         words.and_then(|words| words.get(from..from + STEP_WORDS)).unwrap_or_default()
     }
 
-    /// Has at least `steps` steps; those that come are zeros, and take memory as they are touched. Where the system has none the process
-    /// ends, as it does when a vector grows.
+    /// Grows the array to at least `steps` steps. New words are zero, and their memory is allocated
+    /// on first use. Aborts the process if memory runs out, as `Vec` does.
     ///
     /// # Panics
-    /// When that is more than there is address space.
+    /// Panics if the size exceeds the address space.
     pub fn extend_to(&self, steps: usize) {
         if self.steps() >= steps {
             return;
@@ -70,7 +71,7 @@ impl Words {
         self.steps.fetch_max(steps, Ordering::Release);
     }
 
-    /// Steps that were asked for.
+    /// Returns the number of allocated steps.
     #[must_use]
     #[inline]
     pub fn steps(&self) -> usize {
@@ -84,7 +85,7 @@ impl Words {
         self.steps.store(0, Ordering::Relaxed);
     }
 
-    /// Bytes of memory, if all steps were touched.
+    /// Returns the memory in bytes, assuming that all steps were touched.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.steps() * STEP
@@ -113,7 +114,7 @@ impl Block {
         self.0.words()
     }
 
-    /// Makes zeros of all words and gives their memory back.
+    /// Zeroes all words and releases their memory.
     fn clear(&self) {
         if !self.0.give_back() {
             self.words().iter().for_each(|word| word.store(0, Ordering::Relaxed));

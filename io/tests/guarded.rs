@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A guarded disk on `disk`, how often it said that it was lost, and the lock of `root`.
+/// Returns a guarded wrapper of `disk`, a counter of its `when_lost` callbacks, and the lock of
+/// `root`.
 fn guarded(disk: Arc<dyn Disk>, root: &Path) -> (GuardedDisk, Arc<AtomicU32>, Box<dyn FileLock>) {
     let lock = disk.lock(&root.join("LOCK")).unwrap();
     let guarded = GuardedDisk::new(disk, &*lock);
@@ -56,7 +57,7 @@ fn a_directory_that_was_replaced_is_not_touched() {
     names.sort();
     assert_eq!(names, ["LOCK", "old"]);
     assert_eq!(file.size().unwrap(), 4, "an open file is what it was");
-    // A file instead of the directory.
+    // Replace the directory with a file.
     std::fs::remove_dir_all(&root).unwrap();
     std::fs::write(&root, "").unwrap();
     assert_eq!(disk.sync_dir(&root).unwrap_err().kind, IoErrorKind::Moved);
@@ -138,7 +139,8 @@ fn a_directory_below_that_was_replaced_is_not_touched() {
     }
     assert_eq!(std::fs::read_dir(&theirs).unwrap().count(), 1);
     assert_eq!(std::fs::read_dir(&aside).unwrap().count(), 1);
-    // The others go on, and so does this one when it is back, or a link leads to it.
+    // Other directories keep working. This one works again once it is moved back or a symlink
+    // points to it.
     std::fs::remove_file(root.join("away")).unwrap();
     try_below(&disk, &beside, &root).into_iter().for_each(Result::unwrap);
     link(&aside);
@@ -161,7 +163,7 @@ fn a_directory_that_was_removed_and_made_again_is_another_one() {
     disk.create_dir(&below).unwrap();
     drop(disk.open(&below.join("file"), OpenMode::Create).unwrap());
     std::fs::remove_dir_all(&below).unwrap();
-    // File systems like to give the inode that was freed last.
+    // File systems often reuse the most recently freed inode number.
     std::fs::create_dir(&below).unwrap();
     assert_eq!(disk.sync_dir(&below).unwrap_err().kind, IoErrorKind::Moved);
     drop(lock);

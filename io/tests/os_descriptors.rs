@@ -1,5 +1,5 @@
-//! A process without free descriptors: files opened before keep working.
-//! The limit covers every test of a process, so a child takes it.
+//! Files that are already open keep working when the process runs out of descriptors. The limit is
+//! process-wide, so each test runs in a child.
 
 mod child;
 
@@ -20,7 +20,7 @@ fn limited(name: &str, test: impl FnOnce()) {
     });
 }
 
-/// All descriptors that are left.
+/// Takes all remaining descriptors.
 fn hold_all() -> Vec<File> {
     std::iter::from_fn(|| File::open("/dev/null").ok()).collect()
 }
@@ -43,7 +43,7 @@ fn a_directory_that_was_synced_once_needs_no_descriptor() {
         disk.sync_dir(&shard).unwrap();
         disk.sync_dir(root.path()).unwrap();
         drop(held);
-        // Another directory takes the name: it is the one that is synced.
+        // If another directory takes the name, the sync applies to the new one.
         std::fs::rename(&shard, root.path().join("old")).unwrap();
         assert_eq!(disk.sync_dir(&shard).unwrap_err().kind, IoErrorKind::NotFound);
         disk.create_dir(&shard).unwrap();
@@ -58,7 +58,7 @@ fn a_directory_that_was_synced_once_needs_no_descriptor() {
 const FILES: usize = 200;
 const B: usize = 4096;
 
-/// Many files of three blocks, each with bytes of its own.
+/// Creates many files of three blocks, each with distinct content.
 fn many(dir: &Path) -> Vec<PathBuf> {
     (0..FILES)
         .map(|n| {
@@ -154,7 +154,7 @@ fn another_file_of_the_same_name_is_not_read() {
         let disk = OsDisk::default();
         let files: Vec<_> =
             paths.iter().map(|path| disk.open(path, OpenMode::Pooled).unwrap()).collect();
-        // By another process.
+        // Replace a file behind the disk's back, as another process would.
         std::fs::rename(&paths[7], dir.path().join("away")).unwrap();
         std::fs::write(&paths[7], vec![0xee; 3 * B]).unwrap();
         files.iter().enumerate().skip(8).for_each(|(n, file)| check(&**file, n));

@@ -44,7 +44,7 @@ fn reading_past_the_end_is_an_error_of_its_own() {
         let disk = OsDisk::new(options);
         let path = dir.path().join("file");
         disk.open(&path, OpenMode::Create).unwrap().write_at(0, &blocks(1, 1)).unwrap();
-        // A file that was cut in the middle of a block, as only damage does.
+        // Truncate the file in the middle of a block, which only damage can cause.
         std::fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(700).unwrap();
         let file = disk.open(&path, OpenMode::Read).unwrap();
         for offset in [0, B as u64] {

@@ -1,4 +1,4 @@
-//! One holder a lock file, in this process and beyond.
+//! An exclusive file lock has one holder, both within a process and across processes.
 
 use slotcask_io::{Disk, IoErrorKind, OsDisk};
 use std::os::fd::AsRawFd;
@@ -10,7 +10,7 @@ fn a_second_lock_of_the_same_process_is_refused() {
     let held = OsDisk::default().lock(&path).unwrap();
     let error = OsDisk::default().lock(&path).unwrap_err();
     assert_eq!(error.kind, IoErrorKind::Locked, "{error}");
-    // Another name of the same file is the same lock.
+    // A hard link to the file refers to the same lock.
     std::fs::hard_link(&path, dir.path().join("other")).unwrap();
     let error = OsDisk::default().lock(&dir.path().join("other")).unwrap_err();
     assert_eq!(error.kind, IoErrorKind::Locked, "{error}");
@@ -22,7 +22,7 @@ fn a_second_lock_of_the_same_process_is_refused() {
 fn a_lock_of_somebody_else_is_respected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("LOCK");
-    // An open file description that the library knows nothing of, as in another process.
+    // Simulate another process with an open file description that the library does not know.
     let other = std::fs::File::create(&path).unwrap();
     // SAFETY: the call takes no pointers and the descriptor is open.
     assert_eq!(unsafe { libc::flock(other.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }, 0);
@@ -54,7 +54,7 @@ fn readers_share_a_lock_and_keep_others_out() {
     drop(disk.lock(&path).unwrap());
     let first = disk.lock_shared(&path).unwrap();
     let second = disk.lock_shared(&path).unwrap();
-    // As another process would.
+    // Open the file directly, as another process would.
     let other = std::fs::File::open(&path).unwrap();
     // SAFETY: the call takes no pointers and the descriptor is open.
     let flock = |mode| unsafe { libc::flock(other.as_raw_fd(), mode | libc::LOCK_NB) };

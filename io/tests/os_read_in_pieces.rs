@@ -1,4 +1,5 @@
-//! A read in pieces brings the same bytes in the same order, whether a ring or a loop does it, and ends when it is told to.
+//! A read in pieces delivers the same bytes in the same order with and without io_uring, and stops
+//! when the callback asks.
 
 use slotcask_io::{AlignedBuf, Disk, File, IoErrorKind, OpenMode, OsDisk, OsOptions};
 use std::ops::ControlFlow;

@@ -1,5 +1,6 @@
-//! A limit on the size of files is an error of its kind. Unasked, the kernel would send SIGXFSZ, which kills a process.
-//! The limit covers every file of a process, the one that its output goes to as well, so a child with pipes takes it.
+//! Exceeding the file size limit returns `FileTooLarge` instead of killing the process with
+//! SIGXFSZ. The limit also applies to the file that receives the test's output, so the test runs in
+//! a child that writes to pipes.
 
 mod child;
 

@@ -1,4 +1,5 @@
-//! Some file systems sync no directories: shared folders of virtual machines, and those of the kernel. That is said, and is no failure.
+//! Some file systems cannot sync directories, such as shared folders of virtual machines and the
+//! kernel's pseudo file systems. The disk reports this as a fallback instead of failing.
 
 use slotcask_io::{Disk, OsDisk};
 use std::path::Path;

@@ -1,11 +1,11 @@
-//! Many writes at once leave the same bytes, whether a ring or a loop does them.
+//! `write_many` writes the same bytes with and without io_uring.
 
 use slotcask_io::{AlignedBuf, Disk, OpenMode, OsDisk, OsOptions, Write};
 use std::ops::ControlFlow;
 
 const B: usize = 4096;
 
-/// Writes of one to three blocks in a scattered order, none over another.
+/// Returns non-overlapping writes of one to three blocks, in scattered order.
 fn scattered() -> Vec<(u64, AlignedBuf)> {
     (0..140_u64)
         .map(|at| {
@@ -74,7 +74,8 @@ fn threads_share_a_disk() {
 
 #[test]
 fn threads_come_and_go() {
-    // More threads than rings are kept, and one that stays: each writes through a ring of its own.
+    // Use more short-lived threads than the pool keeps rings, plus one long-lived thread. Each
+    // writes through its own ring.
     let dir = tempfile::tempdir().unwrap();
     let disk = OsDisk::default();
     let file = disk.open(&dir.path().join("file"), OpenMode::Create).unwrap();
@@ -114,7 +115,8 @@ fn an_error_inside_a_batch_is_reported() {
 
 #[test]
 fn rings_hold_the_locks_of_the_process() {
-    // The first batch finds one lock, the second another, the third none: registration follows each time.
+    // Each batch runs with a different set of held locks (one, another, none), so the ring must
+    // update its registered files.
     let dir = tempfile::tempdir().unwrap();
     let disk = OsDisk::default();
     let file = disk.open(&dir.path().join("file"), OpenMode::Create).unwrap();
@@ -126,7 +128,7 @@ fn rings_hold_the_locks_of_the_process() {
     drop(first);
     file.write_many(&writes).unwrap();
     drop(second);
-    // The ring may still refer to the lock files; they are unlocked all the same.
+    // The locks are released even though the ring may still refer to their files.
     drop(disk.lock(&dir.path().join("lock1")).unwrap());
     drop(disk.lock(&dir.path().join("lock2")).unwrap());
     file.write_many(&writes).unwrap();

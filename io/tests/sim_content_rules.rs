@@ -29,7 +29,7 @@ fn r1_sectors_of_512_bytes_are_old_or_new_each_on_its_own() {
         assert!(found.iter().all(|sector| *sector == 1 || *sector == 2), "{found:?}");
         seen.insert(found);
     }
-    // 256 subsets; chance must find nearly all.
+    // There are 256 subsets, and random crashes must produce nearly all of them.
     assert!(seen.len() > 250, "{} of 256 subsets", seen.len());
 }
 
@@ -177,7 +177,7 @@ fn the_summary_names_what_a_crash_decides() {
     assert_eq!(writes, [("b", 0, 16), ("a", 0, 8)]);
     assert_eq!(summary.names, ["b".into()]);
     assert_eq!(summary.sizes, 1);
-    // The places in the summary are the indexes that plans use, over files.
+    // A write's position in the summary is the index that plans use, across all files.
     let others = Others::None;
     let writes = WritePlan::Tear { index: 1, units: 1, suffix: false, others };
     let plan = CrashPlan::new(writes, NamePlan::None, SizePlan::Durable, 0);

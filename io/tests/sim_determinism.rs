@@ -1,4 +1,4 @@
-//! The same calls with the same seed are the same run, and a run can be stopped at every event.
+//! The same calls with the same seed produce the same run, and a run can be stopped at every event.
 
 mod common;
 
@@ -12,7 +12,7 @@ fn traced(seed: u64) -> SimDisk {
     SimDisk::new(SimOptions { seed, trace: true, ..SimOptions::default() })
 }
 
-/// A little store: publishes a file by rename, changes it, removes another.
+/// A minimal workload: publishes a file by rename, changes it, and removes another.
 fn run(disk: &SimDisk) -> Result<()> {
     disk.create_dir(Path::new("/store"))?;
     disk.sync_dir(Path::new("/"))?;
@@ -75,7 +75,8 @@ fn the_power_can_fail_at_every_event() {
     for stop in 0..whole.io_count() {
         let disk = traced(1);
         disk.stop_after(stop);
-        // A sync whose error the run ignores is the one event whose failure it does not return at once.
+        // `run` ignores the error of one sync. If the power fails there, its next call reports the
+        // loss.
         let error = run(&disk).unwrap_err();
         assert!(is_power_loss(&error), "{error}");
         assert_eq!(disk.io_count(), stop, "the event did not happen");

@@ -1,4 +1,5 @@
-//! Calls that fail, or are interrupted, or do half (rule R5 of the simulated disk, and the retry loops of every disk).
+//! Failed, interrupted and short calls: rule R5 of the simulated disk, and the retry loops of all
+//! disks.
 
 mod common;
 

@@ -12,7 +12,7 @@ fn names(plan: NamePlan) -> CrashPlan {
     CrashPlan::new(WritePlan::All, plan, SizePlan::Current, 0)
 }
 
-/// Every set of (path, first byte) that random crashes leave.
+/// Returns every set of (path, first byte) pairs that random crashes produce.
 fn states(disk: &SimDisk) -> BTreeSet<Vec<(String, u8)>> {
     (0..200)
         .map(|seed| {
@@ -165,7 +165,8 @@ fn locks_end_with_the_power() {
 
 #[test]
 fn a_file_with_two_names_stays_until_it_loses_both() {
-    // The new name is durable, the removal of the old one is lost: both are there after the crash.
+    // If the new name is durable but the removal of the old one is lost, both names exist after the
+    // crash.
     let first = disk(1);
     for dir in ["/a", "/b"] {
         first.create_dir(Path::new(dir)).unwrap();

@@ -1,20 +1,20 @@
-//! Process-wide settings.
+//! Scheduling and resource limits of the process.
 
 use super::calls;
 
-/// Says that the calling thread can wait for a moment: when it wakes, it does not interrupt the thread that runs on its processor
-/// (SCHED_BATCH), but has its full share of processors otherwise. A thread that was given another policy than the usual one keeps
-/// it. Where the system refuses, nothing changes.
+/// Schedules the calling thread as batch work (SCHED_BATCH): it keeps its share of CPU time, but
+/// does not preempt other threads when it wakes. A thread with a non-default policy keeps that
+/// policy. Failures are only logged.
 pub fn work_in_background() {
     if let Err(error) = calls::schedule_as_batch() {
-        tracing::debug!(%error, "a background thread is scheduled like any other");
+        tracing::debug!(%error, "could not set batch scheduling for a background thread");
     }
 }
 
-/// Raises the limit on descriptors to the highest that the process may set for itself. For programs: a library leaves the limits
-/// of its process alone. Where the system refuses, nothing changes.
+/// Raises the process's soft limit on file descriptors to the hard limit. Meant for programs: a
+/// library should not change the limits of its process. Failures are only logged.
 pub fn raise_descriptor_limit() {
     if let Err(error) = calls::raise_descriptor_limit() {
-        tracing::debug!(%error, "the limit on descriptors stays as it is");
+        tracing::debug!(%error, "could not raise the limit on file descriptors");
     }
 }

@@ -8,10 +8,10 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Mode of new files: a store holds its users' data and a secret.
+/// Mode of new files. Only the owner has access, because a store holds user data and a secret.
 const FILE_MODE: libc::c_uint = 0o600;
 
-/// Turns -1 into the error that the call left behind.
+/// Converts a negative return value to the error in `errno`.
 pub(super) fn check(result: libc::c_int) -> io::Result<libc::c_int> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
 }
@@ -28,13 +28,14 @@ fn signed(offset: u64) -> io::Result<libc::off_t> {
 pub(super) fn open(path: &Path, flags: libc::c_int) -> io::Result<OwnedFd> {
     let path = CString::new(path.as_os_str().as_bytes())
         .map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
-    // SAFETY: `path` is a string that ends in zero and outlives the call.
+    // SAFETY: `path` is a NUL-terminated string that outlives the call.
     let fd = check(unsafe { libc::open(path.as_ptr(), flags | libc::O_CLOEXEC, FILE_MODE) })?;
     // SAFETY: `fd` was just opened and is not shared.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Turns O_DIRECT on or off for an open file; EINVAL when its file system has none.
+/// Turns O_DIRECT on or off for an open file. Fails with EINVAL if the file system does not support
+/// it.
 pub(super) fn set_direct(fd: BorrowedFd<'_>, on: bool) -> io::Result<()> {
     // SAFETY: F_GETFL takes no argument and `fd` is open.
     let flags = check(unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_GETFL) })?;
@@ -44,12 +45,12 @@ pub(super) fn set_direct(fd: BorrowedFd<'_>, on: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// The largest alignment that direct I/O on `fd` asks for, bytes; `None` when the kernel does not say. 0 means that the
-/// file takes no direct I/O at all.
+/// Returns the alignment in bytes that direct I/O on `fd` requires, or `None` if the kernel does
+/// not report it. 0 means that the file does not support direct I/O.
 pub(super) fn direct_alignment(fd: BorrowedFd<'_>) -> Option<u32> {
     let mut stat = MaybeUninit::<libc::statx>::zeroed();
-    // SAFETY: the path is an empty string that ends in zero, AT_EMPTY_PATH makes the call look at `fd` itself, and
-    // `stat` has room for one statx.
+    // SAFETY: the path is an empty NUL-terminated string, AT_EMPTY_PATH makes the call use `fd`
+    // itself, and `stat` has room for one statx.
     let result = unsafe {
         libc::statx(
             fd.as_raw_fd(),
@@ -62,7 +63,7 @@ pub(super) fn direct_alignment(fd: BorrowedFd<'_>) -> Option<u32> {
     if result != 0 {
         return None;
     }
-    // SAFETY: it was zeroed, which is a valid statx (integers only), and the call filled it in.
+    // SAFETY: all zeros is a valid statx (it has only integers), and the call has filled in `stat`.
     let stat = unsafe { stat.assume_init() };
     if stat.stx_mask & libc::STATX_DIOALIGN == 0 {
         return None;
@@ -80,7 +81,8 @@ pub(super) fn pread(fd: BorrowedFd<'_>, offset: u64, buf: &mut [u8]) -> io::Resu
     count(unsafe { libc::pread(fd.as_raw_fd(), buf.as_mut_ptr().cast(), buf.len(), offset) })
 }
 
-/// pwrite(2). The caller has looked at [`size_limit`]: a write past it would kill the process.
+/// pwrite(2). The caller must check [`size_limit`] first, because a write beyond it kills the
+/// process.
 pub(super) fn pwrite(fd: BorrowedFd<'_>, offset: u64, data: &[u8]) -> io::Result<usize> {
     let offset = signed(offset)?;
     // SAFETY: `data` is valid for reads of `data.len()` bytes for the length of the call.
@@ -106,7 +108,7 @@ pub(super) fn fallocate(fd: BorrowedFd<'_>, size: u64) -> io::Result<()> {
     check(unsafe { libc::fallocate(fd.as_raw_fd(), 0, 0, size) }).map(drop)
 }
 
-/// fallocate(2): the range gets blocks that no other file shares.
+/// fallocate(2) with `FALLOC_FL_UNSHARE_RANGE`: gives the range blocks that no other file shares.
 pub(super) fn unshare(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<()> {
     let (offset, len) = (signed(offset)?, signed(len)?);
     // SAFETY: the call takes no pointers and `fd` is open.
@@ -127,24 +129,26 @@ pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
     let path = CString::new(path.as_os_str().as_bytes())
         .map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
     let mut stat = MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: `path` is a string that ends in zero and outlives the call, `stat` has room for one statvfs.
+    // SAFETY: `path` is a NUL-terminated string that outlives the call, and `stat` has room for one
+    // statvfs.
     check(unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) })?;
-    // SAFETY: the call has filled it.
+    // SAFETY: the call succeeded, so it initialised `stat`.
     let stat = unsafe { stat.assume_init() };
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// (device, inode, size) of an open file.
+/// Returns the device, inode and size of an open file.
 pub(super) fn identity(fd: BorrowedFd<'_>) -> io::Result<(u64, u64, u64)> {
     let mut stat = MaybeUninit::<libc::stat>::uninit();
     // SAFETY: `stat` has room for one stat.
     check(unsafe { libc::fstat(fd.as_raw_fd(), stat.as_mut_ptr()) })?;
-    // SAFETY: the call succeeded, so it filled in all of it.
+    // SAFETY: the call succeeded, so it initialised `stat`.
     let stat = unsafe { stat.assume_init() };
     Ok((stat.st_dev, stat.st_ino, u64::try_from(stat.st_size).unwrap_or(0)))
 }
 
-/// flock(2) for this open file alone, or together with others, without waiting; EWOULDBLOCK when another holds it.
+/// Non-blocking flock(2), exclusive or shared. Fails with EWOULDBLOCK if a conflicting lock is
+/// held.
 pub(super) fn flock_at_once(fd: BorrowedFd<'_>, mode: Mode) -> io::Result<()> {
     let operation = match mode {
         Mode::Alone => libc::LOCK_EX,
@@ -154,21 +158,21 @@ pub(super) fn flock_at_once(fd: BorrowedFd<'_>, mode: Mode) -> io::Result<()> {
     check(unsafe { libc::flock(fd.as_raw_fd(), operation | libc::LOCK_NB) }).map(drop)
 }
 
-/// Gives back a lock of [`flock_at_once`].
+/// Releases a lock taken by [`flock_at_once`].
 pub(super) fn flock_release(fd: BorrowedFd<'_>) -> io::Result<()> {
     // SAFETY: the call takes no pointers and `fd` is open.
     check(unsafe { libc::flock(fd.as_raw_fd(), libc::LOCK_UN) }).map(drop)
 }
 
-/// The largest file that this process may write (RLIMIT_FSIZE), bytes. A write past it raises SIGXFSZ, whose default
-/// is to kill the process, so it is asked for before every write rather than found out.
+/// Returns the maximum file size of this process in bytes (RLIMIT_FSIZE). A write beyond it raises
+/// SIGXFSZ, which kills the process by default, so the limit is checked before every write.
 pub(super) fn size_limit() -> u64 {
     let mut limit = MaybeUninit::<libc::rlimit>::uninit();
     // SAFETY: `limit` has room for one rlimit.
     if unsafe { libc::getrlimit(libc::RLIMIT_FSIZE, limit.as_mut_ptr()) } != 0 {
         return u64::MAX;
     }
-    // SAFETY: the call succeeded, so it filled in all of it.
+    // SAFETY: the call succeeded, so it initialised `limit`.
     unsafe { limit.assume_init() }.rlim_cur
 }
 
@@ -192,7 +196,7 @@ fn descriptor_limits() -> io::Result<libc::rlimit> {
     let mut limits = MaybeUninit::<libc::rlimit>::uninit();
     // SAFETY: `limits` has room for one rlimit.
     check(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, limits.as_mut_ptr()) })?;
-    // SAFETY: the call succeeded, so it filled in all of it.
+    // SAFETY: the call succeeded, so it initialised `limits`.
     Ok(unsafe { limits.assume_init() })
 }
 
@@ -202,7 +206,8 @@ pub(super) fn schedule_as_batch() -> io::Result<()> {
     if check(unsafe { libc::sched_getscheduler(0) })? != libc::SCHED_OTHER {
         return Ok(());
     }
-    // SAFETY: all of it is integers, for which zeros are valid. A batch thread's priority is 0.
+    // SAFETY: the struct contains only integers, for which zero is valid. A batch thread's priority
+    // is 0.
     let param = unsafe { MaybeUninit::<libc::sched_param>::zeroed().assume_init() };
     // SAFETY: `param` is valid for reads for the length of the call, which acts on the calling thread alone.
     check(unsafe { libc::sched_setscheduler(0, libc::SCHED_BATCH, &raw const param) }).map(drop)

@@ -1,8 +1,10 @@
-//! File systems on which overwriting may need new space: those that copy on write, and those that let copies of a file share its
-//! blocks until one of them is written to (`cp --reflink`, which `cp` does by itself where it can).
+//! Handles file systems on which an overwrite may need new space: copy-on-write file systems, and
+//! those where copies of a file share blocks (`cp --reflink`, which `cp` uses by default where
+//! possible).
 //!
-//! An engine that has filled its files with zeros relies on having their space. So new files are told to be overwritten in place where that can be
-//! said (btrfs), and shared blocks are copied before they are written to (xfs), when a refusal still harms nothing.
+//! The engine relies on overwriting its preallocated files without needing space. On btrfs, new
+//! files are therefore marked to be overwritten in place. On XFS, shared blocks are copied before
+//! the write, at a point where a failure is still harmless.
 
 use super::calls::{self, check};
 use std::io;
@@ -12,24 +14,26 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 /// Behaviour of a file system on overwrites.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overwrites {
-    /// It stays in its place.
+    /// Data is overwritten in place.
     InPlace,
-    /// It stays in its place, unless a copy of the file shares it.
+    /// Data is overwritten in place, unless a copy of the file shares the block.
     MayBeShared,
-    /// It goes to a new place, which takes space.
+    /// Data is written to a new block, which needs free space.
     Copied,
 }
 
-/// Numbers of file systems, as statfs(2) gives them.
+/// File system magic numbers, as returned by statfs(2).
 const BTRFS: u32 = 0x9123_683e;
 const XFS: u32 = 0x5846_5342;
 const ZFS: u32 = 0x2fc1_2fc1;
 const BCACHEFS: u32 = 0xca45_1a4e;
 
-/// Attribute of a file that btrfs overwrites in place (`chattr +C`). It has no checksums there; the engine has its own.
+/// The btrfs attribute for overwriting in place (`chattr +C`). It also disables the file system's
+/// checksums, but the engine has its own.
 const NO_COPY: libc::c_long = 0x0080_0000;
 
-/// Determines the behaviour for `fd`, which is open for writing. A new, empty file (`is_new`) is set to be overwritten in place.
+/// Determines the behaviour for `fd`, which is open for writing. A new, empty file (`is_new`) is
+/// set to be overwritten in place.
 pub(super) fn overwrites(fd: BorrowedFd<'_>, is_new: bool) -> Overwrites {
     match file_system(fd) {
         Ok(XFS) => Overwrites::MayBeShared,
@@ -47,13 +51,13 @@ fn file_system(fd: BorrowedFd<'_>) -> io::Result<u32> {
     let mut stat = MaybeUninit::<libc::statfs>::uninit();
     // SAFETY: `stat` has room for one statfs, and `fd` is open.
     check(unsafe { libc::fstatfs(fd.as_raw_fd(), stat.as_mut_ptr()) })?;
-    // SAFETY: the call succeeded, so it filled in all of it.
+    // SAFETY: the call succeeded, so it initialised `stat`.
     let stat = unsafe { stat.assume_init() };
     // The numbers have 32 bits on every target.
     Ok(stat.f_type as u32)
 }
 
-/// Whether btrfs overwrites the file in place; a new one is told to.
+/// Returns whether btrfs overwrites the file in place. Sets that attribute on a new file.
 fn stays_in_place(fd: BorrowedFd<'_>, is_new: bool) -> io::Result<bool> {
     let mut flags: libc::c_long = 0;
     // SAFETY: the call writes an int, for which `flags` has room, and `fd` is open.
@@ -100,10 +104,11 @@ const EXTENT_SHARED: u32 = 0x2000;
 fn is_shared(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<bool> {
     let (mut at, end) = (offset, offset.saturating_add(len));
     while at < end {
-        // SAFETY: all of it is integers, for which zeros are valid.
+        // SAFETY: the struct contains only integers, for which zero is valid.
         let mut map = unsafe { MaybeUninit::<ExtentMap>::zeroed().assume_init() };
         (map.start, map.length, map.extent_count) = (at, end - at, EXTENTS as u32);
-        // SAFETY: the call reads the head of `map` and writes at most `extent_count` extents behind it, for which there is room; `fd` is open.
+        // SAFETY: the call reads the header of `map` and writes at most `extent_count` extents
+        // after it, for which there is room. `fd` is open.
         check(unsafe { libc::ioctl(fd.as_raw_fd(), FS_IOC_FIEMAP as _, &raw mut map) })?;
         let found = &map.extents[..(map.mapped_extents as usize).min(EXTENTS)];
         if found.iter().any(|extent| extent.flags & EXTENT_SHARED != 0) {
@@ -117,12 +122,12 @@ fn is_shared(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Gives the file blocks of its own where another one shares them.
+/// Copies the blocks in this range that another file shares.
 ///
 /// # Errors
-/// ENOSPC when there is no room for them; nothing that can be read has changed.
+/// Fails with ENOSPC if there is no room. The file's contents are unchanged.
 pub(super) fn claim(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<()> {
-    // A file system that cannot tell is one that never shares.
+    // A file system that cannot report shared blocks does not share any.
     if is_shared(fd, offset, len).unwrap_or(false) {
         calls::unshare(fd, offset, len)?;
     }

@@ -1,10 +1,11 @@
 //! Descriptors of the directories of a store, kept while its lock is held.
 //!
-//! A sync of a directory needs a descriptor. A process that has none left could not make names durable that it has changed
-//! already, which callers cannot distinguish from a failed sync. So a directory that was synced once stays open.
+//! Syncing a directory needs a descriptor. A process that had run out of descriptors could not make
+//! its directory changes durable, which callers must treat like a failed sync. A directory
+//! therefore stays open after its first sync.
 //!
-//! Directories in use also stay open so that a replacement of the same name is detected: a file system may reuse the inode number of a removed one for
-//! the next, and some renumber files that are not open.
+//! Keeping a directory open also makes a replacement detectable. Otherwise the file system could
+//! reuse its inode number, and some file systems renumber files that are not open.
 
 use super::calls;
 use super::pool::with_descriptor;
@@ -18,7 +19,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// An open directory, and which one it is: device and inode.
+/// An open directory, with its device and inode numbers.
 #[derive(Debug)]
 struct Dir {
     fd: OwnedFd,
@@ -39,7 +40,7 @@ pub(super) struct Dirs {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Directories with a held lock: they and those below them are kept.
+    /// Directories whose lock is held. They and their subdirectories are kept open.
     roots: Vec<PathBuf>,
     open: BTreeMap<PathBuf, Arc<Dir>>,
 }
@@ -59,14 +60,14 @@ impl Dirs {
         state.open.retain(|path, _| !path.starts_with(root));
     }
 
-    /// fsync(2) of the directory that has this name now.
+    /// Syncs the directory that is currently at `path`.
     pub(super) fn sync(&self, path: &Path) -> io::Result<()> {
         let dir = self.get(path)?;
         uninterrupted(|| calls::fsync(dir.fd.as_fd()))
     }
 
     fn get(&self, path: &Path) -> io::Result<Arc<Dir>> {
-        // Another directory may have taken the name. Asked by name, which takes no descriptor.
+        // Another directory may have taken the name. Check by path, which needs no descriptor.
         let found = uninterrupted(|| std::fs::metadata(path));
         let mut state = self.state.lock();
         if let Some(dir) = state.open.get(path) {
@@ -87,15 +88,16 @@ impl Dirs {
     }
 }
 
-/// The directories that the holder of a lock uses, each as it was when it was used first.
+/// The directories that a lock holder uses, each as identified at its first use.
 #[derive(Debug, Default)]
 pub(super) struct UsedDirs {
     dirs: Mutex<BTreeMap<PathBuf, Arc<Dir>>>,
 }
 
 impl UsedDirs {
-    /// Returns false if `path` is no longer the directory of the first call. A missing directory may appear later: the next operation
-    /// reports its state.
+    /// Returns false if `path` is no longer the same directory as at the first call. A directory
+    /// that does not exist yet is accepted: it may be created later, and the next operation reports
+    /// any error.
     pub(super) fn is_same(&self, path: &Path, dirs: &Dirs) -> io::Result<bool> {
         let used = self.dirs.lock().get(path).cloned();
         let Some(used) = used else {
@@ -116,7 +118,7 @@ impl UsedDirs {
     }
 }
 
-/// True when the name leads to no directory.
+/// Returns whether the error means that no directory exists at the path.
 pub(super) fn is_gone(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }

@@ -24,12 +24,13 @@ use std::sync::{Arc, Weak};
 /// Mode of new directories.
 const DIR_MODE: u32 = 0o700;
 
-/// Features that an [`OsDisk`] may use. All are on by default; missing ones are replaced and reported.
+/// Features that an [`OsDisk`] may use. All are on by default. If one is unavailable, the disk uses
+/// a fallback and reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OsOptions {
-    /// Open files with O_DIRECT, past the page cache.
+    /// Open files with O_DIRECT, bypassing the page cache.
     pub direct: bool,
-    /// Do many writes at once by io_uring.
+    /// Use io_uring for concurrent reads and writes.
     pub uring: bool,
 }
 
@@ -39,7 +40,8 @@ impl Default for OsOptions {
     }
 }
 
-/// The operating system's disk. Thread-safe; cheap to clone, clones share their rings.
+/// The operating system's disk. Thread-safe and cheap to clone; clones share their io_uring
+/// instances.
 #[derive(Debug, Clone)]
 pub struct OsDisk {
     shared: Arc<Shared>,
@@ -54,11 +56,12 @@ pub(super) struct Shared {
     fallbacks: Mutex<Vec<(&'static str, String)>>,
     dirs: Dirs,
     names: Names,
-    /// Devices whose files were read or written with O_DIRECT, and whether that worked: some accept the flag alone.
+    /// Whether O_DIRECT works on each device tried so far. Some file systems accept the flag but
+    /// reject the I/O.
     direct_devices: Mutex<BTreeMap<u64, bool>>,
 }
 
-/// Names a fallback, so that it is said once.
+/// Keys of the fallbacks, so that each is reported only once.
 pub(super) const RING_FAILED: &str = "io_uring";
 const NO_DIRECT: &str = "O_DIRECT";
 pub(super) const NO_MAP: &str = "mmap";
@@ -94,8 +97,8 @@ impl Shared {
         overwrites
     }
 
-    /// Reads a block with O_DIRECT, or writes one to a file that is new, and says whether the file system does that. The first file of a device
-    /// decides for all.
+    /// Tests whether O_DIRECT works, by reading a block or by writing one to a new file. The result
+    /// is cached per device.
     fn is_direct(&self, fd: BorrowedFd<'_>, mode: OpenMode) -> io::Result<bool> {
         let (device, _, len) = calls::identity(fd)?;
         if let Some(known) = self.direct_devices.lock().get(&device) {
@@ -108,7 +111,8 @@ impl Shared {
         } else {
             calls::pread(fd, 0, &mut block).map(drop)
         };
-        // Any other failure is told by the call that needs the file. Of an empty one nothing is read.
+        // Other errors are left for the real I/O to report. A read of an empty file proves nothing,
+        // so it is not cached.
         let works = !tried.as_ref().is_err_and(is_unsupported);
         if !works || (tried.is_ok() && (writes || len > 0)) {
             self.direct_devices.lock().insert(device, works);
@@ -116,7 +120,7 @@ impl Shared {
         Ok(works)
     }
 
-    /// Turns O_DIRECT on where the file takes it.
+    /// Turns O_DIRECT on if the file supports it. Returns whether it did.
     fn go_direct(&self, fd: BorrowedFd<'_>, path: &Path, mode: OpenMode) -> io::Result<bool> {
         if !self.direct {
             return Ok(false);
@@ -147,12 +151,12 @@ impl Shared {
     }
 }
 
-/// True for the answers of a file system that has no such call.
+/// Returns whether the error means that the file system does not support the call.
 fn is_unsupported(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP | libc::ENOSYS))
 }
 
-/// The sentence for a missing or failed ring.
+/// Returns the warning for when io_uring is unavailable or has failed.
 pub(super) fn ring_sentence(error: &io::Error) -> String {
     format!(
         "io_uring cannot be used ({error}): checkpoints write one page at a time and take longer; allow io_uring in the \
@@ -218,7 +222,7 @@ impl OsDisk {
     }
 }
 
-/// A held lock, and the directory whose descriptors are kept for as long.
+/// A held lock, and the directory whose descriptors stay open while it is held.
 #[derive(Debug)]
 struct LockedDir {
     lock: OsLock,
@@ -239,7 +243,7 @@ impl FileLock for LockedDir {
 #[derive(Debug)]
 struct LockedDirName {
     file: OsLockedName,
-    /// Dropped with the lock: after the release no descriptors stay open.
+    /// Weak, so that releasing the lock closes these descriptors.
     used: Weak<UsedDirs>,
     shared: Arc<Shared>,
 }
@@ -261,7 +265,7 @@ impl LockedName for LockedDirName {
 
 impl Drop for LockedDir {
     fn drop(&mut self) {
-        // In a forked child this lock might never be released.
+        // In a forked child, the mutex in `dirs` may be locked forever.
         if self.lock.is_ours() {
             self.shared.dirs.forget(&self.root);
         }
@@ -306,7 +310,7 @@ impl Disk for OsDisk {
             let entry = entry.map_err(fail)?;
             let metadata = match entry.metadata() {
                 Ok(metadata) => metadata,
-                // Removed since it was listed.
+                // The entry was removed after it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(fail(error)),
             };
@@ -357,7 +361,7 @@ impl Disk for OsDisk {
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {
         match self.shared.dirs.sync(dir_path(dir)) {
-            // Shared folders of virtual machines and some file systems in user space.
+            // This happens on shared folders of virtual machines, and on some FUSE file systems.
             Err(error) if is_unsupported(&error) => {
                 self.shared.fall_back(NO_DIR_SYNC, || {
                     format!(

@@ -11,7 +11,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 
-/// Zeros are written in pieces of this many bytes where space cannot be reserved.
+/// Size of each write of zeros, on file systems without fallocate(2).
 const ZEROS_LEN: usize = 1 << 20;
 
 /// An open file with the state of its disk.
@@ -23,7 +23,7 @@ pub(super) struct OsRaw {
     pub(super) shared: Arc<Shared>,
 }
 
-/// Refuses a write that ends past the limit of the process, which would raise SIGXFSZ.
+/// Rejects a write that ends beyond the process's file size limit, which would raise SIGXFSZ.
 fn within_limit(end: u64) -> io::Result<()> {
     if end > calls::size_limit() {
         return Err(io::Error::from_raw_os_error(libc::EFBIG));
@@ -32,7 +32,7 @@ fn within_limit(end: u64) -> io::Result<()> {
 }
 
 impl OsRaw {
-    /// Grows by writing zeros from the end of the file on.
+    /// Extends the file to `size` bytes by writing zeros.
     fn write_zeros(&self, size: u64) -> io::Result<()> {
         let mut at = self.len()?;
         let aligned = at.next_multiple_of(BLOCK as u64);
@@ -80,7 +80,7 @@ impl RawFile for OsRaw {
         if size == 0 {
             return Ok(());
         }
-        // Repeated here, not by the caller, so that `before` stays the size before the first try.
+        // Retry interruptions here, not in the caller, so that `before` remains the original size.
         let done = match uninterrupted(|| calls::fallocate(self.fd.as_fd(), size)) {
             Err(error)
                 if matches!(
@@ -94,10 +94,11 @@ impl RawFile for OsRaw {
         };
         if done.is_err()
             && size > before
-            // A file system that runs out half-way may leave the file longer; a refusal changes nothing.
+            // A file system that runs out of space halfway may leave the file longer. Undo that, so
+            // that a failure changes nothing.
             && let Err(error) = calls::ftruncate(self.fd.as_fd(), before)
         {
-            tracing::warn!(%error, "a file that could not be grown could not be cut back either");
+            tracing::warn!(%error, "could not restore the size of a file after failing to grow it");
         }
         done
     }
@@ -119,7 +120,8 @@ impl RawFile for OsRaw {
 
     fn pwrite_each(&self, writes: &[Write<'_>], results: &mut Vec<io::Result<usize>>) {
         let ends = writes.iter().map(|write| write.offset.saturating_add(write.data.len() as u64));
-        // One write gains nothing from a ring; one past the limit must be refused before the kernel sees it.
+        // A single write gains nothing from io_uring. A write beyond the size limit must be
+        // rejected before it reaches the kernel.
         if writes.len() > 1
             && let Some(rings) = &self.shared.rings
             && within_limit(ends.max().unwrap_or(0)).is_ok()
@@ -131,7 +133,8 @@ impl RawFile for OsRaw {
                 }
             }
         }
-        // Repeating writes that a failed ring has completed is harmless: same bytes, same place.
+        // It is harmless to repeat writes that a failed ring has completed: the same bytes go to
+        // the same offsets.
         results.extend(writes.iter().map(|write| self.pwrite(write.offset, write.data)));
     }
 
@@ -147,7 +150,7 @@ impl RawFile for OsRaw {
     }
 }
 
-/// Reads in pieces, through a ring where there is one.
+/// Reads in pieces, using io_uring if it is available.
 pub(super) fn read_pieces(
     shared: &Shared,
     fd: BorrowedFd<'_>,

@@ -1,14 +1,17 @@
 //! Locks on files, between processes and within this one.
 //!
-//! flock(2) belongs to an open file description, so two opens in one process exclude each other, but not on file systems
-//! that emulate it with POSIX locks (NFS). The table below excludes them everywhere.
+//! A flock(2) lock belongs to an open file description, so two opens in one process exclude each
+//! other. That fails on file systems that emulate flock with POSIX locks (NFS). The table of held
+//! locks below provides the exclusion on all file systems.
 //!
-//! A killed process gives its lock back when the last reference to the lock's open file goes. Writes that it had in
-//! a ring may still be running then. So every ring holds a reference to every held lock (see `ring.rs`): the kernel
-//! drops the references of a ring only when its last write is done. Because of those references closing the file
-//! does not unlock it; the lock is given back by name.
+//! The kernel releases a killed process's lock with the last reference to the lock file, but the
+//! process's io_uring writes may still be running then. Every ring therefore holds a reference to
+//! every held lock (see `ring.rs`), which the kernel drops only after the ring's last write.
+//! Because of these references, closing the file does not unlock it, so locks are released
+//! explicitly.
 //!
-//! A forked child holds none of its parent's locks: it gives the descriptors up (see `fork.rs`), and dropping a lock there does nothing.
+//! A forked child holds none of its parent's locks: it releases the descriptors (see `fork.rs`),
+//! and dropping a lock in the child is a no-op.
 
 use super::calls;
 use super::dirs::is_gone;
@@ -33,7 +36,7 @@ type Id = (u64, u64);
 /// Sharing mode of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Exclusive.
+    /// An exclusive lock.
     Alone,
     /// Shared with other readers; within this process they use the same open file.
     Shared,
@@ -41,21 +44,22 @@ pub(super) enum Mode {
 
 /// A lock that this process holds.
 struct Holding {
-    /// Dropped before the descriptor is.
+    /// Declared first, so that it is dropped before the descriptor.
     _kept: KeptFromChildren,
     fd: Arc<OwnedFd>,
     mode: Mode,
-    /// How many share it within this process.
+    /// Number of holders within this process.
     count: usize,
 }
 
 /// The locks that this process holds.
 static HELD: PerProcess<Mutex<BTreeMap<Id, Holding>>> = PerProcess::new(Mutex::default);
 
-/// Changes whenever `HELD` does; starts at 1 so that a new ring, which starts at 0, looks at `HELD` once.
+/// Incremented whenever `HELD` changes. It starts at 1 and new rings start at 0, so that each new
+/// ring reads `HELD` once.
 static GENERATION: AtomicU64 = AtomicU64::new(1);
 
-/// How often the lock file may be replaced under us before we give up.
+/// Maximum number of attempts if the lock file keeps being replaced during locking.
 const ATTEMPTS_MAX: u32 = 16;
 
 /// A held lock.
@@ -67,18 +71,18 @@ pub(super) struct OsLock {
 }
 
 impl OsLock {
-    /// False in a forked child of the process that took it.
+    /// Returns false in a forked child of the process that took the lock.
     pub(super) fn is_ours(&self) -> bool {
         self.process.is_this()
     }
 
-    /// Its name, which was `path`.
+    /// Returns a handle that checks whether `path` still refers to the locked file.
     pub(super) fn name(&self, path: &Path) -> OsLockedName {
         OsLockedName { path: path.to_owned(), id: self.id }
     }
 }
 
-/// The name of a lock file, and which file that was.
+/// The path of a lock file, and the identity of the file that was locked.
 #[derive(Debug)]
 pub(super) struct OsLockedName {
     path: PathBuf,
@@ -101,7 +105,7 @@ impl Drop for OsLock {
         if !self.is_ours() {
             return;
         }
-        // The table entry is removed last: without an entry the file must be unlocked.
+        // Remove the table entry last, because a file without an entry must already be unlocked.
         let mut held = HELD.get().lock();
         if let Some(holding) = held.get_mut(&self.id) {
             holding.count -= 1;
@@ -110,7 +114,7 @@ impl Drop for OsLock {
             }
         }
         if let Err(error) = calls::flock_release(self.fd.as_fd()) {
-            tracing::warn!(%error, "a file lock could not be given back; it goes when the process ends");
+            tracing::warn!(%error, "could not release a file lock; it is released when the process exits");
         }
         held.remove(&self.id);
         GENERATION.fetch_add(1, Ordering::Release);
@@ -122,14 +126,15 @@ pub(super) fn generation() -> u64 {
     GENERATION.load(Ordering::Acquire)
 }
 
-/// Calls `with` with the descriptors of all held locks, which stay open for the length of the call, and their generation.
+/// Calls `with` with the descriptors of all held locks and their generation. The descriptors stay
+/// open during the call.
 pub(super) fn with_held<T>(with: impl FnOnce(&[RawFd], u64) -> T) -> T {
     let held = HELD.get().lock();
     let fds: Vec<RawFd> = held.values().map(|holding| holding.fd.as_raw_fd()).collect();
     with(&fds, generation())
 }
 
-/// Locks `path`, which is made if it is not there and is to be locked alone.
+/// Locks `path`. An exclusive lock creates the file if it does not exist.
 pub(super) fn lock(path: &Path, mode: Mode) -> Result<OsLock> {
     let fail = |error: &io::Error| IoError::from_os("lock", path, error);
     let locked = |who: &str| {
@@ -160,7 +165,8 @@ pub(super) fn lock(path: &Path, mode: Mode) -> Result<OsLock> {
             }
             Err(error) => return Err(fail(&error)),
         }
-        // The file may have been replaced between open and lock; a lock on a file without a name excludes no other process.
+        // The file may have been replaced between open and lock. A lock on an unlinked file would
+        // exclude no other process.
         match std::fs::metadata(path) {
             Ok(named) if (named.dev(), named.ino()) == (device, inode) => {}
             Ok(_) => continue,
@@ -182,7 +188,8 @@ pub(super) fn lock(path: &Path, mode: Mode) -> Result<OsLock> {
     ))
 }
 
-/// Opens the lock file; on a read-only file system, or to share it, for reading, which flock accepts.
+/// Opens the lock file. It is opened read-only for a shared lock or on a read-only file system,
+/// which is enough for flock(2).
 fn open_lock_file(path: &Path, mode: Mode) -> io::Result<OwnedFd> {
     if mode == Mode::Shared {
         return with_descriptor(|| calls::open(path, libc::O_RDONLY));
@@ -201,7 +208,7 @@ fn open_or_create(path: &Path) -> io::Result<OwnedFd> {
         other => return other,
     }
     match calls::open(path, libc::O_RDWR | libc::O_CREAT | libc::O_EXCL) {
-        // Another process was faster.
+        // Another process created the file first.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             calls::open(path, libc::O_RDWR)
         }

@@ -1,10 +1,10 @@
-//! A file in memory, for reading.
+//! Read-only memory mappings of files.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::ptr::NonNull;
 
-/// The first bytes of a file as the page cache has them.
+/// A read-only memory mapping of the start of a file.
 #[derive(Debug)]
 pub(super) struct Mapping {
     base: NonNull<libc::c_void>,
@@ -13,15 +13,15 @@ pub(super) struct Mapping {
 
 // SAFETY: the mapping is read only, its address and length never change, and any thread may unmap it.
 unsafe impl Send for Mapping {}
-// SAFETY: as above; reads of it do not write.
+// SAFETY: the argument for `Send` applies, and shared access only reads.
 unsafe impl Sync for Mapping {}
 
 impl Mapping {
-    /// Maps the first `len` bytes of a file. It must stay as long as it is: where a file ends before its mapping does, and where the device
-    /// cannot read, the kernel ends the process (SIGBUS).
+    /// Maps the first `len` bytes of a file. The file must not shrink. If it does, or if the device
+    /// fails a read, the kernel kills the process with SIGBUS.
     pub(super) fn new(fd: BorrowedFd<'_>, len: u64) -> io::Result<Self> {
         let len = usize::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::OutOfMemory))?;
-        // SAFETY: a new mapping at an address of the system's choice touches no memory that exists.
+        // SAFETY: a new mapping at an address that the kernel chooses affects no existing memory.
         let base = unsafe {
             libc::mmap(
                 std::ptr::null_mut(),
@@ -46,9 +46,10 @@ impl Mapping {
     pub(super) fn read(&self, offset: u64, buf: &mut [u8]) -> usize {
         let at = usize::try_from(offset).unwrap_or(usize::MAX).min(self.len);
         let count = buf.len().min(self.len - at);
-        // SAFETY: `at + count` is within the mapping, which is readable for as long as `self` lives, and `buf` has room for `count` bytes;
-        // they do not overlap, as no reference into the mapping is ever handed out. Another process that changes the file meanwhile changes
-        // which bytes are copied, no more: no reference to them is made, and readers verify checksums.
+        // SAFETY: `at + count` is within the mapping, which is readable while `self` lives, and
+        // `buf` has room for `count` bytes. The two do not overlap, because no reference into the
+        // mapping is ever created. If another process changes the file concurrently, only the
+        // copied values are affected, and readers verify checksums.
         unsafe {
             std::ptr::copy_nonoverlapping(
                 self.base.as_ptr().cast::<u8>().add(at),

@@ -1,4 +1,5 @@
-//! Owner of what root creates: that of the directory. Otherwise one command by root leaves files that the store's user cannot open.
+//! Gives files that root creates the owner of their directory. Otherwise a single command run as
+//! root would leave files that the store's user cannot open.
 
 use super::calls;
 use super::pool::with_descriptor;
@@ -7,16 +8,18 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-/// Gives a file that root has just created the owner of its directory. No-op for other users.
+/// Changes the owner of a new file to the owner of its directory. No-op unless the process runs as
+/// root.
 ///
-/// `new` is the descriptor that created the file at `path`; that name may lead to another file by now.
+/// `new` must be the descriptor that created the file, because `path` may refer to another file by
+/// now.
 pub fn inherit_owner(new: impl AsFd, path: &Path) {
     if is_root() {
         log(path, give(new, path));
     }
 }
 
-/// As [`inherit_owner`], for a directory.
+/// Like [`inherit_owner`], for a directory.
 pub(super) fn inherit_dir_owner(dir: &Path) {
     if is_root() {
         let flags = libc::O_RDONLY | libc::O_DIRECTORY | libc::O_NOFOLLOW;
@@ -36,8 +39,8 @@ fn give(new: impl AsFd, path: &Path) -> io::Result<()> {
 }
 
 fn log(path: &Path, given: io::Result<()>) {
-    // Some network file systems let nobody change owners.
+    // Some network file systems do not allow changing owners.
     if let Err(error) = given {
-        tracing::debug!(path = %path.display(), %error, "a new file stays with root");
+        tracing::debug!(path = %path.display(), %error, "could not change the owner of a new file from root");
     }
 }

@@ -1,4 +1,4 @@
-//! One long read in pieces, with the next ones in flight while a piece is worked on.
+//! Reads a long range in pieces, with read-ahead while the caller processes each piece.
 
 use super::ring::Ring;
 use crate::disk::Arrived;
@@ -8,31 +8,31 @@ use std::io;
 use std::marker::PhantomData;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-/// Pieces in flight at once, at most. It begins with one and doubles with each that was used, so that a read that
-/// ends early has read little too much.
+/// Maximum number of pieces in flight. The depth starts at one and doubles with each consumed
+/// piece, so that a read that stops early wastes little.
 const DEPTH: u32 = 8;
 
-/// A result that is not there yet. No read is as long.
+/// Marks a piece whose result has not arrived. No real read has this length.
 const PENDING: usize = usize::MAX;
 
-/// A read with its requests in the kernel. Dropping it waits for them.
+/// A read with requests in flight. Dropping it waits for them.
 ///
-/// The buffer is cut in three: bytes that have arrived, which the caller sees; pieces in flight, which the kernel alone
-/// touches; and bytes not requested yet. The cuts only move to the right.
+/// The buffer has three parts: bytes that have arrived, which the caller sees; pieces in flight,
+/// which only the kernel touches; and bytes not requested yet. The boundaries only move forward.
 pub(super) struct Pieces<'a> {
     fd: BorrowedFd<'a>,
     ring: Option<Ring>,
-    /// Why the ring was given up.
+    /// The error that made the read stop using the ring.
     failed: Option<io::Error>,
     offset: u64,
     data: *mut u8,
     len: usize,
     piece_len: usize,
-    /// One a piece.
+    /// The result of each piece.
     results: Vec<io::Result<usize>>,
-    /// Pieces that were queued.
+    /// Number of pieces queued so far.
     asked: usize,
-    /// Of them, those whose completions were not reaped.
+    /// Number of queued pieces whose completions have not been reaped.
     open: u32,
     buf: PhantomData<&'a mut [u8]>,
 }
@@ -77,13 +77,14 @@ impl<'a> Pieces<'a> {
             self.ask(piece + depth as usize);
             self.wait(piece);
             let (from, end) = self.range(piece);
-            // SAFETY: `data` and `len` are the buffer that was borrowed exclusively for the life of `self`, and nothing but this
-            // function and the kernel uses it. The kernel has no part of `..end`: the pieces before this one are done by the rounds
-            // before, this one by `wait`, and pieces are never asked for twice. The slice is dropped before the next
-            // piece is asked for.
+            // SAFETY: `data` and `len` describe the buffer that `self` borrows exclusively, and
+            // only this function and the kernel use it. The kernel no longer uses `..end`: earlier
+            // iterations waited for the earlier pieces, `wait` waited for this one, and no piece is
+            // requested twice. The slice is dropped before the next piece is requested.
             let there = unsafe { std::slice::from_raw_parts_mut(self.data, end) };
             if !matches!(self.results[piece], Ok(count) if count == end - from) {
-                // Short, interrupted, failed, or never asked for: one place repeats such reads and reports errors.
+                // The read was short, interrupted, failed or never submitted. `finish` retries it
+                // and reports any error.
                 finish(self.offset + from as u64, &mut there[from..])?;
             }
             if arrived(there).is_break() {
@@ -107,10 +108,11 @@ impl<'a> Pieces<'a> {
                 .offset(self.offset + from as u64)
                 .build()
                 .user_data(self.asked as u64);
-            // SAFETY: the kernel writes `len` bytes at `data` and uses the descriptor until this entry's completion is reaped.
-            // Both are borrowed for the life of `self`, whose `drop` waits for all requests that the kernel took, and aborts the
-            // process when it cannot; `Pieces` does not leave `pread_pieces`, which does not forget it. These bytes lie behind
-            // `asked`, so no other code touches them before `wait` has seen the completion.
+            // SAFETY: the kernel writes `len` bytes at `data` and uses the descriptor until this
+            // entry's completion is reaped. `self` borrows both, and its `drop` waits for all
+            // submitted requests or aborts the process. A `Pieces` never leaves `read_pieces`,
+            // which does not leak it. No other code touches these bytes before `wait` has seen the
+            // completion, because they lie beyond all earlier pieces.
             if unsafe { ring.ring.submission().push(&entry) }.is_err() {
                 break;
             }
@@ -122,7 +124,7 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// Waits until the kernel is done with a piece, or does not have it.
+    /// Waits until a piece has completed. Returns at once if it was never submitted.
     fn wait(&mut self, piece: usize) {
         while piece < self.asked && matches!(self.results[piece], Ok(PENDING)) {
             self.enter(1);
@@ -140,8 +142,8 @@ impl<'a> Pieces<'a> {
         self.open -= ring.reap(self.open as usize, &mut self.results) as u32;
     }
 
-    /// Waits for all requests in the kernel, and drops the ring if any are left. Unread pieces stay pending,
-    /// and no more are requested.
+    /// Waits for all submitted requests and drops the ring. Pieces without a result are marked as
+    /// cancelled, and no more are requested.
     fn give_up(&mut self) {
         if let Some(mut ring) = self.ring.take() {
             ring.drain(self.open as usize, &mut self.results);
@@ -154,7 +156,8 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// The ring, if it is as good as before, and why it is not.
+    /// Waits for all requests. Returns the ring if it is still usable, or else the error that ended
+    /// its use.
     pub(super) fn end(mut self) -> (Option<Ring>, Option<io::Error>) {
         while self.open > 0 {
             self.enter(self.open as usize);

@@ -1,11 +1,11 @@
-//! Descriptors of files that are read now and then: as many are open as the process can spare.
+//! A pool of descriptors for read-only files, which are closed and reopened on demand.
 //!
-//! Each file has its descriptor under a lock of its own, which reads share. A read touches no state common to all files if the
-//! descriptor is open. The pool applies the clock algorithm to all open files of the process, because the limit is per process. Closing
-//! tries the lock of a file and skips those that are being read, so it never waits.
+//! Each file's descriptor has its own read-write lock, so a read with an open descriptor touches no
+//! global state. One pool serves the whole process, because the descriptor limit is per process. It
+//! closes files by the CLOCK algorithm, and skips files that are being read, so it never waits.
 //!
-//! The pool uses at most a quarter of the process's descriptors, so a store can have more files than that. A removed file keeps its descriptor until its last
-//! reader ends.
+//! The pool uses at most a quarter of the process's descriptors, however many files a store has. A
+//! removed file is *pinned*: it keeps its descriptor until its last reader is done.
 
 use super::calls;
 use crate::fork::PerProcess;
@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-/// The pool holds a quarter of what the process may open, and this many at least and at most. Pinned files hold as many again.
+/// Lower and upper bound of the pool's size, which is a quarter of the descriptor limit. Pinned
+/// files may use as many descriptors again.
 const OPEN_MIN: u64 = 16;
 const OPEN_MAX: u64 = 8192;
 
@@ -31,7 +32,7 @@ static PINNED: AtomicUsize = AtomicUsize::new(0);
 
 static POOL: PerProcess<Pool> = PerProcess::new(Pool::default);
 
-/// Runs an operation that needs a descriptor. If none is free, the pool closes files.
+/// Runs an operation that needs a descriptor. If none is free, closes pooled files and retries.
 pub(super) fn with_descriptor<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match uninterrupted(&mut call) {
@@ -50,7 +51,7 @@ struct Pool {
 
 #[derive(Default)]
 struct Clock {
-    /// Files with a descriptor that can be closed; some were dropped since.
+    /// Files whose descriptors may be closed. Some may have been dropped already.
     open: Vec<Weak<PooledFd>>,
     hand: usize,
 }
@@ -62,7 +63,7 @@ impl Pool {
         let mut closed = Vec::new();
         let mut clock = self.clock.lock();
         clock.open.push(Arc::downgrade(file));
-        // When all are being read there are more for a while.
+        // If all files are being read, the pool temporarily exceeds its size.
         while clock.open.len() > most && clock.shorten(&mut closed) {}
     }
 
@@ -76,8 +77,8 @@ impl Pool {
 }
 
 impl Clock {
-    /// Removes one file from the clock: a dropped or pinned one, or about the least recently read one, whose descriptor moves
-    /// to `closed`. False when all are being read.
+    /// Removes one file from the clock: a dropped or pinned file, or else one that was not read
+    /// recently, whose descriptor moves to `closed`. Returns false if all files are being read.
     fn shorten(&mut self, closed: &mut Vec<OwnedFd>) -> bool {
         // One round clears the marks of read files, the second finds one to close.
         for _ in 0..2 * self.open.len() {
@@ -101,19 +102,19 @@ impl Clock {
 #[derive(Debug)]
 pub(super) struct PooledFd {
     path: PathBuf,
-    /// Device and inode: the name must lead to this file.
+    /// Device and inode, to check that reopening finds the same file.
     id: (u64, u64),
     direct: bool,
     fd: RwLock<Option<OwnedFd>>,
-    /// Held while the file is opened.
+    /// Held while the file is being reopened.
     opening: Mutex<()>,
-    /// Read since the clock came by.
+    /// Whether the file was read since the clock hand last passed it.
     used: AtomicBool,
-    /// Its name will be removed, so the descriptor stays open as long as the file is in use.
+    /// The file is being removed and could not be reopened, so its descriptor must stay open.
     pinned: AtomicBool,
 }
 
-/// A descriptor that stays open for as long as this lives.
+/// A guard that keeps a pooled descriptor open.
 pub(super) struct Borrowed<'a>(RwLockReadGuard<'a, Option<OwnedFd>>);
 
 impl AsFd for Borrowed<'_> {
@@ -123,10 +124,11 @@ impl AsFd for Borrowed<'_> {
 }
 
 impl PooledFd {
-    /// The descriptor, opened if need be.
+    /// Returns the descriptor, reopening the file if necessary.
     pub(super) fn borrow(self: &Arc<Self>) -> io::Result<Borrowed<'_>> {
         loop {
-            // Recursive: a reader may lock again while it holds the lock. Writers never wait for readers that found a descriptor.
+            // A recursive read lock, because a reader may borrow again while it holds one. No
+            // writer ever blocks on a reader that found a descriptor.
             let fd = self.fd.read_recursive();
             if fd.is_some() {
                 if !self.used.load(Ordering::Relaxed) {
@@ -156,13 +158,14 @@ impl PooledFd {
             uninterrupted(|| calls::set_direct(fd.as_fd(), true))?;
         }
         self.used.store(true, Ordering::Relaxed);
-        // Only this thread takes the write lock by waiting, and the pool only by `try_write`. Readers at this point found no descriptor and release the lock at once.
+        // This is the only blocking write lock; the pool uses `try_write`. It waits only briefly,
+        // because current readers find no descriptor and release the lock at once.
         *self.fd.write() = Some(fd);
         POOL.get().admit(self);
         Ok(())
     }
 
-    /// Keeps it open from now on. One at a time.
+    /// Keeps the descriptor open from now on. Calls must not run concurrently.
     fn pin(self: &Arc<Self>) -> io::Result<()> {
         if self.pinned.load(Ordering::Relaxed) {
             return Ok(());
@@ -172,7 +175,8 @@ impl PooledFd {
             PINNED.fetch_sub(1, Ordering::Relaxed);
             return Err(io::Error::from_raw_os_error(libc::EMFILE));
         }
-        // Set before the check: closing reads it under the lock that the check takes.
+        // Set the flag before borrowing. The pool reads it under the lock that `borrow` takes, so
+        // it cannot close the descriptor afterwards.
         self.pinned.store(true, Ordering::Release);
         if let Err(error) = self.borrow() {
             self.pinned.store(false, Ordering::Release);
@@ -182,7 +186,8 @@ impl PooledFd {
         Ok(())
     }
 
-    /// Moves its descriptor to `closed` unless it is in use. Returns true if the file leaves the clock.
+    /// Moves the descriptor to `closed`, unless it is being read or is pinned. Returns true if the
+    /// file leaves the clock.
     fn leave(&self, closed: &mut Vec<OwnedFd>) -> bool {
         let Some(mut fd) = self.fd.try_write() else { return false };
         if !self.pinned.load(Ordering::Acquire) {
@@ -207,7 +212,8 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Opens `path` by `open`, which gives the descriptor and whether it goes past the page cache, which is told.
+    /// Opens `path` with `open`, and adds the file to the pool. `open` returns the descriptor and
+    /// whether it uses O_DIRECT; that flag is passed on to the caller.
     pub(super) fn open(
         &self,
         path: &Path,
@@ -234,8 +240,8 @@ impl Names {
         Ok((file, direct))
     }
 
-    /// Runs an operation that removes or replaces these names. Open handles of the files stay readable. Refused if too many such files
-    /// are held.
+    /// Runs an operation that removes or replaces `paths`, after pinning their open files so that
+    /// those stay readable. Fails if too many files are pinned.
     pub(super) fn take_away<T>(
         &self,
         paths: &[&Path],

@@ -1,4 +1,4 @@
-//! A file of the operating system that is read through the pool of descriptors, or in memory.
+//! A read-only file that uses the descriptor pool or a memory mapping.
 
 use super::calls;
 use super::disk::{NO_MAP, Shared};
@@ -12,16 +12,16 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Reads of mapped files up to this length are copies.
+/// Reads of up to this many bytes are copied from the mapping. Longer ones use pread(2).
 const MAP_READ_MAX: usize = 64 << 10;
 
-/// A file that is only read and stays as it is.
+/// A file that is only read and never changes.
 #[derive(Debug)]
 pub(super) struct PooledRaw {
     fd: Arc<PooledFd>,
     len: u64,
     direct: bool,
-    /// The file in memory, if it was opened so.
+    /// The mapping, if the file was opened with `OpenMode::Map`.
     map: Option<Mapping>,
     shared: Arc<Shared>,
 }
@@ -32,9 +32,9 @@ impl PooledRaw {
         Ok(Self { fd, len, direct, map: None, shared })
     }
 
-    /// The file with all of it in memory; as it is where that cannot be.
+    /// Maps the whole file into memory. Falls back to system calls if that fails.
     pub(super) fn mapped(mut self, path: &Path) -> Self {
-        // Nothing cannot be mapped, and has nothing to be read.
+        // An empty file cannot be mapped, and has nothing to read.
         if self.len == 0 {
             return self;
         }
@@ -58,7 +58,8 @@ fn read_only<T>() -> io::Result<T> {
 impl RawFile for PooledRaw {
     fn pread(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         match &self.map {
-            // Long reads go on from one to the next, which the kernel sees and reads ahead.
+            // Long reads are usually sequential, so use pread(2), which gets the kernel's
+            // read-ahead.
             Some(map) if buf.len() <= MAP_READ_MAX => Ok(map.read(offset, buf)),
             _ => calls::pread(self.fd.borrow()?.as_fd(), offset, buf),
         }

@@ -1,4 +1,4 @@
-//! Many writes at once, by io_uring.
+//! Concurrent writes with io_uring.
 
 use super::lock;
 use crate::disk::Write;
@@ -12,30 +12,32 @@ use std::ops::{Deref, DerefMut};
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::thread::ThreadId;
 
-/// Writes in flight at once, at most, per ring.
+/// Maximum number of writes in flight per ring.
 const DEPTH: u32 = 64;
 
-/// Writes that must have ended before more are queued, so that the thread is not woken for each of them.
+/// Number of completions to wait for before queueing more writes, so that the thread is not woken
+/// for each one.
 const ENDED: usize = DEPTH as usize / 4;
 
-/// Rings that are kept for reuse, at most, of which those longest unused go first. More exist while more threads write at once.
+/// Maximum number of idle rings to keep; the least recently used is dropped first. More rings exist
+/// while more threads are writing.
 const IDLE_MAX: usize = 64;
 
-/// The largest single write, bytes; longer ones come back short and are continued.
+/// Maximum size of one write request in bytes. A longer write completes short and is continued.
 const WRITE_LEN_MAX: usize = 1 << 30;
 
-/// Idle rings. Thread-safe: a taken ring belongs to one thread. A thread takes
-/// those that it made, and those that any thread may enter.
+/// A thread-safe pool of idle rings. A thread takes a ring for exclusive use, and may take only one
+/// that it created or that has no owner.
 #[derive(Debug, Default)]
 pub(super) struct Rings {
     idle: Mutex<Vec<Ring>>,
 }
 
 impl Rings {
-    /// Makes the first ring.
+    /// Creates the pool with one ring, which tests that io_uring works.
     ///
     /// # Errors
-    /// If the kernel lacks io_uring or a needed operation, or forbids it.
+    /// Fails if the kernel lacks io_uring or a needed operation, or forbids it.
     pub(super) fn probe() -> io::Result<Self> {
         let ring = Ring::new()?;
         Ok(Self { idle: Mutex::new(vec![ring]) })
@@ -44,7 +46,8 @@ impl Rings {
     /// Tries each write once, filling `results` in order. No write is in flight on return.
     ///
     /// # Errors
-    /// When no ring can be had or the ring fails; then `results` is empty and any of the writes may have happened.
+    /// Fails if no ring can be created or the ring fails. `results` is then empty, and any of the
+    /// writes may have happened.
     pub(super) fn write_each(
         &self,
         fd: BorrowedFd<'_>,
@@ -63,12 +66,13 @@ impl Rings {
         Ok(())
     }
 
-    /// A ring to read with, if one can be had. Reads in flight do no harm after the process was killed, so it need not hold the locks.
+    /// Takes a ring for reading, if one is available. It need not hold the file locks, because
+    /// reads that outlive a killed process are harmless.
     pub(super) fn take(&self) -> Option<Ring> {
         self.take_idle().or_else(|| Ring::new().ok())
     }
 
-    /// A ring that this thread may enter.
+    /// Takes an idle ring that this thread may use.
     fn take_idle(&self) -> Option<Ring> {
         let own = std::thread::current().id();
         let mut idle = self.idle.lock();
@@ -76,11 +80,12 @@ impl Rings {
         Some(idle.remove(at))
     }
 
-    /// Keeps a ring in which nothing is queued or in flight for reuse.
+    /// Returns a ring to the pool. It must have no requests queued or in flight.
     pub(super) fn give_back(&self, ring: Option<Ring>) {
         let Some(ring) = ring else { return };
         let mut idle = self.idle.lock();
-        // Rings of ended threads are not reused: they move to the front and are dropped.
+        // The rings of exited threads are never taken again, so they drift to the front and are
+        // dropped here.
         let oldest = (idle.len() == IDLE_MAX).then(|| idle.remove(0));
         idle.push(ring);
         drop((idle, oldest));
@@ -89,16 +94,17 @@ impl Rings {
 
 /// One ring, and the generation of locks that it holds references to.
 pub(super) struct Ring {
-    /// Dropped before the ring is.
+    /// Declared first, so that it is dropped before the ring.
     _kept: KeptFromChildren,
     pub(super) ring: Mapped,
-    /// The one thread that may enter it; none where any thread may.
+    /// The only thread that may use the ring, or `None` if any thread may.
     owner: Option<ThreadId>,
     locks: u64,
     registered: bool,
 }
 
-/// A ring, whose memory a forked child does not have: there something else may lie at its address, which dropping the ring would unmap.
+/// A ring that is not dropped in a forked child. The child does not inherit the ring's memory, so
+/// dropping it could unmap unrelated memory at the same address.
 pub(super) struct Mapped {
     ring: ManuallyDrop<IoUring>,
     process: Process,
@@ -121,7 +127,7 @@ impl DerefMut for Mapped {
 impl Drop for Mapped {
     fn drop(&mut self) {
         if self.process.is_this() {
-            // SAFETY: this is the one place that drops it, and nothing uses it after `drop`.
+            // SAFETY: the ring is dropped only here, and is not used afterwards.
             unsafe { ManuallyDrop::drop(&mut self.ring) };
         }
     }
@@ -135,8 +141,8 @@ impl fmt::Debug for Ring {
 
 impl Ring {
     fn new() -> io::Result<Self> {
-        // Completions then wait until the thread enters the kernel for as many as it asked for. Linux before 6.1 knows no such
-        // ring, and wakes the thread for each.
+        // With deferred task work, the thread wakes only once the requested number of completions
+        // is ready. Linux before 6.1 lacks this mode, and wakes the thread for each completion.
         let deferred = IoUring::builder()
             .dontfork()
             .setup_single_issuer()
@@ -160,8 +166,9 @@ impl Ring {
         Ok(Self { _kept: kept, ring, owner, locks: 0, registered: false })
     }
 
-    /// Makes the ring refer to every lock that the process holds, so that a lock outlives the writes of a killed process.
-    /// The ring is idle here, so that nothing in flight loses its reference.
+    /// Registers all of the process's lock files with the ring, so that the locks outlive the
+    /// writes of a killed process. The ring is idle here, so no write in flight loses that
+    /// protection.
     fn hold_locks(&mut self) -> io::Result<()> {
         if self.locks == lock::generation() {
             return Ok(());
@@ -200,18 +207,20 @@ impl Ring {
                     .offset(offset)
                     .build()
                     .user_data(next as u64);
-                // SAFETY: the kernel reads `len` bytes at `data` and uses `fd` until this entry's completion is
-                // reaped. Both are borrowed for the length of this function, which does not return before it: the
-                // loop ends at `open == 0`; its only other exit is `drain`, which waits for all entries that the kernel
-                // took and aborts the process when it cannot; nothing in between panics but on a completion that
-                // names no write (`results[index]`, `open - 1`), which `reap` turns into an abort.
+                // SAFETY: the kernel reads `len` bytes at `data` and uses `fd` until this entry's
+                // completion is reaped. This function borrows both and cannot return earlier. The
+                // loop ends at `open == 0`, and its only other exit is `drain`, which waits for all
+                // submitted entries or aborts the process. The only possible panic in between would
+                // come from a completion that matches no write (`results[index]`, `open - 1`), and
+                // `reap` aborts in that case.
                 if unsafe { self.ring.submission().push(&entry) }.is_err() {
                     break;
                 }
                 next += 1;
                 open += 1;
             }
-            // With more to come some free places are enough; at the end wait for the rest in one call.
+            // While writes remain, wait only for a few free entries. At the end, wait for all
+            // completions in one call.
             let want = if next < writes.len() { open.min(ENDED) } else { open };
             if let Err(error) = self.enter(want, open) {
                 self.drain(open, results);
@@ -222,12 +231,14 @@ impl Ring {
         Ok(())
     }
 
-    /// Submits the queue and waits for `want` completions, or fewer if the call is interrupted or the kernel lacks memory for
-    /// now. `open` entries were pushed and not reaped.
+    /// Submits the queue and waits for `want` completions. Returns early if the call is interrupted
+    /// or the kernel is temporarily out of memory. `open` is the number of entries pushed and not
+    /// yet reaped.
     pub(super) fn enter(&mut self, want: usize, open: usize) -> io::Result<()> {
         match self.ring.submit_and_wait(want) {
             Err(error) if is_passing(&error) => {
-                // The kernel may need resources of pending entries, which are released by waiting for them.
+                // The kernel may need resources that pending entries hold, so wait for one of them
+                // to complete.
                 if open > self.ring.submission().len() {
                     self.wait_for_one();
                 }
@@ -237,13 +248,14 @@ impl Ring {
         }
     }
 
-    /// Takes the completions that are there; returns how many. `open` is how many there can be.
+    /// Reaps the available completions and returns their number, which must not exceed `open`.
     pub(super) fn reap(&mut self, open: usize, results: &mut [io::Result<usize>]) -> usize {
         let mut reaped = 0;
         for completion in self.ring.completion() {
             let index = usize::try_from(completion.user_data()).unwrap_or(usize::MAX);
             if index >= results.len() || reaped == open {
-                // The number of writes in flight is wrong, and with it the proof that buffers outlive their writes.
+                // The count of writes in flight is wrong, so buffers can no longer be proven to
+                // outlive their writes.
                 std::process::abort();
             }
             let result = completion.result();
@@ -258,7 +270,8 @@ impl Ring {
     pub(super) fn drain(&mut self, mut open: usize, results: &mut [io::Result<usize>]) {
         loop {
             open -= self.reap(open, results);
-            // Entries not taken yet will never be taken, because the caller drops the ring.
+            // Entries that the kernel has not consumed will never run, because the caller drops the
+            // ring.
             let untaken = self.ring.submission().len();
             if open <= untaken {
                 return;
@@ -267,22 +280,22 @@ impl Ring {
         }
     }
 
-    /// Waits, without submitting, until a completion is there; there may be none when a signal arrives.
+    /// Waits for a completion without submitting. A signal may end the wait early.
     fn wait_for_one(&self) {
-        // SAFETY: no argument is passed, so there is none to be valid.
+        // SAFETY: the call passes no pointer argument.
         let waited = unsafe {
             self.ring.submitter().enter::<libc::sigset_t>(0, 1, EnterFlags::GETEVENTS.bits(), None)
         };
         if let Err(error) = waited
             && !is_passing(&error)
         {
-            // Returning would free memory that the kernel still reads and write it to disk.
+            // Returning would free buffers that the kernel is still writing to disk.
             std::process::abort();
         }
     }
 }
 
-/// True for errors of a call into a ring that go away by themselves.
+/// Returns whether an io_uring error is temporary.
 fn is_passing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EAGAIN | libc::EBUSY))
 }

@@ -1,4 +1,4 @@
-//! Blocks of content, shared until written.
+//! Copy-on-write blocks of file content.
 
 use super::rng::{Rng, mix};
 use crate::retry::BLOCK;
@@ -14,11 +14,11 @@ pub(super) const SECTORS: usize = BLOCK / SECTOR;
 /// Hash of a block of zeros.
 pub(super) const ZEROS: u64 = 1;
 
-/// 4096 bytes with their hash, which is worked out when it is first asked for.
+/// 4096 bytes and their lazily computed hash.
 #[derive(Debug)]
 pub(super) struct Block {
     bytes: [u8; BLOCK],
-    /// 0 when not known.
+    /// The cached hash, or 0 if it has not been computed.
     hash: AtomicU64,
 }
 
@@ -36,7 +36,7 @@ impl Block {
         &self.bytes
     }
 
-    /// Hash of the bytes; [`ZEROS`] when all are zero, so that a block of zeros hashes like one that is not there.
+    /// Returns the hash of the bytes. An all-zero block hashes to [`ZEROS`], like an absent block.
     pub(super) fn hash(&self) -> u64 {
         let known = self.hash.load(Ordering::Relaxed);
         if known != 0 {
@@ -53,7 +53,7 @@ fn hash_of(bytes: &[u8; BLOCK]) -> u64 {
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
-    // One comparison of memory; a loop over bytes is many times slower.
+    // A single memory comparison is many times faster than a loop over bytes.
     const NOTHING: [u8; BLOCK] = [0; BLOCK];
     *bytes == NOTHING
 }
@@ -103,7 +103,7 @@ pub(super) fn merge(target: &mut BlockRef, source: &BlockRef, mask: u8) {
     }
 }
 
-/// A block of garbage that depends on `seed` alone.
+/// Returns a block of pseudo-random bytes determined by `seed`.
 pub(super) fn garbage(seed: u64) -> BlockRef {
     let mut block = None;
     Rng::new(mix(seed)).fill(bytes_mut(&mut block));

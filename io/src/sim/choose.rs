@@ -1,17 +1,17 @@
-//! Choices about the state after a power loss, and plans that make them.
+//! The choices that determine the state after a power loss, and predefined plans for them.
 
 use super::rng::{Rng, mix};
 
 /// A write that was not durable when the power failed.
 #[derive(Debug, Clone, Copy)]
 pub struct PendingWrite<'a> {
-    /// Its place among all pending writes of the disk, by time.
+    /// Index among all pending writes of the disk, oldest first.
     pub index: usize,
-    /// Its file.
+    /// Path of the file.
     pub path: &'a str,
-    /// Where, bytes.
+    /// Offset in the file in bytes.
     pub offset: u64,
-    /// How many units it has.
+    /// Number of atomic units in the write.
     pub units: usize,
     /// True when a unit may be left as garbage ([`super::Profile::Block4k`]).
     pub garbage_allowed: bool,
@@ -20,60 +20,63 @@ pub struct PendingWrite<'a> {
 /// Outcome of a pending write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteFate {
-    /// All of it is on the medium.
+    /// The whole write survives.
     Keep,
-    /// None of it is.
+    /// The whole write is lost.
     Drop,
-    /// [`CrashChooser::unit`] is asked for each unit.
+    /// [`CrashChooser::unit`] decides for each unit.
     EachUnit,
 }
 
-/// Outcome of one unit of a pending write.
+/// Outcome of one atomic unit of a pending write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UnitFate {
-    /// It is on the medium.
+    /// The unit has the new content.
     New,
     /// Not written; earlier content remains.
     Old,
-    /// Garbage that depends on the number. Only where [`PendingWrite::garbage_allowed`].
+    /// The unit holds garbage generated from this seed. Valid only if
+    /// [`PendingWrite::garbage_allowed`] is set.
     Garbage(u64),
 }
 
-/// A change of a name that was not durable.
+/// A directory change (create, remove or rename) that was not durable when the power failed.
 #[derive(Debug, Clone, Copy)]
 pub struct PendingName<'a> {
-    /// Its place among all pending changes, by time.
+    /// Index among all pending directory changes, oldest first.
     pub index: usize,
-    /// The path that it makes or removes.
+    /// The path that the change creates or removes.
     pub path: &'a str,
 }
 
 /// A file whose size had changed since its last sync.
 #[derive(Debug, Clone, Copy)]
 pub struct PendingSize<'a> {
-    /// The file.
+    /// Path of the file.
     pub path: &'a str,
-    /// The size that is certain, bytes.
+    /// The last synced size in bytes.
     pub durable: u64,
-    /// The size that it had, bytes; never below `durable`.
+    /// The size in bytes when the power failed. Never below `durable`.
     pub current: u64,
-    /// The size that all kept writes need, bytes.
+    /// The size in bytes that the surviving writes need.
     pub kept_end: u64,
 }
 
-/// The size that a file comes back with.
+/// The size of a file after a power loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SizeFate {
     /// Size in bytes, from `durable` to `current`. Longer content is cut off.
     pub len: u64,
-    /// Grown space without a kept write is garbage of this number; zeros when `None`.
+    /// Seed of the garbage that fills added space without a surviving write. `None` fills it with
+    /// zeros.
     pub garbage: Option<u64>,
 }
 
-/// Makes the choices of one power loss. Names are asked for first, then file by file the writes in order of time and then
-/// the size.
+/// Decides the outcome of a power loss. The disk first asks about the directory changes. Then, for
+/// each file, it asks about the writes (oldest first) and the size.
 pub trait CrashChooser {
-    /// Whether a change of a name is on the medium. Changes that depend on one that is not have no effect.
+    /// Chooses whether a directory change survives. A change that depends on a lost one has no
+    /// effect.
     fn name(&mut self, name: &PendingName<'_>) -> bool;
     /// Chooses the outcome of a write.
     fn write(&mut self, write: &PendingWrite<'_>) -> WriteFate;
@@ -86,93 +89,94 @@ pub trait CrashChooser {
 /// Outcome of all writes except the one selected by a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Others {
-    /// All are lost.
+    /// All other writes are lost.
     None,
-    /// Earlier ones are kept, later ones lost: a disk that writes in order.
+    /// Earlier writes survive and later ones are lost, as on a disk that writes in order.
     Before,
-    /// All are kept.
+    /// All other writes survive.
     All,
 }
 
-/// Which pending writes are kept. Indexes are those of [`PendingWrite::index`].
+/// Selects the pending writes that survive, by [`PendingWrite::index`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WritePlan {
-    /// None.
+    /// No write survives.
     None,
-    /// All.
+    /// All writes survive.
     All,
-    /// One.
+    /// Only this write survives.
     Only(usize),
-    /// All but one.
+    /// All writes except this one survive.
     Except(usize),
-    /// The first `units` units of one write, or when `suffix` all but those.
+    /// One write is torn: only its first `units` units survive, or with `suffix` only the rest.
     Tear {
-        /// Which write.
+        /// Index of the write.
         index: usize,
-        /// Units before the tear.
+        /// Number of units before the tear.
         units: usize,
         /// Keep the part after the tear instead.
         suffix: bool,
-        /// The other writes.
+        /// The outcome of the other writes.
         others: Others,
     },
-    /// One write is kept but for one unit of garbage.
+    /// One write survives, except that one of its units is garbage.
     Garbage {
-        /// Which write.
+        /// Index of the write.
         index: usize,
-        /// Which of its units.
+        /// Index of the garbage unit within the write.
         unit: usize,
-        /// The other writes.
+        /// The outcome of the other writes.
         others: Others,
     },
-    /// By chance, unit by unit.
+    /// Each unit survives at random.
     Random,
 }
 
-/// Which pending changes of names are kept. Indexes are those of [`PendingName::index`].
+/// Selects the pending directory changes that survive, by [`PendingName::index`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NamePlan {
-    /// None.
+    /// No change survives.
     None,
-    /// All.
+    /// All changes survive.
     All,
-    /// One.
+    /// Only this change survives.
     Only(usize),
-    /// All but one.
+    /// All changes except this one survive.
     Except(usize),
-    /// The first so many.
+    /// The given number of oldest changes survive.
     Prefix(usize),
-    /// By chance.
+    /// Each change survives at random.
     Random,
 }
 
-/// Which size files come back with.
+/// Selects the size of each file after the power loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SizePlan {
-    /// As last synced.
+    /// The last synced size.
     Durable,
-    /// As at the moment of the power loss.
+    /// The size at the moment of the power loss.
     Current,
-    /// As large as the kept writes need.
+    /// The size that the surviving writes need.
     Fitting,
-    /// By chance, and garbage or zeros in the rest.
+    /// A random size. Unwritten space holds garbage or zeros.
     Random,
 }
 
-/// The usual choosers, one part for writes, one for names, one for sizes.
+/// A [`CrashChooser`] that combines a plan for writes, one for directory changes and one for file
+/// sizes.
 #[derive(Debug, Clone)]
 pub struct CrashPlan {
-    /// Writes.
+    /// The plan for pending writes.
     pub writes: WritePlan,
-    /// Names.
+    /// The plan for pending directory changes.
     pub names: NamePlan,
-    /// Sizes.
+    /// The plan for file sizes.
     pub sizes: SizePlan,
     rng: Rng,
 }
 
 impl CrashPlan {
-    /// A plan of its parts; `seed` feeds chance and garbage.
+    /// Combines three plans. `seed` determines random choices and garbage.
     #[must_use]
     pub const fn new(writes: WritePlan, names: NamePlan, sizes: SizePlan, seed: u64) -> Self {
         Self { writes, names, sizes, rng: Rng::new(mix(seed)) }
@@ -184,46 +188,49 @@ impl CrashPlan {
         Self::new(WritePlan::None, NamePlan::None, SizePlan::Durable, 0)
     }
 
-    /// Everything is there, as after the death of the process alone.
+    /// Everything survives, as when only the process is killed.
     #[must_use]
     pub const fn keep_all() -> Self {
         Self::new(WritePlan::All, NamePlan::All, SizePlan::Current, 0)
     }
 
-    /// One pending write is there; all names.
+    /// Only write `index` survives, along with all directory changes.
     #[must_use]
     pub const fn keep_only(index: usize) -> Self {
         Self::new(WritePlan::Only(index), NamePlan::All, SizePlan::Fitting, 0)
     }
 
-    /// All pending writes but one are there; all names.
+    /// Everything survives except write `index`.
     #[must_use]
     pub const fn drop_only(index: usize) -> Self {
         Self::new(WritePlan::Except(index), NamePlan::All, SizePlan::Current, 0)
     }
 
-    /// Of one write the first `units` units are there, and all of the earlier writes, and all names.
+    /// The first `units` units of write `index` survive, along with all earlier writes and all
+    /// directory changes.
     #[must_use]
     pub const fn tear_write(index: usize, units: usize) -> Self {
         let writes = WritePlan::Tear { index, units, suffix: false, others: Others::Before };
         Self::new(writes, NamePlan::All, SizePlan::Current, 0)
     }
 
-    /// Of one write all but the first `units` units are there, and all of the earlier writes, and all names.
+    /// Write `index` survives except for its first `units` units, along with all earlier writes and
+    /// all directory changes.
     #[must_use]
     pub const fn tear_suffix(index: usize, units: usize) -> Self {
         let writes = WritePlan::Tear { index, units, suffix: true, others: Others::Before };
         Self::new(writes, NamePlan::All, SizePlan::Current, 0)
     }
 
-    /// One unit of one write is garbage ([`super::Profile::Block4k`] only); earlier writes and all names are there.
+    /// One unit of write `index` is garbage ([`super::Profile::Block4k`] only). Earlier writes and
+    /// all directory changes survive.
     #[must_use]
     pub const fn garbage_unit(index: usize, unit: usize, seed: u64) -> Self {
         let writes = WritePlan::Garbage { index, unit, others: Others::Before };
         Self::new(writes, NamePlan::All, SizePlan::Current, seed)
     }
 
-    /// Everything by chance.
+    /// All choices are random.
     #[must_use]
     pub const fn random(seed: u64) -> Self {
         Self::new(WritePlan::Random, NamePlan::Random, SizePlan::Random, seed)

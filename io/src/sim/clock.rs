@@ -1,16 +1,17 @@
-//! Time that moves by itself only a little.
+//! A simulated clock.
 
 use crate::clock::Clock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How far each look at the clock moves it, nanoseconds.
+/// Nanoseconds by which each reading advances the clock.
 const STEP_NS: u64 = 1_000;
 
 /// 2026-01-01 in milliseconds since 1970.
 const START_MS: u64 = 1_767_225_600_000;
 
-/// A clock that moves one microsecond at each look and otherwise when told to. Thread-safe.
+/// A thread-safe clock that advances by one microsecond per reading, and otherwise only through
+/// [`SimClock::advance`].
 #[derive(Debug)]
 pub struct SimClock {
     ns: AtomicU64,
@@ -19,13 +20,13 @@ pub struct SimClock {
 }
 
 impl SimClock {
-    /// A clock at zero; its wall clock says the start of 2026.
+    /// Creates a clock at monotonic time zero, with its wall clock at the start of 2026.
     #[must_use]
     pub const fn new() -> Self {
         Self { ns: AtomicU64::new(0), wall_base_ms: AtomicU64::new(START_MS) }
     }
 
-    /// Moves both clocks on.
+    /// Advances both the monotonic and the wall clock.
     pub fn advance(&self, by: Duration) {
         let by = u64::try_from(by.as_nanos()).unwrap_or(u64::MAX);
         self.ns.fetch_add(by, Ordering::Relaxed);

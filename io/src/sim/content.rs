@@ -12,18 +12,18 @@ const B: u64 = BLOCK as u64;
 pub(super) struct Content {
     blocks: Vec<BlockRef>,
     len: u64,
-    /// Worked out when first asked for; 0 when not known.
+    /// The cached hash, or 0 if it has not been computed.
     hash: AtomicU64,
 }
 
 impl Clone for Content {
     fn clone(&self) -> Self {
-        // A clone is made to be changed, so the hash is not copied.
+        // Clones are made in order to be modified, so the cached hash is not copied.
         Self { blocks: self.blocks.clone(), len: self.len, hash: AtomicU64::new(0) }
     }
 }
 
-/// `value` as an index of this machine; simulated files are small.
+/// Converts to `usize`. Simulated files are small enough for that.
 fn index(value: u64) -> usize {
     usize::try_from(value).expect("a simulated file fits in memory")
 }
@@ -33,7 +33,7 @@ impl Content {
         self.len
     }
 
-    /// Cuts or grows (with zeros) to `len` bytes.
+    /// Truncates the content, or extends it with zeros, to `len` bytes.
     pub(super) fn resize(&mut self, len: u64) {
         *self.hash.get_mut() = 0;
         let blocks = index(len.div_ceil(B));
@@ -64,7 +64,7 @@ impl Content {
         }
     }
 
-    /// Copies from `offset` into `buf`; returns how many bytes there were.
+    /// Copies from `offset` into `buf`, and returns the number of bytes copied.
     pub(super) fn read(&self, offset: u64, buf: &mut [u8]) -> usize {
         let wanted = index(self.len.saturating_sub(offset).min(buf.len() as u64));
         let mut done = 0;
@@ -97,7 +97,8 @@ impl Content {
         }
     }
 
-    /// A hash of length and bytes. Content and blocks remember theirs, so asking again is cheap.
+    /// Returns a hash of the length and the bytes. It is cached here and per block, so repeated
+    /// calls are cheap.
     pub(super) fn hash(&self) -> u64 {
         let known = self.hash.load(Ordering::Relaxed);
         if known != 0 {

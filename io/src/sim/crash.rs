@@ -14,25 +14,25 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const B: u64 = BLOCK as u64;
 
-/// A pending write as an enumerator of crashes sees it.
+/// A summary of a pending write, for tests that enumerate crash states.
 #[derive(Debug, Clone)]
 pub struct WriteSummary {
-    /// Its file.
+    /// Path of the file.
     pub path: Arc<str>,
-    /// Where, bytes.
+    /// Offset in the file in bytes.
     pub offset: u64,
-    /// How many units it can be torn into.
+    /// Number of atomic units in the write.
     pub units: usize,
 }
 
 /// The choices that a power loss would have to make now.
 #[derive(Debug, Clone, Default)]
 pub struct PendingSummary {
-    /// Pending writes in order of time; the place is [`PendingWrite::index`].
+    /// Pending writes, oldest first, indexed by [`PendingWrite::index`].
     pub writes: Vec<WriteSummary>,
-    /// Paths of pending changes of names in order of time; the place is [`PendingName::index`].
+    /// Paths of the pending directory changes, oldest first, indexed by [`PendingName::index`].
     pub names: Vec<Arc<str>>,
-    /// Files whose size is not durable.
+    /// Number of files whose size is not durable.
     pub sizes: usize,
 }
 
@@ -46,11 +46,13 @@ impl Profile {
 }
 
 impl SimDisk {
-    /// The disk as it comes back after a power loss now, everything undecided decided by `choice`. This disk is left as it is.
-    /// On the new one nothing is pending, locked or injected, and events count from 0.
+    /// Returns a new disk in the state after a power loss now. `choice` decides which pending
+    /// changes survive. This disk is unchanged. The new disk has no pending changes, locks or
+    /// faults, and counts its events from 0.
     ///
     /// # Panics
-    /// If `choice` returns an impossible outcome: garbage for a unit that is old or new, or a size out of range.
+    /// Panics if `choice` returns an impossible outcome: garbage in a profile that does not allow
+    /// it, or a size out of range.
     #[must_use]
     pub fn crash(&self, choice: &mut dyn CrashChooser) -> Self {
         let state = self.state();
@@ -99,7 +101,8 @@ impl SimDisk {
         }
     }
 
-    /// A hash of everything that is durable: names, sizes, content. Blocks remember their hash, so it is cheap to ask again.
+    /// Returns a hash of all durable names, sizes and contents. Block hashes are cached, so
+    /// repeated calls are cheap.
     #[must_use]
     pub fn image_hash(&self) -> u64 {
         let state = self.state();
@@ -121,7 +124,8 @@ impl SimDisk {
     }
 }
 
-/// Events of all pending writes, sorted: the place of an event is the index of its write.
+/// Returns the sorted event numbers of all pending writes. An event's position is its write's
+/// index.
 fn order_of_writes(state: &State) -> Vec<u64> {
     let files = state.files.iter().flatten();
     let mut order: Vec<u64> =
@@ -146,7 +150,7 @@ fn crash_names(state: &State, choice: &mut dyn CrashChooser) -> Arc<Names> {
     Arc::new(names)
 }
 
-/// Which sectors of the blocks behind the durable size were written.
+/// Tracks which sectors beyond the durable size were written.
 struct Covered {
     first: u64,
     masks: Vec<u8>,
@@ -218,7 +222,7 @@ fn crash_file(
     FileState::settled(Arc::new(content), Arc::clone(&file.path))
 }
 
-/// Applies the surviving sectors of one block of a write; returns them.
+/// Applies the surviving sectors of one block of a write, and returns their mask.
 fn keep_block(pending: &Pending, at: usize, content: &mut Content) -> u8 {
     let mask = pending.mask(at);
     content.merge(pending.op.first + at as u64, &pending.op.blocks[at], mask);

@@ -15,8 +15,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A simulated disk; see [`crate::sim`]. Cloning gives another handle of the same disk, [`Self::fork`] another disk.
-/// Thread-safe; deterministic when used by one thread at a time.
+/// A simulated disk; see [`crate::sim`]. Cloning returns another handle to the same disk, while
+/// [`Self::fork`] returns an independent copy. Thread-safe, and deterministic when used by one
+/// thread at a time.
 #[derive(Clone)]
 pub struct SimDisk {
     shared: Arc<Shared>,
@@ -25,7 +26,7 @@ pub struct SimDisk {
 /// State shared by all handles of a disk.
 struct Shared {
     state: Mutex<State>,
-    /// How many calls there were.
+    /// Number of calls so far.
     calls: AtomicU64,
     /// The call before which `pause` runs; `NO_CALL` without one.
     pause_at: AtomicU64,
@@ -35,10 +36,10 @@ struct Shared {
 const NO_CALL: u64 = u64::MAX;
 
 impl Shared {
-    /// A call of the disk begins.
+    /// Counts a call, runs the pause callback if it is due, and locks the state.
     fn enter(&self) -> MutexGuard<'_, State> {
         if self.calls.fetch_add(1, Ordering::Relaxed) == self.pause_at.load(Ordering::Relaxed) {
-            // Taken out before it runs: it may call the disk itself.
+            // Take the callback out before running it, because it may call the disk.
             let pause = self.pause.lock().take();
             if let Some(pause) = pause {
                 pause();
@@ -61,7 +62,7 @@ pub fn is_power_loss(error: &IoError) -> bool {
 }
 
 impl SimDisk {
-    /// An empty disk: the root directory alone. Paths are taken with or without a slash in front.
+    /// Creates a disk with only an empty root directory. A leading slash in paths is optional.
     ///
     /// Every method that takes a path panics when it contains `..`.
     #[must_use]
@@ -91,8 +92,9 @@ impl SimDisk {
         Self::of_state(self.state().fork())
     }
 
-    /// The disk as the next process finds it when this one was killed where [`SimDisk::stop_after`] said, and the power stays: all
-    /// that was written is there, and unsynced changes can still be lost with the power.
+    /// Returns the disk as the next process would find it if this one were killed at the point set
+    /// by [`SimDisk::stop_after`]. All writes are visible, but unsynced ones can still be lost in a
+    /// later power loss.
     #[must_use]
     pub fn after_kill(&self) -> Self {
         let mut state = self.state().fork();
@@ -101,8 +103,8 @@ impl SimDisk {
         Self::of_state(state)
     }
 
-    /// Runs `f` while the power is off: calls of the disk fail, nothing changes and nothing is counted. A process that is dropped meanwhile
-    /// leaves the state of a killed process.
+    /// Runs `f` with the power off: disk calls fail, change nothing and are not counted. Dropping a
+    /// store inside `f` simulates a killed process.
     pub fn without_power<T>(&self, f: impl FnOnce() -> T) -> T {
         let dead = std::mem::replace(&mut self.state().dead, true);
         let result = f();
@@ -110,28 +112,30 @@ impl SimDisk {
         result
     }
 
-    /// How many events there were: calls that change the disk or its possible states after a crash ([`OpKind::is_event`]).
+    /// Returns the number of events so far. An event is a call that changes the disk or its
+    /// possible states after a crash ([`OpKind::is_event`]).
     #[must_use]
     pub fn io_count(&self) -> u64 {
         self.state().next_event
     }
 
-    /// How many calls of a kind there were.
+    /// Returns the number of calls so far that match `filter`.
     #[must_use]
     pub fn op_count(&self, filter: OpFilter) -> u64 {
         self.state().op_count(filter)
     }
 
-    /// Cuts the power right before event number `io_index`: it and every call after it fails with an error that
-    /// [`is_power_loss`] knows, and nothing changes any more.
+    /// Cuts the power just before event number `io_index`. That event and all later calls change
+    /// nothing, and fail with an error that [`is_power_loss`] recognises.
     pub fn stop_after(&self, io_index: u64) {
         self.state().stop_at = Some(io_index);
     }
 
-    /// Gives `watcher` a fork of the disk before every event from now on: the disk as [`SimDisk::stop_after`] would leave it
-    /// there. So one run gives all the places where it could have been cut. The watcher replaces an earlier one.
+    /// Calls `watcher` before every later event, with a fork of the disk as [`SimDisk::stop_after`]
+    /// would leave it. One run thus yields every possible crash point. Replaces any earlier
+    /// watcher.
     ///
-    /// The disk itself is busy meanwhile: a watcher that calls it waits for ever.
+    /// The watcher runs under the disk's lock, so it deadlocks if it calls the original disk.
     pub fn watch(&self, watcher: impl FnMut(Self) + Send + 'static) {
         self.state().set_watcher(Some(Watcher(Box::new(watcher))));
     }
@@ -141,14 +145,17 @@ impl SimDisk {
         self.state().set_watcher(None);
     }
 
-    /// How many calls of every kind there were on this handle and its clones; a fork begins at none.
+    /// Returns the number of calls of any kind on this handle and its clones. A fork starts at
+    /// zero.
     #[must_use]
     pub fn calls(&self) -> u64 {
         self.shared.calls.load(Ordering::Relaxed)
     }
 
-    /// Runs `pause` once, right before call number `call` of [`Self::calls`], in the calling thread: the work that another thread does in
-    /// the middle of an operation. The disk is free meanwhile, locks of the caller are not. It replaces an earlier one.
+    /// Runs `pause` once on the calling thread, just before call number `call` (see
+    /// [`Self::calls`]). This simulates another thread acting in the middle of an operation.
+    /// `pause` may use the disk, but the caller's own locks are still held. Replaces any earlier
+    /// callback.
     pub fn pause_at(&self, call: u64, pause: impl FnOnce() + Send + 'static) {
         *self.shared.pause.lock() = Some(Box::new(pause));
         self.shared.pause_at.store(call, Ordering::Relaxed);
@@ -177,7 +184,7 @@ impl SimDisk {
         self.state().faults.add(fault);
     }
 
-    /// Takes back all faults.
+    /// Removes all injected faults.
     pub fn clear_faults(&self) {
         self.state().faults.clear();
     }
@@ -188,7 +195,7 @@ impl SimDisk {
         self.state().faults.fired()
     }
 
-    /// Repeats `call` while it is interrupted, and dresses its error.
+    /// Retries `call` while it is interrupted, and adds the operation and path to its error.
     fn run<T>(
         &self,
         op: &'static str,
@@ -302,7 +309,7 @@ impl Disk for SimDisk {
             let path = dir.join(&entry.name);
             if entry.stat.is_dir { self.remove_dir_all(&path)? } else { self.remove(&path)? }
         }
-        // An empty directory is moved out of the way.
+        // The directory is empty now. Remove it by renaming it out of the way.
         let mut number = self.io_count();
         let gone = loop {
             let name = format!("removed-{number}");
@@ -371,7 +378,7 @@ impl FileLock for SimLock {
     }
 }
 
-/// The name of a lock file, and which file that was.
+/// The path of a lock file, and the identity of the file that was locked.
 struct SimLockedName {
     shared: Arc<Shared>,
     path: Arc<str>,
@@ -385,11 +392,11 @@ impl fmt::Debug for SimLockedName {
 }
 
 impl LockedName for SimLockedName {
-    /// Not counted as a call: it belongs to the next one.
+    /// Not counted as a call, because it is part of the operation that follows.
     fn verify(&self) -> Result<()> {
         let state = self.shared.state.lock();
         match state.live.get(&self.path) {
-            // Without power the call that follows says so.
+            // Without power, let the following call report the error.
             _ if state.dead => Ok(()),
             Some(Node::File(file)) if file == self.file => Ok(()),
             _ => Err(IoError::moved(Path::new(&*self.path))),
@@ -436,7 +443,7 @@ impl RawFile for SimRaw {
         let verdict = state.begin(OpKind::Read, &self.path, [0, 0, 0])?;
         let len = match verdict {
             Verdict::Go => buf.len(),
-            // Ends in the middle of a block, which the caller must read again.
+            // The short read ends in the middle of a block, which the caller must read again.
             Verdict::Short => buf.len() / BLOCK / 2 * BLOCK + super::block::SECTOR,
             Verdict::Fail(error) => return Err(error),
         };

@@ -1,17 +1,17 @@
-//! Randomness that can be repeated.
+//! Deterministic randomness for simulations.
 
 use super::rng::Rng;
 use crate::entropy::Entropy;
 use parking_lot::Mutex;
 
-/// Random bytes that depend on the seed and on how many were taken. Thread-safe.
+/// A thread-safe source of pseudo-random bytes, determined by its seed.
 #[derive(Debug)]
 pub struct SimEntropy {
     rng: Mutex<Rng>,
 }
 
 impl SimEntropy {
-    /// The bytes of `seed`.
+    /// Creates a generator from `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { rng: Mutex::new(Rng::new(seed)) }

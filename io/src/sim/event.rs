@@ -4,13 +4,13 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OpKind {
-    /// Opens a file that is there.
+    /// Opens an existing file.
     Open,
     /// Creates a file.
     Create,
-    /// Reads.
+    /// Reads from a file.
     Read,
-    /// Writes; each write of a batch is a call of its own.
+    /// Writes to a file. Each write of a batch counts as a separate call.
     Write,
     /// Makes a file durable.
     Sync,
@@ -24,7 +24,7 @@ pub enum OpKind {
     Stat,
     /// Creates a directory.
     CreateDir,
-    /// Renames.
+    /// Renames a file or directory.
     Rename,
     /// Removes a file.
     Remove,
@@ -32,13 +32,13 @@ pub enum OpKind {
     SyncDir,
     /// Locks a file.
     Lock,
-    /// Cuts a file.
+    /// Truncates a file.
     Truncate,
     /// Makes sure that a range can be written to without new space.
     Claim,
 }
 
-/// How many kinds there are.
+/// Number of variants of [`OpKind`].
 pub(super) const KINDS: usize = OpKind::Claim as usize + 1;
 
 impl OpKind {

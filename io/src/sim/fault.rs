@@ -1,19 +1,20 @@
-//! Calls that fail on order.
+//! Fault injection for the simulated disk.
 
 use super::event::OpKind;
 use std::io;
 
-/// How often in a row a fault that is to be retried may hit, so that a fault for ever does not hang its caller.
+/// Maximum number of consecutive hits of a fault that callers retry, so that a permanent fault
+/// cannot hang them.
 const ROW_MAX: u32 = 16;
 
-/// Which calls a fault looks at.
+/// Selects the calls that a fault applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpFilter {
-    /// All of them.
+    /// All calls.
     Any,
-    /// Those that change the disk (see [`OpKind::is_event`]).
+    /// Calls that change the disk (see [`OpKind::is_event`]).
     Events,
-    /// Those of one kind.
+    /// Calls of one kind.
     Kind(OpKind),
 }
 
@@ -45,7 +46,8 @@ pub enum FaultError {
     Emfile,
     /// Interrupted by a signal; at most 16 times in a row. Callers of [`crate::File`] must not notice.
     Eintr,
-    /// A read or write that does only part; at most 16 times in a row; nothing for other calls. Callers must not notice.
+    /// A read or write transfers only part of its bytes, at most 16 times in a row. Other calls are
+    /// unaffected. Callers of [`crate::File`] must not notice.
     Short,
 }
 
@@ -67,44 +69,44 @@ impl FaultError {
     }
 }
 
-/// Whether a fault passes.
+/// Whether a fault is transient or permanent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Persistence {
-    /// Hits one call.
+    /// Affects one call.
     Once,
-    /// Hits every call from the first on.
+    /// Affects every matching call from the first hit on.
     Forever,
 }
 
-/// A fault to come.
+/// A fault to inject.
 #[derive(Debug, Clone)]
 pub struct Fault {
-    /// Calls that it looks at.
+    /// The calls that the fault applies to.
     pub op: OpFilter,
     /// Applies only to paths that contain this text.
     pub path_contains: Option<String>,
-    /// How many of them pass before it hits.
+    /// Number of matching calls that succeed before the fault hits.
     pub at: u64,
-    /// Effect.
+    /// The error to inject.
     pub error: FaultError,
-    /// Whether it passes.
+    /// Whether the fault is transient or permanent.
     pub persistence: Persistence,
 }
 
 impl Fault {
-    /// Hits call number `at` (from 0) among those that `op` matches, once.
+    /// Creates a fault that hits only the matching call number `at`, counted from 0.
     #[must_use]
     pub const fn once(op: OpFilter, at: u64, error: FaultError) -> Self {
         Self { op, path_contains: None, at, error, persistence: Persistence::Once }
     }
 
-    /// Hits every call from number `at` (from 0) on among those that `op` matches.
+    /// Creates a fault that hits every matching call from number `at` on, counted from 0.
     #[must_use]
     pub const fn forever(op: OpFilter, at: u64, error: FaultError) -> Self {
         Self { op, path_contains: None, at, error, persistence: Persistence::Forever }
     }
 
-    /// The same fault for paths that contain `part` alone.
+    /// Restricts the fault to paths that contain `part`.
     #[must_use]
     pub fn on_path(mut self, part: impl Into<String>) -> Self {
         self.path_contains = Some(part.into());

@@ -9,9 +9,9 @@ use std::sync::Arc;
 /// A write that is not durable yet.
 #[derive(Debug)]
 pub(super) struct WriteOp {
-    /// Number of its event; orders all writes of a disk.
+    /// The write's event number, which orders all writes of a disk.
     pub(super) event: u64,
-    /// First block.
+    /// Number of the first block in the file.
     pub(super) first: u64,
     pub(super) blocks: Vec<BlockRef>,
 }
@@ -20,7 +20,8 @@ pub(super) struct WriteOp {
 #[derive(Debug, Clone)]
 pub(super) struct Pending {
     pub(super) op: Arc<WriteOp>,
-    /// One byte a block, one bit a sector; `None` when all can.
+    /// One mask byte per block, with one bit per sector. `None` if all sectors can still reach the
+    /// disk.
     pub(super) alive: Option<Arc<[u8]>>,
 }
 
@@ -29,7 +30,7 @@ impl Pending {
         self.alive.as_ref().map_or(u8::MAX, |alive| alive[block])
     }
 
-    /// Takes out the blocks from `end` on; false when none is left.
+    /// Drops the blocks from `end` on. Returns false if none is left.
     fn cut(&mut self, end: u64) -> bool {
         let kept = usize::try_from(end.saturating_sub(self.op.first)).unwrap_or(usize::MAX);
         if kept < self.op.blocks.len() {
@@ -47,7 +48,8 @@ impl Pending {
         }
     }
 
-    /// Loses units by chance: all of them, none, or each on its own. `whole_blocks` when a unit is a block.
+    /// Randomly loses units of the write: all, none, or each independently. Set `whole_blocks` if a
+    /// unit is a block instead of a sector.
     pub(super) fn decimate(&mut self, rng: &mut Rng, whole_blocks: bool) {
         let style = rng.below(4);
         let alive = (0..self.op.blocks.len()).map(|block| {
@@ -76,11 +78,11 @@ pub(super) struct FileState {
     pub(super) durable: Arc<Content>,
     /// Content returned by reads.
     pub(super) live: Arc<Content>,
-    /// In order of time.
+    /// The pending writes, oldest first.
     pub(super) pending: Vec<Pending>,
-    /// True after a failed sync or write: `live` shows bytes that no sync makes durable any more.
+    /// Set after a failed sync or write. `live` then contains bytes that no sync will make durable.
     pub(super) diverged: bool,
-    /// The name that it had last.
+    /// The file's most recent path.
     pub(super) path: Arc<str>,
 }
 
@@ -100,7 +102,7 @@ impl FileState {
         }
     }
 
-    /// True when a crash can do nothing to it.
+    /// Returns whether a crash would leave the file unchanged.
     pub(super) fn is_settled(&self) -> bool {
         self.pending.is_empty() && !self.diverged && self.durable.len() == self.live.len()
     }
@@ -110,7 +112,8 @@ impl FileState {
         self.pending.push(pending);
     }
 
-    /// Cuts durable, current and pending content to `len` bytes, which are whole blocks.
+    /// Truncates the durable, current and pending content to `len` bytes, a multiple of the block
+    /// size.
     pub(super) fn truncate(&mut self, len: u64) {
         for content in [&mut self.live, &mut self.durable] {
             if content.len() > len {
@@ -134,7 +137,7 @@ impl FileState {
         self.pending.clear();
     }
 
-    /// A failed sync: the kernel has discarded some dirty pages and marks the rest as clean.
+    /// Simulates a failed sync: the kernel loses some dirty pages and marks all of them as clean.
     pub(super) fn sync_failed(&mut self, rng: &mut Rng, whole_blocks: bool) {
         for pending in &mut self.pending {
             pending.decimate(rng, whole_blocks);

@@ -15,7 +15,7 @@ pub(super) enum Holders {
 pub(super) struct Locks(BTreeMap<Arc<str>, Holders>);
 
 impl Locks {
-    /// Takes a lock; returns false if it is held exclusively.
+    /// Takes a lock. Returns false if it conflicts with a held lock.
     pub(super) fn hold(&mut self, path: &Arc<str>, wanted: Holders) -> bool {
         let holders = match (self.0.get(path), wanted) {
             (None, _) => wanted,

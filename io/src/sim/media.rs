@@ -1,4 +1,5 @@
-//! Faults of the medium, and looking behind the curtain. None of this is an event, none of it fails for injected faults.
+//! Media faults and direct inspection of the simulated disk. These methods are not events, and
+//! injected faults do not affect them.
 
 use super::block::SECTOR;
 use super::content::Content;
@@ -17,8 +18,9 @@ fn file_at(state: &State, path: &Path) -> FileId {
     }
 }
 
-/// All methods here panic when there is no such file, or when an offset lies behind its end: they are called by tests, which know
-/// the stored data. They change durable and current content alike; pending writes stay pending.
+/// These methods panic if the file does not exist or an offset lies beyond its end, because tests
+/// know the stored data. They change both the durable and the current content; pending writes stay
+/// pending.
 impl SimDisk {
     fn damage(&self, path: &Path, range_end: u64, change: impl Fn(&mut Content)) {
         let mut state = self.state();
@@ -45,7 +47,7 @@ impl SimDisk {
         self.damage(path, offset, |content| content.write(offset, bytes));
     }
 
-    /// Reads bytes as reads would now.
+    /// Reads bytes of the current content, at any offset.
     #[must_use]
     pub fn read_raw(&self, path: &Path, offset: u64, len: usize) -> Vec<u8> {
         let state = self.state();
@@ -71,7 +73,7 @@ impl SimDisk {
         self.damage(path, offset + SECTOR as u64, |content| content.write(offset, &[0; SECTOR]));
     }
 
-    /// Cuts a file to `len` bytes, which need not be whole blocks.
+    /// Truncates a file to `len` bytes, which need not be whole blocks.
     pub fn truncate(&self, path: &Path, len: u64) {
         self.damage(path, len, |content| {
             if content.len() > len {
@@ -80,7 +82,7 @@ impl SimDisk {
         });
     }
 
-    /// Removes a file at once and for good.
+    /// Removes a file immediately and durably.
     pub fn delete_file(&self, path: &Path) {
         let mut state = self.state();
         let file = file_at(&state, path);
@@ -90,8 +92,8 @@ impl SimDisk {
         });
     }
 
-    /// Puts a file with this content in place, durable, with its parent directories; replaces an existing one. With
-    /// [`Self::read_all`] it brings back an older version of a file.
+    /// Durably creates or replaces a file with this content, along with its parent directories.
+    /// Together with [`Self::read_all`], this can restore an older version of a file.
     pub fn put_file(&self, path: &Path, bytes: &[u8]) {
         let mut state = self.state();
         let path = normal(path);
@@ -106,7 +108,7 @@ impl SimDisk {
         });
     }
 
-    /// Every file with its size in bytes as reads see it, in order of paths; paths start at the root.
+    /// Returns the absolute path and current size in bytes of every file, sorted by path.
     #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
         let state = self.state();
@@ -116,7 +118,7 @@ impl SimDisk {
         state.live.files().map(with_len).collect()
     }
 
-    /// All bytes of a file as reads see them; `None` when there is no such file.
+    /// Returns the current content of a file, or `None` if it does not exist.
     #[must_use]
     pub fn read_all(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state();
@@ -127,7 +129,7 @@ impl SimDisk {
         Some(bytes)
     }
 
-    /// All bytes of a file as they are on the medium for certain; `None` when its name is not.
+    /// Returns the durable content of a file, or `None` if its name is not durable.
     #[must_use]
     pub fn read_durable(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.state();
@@ -139,7 +141,7 @@ impl SimDisk {
         Some(bytes)
     }
 
-    /// True when the directory is there.
+    /// Returns whether the directory exists.
     #[must_use]
     pub fn has_dir(&self, path: &Path) -> bool {
         let path = normal(path);

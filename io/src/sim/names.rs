@@ -17,13 +17,13 @@ pub(super) enum Node {
 /// The names in one directory.
 pub(super) type Dir = BTreeMap<Arc<str>, Node>;
 
-/// All directories by path. The root is "", other paths have no slash in front.
+/// All directories by path. The root is "", and other paths have no leading slash.
 #[derive(Debug, Clone)]
 pub(super) struct Names {
     dirs: BTreeMap<Arc<str>, Arc<Dir>>,
 }
 
-/// One change of a name. Paths as in [`Names`].
+/// A directory change. Paths have the same form as in [`Names`].
 #[derive(Debug, Clone)]
 pub(super) enum NameOp {
     Create {
@@ -43,14 +43,15 @@ pub(super) enum NameOp {
         file: FileId,
         replaced: Option<FileId>,
     },
-    /// A directory with all below it. File systems keep both names in one transaction, so a power loss leaves it one of them.
+    /// Renames a directory with its contents. File systems update both names in one transaction, so
+    /// exactly one survives a power loss.
     RenameDir {
         from: Arc<str>,
         to: Arc<str>,
     },
 }
 
-/// `path` as [`Names`] writes it.
+/// Converts `path` to the form that [`Names`] uses.
 pub(super) fn normal(path: &Path) -> Arc<str> {
     let mut normal = String::new();
     for component in path.components() {
@@ -68,7 +69,8 @@ pub(super) fn normal(path: &Path) -> Arc<str> {
     normal.into()
 }
 
-/// Path of `path` after the directory `from` is renamed to `to`; `None` if it does not lie there.
+/// Returns the new form of `path` after directory `from` is renamed to `to`, or `None` if `path` is
+/// not under `from`.
 pub(super) fn moved(path: &str, from: &str, to: &str) -> Option<Arc<str>> {
     let rest = path.strip_prefix(from)?;
     (rest.is_empty() || rest.starts_with('/')).then(|| format!("{to}{rest}").into())
@@ -96,7 +98,7 @@ impl Names {
         self.dirs.get(dir)?.get(name).copied()
     }
 
-    /// Names `node`; false when there is no such directory.
+    /// Links `node` at `path`. Returns false if the parent directory does not exist.
     pub(super) fn insert(&mut self, path: &str, node: Node) -> bool {
         let (dir, name) = split(path);
         let Some(dir) = self.dirs.get_mut(dir) else { return false };
@@ -107,14 +109,14 @@ impl Names {
         true
     }
 
-    /// Makes room for the names of a directory, whether or not the directory itself has a durable name yet.
+    /// Creates the entry table of a directory, even if the directory's own name is not durable yet.
     pub(super) fn ensure_dir(&mut self, path: &str) {
         if !self.dirs.contains_key(path) {
             self.dirs.insert(path.into(), Arc::default());
         }
     }
 
-    /// Removes a name if it stands for `file`; true when it did.
+    /// Removes `path` if it refers to `file`. Returns whether it did.
     pub(super) fn remove(&mut self, path: &str, file: FileId) -> bool {
         let (dir, name) = split(path);
         let Some(dir) = self.dirs.get_mut(dir) else { return false };
@@ -125,7 +127,7 @@ impl Names {
         true
     }
 
-    /// Renames a directory with all below it. One whose name never reached the disk has none afterwards either.
+    /// Renames a directory with its contents. If its old name was not durable, it stays unnamed.
     fn rename_dir(&mut self, from: &str, to: &str) {
         let is_named = self.get(from) == Some(Node::Dir);
         let (parent, name) = split(from);
@@ -157,7 +159,7 @@ impl Names {
                 self.remove(path, *file);
             }
             NameOp::Rename { from, to, file, .. } => {
-                // A file whose name never reached the disk cannot be renamed there.
+                // If the old name never became durable, the rename has no durable effect.
                 if self.remove(from, *file) {
                     self.insert(to, Node::File(*file));
                 }
@@ -166,7 +168,7 @@ impl Names {
         }
     }
 
-    /// Drops directories that no longer have a name in theirs.
+    /// Drops directories that their parent no longer lists.
     pub(super) fn prune(&mut self) {
         let paths: Vec<Arc<str>> = self.dirs.keys().cloned().collect();
         // In the order of paths a parent precedes its entries.
@@ -205,7 +207,7 @@ impl Names {
 }
 
 impl NameOp {
-    /// The path that the change is about.
+    /// Returns the path that the change creates or removes.
     pub(super) fn path(&self) -> &str {
         match self {
             Self::Create { path, .. } | Self::CreateDir { path } | Self::Remove { path, .. } => {
@@ -215,7 +217,7 @@ impl NameOp {
         }
     }
 
-    /// The file that loses a name for good when the change is durable.
+    /// Returns the file that loses a name through this change, if any.
     pub(super) const fn unlinks(&self) -> Option<FileId> {
         match self {
             Self::Remove { file, .. } => Some(*file),
@@ -224,7 +226,7 @@ impl NameOp {
         }
     }
 
-    /// True when the change is about that file.
+    /// Returns whether the change affects file `id`.
     pub(super) fn concerns(&self, id: FileId) -> bool {
         self.unlinks() == Some(id)
             || match self {
@@ -266,7 +268,8 @@ impl NameOp {
             && split(from).0 != split(to).0
             && here(to)
         {
-            // The new name is durable; the old one goes when its own directory is synced.
+            // The new name is now durable. The old name is removed durably when its own directory
+            // is synced.
             durable.insert(to, Node::File(*file));
             return Some(Self::Remove { path: Arc::clone(from), file: *file });
         }

@@ -1,6 +1,6 @@
 //! Small seeded random numbers (splitmix64, Steele and others 2014).
 
-/// A generator; the same seed gives the same numbers for ever.
+/// A generator whose output depends only on its seed.
 #[derive(Debug, Clone)]
 pub(super) struct Rng(u64);
 

@@ -1,4 +1,4 @@
-//! Everything that a simulated disk knows.
+//! The complete state of a simulated disk.
 
 use super::block::{self, BlockRef};
 use super::content::Content;
@@ -32,11 +32,11 @@ pub enum Profile {
 pub struct SimOptions {
     /// Unit that the medium writes atomically.
     pub profile: Profile,
-    /// Decides the effect of failed writes and syncs.
+    /// Seed for the random effects of failed writes and syncs.
     pub seed: u64,
     /// Keep a line of text for every event.
     pub trace: bool,
-    /// Space for the content of all files together, bytes; without limit when `None`.
+    /// Total capacity for file contents in bytes. `None` means unlimited.
     pub capacity_bytes: Option<u64>,
 }
 
@@ -47,18 +47,18 @@ pub(super) enum Verdict {
     Fail(io::Error),
 }
 
-/// Words of every error after the simulated power loss.
+/// The message of every error after a simulated power loss.
 pub(super) const POWER_LOSS: &str = "simulated power loss";
 
-/// A file in the table.
+/// An entry in the disk's file table.
 #[derive(Debug, Clone)]
 pub(super) struct Slot {
     pub(super) state: Arc<FileState>,
-    /// Open handles.
+    /// Number of open handles.
     pub(super) handles: u32,
-    /// Has a name now.
+    /// Whether the file currently has a name.
     pub(super) linked: bool,
-    /// Has no name now, and none that a crash could bring back.
+    /// Whether the file has no name, and no crash could bring one back.
     gone: bool,
 }
 
@@ -78,7 +78,7 @@ pub(super) struct State {
     pub(super) faults: Faults,
     op_counts: [u64; KINDS],
     pub(super) locks: Locks,
-    /// Bytes in blocks of files that have a name.
+    /// Space used by all named files, rounded up to whole blocks.
     used: u64,
     watcher: Option<Watcher>,
 }
@@ -96,7 +96,7 @@ fn os(code: i32) -> io::Error {
     io::Error::from_raw_os_error(code)
 }
 
-/// Bytes in blocks of a file of `len` bytes.
+/// Returns the space that a file of `len` bytes uses, in whole blocks.
 const fn space(len: u64) -> u64 {
     len.next_multiple_of(B)
 }
@@ -129,8 +129,8 @@ impl State {
         self.watcher = watcher;
     }
 
-    /// The same disk once more: pending writes, names, faults and counters too; no handles and no locks, hence no files that
-    /// only handles kept.
+    /// Copies the state, including pending writes, names, faults and counters. Handles and locks
+    /// are not copied, and neither are files that only handles kept alive.
     pub(super) fn fork(&self) -> Self {
         let fork = |slot: &Slot| (!slot.gone).then(|| Slot { handles: 0, ..slot.clone() });
         let files = self.files.iter().map(|slot| slot.as_ref().and_then(fork)).collect();
@@ -201,7 +201,7 @@ impl State {
         })
     }
 
-    /// As `begin`, for calls that either happen or fail.
+    /// Like `begin`, for calls that cannot be short.
     pub(super) fn begin_whole(&mut self, op: OpKind, path: &str, a: u64) -> io::Result<()> {
         match self.begin(op, path, [a, 0, 0])? {
             Verdict::Go | Verdict::Short => Ok(()),
@@ -253,13 +253,15 @@ impl State {
         Ok(file)
     }
 
-    /// Does a change of names now, and leaves it pending.
+    /// Applies a directory change to the live state, and records it as pending until the directory
+    /// is synced.
     fn change_names(&mut self, op: NameOp) {
         Arc::make_mut(&mut self.live).apply(&op);
         if let NameOp::CreateDir { path } = &op {
             Arc::make_mut(&mut self.durable).ensure_dir(path);
         }
-        // A rename over directories that was half durable at a crash leaves a file with two names.
+        // The file may have a second name, if a crash left a rename across directories half
+        // durable.
         if let Some(file) = op.unlinks()
             && !self.live.file_ids().any(|named| named == file)
         {
@@ -308,7 +310,8 @@ impl State {
         Ok(())
     }
 
-    /// To a name that nothing has: a directory that is there is not replaced here, though an empty one could be.
+    /// Renames a directory. Unlike rename(2), this fails if the target exists, even if it is an
+    /// empty directory.
     fn rename_dir(&mut self, from: &Arc<str>, to: &Arc<str>) -> io::Result<()> {
         if moved(to, from, "").is_some() {
             return Err(os(libc::EINVAL));
@@ -328,8 +331,9 @@ impl State {
         Ok(())
     }
 
-    /// Has a renamed directory keep its new name before something below it becomes durable there. Changes below it that were made before
-    /// stay pending, by their new paths.
+    /// Makes pending renames of `dir` and its ancestors durable, before anything under the new path
+    /// becomes durable. Earlier changes inside the renamed directory stay pending, under their new
+    /// paths.
     fn settle_renames_above(&mut self, dir: &str) {
         let is_above =
             |op: &NameOp| op.renamed_dir().filter(|(_, to)| moved(dir, to, "").is_some()).is_some();
@@ -365,7 +369,7 @@ impl State {
         }
         self.pending_names = rest;
         if self.pending_names.is_empty() {
-            // The same by now; sharing makes forks and crash images cheap.
+            // The two are equal now. Sharing them makes forks and crash images cheap.
             self.durable = Arc::clone(&self.live);
         }
         for file in unlinked {
@@ -381,7 +385,7 @@ impl State {
         Ok(())
     }
 
-    /// A new handle of a file, opened as `path`.
+    /// Registers a new handle of a file that was opened as `path`.
     pub(super) fn hold(&mut self, file: FileId, path: &Arc<str>) {
         self.slot_mut(file).handles += 1;
         if self.slot(file).state.path != *path {
@@ -389,7 +393,7 @@ impl State {
         }
     }
 
-    /// A handle is gone.
+    /// Unregisters a handle, and frees the file if nothing else refers to it.
     pub(super) fn release(&mut self, file: FileId) {
         let slot = self.slot_mut(file);
         slot.handles -= 1;
@@ -410,7 +414,7 @@ impl State {
         more == 0 || self.options.capacity_bytes.is_none_or(|capacity| self.used + more <= capacity)
     }
 
-    /// Does something to the live content of a file and keeps account of space.
+    /// Applies `change` to a file, and updates the used space.
     fn change_content(&mut self, file: FileId, change: impl FnOnce(&mut FileState)) {
         let slot = self.slot_mut(file);
         let before = space(slot.state.live.len());
@@ -438,20 +442,21 @@ impl State {
             "a direct write of pieces of blocks"
         );
         let mut blocks: Vec<BlockRef> = data.chunks(BLOCK).map(block::of_bytes).collect();
-        // Blocks remember their hash: a crash image needs it again.
+        // The blocks cache these hashes, which crash images reuse.
         let content = blocks.iter().fold(0, |hash, written| mix(hash ^ block::hash(written)));
         let verdict = self.begin(OpKind::Write, path, [offset, data.len() as u64, content])?;
         let end = |blocks: &[BlockRef]| offset + (blocks.len() * BLOCK) as u64;
         let count = match verdict {
             Verdict::Go => data.len(),
             Verdict::Short => {
-                // Reports a piece of a block beyond the whole blocks that it does; the caller must do that block again.
+                // Report a count that ends inside the first unwritten block. The caller must write
+                // that block again.
                 blocks.truncate(blocks.len() / 2);
                 blocks.len() * BLOCK + block::SECTOR
             }
             Verdict::Fail(error) => {
                 if error.kind() != io::ErrorKind::Interrupted && self.has_room(file, end(&blocks)) {
-                    // It is unknown which part reached the medium.
+                    // An unknown part of the failed write has reached the medium.
                     let mut pending = self.pending_write(offset, blocks);
                     let whole_blocks = self.options.profile == Profile::Block4k;
                     pending.decimate(&mut self.rng, whole_blocks);
@@ -481,7 +486,8 @@ impl State {
         Ok(())
     }
 
-    /// Cuts a file durably at once. Callers must accept a longer file after a crash, but no choice produces that here.
+    /// Truncates a file, durably at once. Callers must tolerate a longer file after a crash, but
+    /// the simulation never produces that case.
     pub(super) fn truncate(&mut self, file: FileId, path: &str, size: u64) -> io::Result<()> {
         self.begin_whole(OpKind::Truncate, path, size)?;
         if size < self.slot(file).state.live.len() {
@@ -510,7 +516,7 @@ impl State {
         }
     }
 
-    /// Changes durable and current content alike: a fault of the medium.
+    /// Applies a media fault, which changes both the durable and the current content.
     pub(super) fn damage(&mut self, file: FileId, change: impl Fn(&mut Content)) {
         self.change_content(file, |state| {
             if Arc::ptr_eq(&state.durable, &state.live) {
@@ -525,7 +531,7 @@ impl State {
         });
     }
 
-    /// Names a file, or takes its name, at once and for good.
+    /// Adds or removes file names immediately and durably.
     pub(super) fn damage_names(&mut self, change: impl Fn(&mut Names)) {
         change(Arc::make_mut(&mut self.live));
         change(Arc::make_mut(&mut self.durable));
@@ -565,7 +571,7 @@ const ALL_KINDS: [OpKind; KINDS] = [
 ];
 
 impl Slot {
-    /// A file of a crash image.
+    /// Creates the table entry for a file in a crash image.
     pub(super) const fn of_image(state: Arc<FileState>) -> Self {
         Self { state, handles: 0, linked: true, gone: false }
     }

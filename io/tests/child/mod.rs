@@ -1,10 +1,10 @@
-//! Tests that change a limit of their process take a process of their own.
+//! Runs a test in its own process, for tests that change a process-wide limit.
 
 use std::process::Command;
 
 const CHILD: &str = "SLOTCASK_TEST_CHILD";
 
-/// Runs `test` in a child of this process, in which the test `name`, the caller, runs alone.
+/// Runs `test` in a child process that executes only the calling test, `name`.
 pub fn in_child(name: &str, test: impl FnOnce()) {
     if std::env::var_os(CHILD).is_some() {
         return test();

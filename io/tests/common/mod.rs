@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 /// Bytes in a block.
 pub const B: usize = 4096;
-/// The same as an offset.
+/// [`B`] as a `u64`.
 pub const B64: u64 = B as u64;
 
-/// A disk with that seed and sectors of 512 bytes.
+/// Creates a disk with 512-byte sectors.
 pub fn disk(seed: u64) -> SimDisk {
     SimDisk::new(SimOptions { seed, ..SimOptions::default() })
 }
@@ -37,7 +37,7 @@ pub fn durable_file(disk: &SimDisk, path: &str, count: usize, byte: u8) -> Arc<d
     file
 }
 
-/// The file as it is after a crash by `plan`.
+/// Returns the content of a file after a crash with `plan`.
 pub fn after(disk: &SimDisk, mut plan: CrashPlan, path: &str) -> Option<Vec<u8>> {
     disk.crash(&mut plan).read_all(Path::new(path))
 }
