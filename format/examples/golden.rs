@@ -1,8 +1,8 @@
 //! Writes the golden files, their dumps, and the rendered parts of `docs/FORMAT.md`:
 //! `cargo run -p slotcask-format --example golden`.
 //!
-//! It changes only what differs and names it. A change to the bytes of a released version is a mistake:
-//! add a version instead.
+//! The program rewrites only the files that differ, and prints their names. Never change the bytes
+//! of a released version: add a new version instead.
 
 #![allow(clippy::disallowed_methods, reason = "a tool that writes source files uses std::fs")]
 

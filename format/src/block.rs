@@ -1,9 +1,9 @@
-//! The unit of every read and write.
+//! Block and sector sizes.
 
 /// Size and alignment, in bytes, of every read and write that the engine issues.
 pub const BLOCK_SIZE: usize = 4096;
 
-/// The unit, in bytes, that a device is assumed to write whole or not at all (see `docs/MEDIA.md`).
+/// Size in bytes of the unit that a device is assumed to write atomically (see `docs/MEDIA.md`).
 pub const SECTOR_SIZE: usize = 512;
 
 /// `len` rounded up to whole blocks.

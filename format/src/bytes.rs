@@ -1,4 +1,4 @@
-//! Bounded cursors for the parts of a format that vary in length.
+//! A writer and a bounds-checked reader for variable-length encodings.
 
 use crate::Reason;
 
@@ -48,7 +48,7 @@ impl Writer {
     /// Appends a `u32` length and the bytes.
     ///
     /// # Panics
-    /// When `value` is longer than `u32::MAX`.
+    /// Panics if `value` is longer than `u32::MAX`.
     pub fn bytes(&mut self, value: &[u8]) -> &mut Self {
         self.u32(u32::try_from(value.len()).expect("a field is shorter than 4 GiB"));
         self.raw(value)
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
         Self { bytes }
     }
 
-    /// Bytes that are left.
+    /// Returns the number of unread bytes.
     #[must_use]
     pub fn remaining(&self) -> usize {
         self.bytes.len()
@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
         Ok(count as usize)
     }
 
-    /// Ends the reading.
+    /// Checks that all bytes were read.
     ///
     /// # Errors
     /// [`Reason::Mismatch`] when bytes are left over.

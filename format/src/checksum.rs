@@ -1,9 +1,9 @@
-//! Checksums: XXH3-64 (Yann Collet), seeded with the place that the bytes belong to.
+//! Checksums: XXH3-64 (Yann Collet), seeded with the location where the bytes belong.
 
 use std::fmt;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
-/// Names a store for life. Random, written at creation.
+/// The permanent, random id of a store, chosen at its creation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StoreId(pub [u8; 16]);
 
@@ -22,7 +22,7 @@ impl fmt::Debug for StoreId {
     }
 }
 
-/// Where some bytes belong, folded into the seed of their checksum.
+/// A checksum seed that encodes where the bytes belong, so that misplaced bytes fail verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed(u64);
 
@@ -33,7 +33,7 @@ impl Seed {
         Self(xxh3_64(&id.0))
     }
 
-    /// This seed narrowed to `kind` (a magic number) and a number within it.
+    /// Derives the seed of a structure from its `kind` (a magic number) and its `number`.
     #[must_use]
     pub fn narrow(self, kind: u32, number: u64) -> Self {
         let mut bytes = [0; 12];
@@ -42,21 +42,22 @@ impl Seed {
         Self(xxh3_64_with_seed(&bytes, self.0))
     }
 
-    /// This seed for the item `number` of a long row (a sequence, a slot, a file offset). Cheap.
+    /// Derives the seed of item `number`, such as a sequence, a slot or a file offset. Cheaper than
+    /// [`Seed::narrow`].
     #[must_use]
     #[inline]
     pub const fn at(self, number: u64) -> Self {
         Self(self.0 ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
-    /// Checksum of `bytes` in this place.
+    /// Returns the checksum of `bytes` under this seed.
     #[must_use]
     #[inline]
     pub fn checksum(self, bytes: &[u8]) -> u64 {
         xxh3_64_with_seed(bytes, self.0)
     }
 
-    /// [`Seed::checksum`] of bytes that stand in several places, one after the other.
+    /// Like [`Seed::checksum`], for the concatenation of `parts`.
     #[must_use]
     pub fn checksum_of_parts<'a>(self, parts: impl Iterator<Item = &'a [u8]>) -> u64 {
         let mut hash = Xxh3::with_seed(self.0);
@@ -71,13 +72,14 @@ impl Seed {
         self.checksum(bytes) as u32
     }
 
-    /// [`Seed::checksum_32`] of the last 36 of the 40 bytes that `words` are in little endian, from registers. A hash of bytes that
-    /// were just stored field by field waits until those stores have left for the cache, because its loads span several of them; that
-    /// was an eighth of a put.
+    /// Computes [`Seed::checksum_32`] of bytes 4 to 40 of `words` (little-endian) in registers.
+    /// Hashing a header that was just stored field by field would stall, because each load spans
+    /// several pending stores. That stall measured an eighth of the time of a put.
     #[must_use]
     #[inline]
     pub fn checksum_32_of_words(self, words: [u64; 5]) -> u32 {
-        // XXH3-64 of 33 to 64 bytes, with the first eight words of its secret.
+        // The code below is XXH3-64 for 33 to 64 bytes, which uses the first eight words of its
+        // default secret.
         const SECRET: [u64; 8] = [
             0xbe4b_a423_396c_feb8,
             0x1cad_21f7_2c81_017c,
@@ -113,8 +115,8 @@ pub fn route_hash(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
 
-/// Hash that routes a key by its first `bits` bits; by the whole key when `bits` is 0 or the key has no more. Bits of the last
-/// byte beyond the prefix count as zero.
+/// Returns the routing hash of the first `bits` bits of a key. Uses the whole key if `bits` is 0 or
+/// the key is no longer than that. The unused bits of the last byte count as zero.
 #[must_use]
 #[inline]
 pub fn route_hash_prefix(key: &[u8], bits: u32) -> u64 {
@@ -126,7 +128,7 @@ pub fn route_hash_prefix(key: &[u8], bits: u32) -> u64 {
     if bits.is_multiple_of(8) {
         return route_hash(&key[..whole]);
     }
-    // At most 64 bits: the option is checked.
+    // The option is validated to be at most 64 bits.
     let mut prefix = [0; 9];
     prefix[..=whole].copy_from_slice(&key[..=whole]);
     prefix[whole] &= 0xff_u8 << (8 - bits % 8);

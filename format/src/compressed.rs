@@ -1,7 +1,7 @@
 //! A compressed value: its original length, then one LZ4 block. A flag of the record marks it.
 //!
-//! The checksum of the record covers these bytes. A length is accepted only if the block can produce it: LZ4 makes at most 255
-//! bytes of one, and no value is longer than [`VALUE_LEN_MAX`].
+//! The record's checksum covers these bytes. A length is accepted only if the block could produce
+//! it: LZ4 expands each byte to at most 255, and no value is longer than [`VALUE_LEN_MAX`].
 
 use crate::layout::layout;
 use crate::reason::Reason;
@@ -9,7 +9,7 @@ use crate::record::VALUE_LEN_MAX;
 use zerocopy::little_endian::U32;
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Most bytes that one byte of an LZ4 block stands for.
+/// Maximum expansion ratio of an LZ4 block.
 pub const LZ4_RATIO_MAX: usize = 255;
 
 layout! {
@@ -23,26 +23,26 @@ impl CompressedHeader {
     /// The header of a value of `raw_len` bytes.
     ///
     /// # Panics
-    /// When no value is that long.
+    /// Panics if `raw_len` exceeds [`VALUE_LEN_MAX`].
     #[must_use]
     pub fn new(raw_len: usize) -> Self {
         assert!(raw_len <= VALUE_LEN_MAX);
         Self { raw_len: (raw_len as u32).into() }
     }
 
-    /// Puts the header to the front of `stored`.
+    /// Writes the header at the start of `stored`.
     ///
     /// # Panics
-    /// When `stored` is shorter.
+    /// Panics if `stored` is shorter than the header.
     pub fn write(&self, stored: &mut [u8]) {
         stored[..Self::SIZE].copy_from_slice(self.as_bytes());
     }
 }
 
-/// Length of the value that `stored` stands for, and the LZ4 block that holds it.
+/// Splits a compressed value into its uncompressed length and its LZ4 block.
 ///
 /// # Errors
-/// First reason why `stored` is not a compressed value. The block itself is not checked.
+/// Fails if the header is missing or its length is impossible. The block itself is not checked.
 pub fn split(stored: &[u8]) -> Result<(usize, &[u8]), Reason> {
     let Ok((header, block)) = CompressedHeader::ref_from_prefix(stored) else {
         let (expected, found) = (CompressedHeader::SIZE as u64, stored.len() as u64);

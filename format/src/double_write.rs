@@ -1,7 +1,8 @@
 //! The double-write area: pages are written here and synced before they are written in place
 //! (`torn_page_protection`, for devices that may destroy a block that was in flight at power loss).
 //!
-//! Block 0 is the header with the page numbers behind it (as many blocks as they need), then the page images.
+//! The area starts with the header and the page numbers, padded to whole blocks. The page images
+//! follow.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::checksum::{Seed, StoreId};
@@ -10,7 +11,7 @@ use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a double-write area.
+/// Magic number of a double-write area.
 pub const DOUBLE_WRITE_MAGIC: u32 = u32::from_le_bytes(*b"SCDW");
 
 layout! {
@@ -35,16 +36,17 @@ pub fn double_write_seed(store: StoreId, shard: u8) -> Seed {
     Seed::store(store).narrow(DOUBLE_WRITE_MAGIC, u64::from(shard))
 }
 
-/// Bytes of header and page numbers for `count` pages, whole blocks.
+/// Returns the size of the header and `count` page numbers, rounded up to whole blocks.
 #[must_use]
 pub const fn index_size(count: usize) -> usize {
     round_up(DoubleWriteHeader::SIZE + 4 * count)
 }
 
-/// Encodes header and page numbers, padded to whole blocks. `images` are all pages, one behind the other.
+/// Encodes the header and page numbers, padded to whole blocks. `images` holds the concatenated
+/// pages.
 ///
 /// # Panics
-/// When `images` is not `pages.len()` pages long.
+/// Panics if `images` is not `pages.len()` pages long.
 #[must_use]
 pub fn encode_index(
     seed: Seed,
@@ -81,22 +83,22 @@ pub fn encode_index(
 /// Content of a double-write area.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DoubleWrite<'a> {
-    /// Table of the pages.
+    /// Id of the table that the pages belong to.
     pub table: u32,
     /// Number of the batch.
     pub batch: u64,
-    /// Bytes of a page.
+    /// Size of a page in bytes.
     pub page_size: usize,
     /// Page numbers.
     pub pages: Vec<u32>,
-    /// Page images, one behind the other.
+    /// The concatenated page images.
     pub images: &'a [u8],
 }
 
 /// Reads a whole double-write area.
 ///
 /// # Errors
-/// The first reason why no complete batch stands there: after a crash that is an ordinary state.
+/// Fails if the area holds no complete batch, which is normal after a crash.
 pub fn decode(seed: Seed, bytes: &[u8]) -> Result<DoubleWrite<'_>, Reason> {
     let short =
         |expected: usize| Reason::Short { expected: expected as u64, found: bytes.len() as u64 };

@@ -1,5 +1,4 @@
-//! Every file name that a store can create, built and parsed in one place. Numbers are zero-padded, so that
-//! sorting by name is sorting by age.
+//! Builds and parses all file names of a store. Numbers are zero-padded, so that names sort by age.
 
 /// The superblock.
 pub const SUPERBLOCK: &str = "store";
@@ -9,7 +8,7 @@ pub const HISTORY: &str = "history";
 pub const LOCK: &str = "LOCK";
 /// The double-write area of a shard.
 pub const DOUBLE_WRITE: &str = "double-write";
-/// Ending of a file that is being made; removed at the next opening.
+/// Suffix of a file that is still being written. The next opening removes such files.
 pub const TEMPORARY: &str = ".tmp";
 
 /// Reserves space for the output of a merge on a full disk. Older builds remove it like other unfinished files.
@@ -47,12 +46,12 @@ pub enum ShardFile {
     Hint(u64),
     /// Double-write area.
     DoubleWrite,
-    /// A file that was being made.
+    /// A file that was not completely written.
     Temporary,
 }
 
 impl ShardFile {
-    /// The name.
+    /// Returns the file name.
     #[must_use]
     pub fn name(&self) -> String {
         match self {
@@ -68,7 +67,7 @@ impl ShardFile {
         }
     }
 
-    /// Parses the name of a file; `None` for foreign files.
+    /// Parses a file name. Returns `None` for files that do not belong to a store.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         if name.ends_with(TEMPORARY) {

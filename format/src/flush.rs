@@ -1,10 +1,11 @@
 //! One flush: a block-aligned, padded run of records that is written once and then synced.
 //!
-//! Invariants
-//!  - a flush lies within one segment and is never rewritten.
-//!  - `checksum` covers the header, `body_checksum` every byte after it, padding included: stale sectors
-//!    of an earlier flush cannot complete a new header.
-//!  - `durable_sequence` is the watermark: the last sequence known to be durable when the flush was written.
+//! Invariants:
+//!  - A flush lies within one segment and is never overwritten.
+//!  - `checksum` covers the header, and `body_checksum` every byte after it, including padding.
+//!    Stale sectors of an earlier flush therefore cannot pass as the body of a new header.
+//!  - `durable_sequence` is the watermark: the last sequence known to be durable when the flush was
+//!    written.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::checksum::{Seed, StoreId};
@@ -14,20 +15,21 @@ use crate::record::RecordHeader;
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
 
-/// Magic of a flush header.
+/// Magic number of a flush header.
 pub const FLUSH_MAGIC: u32 = u32::from_le_bytes(*b"SCFL");
-/// Most bytes of a flush that gathers independent records.
+/// Maximum size in bytes of a flush of independent records.
 pub const FLUSH_SIZE_MAX: usize = 4 << 20;
-/// Most bytes of a flush that holds one atomic batch (or one record).
+/// Maximum size in bytes of a flush that holds a single atomic batch or record.
 pub const BATCH_LEN_MAX: usize = 32 << 20;
 
-/// The first flush after an opening. It repeats the accepted records above the watermark.
+/// Flag of the first flush after an opening. That flush rewrites the accepted records above the
+/// watermark.
 pub const FLUSH_RESTART: u16 = 1;
-/// Holds no records: proves the flush before it.
+/// Flag of an empty flush, whose watermark proves that the previous flush is durable.
 pub const FLUSH_IDLE: u16 = 2;
-/// Written by a clean close.
+/// Flag of the flush that a clean close writes.
 pub const FLUSH_CLOSE: u16 = 4;
-/// Written by a merge: its records are copies, their sequences not dense.
+/// Flag of a flush that a merge has written. Its records are copies, and their sequences have gaps.
 pub const FLUSH_MERGED: u16 = 8;
 const FLAGS_KNOWN: u16 = FLUSH_RESTART | FLUSH_IDLE | FLUSH_CLOSE | FLUSH_MERGED;
 
@@ -66,20 +68,22 @@ impl FlushHeader {
         round_up(Self::SIZE + self.length.get() as usize)
     }
 
-    /// Sequence after the last record. Stops at `u64::MAX` in a header that [`FlushHeader::invalid`] refuses.
+    /// Returns the sequence after the last record. Saturates at `u64::MAX`, which happens only for
+    /// headers that [`FlushHeader::invalid`] rejects.
     #[must_use]
     pub fn next_sequence(&self) -> u64 {
         self.first_sequence.get().saturating_add(u64::from(self.count.get()))
     }
 
-    /// Fills both checksums. `body` is everything behind the header, padding included.
+    /// Computes and sets both checksums. `body` is everything after the header, including padding.
     pub fn seal(&mut self, segment_seed: Seed, body: &[u8]) {
         let seed = segment_seed.at(self.offset.get());
         self.body_checksum = U64::new(seed.checksum(body));
         self.checksum = U64::new(seed.checksum(&self.as_bytes()[8..]));
     }
 
-    /// First reason why this is not a flush header at `offset` of a segment with this seed and `segment_size`.
+    /// Validates this header for `offset` of a segment with the given seed, generation and size.
+    /// Returns the first violated rule, if any.
     #[must_use]
     pub fn invalid(
         &self,
@@ -131,7 +135,7 @@ impl FlushHeader {
         if end > segment_size {
             return Some(Reason::Range { what: "flush end", found: end, max: segment_size });
         }
-        // A count may be believed only as far as its records could fit.
+        // Reject a record count that could not fit in the flush.
         let (count, length) = (self.count.get(), self.length.get());
         let count_max = length / RecordHeader::SIZE as u32;
         if count > count_max {
@@ -167,7 +171,8 @@ impl FlushHeader {
         None
     }
 
-    /// True if the checksum covers `body`, which is everything from the header to the padded end.
+    /// Returns whether `body` matches the body checksum. `body` is everything after the header,
+    /// including padding.
     #[must_use]
     pub fn body_is_valid(&self, segment_seed: Seed, body: &[u8]) -> bool {
         segment_seed.at(self.offset.get()).checksum(body) == self.body_checksum.get()

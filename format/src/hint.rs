@@ -1,10 +1,13 @@
-//! The hint of a data file: every cask record in it by hash, so that an opening need not read the records.
+//! The hint of a data file: an index of its cask records by key hash, so that opening a store need
+//! not read the records.
 //!
-//! A hint is derived: one that is missing, damaged, or not of this very data file is made anew from the file.
+//! A hint is derived data. If it is missing, damaged, or belongs to another data file, it is
+//! rebuilt from the file.
 //!
-//! Invariants
-//!  - lists every put, delete and expiry of cask tables in the file, live or dead; a range delete once for each key that it removed.
-//!  - tables ascend; entries of a table ascend by (stripe, stored, sequence).
+//! Invariants:
+//!  - A hint lists every put, delete and expiry of a cask table in the file, live or dead. It lists
+//!    a range delete once for each removed key.
+//!  - Tables are sorted by id, and each table's entries by (stripe, stored, sequence).
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::Reader;
@@ -14,13 +17,14 @@ use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a hint.
+/// Magic number of a hint.
 pub const HINT_MAGIC: u32 = u32::from_le_bytes(*b"SCHN");
-/// Number of stripes, by which entries are sorted first.
+/// Number of keydir stripes. Entries are sorted by stripe first.
 pub const HINT_STRIPES: u16 = 1024;
 
 layout! {
-    /// Head of a hint; the directory of tables follows, then the entries, then zeros up to a block.
+    /// Header of a hint. The directory of tables follows, then the entries, then zero padding to a
+    /// whole block.
     HintHeader = 80 {
         checksum: U64 = "XXH3-64 of bytes 8 to 80; seed: store, shard, generation",
         magic: U32 = "`SCHN`",
@@ -47,7 +51,7 @@ layout! {
 }
 
 layout! {
-    /// One record of a data file.
+    /// The hint entry for one record of a data file.
     HintEntry = 32 {
         stored: U64 = "64 bits of the hash of the key",
         sequence: U64 = "sequence",
@@ -60,7 +64,7 @@ layout! {
 }
 
 impl HintEntry {
-    /// Deadline of a record that does not vanish by itself.
+    /// The `deadline_ms` of a record that never expires.
     pub const NO_DEADLINE: u64 = u64::MAX;
 
     /// Sort key of the entries of a table.
@@ -71,18 +75,18 @@ impl HintEntry {
     }
 }
 
-/// Data file of a hint.
+/// Identifies the data file that a hint belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HintIdent {
-    /// Store.
+    /// Id of the store.
     pub store: StoreId,
-    /// Shard.
+    /// Number of the shard.
     pub shard: u8,
     /// Generation of the data file.
     pub generation: u64,
-    /// Offset behind its last frame.
+    /// Offset after the file's last frame.
     pub data_end: u64,
-    /// Checksum of the header of that frame.
+    /// Header checksum of the file's last frame.
     pub data_checksum: u64,
 }
 
@@ -95,7 +99,8 @@ fn seed(ident: &HintIdent) -> Seed {
         .narrow(HINT_MAGIC, ident.generation)
 }
 
-/// The bytes of a hint, of whole blocks. They are never in memory all at once beside the entries.
+/// An encoded hint, padded to whole blocks. It borrows the entries, so that writing the hint needs
+/// no second copy of them.
 #[derive(Debug)]
 pub struct HintBytes<'a> {
     /// Header and list of tables.
@@ -105,10 +110,10 @@ pub struct HintBytes<'a> {
 }
 
 impl<'a> HintBytes<'a> {
-    /// Of these tables.
+    /// Encodes the header and the directory for these tables.
     ///
     /// # Panics
-    /// When tables or entries are not sorted.
+    /// Panics if tables or entries are not sorted.
     #[must_use]
     pub fn of(ident: &HintIdent, tables: &'a [(u32, Vec<HintEntry>)]) -> Self {
         assert!(tables.is_sorted_by(|a, b| a.0 < b.0));
@@ -147,13 +152,13 @@ impl<'a> HintBytes<'a> {
         hint
     }
 
-    /// How many they are.
+    /// Returns the size of the hint in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.size
     }
 
-    /// Their bytes, in pieces.
+    /// Returns the bytes of the hint as consecutive slices.
     fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let entries: usize = self.tables.iter().map(|(_, entries)| entries.len()).sum();
         let padding = self.size - self.front.len() - entries * HintEntry::SIZE;
@@ -162,13 +167,14 @@ impl<'a> HintBytes<'a> {
             .chain(std::iter::once(&[0; BLOCK_SIZE][..padding]))
     }
 
-    /// Gives them to `write` in order, each time with their offset, by way of `piece`: as many at a time as that has.
+    /// Passes the hint to `write` in consecutive chunks, each with its offset. `piece` is the
+    /// buffer, and its length sets the chunk size.
     ///
     /// # Errors
-    /// The first one of `write`.
+    /// Returns the first error of `write`.
     ///
     /// # Panics
-    /// When `piece` is empty.
+    /// Panics if `piece` is empty.
     pub fn write_in<E>(
         &self,
         piece: &mut [u8],
@@ -191,10 +197,10 @@ impl<'a> HintBytes<'a> {
     }
 }
 
-/// The hint as bytes, whole blocks.
+/// Encodes a hint, padded to whole blocks.
 ///
 /// # Panics
-/// When tables or entries are not sorted.
+/// Panics if tables or entries are not sorted.
 #[must_use]
 pub fn encode_hint(ident: &HintIdent, tables: &[(u32, Vec<HintEntry>)]) -> Vec<u8> {
     HintBytes::of(ident, tables).parts().collect::<Vec<_>>().concat()
@@ -203,7 +209,7 @@ pub fn encode_hint(ident: &HintIdent, tables: &[(u32, Vec<HintEntry>)]) -> Vec<u
 /// Reads the hint of a data file.
 ///
 /// # Errors
-/// The first reason why these bytes are not the hint of that file.
+/// Fails if `bytes` is not a valid hint of the data file `ident`.
 pub fn decode_hint(ident: &HintIdent, bytes: &[u8]) -> Result<HintTables, Reason> {
     let Ok((header, body)) = HintHeader::read_from_prefix(bytes) else {
         return Err(Reason::Short { expected: HintHeader::SIZE as u64, found: bytes.len() as u64 });

@@ -1,6 +1,6 @@
-//! The history of a store: which epochs there were and where each began. One small file, replaced by rename;
-//! its replacement is the commit point of an epoch. A record or slot is valid only if its sequence is at most
-//! the cut of every epoch later than its own.
+//! The epoch history of a store: its epochs, and the sequence at which each began (its *cut*). The
+//! history is one small file, and replacing it by rename commits a new epoch. A record or slot is
+//! valid only if its sequence is at most the cut of every later epoch.
 
 use crate::block::round_up;
 use crate::bytes::{Reader, Writer};
@@ -10,9 +10,10 @@ use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a history file.
+/// Magic number of a history file.
 pub const HISTORY_MAGIC: u32 = u32::from_le_bytes(*b"SCHI");
-/// Longest history file, in bytes: half a million epochs of the most shards, and few enough to be read into memory.
+/// Maximum size of a history file in bytes. It allows half a million epochs with the maximum number
+/// of shards, and still fits in memory.
 pub const HISTORY_FILE_SIZE_MAX: u64 = 1 << 30;
 
 layout! {
@@ -75,22 +76,22 @@ impl EpochKind {
 /// One epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Epoch {
-    /// Number, from 1, growing.
+    /// The epoch's number. Numbers start at 1 and increase.
     pub number: u32,
-    /// Why it began.
+    /// Why the epoch began.
     pub kind: EpochKind,
-    /// Random id.
+    /// Random id of the epoch.
     pub id: [u8; 16],
-    /// When, milliseconds since 1970.
+    /// When the epoch began, in milliseconds since 1970.
     pub time_ms: u64,
-    /// Last sequence before it, for each shard.
+    /// For each shard, the last sequence before the epoch.
     pub cuts: Vec<u64>,
 }
 
 /// All epochs of a store, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct History {
-    /// Epochs, by number.
+    /// The epochs, sorted by number.
     pub epochs: Vec<Epoch>,
 }
 
@@ -113,7 +114,7 @@ impl History {
                 .all(|later| sequence <= later.cuts[usize::from(shard)])
     }
 
-    /// The whole file.
+    /// Encodes the whole history file.
     #[must_use]
     pub fn encode_file(&self, store: StoreId, shard_count: u8) -> Vec<u8> {
         let mut body = Writer::new();
@@ -143,17 +144,18 @@ impl History {
         out
     }
 
-    /// Epochs of whichever store's history this is, by its header; `None` when it is none.
+    /// Returns the number of epochs in a history file's header, without checking which store it
+    /// belongs to. Returns `None` if `bytes` is not a history file.
     #[must_use]
     pub fn count_in(bytes: &[u8]) -> Option<u32> {
         let (header, _) = HistoryHeader::read_from_prefix(bytes).ok()?;
         (header.magic.get() == HISTORY_MAGIC).then(|| header.count.get())
     }
 
-    /// Reads the whole file of that store.
+    /// Decodes the history file of `store`.
     ///
     /// # Errors
-    /// The first reason why it is not.
+    /// Fails if `bytes` is not a valid history of that store.
     pub fn decode_file(bytes: &[u8], store: StoreId, shard_count: u8) -> Result<Self, Reason> {
         let Ok((header, rest)) = HistoryHeader::read_from_prefix(bytes) else {
             return Err(Reason::Short {

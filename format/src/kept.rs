@@ -1,7 +1,9 @@
-//! Optional fields of a manifest's state, after the fields of the first version. Each has a tag, a length and bytes; they are sorted by tag.
+//! Optional fields of a manifest's state, after the fields of the first version. Each has a tag, a
+//! length and bytes; they are sorted by tag.
 //!
-//! A build passes over fields whose tag it does not know, and leaves them out of the states that it writes. So they may hold only what
-//! a store can do without, or what a required feature of the superblock announces.
+//! A build skips fields with unknown tags, and omits them from the states that it writes. A field
+//! may therefore hold only dispensable data, unless a required feature in the superblock announces
+//! it.
 
 use crate::bytes::{Reader, Writer};
 use crate::manifest::TableState;
@@ -18,13 +20,13 @@ const TAG_SLOTS: u16 = 2;
 /// A segment that has left the log and is kept for readers of its history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeptSegment {
-    /// Its generation, by which its file is named.
+    /// Generation of the segment, which determines its file name.
     pub generation: u64,
-    /// First sequence in it. It counts up to the first one of the next segment.
+    /// First sequence in the segment. Its range ends where the next segment's begins.
     pub first_sequence: u64,
 }
 
-/// Appends the fields that there are.
+/// Appends the optional fields that are not empty.
 pub(crate) fn encode(history: &[KeptSegment], tables: &[TableState], out: &mut Writer) {
     let mut field = Writer::new();
     for segment in history {
@@ -45,10 +47,11 @@ fn push(tag: u16, field: Writer, out: &mut Writer) {
     }
 }
 
-/// Reads all fields up to the end of the state. Slots go to their `tables`.
+/// Decodes all optional fields, and returns the kept history. The slots of small tables are stored
+/// in `tables`.
 ///
 /// # Errors
-/// When a field is cut off, stands twice or out of order, or one that is known is not what it should be.
+/// Fails if a field is truncated, duplicated or out of order, or if a known field is invalid.
 pub(crate) fn decode(
     reader: &mut Reader<'_>,
     tables: &mut [TableState],
@@ -95,7 +98,8 @@ fn decode_slots(field: &mut Reader<'_>, tables: &mut [TableState]) -> Result<(),
     Ok(())
 }
 
-/// First reason why no log before which `segments` lie, up to sequence `floor`, has this history.
+/// Validates the kept history against a log that consists of `segments` and begins at sequence
+/// `floor`. Returns the first violated rule, if any.
 pub(crate) fn invalid(
     history: &[KeptSegment],
     segments: &[u64],

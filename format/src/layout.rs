@@ -1,4 +1,5 @@
-//! One statement of each layout: the struct, its size, and the table in `docs/FORMAT.md`.
+//! Declares each on-disk layout once, and derives its struct, its size check and its table in
+//! `docs/FORMAT.md`.
 
 /// One field of a layout: name, offset, size, meaning.
 #[derive(Debug, Clone, Copy)]
@@ -9,11 +10,11 @@ pub struct Field {
     pub offset: usize,
     /// Size in bytes.
     pub size: usize,
-    /// Description.
+    /// Description of the field.
     pub meaning: &'static str,
 }
 
-/// One layout.
+/// The description of an on-disk struct.
 #[derive(Debug, Clone, Copy)]
 pub struct Layout {
     /// Name of the struct.
@@ -25,7 +26,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// This layout as a table in Markdown.
+    /// Renders this layout as a Markdown table.
     #[must_use]
     pub fn markdown(&self) -> String {
         let mut text = format!("**{}**, {} bytes\n\n", self.name, self.size);
@@ -40,8 +41,8 @@ impl Layout {
     }
 }
 
-/// Declares a `#[repr(C)]` little-endian struct, checks its size at compile time and records its table. A crate that uses it
-/// depends on `zerocopy` with its derives.
+/// Declares a `#[repr(C)]` little-endian struct, checks its size at compile time and records its
+/// table. A crate that uses this macro must depend on `zerocopy` with its derives.
 #[macro_export]
 macro_rules! layout {
     ($(#[$outer:meta])* $name:ident = $size:literal { $($field:ident : $type:ty = $meaning:literal,)* }) => {

@@ -1,16 +1,18 @@
-//! Leases as they stand in a store: a deadline that names a lease, and rows that say which leases there are.
+//! The stored form of leases: a special expiry time that refers to a lease, and one row per lease.
 //!
-//! A value that is attached to a lease has a deadline that never comes: the highest bit, and the id of the lease. So the attachment goes wherever the
-//! value goes, and ends with the next put. Every shard with such a value has a row of the lease in a table of its own, which no user sees.
+//! The expiry time of a value attached to a lease is the lease id with the highest bit set, a time
+//! that is never reached. The attachment therefore moves with the value, and ends with the key's
+//! next put. Every shard with such a value also stores a row for the lease in a hidden table.
 
 use crate::reason::Reason;
 use crate::schema::TableSchema;
 use std::fmt;
 use std::num::NonZeroU64;
 
-/// Names of tables that belong to the engine begin with this. No argument of a program can hold it.
+/// Prefix of the names of internal tables. It starts with a NUL byte, which no command-line
+/// argument can contain.
 const RESERVED: &str = "\0leases-";
-/// The bit that tells a lease from a time.
+/// The bit that distinguishes a lease id from a real expiry time.
 const IS_LEASE: u64 = 1 << 63;
 
 /// The id of a lease: 1 to [`LeaseId::MAX`].
@@ -18,10 +20,11 @@ const IS_LEASE: u64 = 1 << 63;
 pub struct LeaseId(NonZeroU64);
 
 impl LeaseId {
-    /// The highest id. Deadlines of the last 50 days that fit are no leases: they stand for "as late as can be".
+    /// The highest lease id. The last 50 days of the `u64` range of expiry times are not leases;
+    /// they mean "as late as possible".
     pub const MAX: u64 = (1 << 63) - (1 << 32);
 
-    /// The lease of this number; `None` for 0 and beyond [`LeaseId::MAX`].
+    /// Creates a lease id. Returns `None` for 0 and for numbers above [`LeaseId::MAX`].
     #[must_use]
     pub const fn new(id: u64) -> Option<Self> {
         match NonZeroU64::new(id) {
@@ -30,7 +33,7 @@ impl LeaseId {
         }
     }
 
-    /// The number.
+    /// Returns the id as a number.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0.get()
@@ -42,14 +45,14 @@ impl LeaseId {
         IS_LEASE | self.get()
     }
 
-    /// The lease that a deadline names; `None` for a time.
+    /// Returns the lease that an expiry time refers to, or `None` if it is a real time.
     #[must_use]
     #[inline]
     pub const fn of_deadline(deadline_ms: u64) -> Option<Self> {
         if deadline_ms & IS_LEASE == 0 { None } else { Self::new(deadline_ms ^ IS_LEASE) }
     }
 
-    /// The key of its rows.
+    /// Returns the key of the lease's rows.
     #[must_use]
     pub const fn row_key(self) -> [u8; 8] {
         self.get().to_le_bytes()
@@ -62,7 +65,8 @@ impl fmt::Display for LeaseId {
     }
 }
 
-/// A time as the deadline of a value: one that would name a lease is put off to the first that does not, in 584 million years.
+/// Converts a time to a value's expiry time. A time that would be mistaken for a lease is postponed
+/// to the first one that would not, 584 million years from now.
 #[must_use]
 #[inline]
 pub const fn time_as_deadline(deadline_ms: u64) -> u64 {
@@ -75,9 +79,9 @@ pub const fn time_as_deadline(deadline_ms: u64) -> u64 {
 /// The row of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseRow {
-    /// The lease.
+    /// Id of the lease.
     pub lease: LeaseId,
-    /// Its time to live, in milliseconds.
+    /// Time to live of the lease in milliseconds.
     pub ttl_ms: u64,
 }
 
@@ -91,7 +95,7 @@ impl LeaseRow {
     /// Reads a row.
     ///
     /// # Errors
-    /// [`Reason`] when these are not the key and the value of one.
+    /// Fails if `key` and `value` are not a valid lease row.
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, Reason> {
         let number = |what, bytes: &[u8]| {
             let found = bytes.len() as u64;
@@ -109,13 +113,13 @@ impl LeaseRow {
     }
 }
 
-/// Name of the table with the leases of a shard, a cask table that is pinned to it.
+/// Returns the name of a shard's lease table, which is a cask table pinned to that shard.
 #[must_use]
 pub fn lease_table(shard: u8) -> String {
     format!("{RESERVED}{shard}")
 }
 
-/// True when a table of this name belongs to the engine: users neither see nor change it.
+/// Returns whether `name` is the name of an internal table, which users can neither see nor change.
 #[must_use]
 pub fn is_reserved(name: &str) -> bool {
     name.starts_with(RESERVED)

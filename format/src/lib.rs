@@ -1,11 +1,13 @@
-//! Bytes only: every on-disk layout of slotcask, its file names, its versions.
+//! The on-disk formats of slotcask: layouts, file names and versions.
 //!
-//! This room knows no file, no clock and no thread. Writers and readers import its constants and its
-//! structs, so that a layout is stated once; `docs/FORMAT.md` is rendered from [`layout::tables`].
+//! This crate uses no files, clocks or threads. Writers and readers import its constants and
+//! structs, so that each layout is defined once. `docs/FORMAT.md` is rendered from
+//! [`layout::tables`].
 //!
-//! Two rules hold everywhere. Bytes from a disk never panic and never allocate by their own claim:
-//! each header has `invalid()`, which returns the first [`Reason`] for refusing it.
-//! And a checksum is seeded with where the bytes belong, so that good bytes in a wrong place are bad bytes.
+//! Two rules hold everywhere. First, decoding never panics, and never allocates based on an
+//! unchecked length: each header is validated, and the first [`Reason`] for rejecting it is
+//! returned. Second, every checksum is seeded with the location of its bytes, so that valid bytes
+//! in the wrong place are rejected.
 
 #![forbid(unsafe_code)]
 
@@ -38,5 +40,6 @@ pub use checksum::{Seed, StoreId};
 pub use lease::LeaseId;
 pub use reason::Reason;
 
-/// Version of every layout in this crate. A file with a higher version is refused by name.
+/// Version of every layout in this crate. A file with a higher version is rejected with an error
+/// that names its version.
 pub const FORMAT_VERSION: u16 = 1;

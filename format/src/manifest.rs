@@ -1,8 +1,9 @@
-//! The manifest of a shard: append-only records, each the whole state of the shard; the last valid one counts.
+//! The manifest of a shard: an append-only list of records. Each holds the shard's whole state, and
+//! the last valid one applies.
 //!
-//! One record commits a checkpoint. Records lie at block boundaries and are never rewritten; each names the
-//! checksum of the record before it. Flush headers carry the number of the newest durable record, so that a
-//! manifest that lost records is distinguished from one with a torn last record.
+//! One record commits a checkpoint. Records start at block boundaries, are never overwritten, and
+//! contain the checksum of the previous record. Flush headers carry the number of the newest
+//! durable record, so that recovery can distinguish lost records from a torn last record.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::{Reader, Writer};
@@ -16,17 +17,17 @@ use std::sync::Arc;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a manifest file.
+/// Magic number of a manifest file.
 pub const MANIFEST_MAGIC: u32 = u32::from_le_bytes(*b"SCMA");
-/// Magic of a manifest record.
+/// Magic number of a manifest record.
 pub const MANIFEST_RECORD_MAGIC: u32 = u32::from_le_bytes(*b"SCMR");
 /// Offset of the first record.
 pub const MANIFEST_DATA_OFFSET: u64 = BLOCK_SIZE as u64;
-/// Highest sequence, generation or number of a checkpoint in a manifest.
+/// Maximum value of a sequence, generation or checkpoint number in a manifest.
 pub const NUMBER_MAX: u64 = u64::MAX >> 1;
-/// Longest state, in bytes.
+/// Maximum size of an encoded state in bytes.
 pub const MANIFEST_STATE_LEN_MAX: usize = 64 << 20;
-/// Longest manifest file, in bytes: one is made with room for four times its header and the longest record.
+/// Maximum size of a manifest file in bytes: four times its header plus the largest record.
 pub const MANIFEST_FILE_SIZE_MAX: u64 =
     4 * (BLOCK_SIZE + round_up(ManifestRecordHeader::SIZE + MANIFEST_STATE_LEN_MAX)) as u64;
 
@@ -59,10 +60,10 @@ layout! {
     }
 }
 
-/// Where a checkpoint left one table.
+/// The result of a table's last checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TableCheckpoint {
-    /// Pages of the slot file that hold something: the ones before this number are read at recovery.
+    /// Number of used pages in the slot file. Recovery reads these pages.
     pub pages: u32,
     /// Checksum over the checksums of all page map blocks.
     pub map_root: u64,
@@ -71,15 +72,15 @@ pub struct TableCheckpoint {
 /// One table in the state of a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableState {
-    /// Id; never used twice.
+    /// Id of the table. Never reused.
     pub table: u32,
-    /// Kind.
+    /// Schema of the table.
     pub schema: TableSchema,
-    /// Slots and records up to this sequence are void (the table was cleared); 0 for never.
+    /// Sequence of the table's last clear, or 0. Slots and records up to this sequence are void.
     pub clear_sequence: u64,
-    /// Where the checkpoint left it.
+    /// Result of the table's last checkpoint.
     pub checkpoint: TableCheckpoint,
-    /// The slots of a small table, from the first to the last one that was ever used, as they would stand in a slot file. `None` for a
+    /// The slots of a small table in slot file format, up to the last one ever used. `None` for a
     /// table with files, and for cask tables.
     pub slots: Option<Arc<[u8]>>,
 }
@@ -89,44 +90,44 @@ pub struct TableState {
 pub struct CleanEnd {
     /// Generation of the last segment.
     pub generation: u64,
-    /// Offset behind the last flush.
+    /// Offset after the last flush.
     pub offset: u64,
-    /// Last sequence.
+    /// Last sequence of the log.
     pub sequence: u64,
     /// Checksum of the last flush header.
     pub flush_checksum: u64,
 }
 
-/// Where a data file comes from.
+/// The origin of a data file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum DataOrigin {
-    /// A segment of the log, which keeps its name.
+    /// A former log segment, which keeps its file name.
     Sealed = 1,
-    /// A merge, or the evacuation of segments.
+    /// The output of a merge, or copies of live records from segments that left the log.
     Merged = 2,
 }
 
 /// A file of cask records that is not part of the log any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataFileState {
-    /// Number of the file, of the segment that it was.
+    /// Generation of the file. A former segment keeps its generation.
     pub generation: u64,
-    /// Where it comes from.
+    /// Origin of the file.
     pub origin: DataOrigin,
-    /// Offset behind its last frame.
+    /// Offset after the last frame.
     pub end: u64,
-    /// Checksum of the header of its last frame.
+    /// Header checksum of the file's last frame.
     pub frame_checksum: u64,
-    /// Records of cask tables in it.
+    /// Number of cask records in the file.
     pub records: u64,
-    /// Lowest sequence of them.
+    /// Lowest sequence of the file's cask records.
     pub sequence_min: u64,
-    /// Highest sequence of them.
+    /// Highest sequence of the file's cask records.
     pub sequence_max: u64,
-    /// Lowest epoch of them.
+    /// Lowest epoch of the file's cask records.
     pub epoch_min: u32,
-    /// Highest epoch of them.
+    /// Highest epoch of the file's cask records.
     pub epoch_max: u32,
 }
 
@@ -165,9 +166,9 @@ impl DataFileState {
 /// Everything that a shard needs to know before it reads its log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ManifestState {
-    /// Segments that must be there, by generation, oldest first.
+    /// Generations of the log's segments, oldest first. All of them must exist.
     pub segments: Vec<u64>,
-    /// First sequence that the log must hold.
+    /// First sequence that the log must hold, called its floor.
     pub floor_sequence: u64,
     /// Checksum of the last flush header before the floor, 0 at the start of the log.
     pub floor_previous: u64,
@@ -177,31 +178,32 @@ pub struct ManifestState {
     pub checkpoint_begun: u64,
     /// First sequence that recovery redoes.
     pub redo_sequence: u64,
-    /// Highest sequence known to be durable when this was written.
+    /// Highest sequence known to be durable when this state was written.
     pub durable_sequence: u64,
     /// Highest generation ever given to a segment.
     pub generation_last: u64,
-    /// Time by which values vanish, milliseconds since 1970, never going back.
+    /// Latest recorded time of the expiry clock, in milliseconds since 1970. It never decreases.
     pub time_floor_ms: u64,
     /// Newest epoch of the shard.
     pub epoch: u32,
-    /// Set by a clean close.
+    /// The end of the log, if the shard was closed cleanly.
     pub clean: Option<CleanEnd>,
-    /// Newest change of the catalogue that this shard applied, with its bytes: recovery completes it elsewhere.
+    /// The newest catalogue change that this shard has applied. Recovery applies it to any shard
+    /// that lacks it.
     pub ddl: Option<Ddl>,
-    /// Highest table id ever given.
+    /// Highest table id ever assigned.
     pub table_last: u32,
     /// Tables, by id: ascending, none above `table_last`.
     pub tables: Vec<TableState>,
     /// Data files of cask tables: ascending by generation, none above `generation_last`, none of them in `segments`.
     pub data: Vec<DataFileState>,
-    /// Segments that have left the log and can still be read, oldest first; some of them may be data files as well. No sequence is missing between
-    /// the first of them and the log.
+    /// Segments that have left the log and can still be read, oldest first; some of them may be
+    /// data files as well. No sequence is missing between the first of them and the log.
     pub history: Vec<KeptSegment>,
 }
 
 impl ManifestState {
-    /// The state as bytes.
+    /// Encodes the state.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
@@ -243,7 +245,7 @@ impl ManifestState {
     /// Reads a state.
     ///
     /// # Errors
-    /// The first reason why `bytes` are none.
+    /// Fails if `bytes` is not a valid state.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader::new(bytes);
         let count = reader.count("segments", 8)?;
@@ -323,8 +325,8 @@ impl ManifestState {
         }
     }
 
-    /// First reason why no store can have written this state: a counter beyond half of its range, so that
-    /// increments never need a check, or sequences out of order.
+    /// Validates the state, and returns the first violated rule, if any. Sequences must be in
+    /// order, and counters must be within half of their range, so that increments never overflow.
     #[must_use]
     pub fn invalid(&self) -> Option<Reason> {
         let clean = self.clean.map_or(0, |end| end.sequence.max(end.generation));
@@ -344,7 +346,8 @@ impl ManifestState {
             return Some(Reason::Range { what: "number in a manifest", found, max: NUMBER_MAX });
         }
         for file in &self.data {
-            // No record has less than a byte, and sums over files and hints stay within what fits.
+            // A record takes at least one byte. These limits also keep sums over files and hints
+            // from overflowing.
             for (what, found, max) in [
                 ("end of a data file", file.end, SEGMENT_SIZE_MAX),
                 ("records of a data file", file.records, file.end),
@@ -356,7 +359,8 @@ impl ManifestState {
                 }
             }
         }
-        // Sequences begin at 1; the log is kept from before the redo point, and durable up to what was kept.
+        // Sequences begin at 1. The log must begin at or before the redo point, and all records
+        // before its floor must be durable.
         for (what, expected, found) in [
             ("first sequence of the log", 1, self.floor_sequence),
             ("redo point", self.floor_sequence, self.redo_sequence),
@@ -387,10 +391,10 @@ impl ManifestHeader {
         header
     }
 
-    /// Reads the header at the front of `bytes` and checks that it is the one of that manifest.
+    /// Decodes the header at the start of `bytes`, and checks its store, shard and generation.
     ///
     /// # Errors
-    /// The first reason why it is not.
+    /// Fails if the header is invalid or belongs to another manifest.
     pub fn decode(
         bytes: &[u8],
         store: StoreId,
@@ -471,10 +475,11 @@ pub fn encode_record(
     (out, checksum)
 }
 
-/// Reads the record at the front of `bytes`, which stand at `offset`; returns header, state and size on disk.
+/// Decodes the record at the start of `bytes`, which were read from `offset`. Returns its header,
+/// its encoded state and its size on disk.
 ///
 /// # Errors
-/// The first reason why no valid record stands there.
+/// Fails if `bytes` does not start with a valid record.
 pub fn decode_record(
     seed: Seed,
     offset: u64,

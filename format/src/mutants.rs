@@ -1,5 +1,6 @@
-//! Planted bugs. A build with `--cfg slotcask_mutants` holds all of them, one is picked by name at run time, and the
-//! explorer has to catch each. In every other build [`active`] is `false` at compile time.
+//! Planted bugs, for checking that the tests catch real ones. A build with `--cfg slotcask_mutants`
+//! contains all of them, and a test activates one by name at run time. In every other build,
+//! [`active`] is `false` at compile time.
 
 /// Planted bugs of the durable core, the fixed tables and the order of keys, each with its effect.
 pub const CORE: &[(&str, &str)] = &[
@@ -7,8 +8,9 @@ pub const CORE: &[(&str, &str)] = &[
     ("skip_log_sync", "the log is never synced"),
     ("skip_directory_sync", "a prepared segment's name is not made durable"),
     ("believe_torn_body", "a flush whose body does not match its checksum is accepted"),
-    // That a flush names the checksum of the one before is no mutant: seeds by generation and offset, places that are
-    // written once, and dense sequences leave nothing that it alone would tell.
+    // Skipping the check of the previous flush's checksum is not listed, because no test could
+    // detect it. Seeds by generation and offset, write-once locations and gapless sequences already
+    // catch the same faults.
     (
         "append_to_found_segment",
         "recovery accepts what is above the watermark without rewriting it",
@@ -34,7 +36,8 @@ pub const CORE: &[(&str, &str)] = &[
     ("checkpoint_without_log", "a page is written before its log is durable"),
     ("checkpoint_without_page_sync", "the slot file is not synced before the checkpoint record"),
     ("checkpoint_skips_last_page", "a checkpoint forgets its last page"),
-    // That redo compares sequences is no mutant: it goes in order, so the newest record would win all the same.
+    // Skipping redo's comparison of sequences is not listed, because redo runs in order and the
+    // newest record would win anyway.
     ("redo_forgets_deletes", "redo passes over deletes"),
     ("redo_forgets_range_deletes", "redo passes over range deletes"),
     ("redo_forgets_deadlines", "redo lets values stay that were to vanish"),
@@ -99,8 +102,8 @@ pub const CASK: &[(&str, &str)] = &[
     ("expired_vanishes", "a merge leaves no expiry for an expired record"),
     ("relocate_blindly", "a merge points keys to its copies although they were written meanwhile"),
     ("load_lowest_sequence", "the oldest record of a key wins at the opening"),
-    // That keydirs are told of records that an opening wrote again is no mutant: the segment where they stood was synced before, so a key
-    // that points there is served as well.
+    // Skipping the keydir update for records that an opening rewrites is not listed: their old
+    // segment was synced first, so the old location still works.
     ("clear_keeps_keys", "recovery takes keys of cask tables from before a clear"),
     ("hint_of_another_file", "a hint is not compared with its data file"),
     ("cask_redo_forgets_deletes", "redo passes over deletes of cask tables"),
@@ -167,7 +170,7 @@ pub const REPLICATION: &[(&str, &str)] = &[
     ("copy_skips_dropped", "records that change nothing on a follower take no sequence there"),
 ];
 
-/// Planted bugs of leases, which `tests/leases.rs` hunts.
+/// Planted bugs of leases. `tests/leases.rs` catches them.
 pub const LEASE: &[(&str, &str)] = &[
     ("lease_renewal_forgotten", "a renewal gives a lease no more time"),
     ("lease_revives", "a lease whose time has passed is renewed"),
@@ -242,7 +245,8 @@ pub const AHEAD: &[(&str, &str)] = &[
     ("ahead_skips_unflushed", "a scan that reads ahead passes over values that are not on disk"),
 ];
 
-/// Planted bugs of the pages of ordered cask tables, and of merges in key order. `tests/cask/ordered_pages.rs` catches them.
+/// Planted bugs of the pages of ordered cask tables, and of merges in key order.
+/// `tests/cask/ordered_pages.rs` catches them.
 pub const PAGES: &[(&str, &str)] = &[
     ("page_prefix_stays", "a page takes a key that lacks the prefix of the others"),
     ("page_move_loses_expiry", "a row loses its expiry time when its page is filled anew"),
@@ -258,7 +262,8 @@ pub const PAGES: &[(&str, &str)] = &[
     ("merge_loses_last_run", "a merge forgets the records that it has gathered for sorting"),
 ];
 
-/// Planted bugs of watches. They are hunted by the tests of `watch/` and by `tests/watch_model.rs`, not by the explorer.
+/// Planted bugs of watches. The tests of `watch/` and `tests/watch_model.rs` catch them, not the
+/// explorer.
 pub const WATCH: &[(&str, &str)] = &[
     ("watch_drops_when_full", "what finds a full queue is dropped"),
     (
@@ -292,7 +297,7 @@ pub const WATCH: &[(&str, &str)] = &[
     ),
 ];
 
-/// All that the explorer hunts.
+/// Returns all planted bugs that the explorer must catch.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     CORE.iter().chain(CASK).chain(REPLICATION).copied()
 }
@@ -300,13 +305,14 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
 #[cfg(slotcask_mutants)]
 static PICKED: std::sync::Mutex<Option<String>> = std::sync::Mutex::new(None);
 
-/// Picks the planted bug with this name, or none. Only builds with `--cfg slotcask_mutants` have it.
+/// Activates the planted bug with this name, or none. Available only in builds with
+/// `--cfg slotcask_mutants`.
 #[cfg(slotcask_mutants)]
 pub fn pick(name: Option<&str>) {
     *PICKED.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = name.map(str::to_owned);
 }
 
-/// True when the planted bug `name` was picked.
+/// Returns whether the planted bug `name` is active.
 #[cfg(slotcask_mutants)]
 #[must_use]
 pub fn active(name: &str) -> bool {
@@ -320,7 +326,7 @@ pub fn active(name: &str) -> bool {
     PICKED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).as_deref() == Some(name)
 }
 
-/// True when the planted bug `name` was picked: never, in this build.
+/// Always returns false, because this build has no planted bugs.
 #[cfg(not(slotcask_mutants))]
 #[must_use]
 #[inline(always)]

@@ -1,8 +1,8 @@
-//! The page map: one checksum a page of the slot file, as the last checkpoint wrote it.
+//! The page map: the checksum of each page of a slot file, as of the last checkpoint.
 //!
-//! A page write that was acknowledged and never happened, or went elsewhere, leaves a valid old page behind.
-//! Only a witness outside the page can show that. Each map block stands at two places; a checkpoint writes
-//! the place that does not hold the newest committed copy, so that a crash never destroys the witness.
+//! A lost or misdirected page write leaves an old but valid page behind. Only a checksum stored
+//! outside the page can detect that. Each map block has two copies. A checkpoint overwrites the one
+//! that is not the newest committed copy, so that a crash never destroys the committed checksums.
 //!
 //! Block `i`, copy `c` (0 or 1) lies at `SLOT_FILE_DATA_OFFSET + (2 * i + c) * BLOCK_SIZE`.
 
@@ -14,9 +14,9 @@ use crate::slot_file::SLOT_FILE_DATA_OFFSET;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a page map block.
+/// Magic number of a page map block.
 pub const MAP_BLOCK_MAGIC: u32 = u32::from_le_bytes(*b"SCMB");
-/// Page checksums in a map block.
+/// Number of page checksums in a map block.
 pub const MAP_ENTRIES: usize = (BLOCK_SIZE - MapBlockHeader::SIZE) / 8;
 
 layout! {
@@ -48,7 +48,7 @@ pub const fn map_block_offset(block: u32, copy: u32) -> u64 {
 /// Writes a map block into `out` (one block); returns its checksum.
 ///
 /// # Panics
-/// When there are more than [`MAP_ENTRIES`] checksums or `out` is not one block.
+/// Panics if there are more than [`MAP_ENTRIES`] checksums or `out` is not one block.
 pub fn encode_map_block(
     seed: Seed,
     block: u32,
@@ -79,7 +79,7 @@ pub fn encode_map_block(
 /// Reads the map block `block`: its header and its checksums.
 ///
 /// # Errors
-/// The first reason why these bytes are not that block.
+/// Fails if `bytes` is not a valid copy of that block.
 pub fn decode_map_block(
     seed: Seed,
     block: u32,

@@ -1,14 +1,15 @@
 //! Value of a range delete's record: the removed slots or keys. The key of the record is the start of the range.
 //!
-//! A record lists the removed slots or hashes of keys, so that redo, hints and merges need no order and no keys: what the
-//! range met later is not touched, and each key's removal is kept for as long as an older record of that key is.
+//! The record lists the removed slots or key hashes, so that redo, hints and merges need neither
+//! the keys nor their order. Keys written to the range later are unaffected, and each key's removal
+//! is kept for as long as an older record of that key exists.
 
 use crate::layout::layout;
 use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// The range has no end.
+/// Flag of a range without an upper bound.
 pub const RANGE_UNBOUNDED: u8 = 1;
 
 layout! {
@@ -30,7 +31,7 @@ layout! {
 }
 
 impl KeyMark {
-    /// Sort key of the marks.
+    /// Returns the sort key of this mark.
     #[must_use]
     pub fn rank(&self) -> (u16, u64) {
         (self.stripe.get(), self.stored.get())
@@ -47,7 +48,7 @@ pub enum Removed<'a> {
 }
 
 impl Removed<'_> {
-    /// Keys.
+    /// Returns the number of removed keys.
     #[must_use]
     pub const fn len(&self) -> usize {
         match self {
@@ -56,7 +57,7 @@ impl Removed<'_> {
         }
     }
 
-    /// True without keys.
+    /// Returns whether no key was removed.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
@@ -73,36 +74,39 @@ impl Removed<'_> {
 /// The value of the record of a range delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeDelete<'a> {
-    /// First key behind the range; `None` when it has no end.
+    /// The exclusive end of the range, or `None` if it is unbounded.
     pub end: Option<&'a [u8]>,
     /// The removed slots or keys.
     pub removed: Removed<'a>,
 }
 
 impl<'a> RangeDelete<'a> {
-    /// Record of expired keys of a cask table: an empty range, from the empty key to itself, with the hashes of the keys.
+    /// Creates the value for expired keys of a cask table: their hashes, with an empty range (from
+    /// the empty key to itself).
     #[must_use]
     pub const fn expiry(marks: &'a [KeyMark]) -> Self {
         Self { end: Some(&[]), removed: Removed::Keys(marks) }
     }
 
-    /// True when the keys expired; `from` is the key of the record.
+    /// Returns whether this record lists expired keys instead of a range. `from` is the record's
+    /// key.
     #[must_use]
     pub const fn is_expiry(&self, from: &[u8]) -> bool {
         from.is_empty() && matches!(self.end, Some(end) if end.is_empty())
     }
 
-    /// Bytes of a value that removes `count` keys.
+    /// Returns the encoded size of a value that removes `count` keys.
     #[must_use]
     pub const fn size(end_len: usize, count: usize, is_cask: bool) -> usize {
         let each = if is_cask { KeyMark::SIZE } else { 4 };
         RangeDeleteHeader::SIZE + end_len + count * each
     }
 
-    /// The value as bytes.
+    /// Encodes the value.
     ///
     /// # Panics
-    /// If the end exceeds the maximum key length, the list of removals is empty, or it is not ascending.
+    /// Panics if the end exceeds the maximum key length, the list of removals is empty, or it is
+    /// not ascending.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let end = self.end.unwrap_or_default();
@@ -132,7 +136,7 @@ impl<'a> RangeDelete<'a> {
     /// Reads the value of the record of a range delete.
     ///
     /// # Errors
-    /// The first reason why these bytes are none.
+    /// Fails if `bytes` is not a valid range delete.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Reason> {
         let short = |expected: usize| {
             let (expected, found) = (expected as u64, bytes.len() as u64);

@@ -1,4 +1,4 @@
-//! Reasons for refusing bytes.
+//! Reasons for rejecting encoded data.
 
 use std::fmt;
 
@@ -10,33 +10,33 @@ pub enum Reason {
     Short {
         /// Bytes needed.
         expected: u64,
-        /// Bytes there.
+        /// Bytes available.
         found: u64,
     },
-    /// The magic number is another one: not a file of this kind.
+    /// The magic number is wrong, so the bytes are not of this kind.
     Magic {
-        /// The magic of this kind.
+        /// The expected magic number.
         expected: u32,
-        /// The magic that stands there.
+        /// The magic number found.
         found: u32,
     },
     /// The bytes were written by a newer slotcask.
     Version {
         /// Highest version that this build reads.
         supported: u16,
-        /// The version that stands there.
+        /// The version found.
         found: u16,
     },
     /// A checksum does not match its bytes.
     Checksum {
-        /// Which checksum.
+        /// The structure whose checksum failed.
         what: &'static str,
     },
-    /// The bytes name another store.
+    /// The bytes belong to another store.
     Store,
-    /// A number is not the one that belongs here.
+    /// A field does not have the expected value.
     Mismatch {
-        /// The field.
+        /// Name of the field.
         what: &'static str,
         /// Expected value.
         expected: u64,
@@ -45,7 +45,7 @@ pub enum Reason {
     },
     /// A number is outside its range.
     Range {
-        /// The field.
+        /// Name of the field.
         what: &'static str,
         /// Found value.
         found: u64,
@@ -54,20 +54,20 @@ pub enum Reason {
     },
     /// A kind, flag or feature that this build does not know.
     Unknown {
-        /// The field.
+        /// Name of the field.
         what: &'static str,
         /// Found value.
         found: u64,
     },
     /// Bytes that must be zero are not.
     Reserved {
-        /// The field.
+        /// Name of the field.
         what: &'static str,
     },
 }
 
 impl Reason {
-    /// Why bytes of format version `found` cannot be read: newer ones by name, and 0, which was never written.
+    /// Checks a format version. Rejects newer versions, and version 0, which never existed.
     pub(crate) const fn of_version(found: u16) -> Option<Self> {
         match found {
             0 => Some(Self::Unknown { what: "format version", found: 0 }),

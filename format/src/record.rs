@@ -1,10 +1,11 @@
 //! One record of a shard log: header, extension, key, value, zero padding to 8 bytes.
 //!
-//! Invariants
-//!  - `sequence` is never 0 and dense per shard.
-//!  - a header that verifies may be believed before its body is read.
-//!  - zeroed space never decodes (kind 0 is reserved).
-//!  - the same bytes are appended, shipped and evacuated: nothing in a record depends on its file.
+//! Invariants:
+//!  - `sequence` is never 0, and has no gaps within a shard.
+//!  - The header has its own checksum, so its fields can be trusted before the body is read.
+//!  - Zeroed space never decodes, because kind 0 is reserved.
+//!  - A record does not depend on its file: the same bytes are appended, replicated and copied by
+//!    merges.
 
 use crate::block::round_up_8;
 use crate::checksum::{Seed, StoreId};
@@ -13,7 +14,7 @@ use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Names the record stream of a shard in checksum seeds.
+/// Magic number that seeds the checksums of records.
 pub const RECORD_MAGIC: u32 = u32::from_le_bytes(*b"SCRE");
 /// Longest key of any table, in bytes.
 pub const KEY_LEN_MAX: usize = 65_535;
@@ -21,16 +22,16 @@ pub const KEY_LEN_MAX: usize = 65_535;
 pub const VALUE_LEN_MAX: usize = 16 << 20;
 /// Longest extension, in bytes.
 pub const EXTENSION_LEN_MAX: usize = 1024;
-/// `slot` of a record that names no slot.
+/// The `slot` of a record that does not belong to a slot.
 pub const SLOT_NONE: u32 = u32::MAX;
 
-/// First record of an atomic batch.
+/// Flag of the first record of an atomic batch.
 pub const FLAG_BATCH_FIRST: u8 = 1;
-/// Last record of an atomic batch.
+/// Flag of the last record of an atomic batch.
 pub const FLAG_BATCH_LAST: u8 = 2;
-/// A record inside an atomic batch, neither first nor last, or either of them.
+/// Flag of every record of an atomic batch, including the first and the last.
 pub const FLAG_BATCH: u8 = 4;
-/// The value of a put of a cask table is compressed: see [`crate::compressed`].
+/// Flag of a cask put whose value is compressed: see [`crate::compressed`].
 pub const FLAG_LZ4: u8 = 8;
 const FLAGS_KNOWN: u8 = FLAG_BATCH_FIRST | FLAG_BATCH_LAST | FLAG_BATCH | FLAG_LZ4;
 
@@ -64,7 +65,7 @@ pub enum RecordKind {
     RangeDelete = 3,
     /// Removes an expired key.
     Expire = 4,
-    /// Creates a table: value is [`crate::schema::Ddl`].
+    /// Creates a table. The value is a [`crate::schema::Ddl`].
     CreateTable = 5,
     /// Drops a table.
     DropTable = 6,
@@ -72,9 +73,10 @@ pub enum RecordKind {
     ClearTable = 7,
     /// A table's file grew.
     Grow = 8,
-    /// Resync: voids the former content of this place.
+    /// Reserved for resynchronising a follower: voids the former content of a location.
     Reset = 9,
-    /// Resync: these sequences hold nothing.
+    /// A no-op that takes up a sequence. Followers log it to keep their sequences equal to the
+    /// leader's.
     Skip = 10,
 }
 
@@ -107,23 +109,23 @@ pub fn record_seed(store: StoreId, shard: u8) -> Seed {
 /// A decoded record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Position in the shard.
+    /// Sequence number within the shard.
     pub sequence: u64,
-    /// Epoch that appended it.
+    /// Epoch in which the record was written.
     pub epoch: u32,
-    /// Table, or 0.
+    /// Table id, or 0 if the record belongs to no table.
     pub table: u32,
     /// Slot of a fixed table, or [`SLOT_NONE`].
     pub slot: u32,
-    /// Kind.
+    /// The kind of change.
     pub kind: RecordKind,
-    /// Flags: place in a batch, compression.
+    /// Batch and compression flags.
     pub flags: u8,
-    /// TLV extension; empty for most records.
+    /// Optional fields, encoded as tag-length-value items. Empty for most records.
     pub extension: &'a [u8],
-    /// Key.
+    /// The key.
     pub key: &'a [u8],
-    /// Value.
+    /// The value as stored, which may be compressed.
     pub value: &'a [u8],
 }
 
@@ -145,7 +147,8 @@ impl Record<'_> {
     /// Writes the record to the front of `out`; returns its size.
     ///
     /// # Panics
-    /// When `out` is shorter than [`Record::size`] or a length is over its maximum (callers check both).
+    /// Panics if `out` is shorter than [`Record::size`], or if a length exceeds its maximum.
+    /// Callers check both.
     #[inline]
     pub fn encode(&self, seed: Seed, out: &mut [u8]) -> usize {
         assert!(self.sequence != 0);
@@ -161,7 +164,7 @@ impl Record<'_> {
         body[value_at..body_len].copy_from_slice(self.value);
         body[body_len..].fill(0);
         let body_checksum = seed.at(self.sequence).checksum_32(&body[..body_len]);
-        // The fields of the header as words: see `checksum_32_of_words`.
+        // Build the header as words, for `checksum_32_of_words`.
         let pair = |low: u32, high: u32| u64::from(low) | u64::from(high) << 32;
         let lengths = self.key.len() as u32 | (self.extension.len() as u32) << 16;
         let mut words = [
@@ -182,7 +185,7 @@ impl Record<'_> {
 /// Reads the record at the front of `bytes`; returns it and its size.
 ///
 /// # Errors
-/// The first reason why no valid record stands there.
+/// Fails if `bytes` does not start with a valid record.
 pub fn decode(seed: Seed, bytes: &[u8]) -> Result<(Record<'_>, usize), Reason> {
     let (record, size, body_checksum) = decode_header(seed, bytes)?;
     let body_len = record.extension.len() + record.key.len() + record.value.len();
@@ -196,19 +199,21 @@ pub fn decode(seed: Seed, bytes: &[u8]) -> Result<(Record<'_>, usize), Reason> {
     Ok((record, size))
 }
 
-/// Like [`decode`], for bytes that a flush checksum already vouches for: bodies are not hashed again.
+/// Like [`decode`], but skips the body checksum. Use it for bytes that a flush checksum has already
+/// verified.
 ///
 /// # Errors
-/// The first reason why no valid record stands there.
+/// Fails if `bytes` does not start with a valid record.
 pub fn decode_vouched(seed: Seed, bytes: &[u8]) -> Result<(Record<'_>, usize), Reason> {
     let (record, size, _) = decode_header(seed, bytes)?;
     Ok((record, size))
 }
 
-/// Takes a record apart that was decoded before and has not left memory since: nothing is hashed.
+/// Like [`decode`], but verifies no checksums. Use it for a record that has stayed in memory since
+/// it was last verified.
 ///
 /// # Errors
-/// When the bytes end within the record, or have a kind that does not exist.
+/// Fails if the record is truncated or has an unknown kind.
 pub fn take_apart(bytes: &[u8]) -> Result<(Record<'_>, usize), Reason> {
     let (header, rest) = header_of(bytes)?;
     parts(header, rest, bytes.len())
@@ -231,7 +236,8 @@ fn header_of(bytes: &[u8]) -> Result<(&RecordHeader, &[u8]), Reason> {
     })
 }
 
-/// The parts of a record with this header, `rest` behind it, and `available` bytes with both.
+/// Splits `rest`, the bytes after `header`, into the parts of the record. `available` is the
+/// combined length of both.
 #[inline]
 fn parts<'a>(
     header: &RecordHeader,
@@ -263,7 +269,7 @@ fn parts<'a>(
 }
 
 impl RecordHeader {
-    /// First reason why this cannot be the header of a record of the shard with this seed.
+    /// Validates the header under the shard's record seed. Returns the first violated rule, if any.
     #[must_use]
     pub fn invalid(&self, seed: Seed) -> Option<Reason> {
         if self.kind == 0 {
@@ -310,7 +316,7 @@ impl RecordHeader {
 /// Tag of the extension item that holds a deadline: milliseconds since 1970, `u64`.
 pub const EXTENSION_DEADLINE: u8 = 1;
 
-/// Tag of the extension item, without content, of a record that removes keys to make room for others.
+/// Tag of an empty extension item that marks a removal as a cache eviction.
 pub const EXTENSION_EVICTED: u8 = 2;
 
 /// The extension of a record that evicts keys.
@@ -341,10 +347,11 @@ pub fn deadline_extension(deadline_ms: u64) -> [u8; 10] {
     bytes
 }
 
-/// The deadline in an extension, if it holds one. Unknown items are passed over.
+/// Returns the expiry time in an extension, if it has one. Unknown items are skipped.
 ///
 /// # Errors
-/// [`Reason`] when the items do not fill the extension exactly, or a deadline is not 8 bytes, or stands there twice.
+/// Fails if the items do not fill the extension exactly, or if the expiry time is duplicated or not
+/// 8 bytes long.
 pub fn deadline_of(extension: &[u8]) -> Result<Option<u64>, Reason> {
     let mut reader = crate::bytes::Reader::new(extension);
     let mut deadline = None;

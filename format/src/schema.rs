@@ -1,4 +1,5 @@
-//! Table schemas and the DDL records that carry them: TLV items, unknown optional ones passed over.
+//! Table schemas, and the DDL records that carry them. A schema is a list of tag-length-value
+//! items; unknown optional items are skipped.
 
 use crate::bytes::{Reader, Writer};
 use crate::reason::Reason;
@@ -15,7 +16,7 @@ pub const COMPRESSION_LZ4: &str = "lz4";
 pub const FIXED_VALUE_LEN_MAX: u32 = 1 << 20;
 /// Longest key of a fixed table, in bytes.
 pub const FIXED_KEY_LEN_MAX: u32 = 4096;
-/// Value of `slot_max` in the schema of a cask table.
+/// Value of `slot_count_max` in the schema of a cask table.
 pub const CASK_SLOT_COUNT: u32 = 1;
 
 /// Kind of a table.
@@ -53,31 +54,32 @@ pub enum Placement {
 /// Schema of a table. Recorded at creation, never changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableSchema {
-    /// Unique name.
+    /// The table's name, unique within the store.
     pub name: String,
-    /// Kind.
+    /// Whether this is a fixed table or a cask table.
     pub kind: TableKind,
-    /// Where its keys live.
+    /// The shards that hold the table's keys.
     pub placement: Placement,
-    /// Bytes of a key; of the longest one in a cask table.
+    /// Key length in bytes. In a cask table, the maximum key length.
     pub key_len: u32,
-    /// Bytes of a value; of the longest one in a cask table.
+    /// Value length in bytes. In a cask table, the maximum value length.
     pub value_len: u32,
-    /// True when slots carry a deadline.
+    /// Whether slots have room for an expiry time.
     pub deadlines: bool,
-    /// Most slots over all shards; [`CASK_SLOT_COUNT`] in a cask table.
+    /// Maximum number of slots on all shards together; [`CASK_SLOT_COUNT`] in a cask table.
     pub slot_count_max: u32,
-    /// Name of the compression of a cask table's values. Unknown names are preserved, and opening the table is refused by name.
+    /// Name of the compression of a cask table's values. An unknown name is preserved, but opening
+    /// the table fails with an error that quotes it.
     pub compression: Option<String>,
-    /// True when the table knows the order of its keys.
+    /// Whether the table keeps its keys sorted.
     pub ordered: bool,
     /// Maximum number of rows of a cask table that serves as a cache.
     pub rows_max: Option<u64>,
-    /// Maximum size of its live records in bytes.
+    /// Maximum size in bytes of the live records of a cask table that serves as a cache.
     pub size_max: Option<u64>,
 }
 
-// Tags below 128 must be understood; others may be passed over.
+// A reader must reject unknown tags below 128, and may skip the others.
 const TAG_NAME: u8 = 1;
 const TAG_KIND: u8 = 2;
 const TAG_PINNED: u8 = 3;
@@ -92,7 +94,7 @@ const TAG_ROWS_MAX: u8 = 129;
 const TAG_SIZE_MAX: u8 = 130;
 
 impl TableSchema {
-    /// The schema as bytes.
+    /// Encodes the schema.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
@@ -124,7 +126,7 @@ impl TableSchema {
     /// Reads a schema.
     ///
     /// # Errors
-    /// The first reason why `bytes` are none.
+    /// Fails if `bytes` is not a valid schema.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader::new(bytes);
         let mut name = None;
@@ -142,7 +144,7 @@ impl TableSchema {
             let tag = reader.u8()?;
             let mut item = Reader::new(reader.bytes()?);
             if tag < TAG_OPTIONAL {
-                // The second of two equal items would silently win.
+                // Reject duplicate tags, because the second item would silently override the first.
                 let bit = 1_u128 << tag;
                 if seen & bit != 0 {
                     return Err(Reason::Mismatch {
@@ -197,7 +199,7 @@ impl TableSchema {
         }
     }
 
-    /// First reason why no table can have this schema.
+    /// Validates the schema. Returns the first violated rule, if any.
     #[must_use]
     pub fn invalid(&self) -> Option<Reason> {
         let range = |what, found: u64, max: u64| Some(Reason::Range { what, found, max });
@@ -233,7 +235,7 @@ impl TableSchema {
             } else if value > VALUE_LEN_MAX as u64 {
                 range("value length", value, VALUE_LEN_MAX as u64)
             } else if self.slot_count_max != CASK_SLOT_COUNT || self.deadlines {
-                // Cask tables have no slots, and deadlines in any record.
+                // Cask tables have no slots, and any of their records may have an expiry time.
                 range("slots of a cask table", u64::from(self.slot_count_max), 1)
             } else {
                 None
@@ -263,7 +265,7 @@ fn text(item: &mut Reader<'_>, what: &'static str) -> Result<String, Reason> {
     Ok(text.to_owned())
 }
 
-/// A flag item: present if true.
+/// Decodes a flag item, which is stored only if it is true.
 fn mark(item: &mut Reader<'_>, what: &'static str) -> Result<bool, Reason> {
     match item.u8()? {
         1 => Ok(true),
@@ -282,19 +284,19 @@ pub enum DdlAction {
     Clear,
 }
 
-/// One change of the catalogue. The same bytes stand in every shard's log.
+/// One change of the catalogue. Every shard logs the same bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ddl {
-    /// Position in the store's catalogue, dense, from 1.
+    /// Number of the change within the store. Numbers start at 1 and have no gaps.
     pub number: u64,
-    /// Table.
+    /// Id of the table.
     pub table: u32,
-    /// Operation.
+    /// The operation on the table.
     pub action: DdlAction,
 }
 
 impl Ddl {
-    /// The DDL as bytes: the value of its record.
+    /// Encodes the change as the value of its record.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
@@ -310,7 +312,7 @@ impl Ddl {
     /// Reads a DDL.
     ///
     /// # Errors
-    /// The first reason why `bytes` are none.
+    /// Fails if `bytes` is not a valid catalogue change.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader::new(bytes);
         let number = reader.u64()?;

@@ -8,7 +8,7 @@ use crate::superblock::SEGMENT_SIZE_MAX;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a segment header.
+/// Magic number of a segment header.
 pub const SEGMENT_MAGIC: u32 = u32::from_le_bytes(*b"SCSG");
 /// Offset of the first flush.
 pub const SEGMENT_DATA_OFFSET: u64 = BLOCK_SIZE as u64;
@@ -56,7 +56,7 @@ impl SegmentHeader {
     /// Reads the header at the front of `bytes`.
     ///
     /// # Errors
-    /// The first reason why no segment header stands there.
+    /// Fails if `bytes` does not start with a valid segment header.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let Ok((header, _)) = Self::read_from_prefix(bytes) else {
             return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
@@ -80,7 +80,8 @@ impl SegmentHeader {
         Ok(header)
     }
 
-    /// First reason why this is not the header of that segment.
+    /// Checks that the header belongs to this store, shard and generation. Returns the first
+    /// mismatch, if any.
     #[must_use]
     pub fn foreign(&self, store: StoreId, shard: u8, generation: u64) -> Option<Reason> {
         if self.store != store.0 {
@@ -104,7 +105,8 @@ impl SegmentHeader {
     }
 }
 
-/// Seeded by the kind alone, so that another store's segment can be told from a damaged one.
+/// The seed does not include the store id, so that another store's segment can be distinguished
+/// from a damaged one.
 fn seed() -> Seed {
     Seed::store(StoreId([0; 16])).narrow(SEGMENT_MAGIC, 0)
 }

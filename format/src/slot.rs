@@ -1,10 +1,11 @@
-//! One slot of a fixed table, and how slots lie in pages.
+//! The slots of a fixed table, and their arrangement in pages.
 //!
-//! Invariants
-//!  - a slot never straddles a page; a slot larger than a page takes whole pages.
-//!  - free slots and tombstones carry a checksum like live ones; zeroed space never decodes.
-//!  - in memory the same bytes stand at the same place, but the first word is the slot's version
-//!    (see the `index` room): the checksum is computed when the page is copied out.
+//! Invariants:
+//!  - A slot never straddles a page boundary. A slot larger than a block gets a page of several
+//!    blocks.
+//!  - Free slots and tombstones have checksums like live slots. Zeroed space never decodes.
+//!  - A slot has the same layout in memory, except that its first word holds a version (see the
+//!    `index` crate). The checksum is computed when the page is copied for writing.
 
 use crate::block::{BLOCK_SIZE, round_up, round_up_8};
 use crate::checksum::{Seed, StoreId};
@@ -14,11 +15,12 @@ use crate::schema::TableSchema;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Names slots in checksum seeds.
+/// Magic number that seeds the checksums of slots.
 pub const SLOT_MAGIC: u32 = u32::from_le_bytes(*b"SCSL");
 
 layout! {
-    /// Header of a slot. Behind it: deadline (8 bytes, tables with deadlines only), key, value, each padded with zeros to 8 bytes.
+    /// Header of a slot. It is followed by the expiry time (8 bytes, if the table has one), the key
+    /// and the value, each zero-padded to a multiple of 8 bytes.
     SlotHeader = 24 {
         checksum: U64 = "XXH3-64 of the slot from byte 8; seed: store, shard, table, slot number",
         sequence: U64 = "sequence of the record that wrote it; 0 for a slot that never was used",
@@ -33,7 +35,7 @@ layout! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum SlotKind {
-    /// Holds nothing.
+    /// The slot is unused.
     Free = 1,
     /// Holds a key and a value.
     Live = 2,
@@ -54,7 +56,8 @@ impl SlotKind {
     }
 }
 
-/// Where the parts of a slot are, and how slots lie in pages. All in bytes unless it says otherwise.
+/// The offsets within a slot, and the arrangement of slots in pages. Offsets and sizes are in
+/// bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotLayout {
     /// Length of a key.
@@ -69,7 +72,7 @@ pub struct SlotLayout {
     pub value_offset: usize,
     /// Size of a slot; a multiple of 8.
     pub slot_size: usize,
-    /// Size of a page: the unit of writing, one block, or more for slots that are larger.
+    /// Size of a page, the unit of writing. It is one block, or more if a slot is larger than that.
     pub page_size: usize,
     /// Slots in a page.
     pub slots_per_page: usize,
@@ -128,7 +131,8 @@ pub fn slot_seed(store: StoreId, shard: u8, table: u32) -> Seed {
     Seed::store(store).narrow(SLOT_MAGIC, (u64::from(shard) << 32) | u64::from(table))
 }
 
-/// Writes the checksum of the slot `number` whose bytes are `slot`. A slot that was never used becomes a free one.
+/// Computes and stores the checksum of slot `number`, whose bytes are `slot`. A slot that was never
+/// used is marked as free.
 #[inline]
 pub fn seal_slot(seed: Seed, number: u32, slot: &mut [u8]) {
     if slot[KIND_OFFSET] == 0 {
@@ -143,7 +147,7 @@ const KIND_OFFSET: usize = std::mem::offset_of!(SlotHeader, kind);
 /// Reads the header of the slot `number` and checks the slot against its checksum.
 ///
 /// # Errors
-/// The first reason why these bytes are not that slot.
+/// Fails if the checksum or the header is invalid.
 #[inline]
 pub fn decode_slot(seed: Seed, number: u32, slot: &[u8]) -> Result<(SlotHeader, SlotKind), Reason> {
     let Ok((header, _)) = SlotHeader::read_from_prefix(slot) else {
@@ -164,7 +168,7 @@ pub fn decode_slot(seed: Seed, number: u32, slot: &[u8]) -> Result<(SlotHeader, 
 /// Encodes a whole slot into `out`, which is exactly one slot long.
 ///
 /// # Panics
-/// When a length does not fit the layout.
+/// Panics if a length does not fit the layout.
 pub fn encode_slot(
     layout: &SlotLayout,
     seed: Seed,
@@ -174,7 +178,7 @@ pub fn encode_slot(
 ) {
     assert_eq!(out.len(), layout.slot_size);
     assert!(slot.key.len() == layout.key_len || slot.kind == SlotKind::Free);
-    // Longer ones would fit into the padding and come back cut off.
+    // A longer key or value could fit in the padding, and would be silently truncated when read.
     assert!(slot.key.len() <= layout.key_len && slot.value.len() <= layout.value_len);
     out.fill(0);
     let header = SlotHeader {
@@ -194,18 +198,18 @@ pub fn encode_slot(
     seal_slot(seed, number, out);
 }
 
-/// State of a slot.
+/// The contents of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotImage<'a> {
     /// Sequence of the record that wrote it.
     pub sequence: u64,
     /// Epoch of that record.
     pub epoch: u32,
-    /// State.
+    /// Whether the slot is live, a tombstone, or free.
     pub kind: SlotKind,
     /// Deadline in milliseconds since 1970, or 0 for none.
     pub deadline_ms: u64,
-    /// Key.
+    /// The key.
     pub key: &'a [u8],
     /// Value; empty in tombstones and free slots.
     pub value: &'a [u8],

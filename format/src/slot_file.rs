@@ -1,4 +1,5 @@
-//! Header of a slot file or a page map: its identity. There are two copies, in blocks 0 and 1; they are never rewritten.
+//! Header of a slot file or a page map: its identity. There are two copies, in blocks 0 and 1; they
+//! are never rewritten.
 
 use crate::block::BLOCK_SIZE;
 use crate::checksum::{Seed, StoreId};
@@ -9,9 +10,9 @@ use crate::slot::SlotLayout;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a slot file.
+/// Magic number of a slot file.
 pub const SLOT_FILE_MAGIC: u32 = u32::from_le_bytes(*b"SCSF");
-/// Magic of a page map file.
+/// Magic number of a page map file.
 pub const MAP_FILE_MAGIC: u32 = u32::from_le_bytes(*b"SCMF");
 /// Offset of the first page (or map block): two header blocks come first.
 pub const SLOT_FILE_DATA_OFFSET: u64 = 2 * BLOCK_SIZE as u64;
@@ -59,7 +60,7 @@ impl SlotFileHeader {
     /// Reads a header with this magic at the front of `bytes`.
     ///
     /// # Errors
-    /// The first reason why none stands there.
+    /// Fails if `bytes` does not start with a valid header.
     pub fn decode(magic: u32, bytes: &[u8]) -> Result<Self, Reason> {
         let Ok((header, _)) = Self::read_from_prefix(bytes) else {
             return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
@@ -92,7 +93,7 @@ impl SlotFileHeader {
                 return Err(Reason::Range { what, found: u64::from(found), max: u64::from(max) });
             }
         }
-        // Sizes follow from lengths: a reader may use either.
+        // Check that the stored sizes match the lengths, so that a reader may rely on either.
         let layout =
             SlotLayout::new(key_len as usize, value_len as usize, header.deadlines.get() == 1);
         let sizes = [
@@ -111,7 +112,7 @@ impl SlotFileHeader {
         Ok(header)
     }
 
-    /// First reason why this is not the header that `expected` is.
+    /// Compares this header with `expected`. Returns the first mismatch, if any.
     #[must_use]
     pub fn foreign(&self, expected: &Self) -> Option<Reason> {
         if self.store != expected.store {

@@ -1,4 +1,5 @@
-//! The superblock of a store: the file `store`, written last at creation, by rename. Stands twice, in blocks 0 and 1.
+//! The superblock of a store, in the file `store`. Creating a store ends by renaming this file into
+//! place. It holds two copies, in blocks 0 and 1.
 
 use crate::block::BLOCK_SIZE;
 use crate::checksum::{Seed, StoreId};
@@ -7,32 +8,34 @@ use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
-/// Magic of a store.
+/// Magic number of a store.
 pub const STORE_MAGIC: u32 = u32::from_le_bytes(*b"SCAS");
 /// Required features that this build knows.
 pub const FEATURES_REQUIRED: u64 =
     FEATURE_TORN_PAGE_PROTECTION | FEATURE_COPY | FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES;
-/// Required features that a store gets at its creation, and an older one when it is opened for writing.
+/// Required features that are set when a store is created, or when an older store is opened for
+/// writing.
 pub const FEATURES_NEW: u64 = FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES;
 /// Slot pages are written twice: to the double-write area and in place.
 pub const FEATURE_TORN_PAGE_PROTECTION: u64 = 1;
 /// The store is a copy that follows a leader; only the follower writes to it.
 pub const FEATURE_COPY: u64 = 2;
-/// Segments have the length of their content instead of one common size.
+/// Segment files have individual lengths instead of one fixed size.
 pub const FEATURE_SIZED_SEGMENTS: u64 = 4;
 /// Fixed tables may have their slots in the manifest instead of files.
 pub const FEATURE_SMALL_TABLES: u64 = 8;
-/// Most shards of a store.
+/// Maximum number of shards in a store.
 pub const SHARD_COUNT_MAX: u32 = 255;
-/// Most bits of a key that choose its shard ([`crate::checksum::route_hash_prefix`] takes no more).
+/// Maximum length in bits of the key prefix that selects a shard (see
+/// [`crate::checksum::route_hash_prefix`]).
 pub const SHARD_PREFIX_BITS_MAX: u32 = 64;
 /// Smallest segment, in bytes.
 pub const SEGMENT_SIZE_MIN: u64 = 16 << 10;
 /// Largest segment, in bytes.
 pub const SEGMENT_SIZE_MAX: u64 = 1 << 30;
-/// Fewest segments of a shard's log.
+/// Minimum number of segments in a shard's log.
 pub const SEGMENT_COUNT_MIN: u32 = 4;
-/// Bytes of the file.
+/// Size of the superblock file in bytes.
 pub const SUPERBLOCK_FILE_SIZE: usize = 2 * BLOCK_SIZE;
 
 layout! {
@@ -59,14 +62,14 @@ layout! {
 }
 
 impl Superblock {
-    /// Fills the checksum.
+    /// Sets the magic number, the version and the checksum.
     pub fn seal(&mut self) {
         self.magic = U32::new(STORE_MAGIC);
         self.version = U16::new(crate::FORMAT_VERSION);
         self.checksum = U64::new(seed().checksum(&self.as_bytes()[8..]));
     }
 
-    /// The whole file: the superblock twice.
+    /// Encodes the file, with both copies of the superblock.
     #[must_use]
     pub fn encode_file(&self) -> Vec<u8> {
         let mut bytes = vec![0; SUPERBLOCK_FILE_SIZE];
@@ -75,16 +78,19 @@ impl Superblock {
         bytes
     }
 
-    /// Reads the file: the superblock, and why one of its two copies is damaged, if one is.
+    /// Decodes the file. Returns the superblock and, if one of its two copies is damaged, the
+    /// reason.
     ///
     /// # Errors
-    /// The reason why neither copy can be read.
+    /// Fails if neither copy is valid, if the two valid copies differ, or if either comes from a
+    /// newer build.
     pub fn decode_file(bytes: &[u8]) -> Result<(Self, Option<Reason>), Reason> {
         let second = bytes.get(BLOCK_SIZE..).unwrap_or_default();
         let newer =
             |reason: &Reason| matches!(reason, Reason::Version { .. } | Reason::Unknown { .. });
         match (Self::decode(bytes), Self::decode(second)) {
-            // A superblock of a newer build is not damage: it takes precedence, whichever copy it is.
+            // A copy written by a newer build is not damage, so report it even if the other copy is
+            // valid.
             (Err(reason), _) | (_, Err(reason)) if newer(&reason) => Err(reason),
             (Ok(first), Ok(second)) if first == second => Ok((first, None)),
             (Ok(_), Ok(_)) => Err(Reason::Checksum { what: "pair of superblocks" }),
@@ -97,7 +103,7 @@ impl Superblock {
     /// Reads one copy.
     ///
     /// # Errors
-    /// The first reason why none stands there.
+    /// Fails if `bytes` does not start with a valid superblock.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let Ok((block, _)) = Self::read_from_prefix(bytes) else {
             return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
@@ -108,7 +114,8 @@ impl Superblock {
         }
     }
 
-    /// First reason why this is not a superblock that this build can serve.
+    /// Validates the superblock, including its version and required features. Returns the first
+    /// violated rule, if any.
     #[must_use]
     pub fn invalid(&self) -> Option<Reason> {
         if self.magic.get() != STORE_MAGIC {

@@ -1,4 +1,5 @@
-//! Changed and missing bytes: structures with a checksum are refused or decode unchanged, and nothing panics.
+//! Damaged and truncated input: a structure with a checksum is either rejected or decodes
+//! unchanged, and nothing panics.
 
 mod samples;
 
@@ -24,7 +25,8 @@ const BARE: [&str; 13] = [
 ];
 
 fn flips(at: usize) -> impl Iterator<Item = u8> {
-    // Every bit near the front, where the fields are; three patterns in the long bodies.
+    // Flip every bit near the start of a block, where the fields are. Use three bit patterns for
+    // the rest.
     let bits = if at % 4096 < 512 { 0..8 } else { 0..0 };
     bits.map(|bit| 1 << bit).chain([0x01, 0x80, 0xff])
 }
@@ -47,7 +49,8 @@ fn a_changed_byte_is_refused_or_changes_nothing() {
                 bytes[at] ^= flip;
             }
         }
-        // One of two superblocks may be damaged without harm; everything else is covered.
+        // The superblock survives damage to one of its two copies. Every other sample must reject
+        // some changes.
         assert!(refused > 0 || golden.name == "superblock", "{}", golden.name);
     }
 }
@@ -64,7 +67,7 @@ fn every_covered_byte_is_covered() {
     }
 }
 
-/// The bytes whose change must be refused.
+/// Returns the offsets of the bytes whose change must be rejected.
 fn covered(golden: &Golden) -> Vec<usize> {
     match golden.name {
         // Two copies: see `one_damaged_superblock_is_reported`.
@@ -107,9 +110,9 @@ fn missing_bytes_are_refused() {
                 "manifest_history" | "manifest_slots" => {
                     len == samples::manifest_state().encode().len()
                 }
-                // What the block says is found out when it is decompressed.
+                // The LZ4 block is validated only when it is decompressed.
                 "compressed_value" => len > 4,
-                // The compression stands last, and schemas need none.
+                // The compression is the last item, and is optional.
                 "compressed_schema" | "ordered_schema" => {
                     len == samples::cask_schema().encode().len()
                 }
@@ -156,11 +159,11 @@ fn damage_is_named_by_its_field() {
             let reason = decode::decode(golden.name, &bytes).expect_err("a changed field");
             let named = match field.name {
                 "magic" => matches!(reason, Reason::Magic { .. }),
-                // More pages than there are bytes are refused before they are hashed.
+                // An impossible page count is rejected before the checksum is computed.
                 "count" if golden.name == "double_write" => {
                     matches!(reason, Reason::Checksum { .. } | Reason::Range { .. })
                 }
-                // Bare, in a record: sizes are compared with each other.
+                // This header has no checksum of its own, so it is checked by comparing its sizes.
                 _ if layout.name == "RangeDeleteHeader" => {
                     !matches!(reason, Reason::Checksum { .. })
                 }

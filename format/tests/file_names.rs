@@ -1,4 +1,4 @@
-//! File names: built and parsed, both ways.
+//! Every file name that is built parses back to the same value.
 
 use slotcask_format::file_name::{ShardFile, parse_shard_dir, shard_dir};
 

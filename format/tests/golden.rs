@@ -1,4 +1,4 @@
-//! Golden files, in both directions: they are read as before, and written byte by byte as before.
+//! Golden files must decode to the same values as before, and encode to the same bytes.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the golden files with std::fs")]
 
@@ -34,7 +34,8 @@ fn this_build_reads_the_same_values() {
     }
 }
 
-/// The values themselves, not only that reading undoes writing: a field that both sides swap would pass above.
+/// Checks the decoded values themselves. A round trip alone would miss two fields that both encoder
+/// and decoder swap.
 #[test]
 fn the_files_say_what_the_samples_say() {
     let text = |name: &str| {

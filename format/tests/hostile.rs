@@ -1,4 +1,5 @@
-//! Bytes with good checksums and bad contents: newer versions, reserved bytes, numbers that overflow.
+//! Input with valid checksums but invalid contents: newer versions, non-zero reserved bytes, and
+//! numbers that overflow.
 
 mod samples;
 
@@ -12,7 +13,7 @@ use slotcask_format::superblock::Superblock;
 use slotcask_format::{FORMAT_VERSION, Reason};
 use zerocopy::FromBytes;
 
-/// Sets the bytes of a field in every copy of the layout, seals, and reads.
+/// Overwrites a field in every copy of the layout, repairs the checksums, and decodes the result.
 fn with_field(name: &str, layout: &Layout, field: &Field, value: &[u8]) -> Result<String, Reason> {
     let golden = golden(name);
     let mut bytes = golden.bytes;
@@ -23,7 +24,7 @@ fn with_field(name: &str, layout: &Layout, field: &Field, value: &[u8]) -> Resul
     decode::decode(name, &bytes)
 }
 
-/// The first layout of each golden file, with its fields.
+/// Calls `visit` for each field of the first layout in each golden file.
 fn each_field(mut visit: impl FnMut(&str, &Layout, &Field)) {
     for golden in samples::all() {
         if let Some((0, layout)) = golden.parts.first() {
@@ -82,7 +83,7 @@ fn extreme_numbers_in_every_field_never_panic() {
     each_field(|name, layout, field| {
         for fill in [0x00, 0x01, 0x7f, 0x80, 0xfe, 0xff] {
             let _ = with_field(name, layout, field, &vec![fill; field.size]);
-            // The highest byte alone, and the lowest alone.
+            // Set only the highest byte, then only the lowest.
             let mut value = vec![0; field.size];
             value[field.size - 1] = fill;
             let _ = with_field(name, layout, field, &value);
@@ -162,7 +163,7 @@ fn flush_numbers_are_checked_against_each_other() {
     assert!(matches!(reason, Some(Reason::Mismatch { what: "flush length", .. })), "{reason:?}");
     let reason = invalid(|header| header.flags.set(16));
     assert!(matches!(reason, Some(Reason::Unknown { what: "flush flags", .. })), "{reason:?}");
-    // What `invalid` refuses must not overflow before it was asked.
+    // Accessors must not overflow on a header that `invalid` has not checked yet.
     let (mut header, _) = FlushHeader::read_from_prefix(&golden("flush").bytes).expect("whole");
     header.first_sequence.set(u64::MAX);
     assert_eq!(header.next_sequence(), u64::MAX);
@@ -249,7 +250,7 @@ fn a_torn_double_write_holds_nothing() {
         let covered = sector == 0 || sector >= 8;
         assert_eq!(double_write::decode(seed, &torn).is_err(), covered, "sector {sector}");
     }
-    // An older, longer batch behind the newer one is not read.
+    // The remains of an older, longer batch after the current one are ignored.
     let mut longer = whole.clone();
     longer.extend_from_slice(&[0xaa; 4096]);
     assert!(double_write::decode(seed, &longer).is_ok());

@@ -80,7 +80,8 @@ fn optional_items_are_passed_over_and_others_are_not() {
 fn an_item_stands_once_and_has_its_length() {
     let twice = TableSchema::decode(&schema_with(4, &9_u32.to_le_bytes()));
     assert!(matches!(twice, Err(Reason::Mismatch { .. })), "{twice:?}");
-    // The same schema with a key length of five bytes, of three bytes, with an unknown mark, kind and name.
+    // The same schema with invalid items: a key length of five or three bytes, and an unknown flag,
+    // kind and name.
     for (tag, item) in [
         (4, &[8, 0, 0, 0, 0][..]),
         (4, &[8, 0, 0]),
@@ -159,7 +160,7 @@ fn unknown_fields_of_a_manifest_state_are_passed_over() {
     let state = samples::manifest_history();
     let known = state.encode();
     let mut bytes = known.clone();
-    // A tag, a length and three bytes that a later release has added.
+    // Simulate a field from a later release: a tag, a length and three bytes.
     bytes.extend_from_slice(&[9, 0, 3, 0, 0, 0, 1, 2, 3]);
     assert_eq!(ManifestState::decode(&bytes), Ok(state.clone()));
     assert_eq!(ManifestState::decode(&bytes).unwrap().encode(), known);
@@ -167,7 +168,7 @@ fn unknown_fields_of_a_manifest_state_are_passed_over() {
         let result = ManifestState::decode(&bytes[..cut]);
         assert!(matches!(result, Err(Reason::Short { .. })), "{cut}: {result:?}");
     }
-    // Out of order, and twice.
+    // A field that is out of order or duplicated is rejected.
     bytes.extend_from_slice(&[9, 0, 0, 0, 0, 0]);
     let result = ManifestState::decode(&bytes);
     assert!(matches!(result, Err(Reason::Range { .. })), "{result:?}");

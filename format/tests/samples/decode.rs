@@ -1,4 +1,4 @@
-//! Reads a sample as its owner would, and repairs the checksums of a changed one.
+//! Decodes the samples as the engine would, and repairs the checksums of modified samples.
 
 use super::{
     FLUSH_OFFSET, GENERATION, HINT, MANIFEST_OFFSET, MAP_BLOCK, SEGMENT_SIZE, SHARD, SLOT,
@@ -25,7 +25,7 @@ use slotcask_format::{BLOCK_SIZE, Reason, compressed};
 use std::fmt::Debug;
 use zerocopy::{FromBytes, IntoBytes};
 
-/// What the sample `name` says, as text, or why it says nothing.
+/// Decodes the sample `name` and returns its contents as text.
 pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
     match name {
         "superblock" => show(Superblock::decode_file(bytes).map(|(block, _)| block)),
@@ -60,7 +60,7 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
         "double_write" => {
             let seed = double_write_seed(STORE, SHARD);
             let area = double_write::decode(seed, bytes)?;
-            // Images are long: their checksum stands for them.
+            // Page images are long, so show their checksum instead.
             let images = seed.checksum(area.images);
             Ok(format!("{:?} {images:x}", double_write::DoubleWrite { images: &[], ..area }))
         }
@@ -93,7 +93,7 @@ fn slots(bytes: &[u8]) -> Result<String, Reason> {
     Ok(out)
 }
 
-/// Header, body, then every record, as the log reads them.
+/// Decodes the header, the body and every record, in the same order as the log.
 fn flush(bytes: &[u8]) -> Result<String, Reason> {
     let seed = flush_seed(STORE, SHARD, GENERATION);
     let short =
@@ -141,7 +141,8 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
         "flush" => {
             let (mut sealed, body) =
                 FlushHeader::read_from_prefix(bytes).expect("samples hold a whole header");
-            // The place is the sample's, whatever the header claims now.
+            // Use the sample's own offset for the seed, even if the header's offset field was
+            // changed.
             let seed = flush_seed(STORE, SHARD, GENERATION).at(FLUSH_OFFSET);
             sealed.body_checksum = seed.checksum(body).into();
             sealed.checksum = seed.checksum(&sealed.as_bytes()[8..]).into();
@@ -173,7 +174,7 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
             bytes[56..64].copy_from_slice(&body.to_le_bytes());
             header(seed, &mut bytes[..HintHeader::SIZE]);
         }
-        // The record around it has the checksum.
+        // These have no checksum of their own: the enclosing record's covers them.
         "compressed_value" | "range_delete" | "range_delete_slots" => {}
         name => panic!("no checksum in {name}"),
     }

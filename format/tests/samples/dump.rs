@@ -6,13 +6,13 @@ use std::fmt::Write;
 /// Bytes shown in one line.
 const LINE: usize = 16;
 
-/// What a page says of a golden file in `dir`, which lies beside the folder of the pages.
+/// Returns the documentation's link to a golden file in `dir`, a sibling of the docs folder.
 pub fn link(golden: &Golden, dir: &str) -> String {
     let (name, about) = (golden.name, golden.about);
     format!("Byte by byte in [{name}_v1.txt](../{dir}/{name}_v1.txt): {about}.\n")
 }
 
-/// The text that stands beside a golden file.
+/// Returns the text dump that accompanies a golden file.
 pub fn text(golden: &Golden) -> String {
     let mut out =
         format!("{}_v1.bin, {} bytes: {}\n", golden.name, golden.bytes.len(), golden.about);

@@ -1,12 +1,13 @@
-//! Pages with parts that code states: between `<!-- key -->` and `<!-- end -->`.
+//! Renders the generated parts of documentation pages, which lie between `<!-- key -->` and
+//! `<!-- end -->`.
 
 /// End of a rendered part.
 const END: &str = "<!-- end -->";
 
-/// `page` with every part, by its key, rendered anew.
+/// Returns `page` with each marked part replaced by the text for its key.
 ///
 /// # Errors
-/// What is wrong with the markers: an unknown key, a missing end, or a key that the page does not hold.
+/// Fails on an unknown key, a missing end marker, or a key that the page does not contain.
 pub fn render(page: &str, mut parts: Vec<(String, String)>) -> Result<String, String> {
     let mut out = String::new();
     let mut lines = page.lines();

@@ -1,4 +1,5 @@
-//! The structures that stand in `format/golden/`: one of each layout, with values that are easy to see in a dump.
+//! The samples in `format/golden/`: one for each layout, with values that are easy to recognise in
+//! a dump.
 //!
 //! Shared by the tests and by `examples/golden.rs`, which writes the files. A golden file is never changed
 //! once a version is released: a new version adds `<name>_v2.bin` beside it.
@@ -51,11 +52,11 @@ pub const TABLE: u32 = 7;
 pub const GENERATION: u64 = 5;
 /// Size of the segment.
 pub const SEGMENT_SIZE: u64 = 1 << 20;
-/// Where the flush stands in its segment.
+/// Offset of the flush in its segment.
 pub const FLUSH_OFFSET: u64 = 8192;
-/// Where the manifest record stands in its file.
+/// Offset of the manifest record in its file.
 pub const MANIFEST_OFFSET: u64 = 4096;
-/// Number of the slot that stands first in the sample page.
+/// Number of the first slot in the sample page.
 pub const SLOT: u32 = 31;
 /// Number of the map block.
 pub const MAP_BLOCK: u32 = 3;
@@ -64,13 +65,13 @@ pub const TIME_MS: u64 = 1_767_225_600_000;
 
 /// One golden file.
 pub struct Golden {
-    /// Name without version and ending.
+    /// File name without version and extension.
     pub name: &'static str,
-    /// What the file shows.
+    /// Description of the file.
     pub about: &'static str,
-    /// Its bytes.
+    /// Contents of the file.
     pub bytes: Vec<u8>,
-    /// Layouts in it, with their offsets.
+    /// The layouts in the file, with their offsets.
     pub parts: Vec<(usize, Layout)>,
 }
 
@@ -230,19 +231,20 @@ pub fn all() -> Vec<Golden> {
     ]
 }
 
-/// `slotcask` as literals, 51 bytes from 8 bytes before, and the last five as literals, as the format of LZ4 asks for.
+/// Returns an LZ4 value: `slotcask` as literals, a 51-byte match at distance 8, and the five final
+/// literals that LZ4 requires.
 pub fn compressed_value() -> Vec<u8> {
     let mut bytes = CompressedHeader::new(64).as_bytes().to_vec();
     bytes.extend_from_slice(b"\x8fslotcask\x08\x00\x20\x50tcask");
     bytes
 }
 
-/// What the sample of a range delete of a cask table removed.
+/// The keys that the sample range delete of a cask table removes.
 pub const KEY_MARKS: [KeyMark; 2] = [
     KeyMark { stripe: U16::new(1), stored: U64::new(0x1111_2222) },
     KeyMark { stripe: U16::new(900), stored: U64::new(5) },
 ];
-/// What the sample of a range delete of a fixed table removed.
+/// The slots that the sample range delete of a fixed table removes.
 pub const SLOTS_REMOVED: [U32; 3] = [U32::new(3), U32::new(31), U32::new(0x0102_0304)];
 
 pub fn cask_schema() -> TableSchema {
@@ -356,7 +358,8 @@ pub fn history() -> History {
 }
 
 pub fn put() -> Record<'static> {
-    // A constant, so that the record can borrow it: TIME_MS in little-endian bytes behind tag and length.
+    // Tag, length and `TIME_MS` in little-endian bytes. It is a constant so that the record can
+    // borrow it.
     const DEADLINE: &[u8] = &[1, 8, 0x00, 0xa8, 0xda, 0x76, 0x9b, 0x01, 0, 0];
     Record {
         sequence: 101,
@@ -377,7 +380,7 @@ pub fn encode(record: &Record<'_>) -> Vec<u8> {
     out
 }
 
-/// The records of the sample flush, with the DDL value that the last one carries.
+/// Returns the encoded sample flush, whose last record is a catalogue change.
 pub fn flush() -> Vec<u8> {
     let ddl = ddl().encode();
     let delete = Record {

@@ -1,4 +1,4 @@
-//! The parts of `docs/FORMAT.md` that code states.
+//! The parts of `docs/FORMAT.md` that are generated from the code.
 
 use super::{Golden, STORE, dump, markers};
 use slotcask_format::checksum::Seed;
@@ -8,10 +8,10 @@ use slotcask_format::{block, flush, history, layout, manifest, page_map, record,
 use slotcask_format::{segment, slot, slot_file, superblock};
 use std::fmt::Write;
 
-/// `page` with every rendered part rendered anew.
+/// Returns `page` with all generated parts regenerated.
 ///
 /// # Errors
-/// What is wrong with the markers: an unknown key, a missing end, or a key that the page does not hold.
+/// Fails on an unknown key, a missing end marker, or a key that the page does not contain.
 pub fn render(page: &str, goldens: &[Golden]) -> Result<String, String> {
     markers::render(page, parts(goldens))
 }
@@ -149,7 +149,8 @@ fn slots() -> String {
     out
 }
 
-/// One checksum of nothing under each seed of the samples: whoever writes a reader can check their seeds by it.
+/// Renders the checksum of empty input under each sample seed, so that other implementations can
+/// test their seeds.
 fn seeds() -> String {
     let (shard, table) = (super::SHARD, super::TABLE);
     let rows: [(&str, Seed); 7] = [
