@@ -5,8 +5,8 @@
 //! such collisions rare, there are two to four stamps per row.
 //!
 //! Time is measured in inserted rows: it advances by one tick each time 1/256 of the table has been
-//! replaced. The LFU counter follows Morris, "Counting large numbers of events in small registers",
-//! 1978.
+//! replaced. The LFU counter follows Morris, "Counting large numbers of events in small
+//! registers", 1978.
 //!
 //! | policy | content of a stamp |
 //! | --- | --- |
