@@ -48,8 +48,22 @@ impl<T> Stream for Requests<T> {
     }
 }
 
-fn unavailable(error: impl ToString) -> Status {
-    Status::unavailable(error.to_string())
+fn unavailable(error: impl std::error::Error) -> Status {
+    Status::unavailable(with_causes(&error))
+}
+
+/// Joins the texts of an error and its sources. hyper's own text does not say why a connection failed.
+fn with_causes(error: &dyn std::error::Error) -> String {
+    let chain = std::iter::successors(Some(error), |error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Marks a failure of the connection as unavailable, with its causes. Errors of the server have no source.
+fn explained(status: Status) -> Status {
+    match std::error::Error::source(&status) {
+        Some(cause) => Status::unavailable(with_causes(cause)),
+        None => status,
+    }
 }
 
 impl Client {
@@ -94,7 +108,7 @@ impl Client {
         let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(path));
         grpc.ready().await.map_err(unavailable)?;
         let response = grpc.unary(tonic::Request::new(request), path, ProstCodec::default()).await;
-        response.map(tonic::Response::into_inner)
+        response.map(tonic::Response::into_inner).map_err(explained)
     }
 
     /// Makes a call with streams, and sends its first request. Dropping the sender ends the requests.

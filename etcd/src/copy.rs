@@ -67,6 +67,8 @@ pub struct Copied {
     pub keys: u64,
     /// Number of leases.
     pub leases: u64,
+    /// Number of revisions that the source gained during an import, and that the copy lacks.
+    pub missed_revisions: i64,
 }
 
 pub(crate) enum Item {
@@ -178,7 +180,7 @@ impl<'a> Target<'a> {
             Item::Lease(lease) => self.loader.lease(&lease).map(|()| self.copied.leases += 1)?,
             Item::Key(kv) => self.loader.key(kv).map(|()| self.copied.keys += 1)?,
         }
-        if self.loader.size() >= BATCH_SIZE {
+        if self.loader.size() >= BATCH_SIZE.min(self.tables.store.batch_len_max() / 4) {
             self.tables.commit(&self.loader.take())?;
         }
         Ok(())
@@ -192,9 +194,11 @@ impl<'a> Target<'a> {
 
 /// Writes a snapshot of slotcask to a new store. After an error, discard the store.
 ///
+/// The store continues `bump` revisions after the snapshot, and all earlier ones count as compacted.
+///
 /// # Errors
 /// See [`CopyError`].
-pub fn restore(file: impl Read, store: &Store) -> Result<Copied, CopyError> {
+pub fn restore(file: impl Read, store: &Store, bump: u32) -> Result<Copied, CopyError> {
     let mut reader = SnapshotReader { file, read: 0, hasher: Sha256::new() };
     match reader.array() {
         Ok(magic) if magic == *MAGIC => {}
@@ -202,7 +206,7 @@ pub fn restore(file: impl Read, store: &Store) -> Result<Copied, CopyError> {
         _ => return Err(CopyError::Foreign),
     }
     let (tables, revision) = (Stored::create(store)?, i64::from_le_bytes(reader.array()?));
-    let mut target = Target::new(&tables, revision)?;
+    let mut target = Target::new(&tables, revision.saturating_add(bump.into()))?;
     while let Some(item) = reader.next()? {
         target.add(item)?;
     }
@@ -244,7 +248,12 @@ pub async fn import(client: &Client, store: &Store) -> Result<Copied, CopyError>
         let next = page.kvs.last().filter(|_| page.more).map(|last| Span::successor(&last.key));
         let average = page.encoded_len() / page.kvs.len().max(1) + 1;
         page.kvs.into_iter().try_for_each(|kv| target.add(Item::Key(kv)))?;
-        let Some(next) = next else { return target.finish() };
+        let Some(next) = next else {
+            let latest = read(&RangeRequest { range_end: Bytes::new(), ..request.clone() }).await?;
+            let latest = latest.header.map_or(0, |header| header.revision);
+            target.copied.missed_revisions = (latest - request.revision).max(0);
+            return target.finish();
+        };
         // etcd counts all remaining keys for each page, so small pages are slow.
         let limit = (PAGE.0 / average).clamp(1, PAGE.1) as i64;
         (request.key, request.limit) = (next, limit.min(request.limit * 4));

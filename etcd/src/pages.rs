@@ -1,7 +1,7 @@
 //! The HTTP endpoints for health, version and metrics.
 
 use crate::VERSION;
-use crate::service::{Identity, Service};
+use crate::service::{Identity, Service, no_leader};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -52,6 +52,26 @@ pub(crate) async fn answer(service: Arc<Service>, request: Parts) -> Response<Bo
             "/health, /livez, /readyz, /metrics, /version\n".to_owned(),
         ),
     };
+    page(status, kind, text)
+}
+
+/// The answer to any request while the server has no store yet.
+pub(crate) fn starting(request: &Parts) -> Response<Body> {
+    let kind = request.headers.get(CONTENT_TYPE);
+    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        return no_leader().into_http();
+    }
+    match request.uri.path() {
+        "/livez" => page(StatusCode::OK, TEXT, "ok\n".to_owned()),
+        "/metrics" => page(StatusCode::OK, TEXT, "etcd_server_has_leader 0\n".to_owned()),
+        _ => {
+            let text = r#"{"health":"false","reason":"STARTING"}"#;
+            page(StatusCode::SERVICE_UNAVAILABLE, JSON, text.to_owned())
+        }
+    }
+}
+
+fn page(status: StatusCode, kind: &'static str, text: String) -> Response<Body> {
     let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -67,8 +87,7 @@ async fn obstacle(service: &Service, query: &str) -> Option<&'static str> {
     }
     let Ok(published) = service.state(is_linearizable).await else { return Some("RANGE ERROR") };
     let Ok(stats) = published.tables.store.stats() else { return Some("STORE CLOSED") };
-    let is_full = published.state.has_alarm(AlarmMember::NO_SPACE)
-        || stats.shards.iter().any(|shard| shard.refused.is_some());
+    let is_full = service.alarms(&published).iter().any(|it| it.alarm == AlarmMember::NO_SPACE);
     if stats.shards.iter().any(|shard| shard.poisoned.is_some()) {
         Some("STORE FAILED")
     } else if published.state.has_alarm(AlarmMember::CORRUPT) && !has("exclude=CORRUPT") {

@@ -26,6 +26,12 @@ pub(crate) fn encode(command: Command) -> Bytes {
     bytes.into()
 }
 
+/// Returns whether an operator needs the command to free space.
+const fn is_cleanup(command: &Command) -> bool {
+    use Command::{Alarm, Compact, Delete, Revoke, Tick};
+    matches!(command, Alarm(_) | Compact(_) | Delete(_) | Revoke(_) | Tick(_))
+}
+
 fn is_command(request: &Bytes) -> bool {
     request.starts_with(TAG)
 }
@@ -66,9 +72,10 @@ impl Routed {
         let unknown = || Error::Store("a member of another release sent a command".to_owned());
         let room = room.saturating_sub(set.size() + NAMES_LEN);
         let (now, is_shared) = (self.clock.monotonic(), !set.is_empty());
+        let commands = commands.ok_or_else(unknown)?;
         let (outcomes, writes) = self.machine.lock().run(
             &Stored::open(store)?,
-            &commands.ok_or_else(unknown)?,
+            &commands,
             Circumstances { term, now, room, is_shared },
         )?;
         let mut last = None;
@@ -80,6 +87,9 @@ impl Routed {
                 Some(value) => set.put(table.name(), key, value, None),
                 None => set.delete(table.name(), key),
             }
+        }
+        if !is_shared && commands.iter().all(is_cleanup) {
+            set.mark_as_cleanup();
         }
         Ok(outcomes)
     }

@@ -3,6 +3,7 @@
 use crate::api;
 use crate::hub::{Hub, Published};
 use crate::options::EtcdOptions;
+use crate::pages;
 use crate::service::{Backend, Identity, Service};
 use crate::stored::Stored;
 use crate::writer::Writer;
@@ -21,6 +22,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 /// Maximum number of concurrent calls on one connection. Each waiting lock and each watch stream counts as a call.
 const STREAMS_MAX: u32 = 1 << 16;
@@ -28,6 +30,8 @@ const STREAMS_MAX: u32 = 1 << 16;
 const PING_EVERY: Duration = Duration::from_secs(120);
 /// Timeout for the answer to a ping, and for the headers of an HTTP/1 request.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
+/// Lifetime of a connection that was accepted before the store was open. Its client then connects again.
+const REFUSE_FOR: Duration = Duration::from_secs(1);
 
 /// A server of etcd's API. Cheap to clone. Call [`Etcd::stop`] before its store is closed.
 #[derive(Debug, Clone)]
@@ -127,6 +131,19 @@ impl Etcd {
             _ = self.service.ended(false) => served.as_mut().graceful_shutdown(),
         }
         drop(served.await);
+    }
+
+    /// Serves a connection for a second while there is no store yet. `/livez` succeeds, and calls fail with `no leader`.
+    pub async fn refuse(connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
+        let answer = service_fn(|request: hyper::Request<_>| async move {
+            Ok::<_, Infallible>(pages::starting(&request.into_parts().0))
+        });
+        let builder = Builder::new(TokioExecutor::new());
+        let mut served = pin!(builder.serve_connection(TokioIo::new(connection), answer));
+        if timeout(REFUSE_FOR, served.as_mut()).await.is_err() {
+            served.as_mut().graceful_shutdown();
+            drop(timeout(REFUSE_FOR, served).await);
+        }
     }
 
     /// Ends streams and waiting locks. Each connection answers the calls already read, and then closes.

@@ -6,7 +6,7 @@ use crate::routed;
 use crate::writer::Job;
 use parking_lot::RwLock;
 use prost::Message;
-use slotcask_mvcc::wire::{Command, Empty, Failure, Outcome, Reply, ResponseHeader};
+use slotcask_mvcc::wire::{AlarmMember, Command, Empty, Failure, Outcome, Reply, ResponseHeader};
 use slotcask_mvcc::{Error, State, View};
 use slotcask_raft::cluster::Cluster;
 use std::sync::Arc;
@@ -120,6 +120,21 @@ impl Service {
     pub fn header(&self, revision: i64) -> Option<ResponseHeader> {
         let Identity { cluster, member, term, .. } = *self.identity.read();
         Some(ResponseHeader { cluster_id: cluster, member_id: member, revision, raft_term: term })
+    }
+
+    /// The alarms of a state, and `NOSPACE` while a full disk makes this member or its leader refuse writes.
+    pub fn alarms(&self, published: &Published) -> Vec<AlarmMember> {
+        let mut alarms = published.state.alarms.clone();
+        alarms.extend(self.disk_alarm(published).filter(|alarm| !alarms.contains(alarm)));
+        alarms
+    }
+
+    pub fn disk_alarm(&self, published: &Published) -> Option<AlarmMember> {
+        let shards = published.tables.store.stats().map(|stats| stats.shards).unwrap_or_default();
+        let is_full = shards.iter().any(|shard| shard.refused.is_some())
+            || self.cluster().is_some_and(|cluster| cluster.status().refuses_writes());
+        let member_id = self.identity.read().leader?;
+        is_full.then_some(AlarmMember { member_id, alarm: AlarmMember::NO_SPACE })
     }
 
     pub fn current_header(&self) -> Option<ResponseHeader> {

@@ -1,7 +1,7 @@
 //! The tables in a store.
 
 use bytes::Bytes;
-use slotcask::{CaskOptions, CaskTable, Durability, Store, WriteOptions};
+use slotcask::{CaskOptions, CaskTable, Durability, Snapshot, Store, WriteOptions};
 use slotcask_mvcc::{Error, Result, State, Table, Tables, Visit, Writes};
 use std::ops::Bound;
 
@@ -19,12 +19,14 @@ pub(crate) fn failed(error: slotcask::Error) -> Error {
 pub(crate) struct Stored {
     pub store: Store,
     tables: [Option<CaskTable>; 3],
+    /// If set, reads see the tables as of this snapshot.
+    snapshot: Option<Snapshot>,
 }
 
 impl Stored {
     /// Opens the tables that exist.
     pub fn open(store: &Store) -> Result<Self> {
-        let mut stored = Self { store: store.clone(), tables: [None, None, None] };
+        let mut stored = Self { store: store.clone(), tables: [None, None, None], snapshot: None };
         stored.open_missing()?;
         Ok(stored)
     }
@@ -39,6 +41,12 @@ impl Stored {
             }
         }
         Ok(stored)
+    }
+
+    /// Returns the tables as they are now, unaffected by later writes and compactions.
+    pub fn frozen(&self) -> Result<Self> {
+        let snapshot = Some(self.store.snapshot().map_err(failed)?);
+        Ok(Self { snapshot, ..self.clone() })
     }
 
     fn open_missing(&mut self) -> Result<()> {
@@ -89,16 +97,29 @@ impl Stored {
 impl Tables for Stored {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>> {
         let Some(table) = &self.tables[table as usize] else { return Ok(None) };
-        Ok(table.get(key).map_err(failed)?.map(Bytes::from))
+        let value = match &self.snapshot {
+            Some(snapshot) => table.at(snapshot).get(key),
+            None => table.get(key),
+        };
+        Ok(value.map_err(failed)?.map(Bytes::from))
     }
 
     fn scan(&self, table: Table, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {
         let Some(table) = &self.tables[table as usize] else { return Ok(()) };
         let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let mut range = table.range::<&[u8]>(bounds).map_err(failed)?;
-        while let Some((key, value)) = range.next_ref().map_err(failed)?
-            && visit(key, value)?
-        {}
+        // The two ranges have different types.
+        macro_rules! visit_all {
+            ($table:expr) => {{
+                let mut range = $table.range::<&[u8]>(bounds).map_err(failed)?;
+                while let Some((key, value)) = range.next_ref().map_err(failed)?
+                    && visit(key, value)?
+                {}
+            }};
+        }
+        match &self.snapshot {
+            Some(snapshot) => visit_all!(table.at(snapshot)),
+            None => visit_all!(table),
+        }
         Ok(())
     }
 }

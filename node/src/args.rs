@@ -177,7 +177,7 @@ pub enum Command {
     Promote(promote::PromoteArgs),
     /// Make a follower the leader, without losing a write
     Switchover(switchover::SwitchoverArgs),
-    /// Show the members of a cluster
+    /// Show, compare or change the members of a cluster
     Cluster(cluster::ClusterArgs),
     /// Import the keys of an etcd server, or benchmark a server of etcd's API
     Etcd(etcd::EtcdVerbArgs),

@@ -187,6 +187,14 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         Error::NotAStore { path, .. } if path.is_file() => {
             (Exit::Usage, "name a directory, such as the one that has this file")
         }
+        Error::NotAStore { path, .. }
+            if path.join("member").is_file() || path.join("current").is_file() =>
+        {
+            (
+                Exit::Usage,
+                "it belongs to a member of a cluster, whose store is data/store-N; the file data/current names it",
+            )
+        }
         Error::NotAStore { .. } => (Exit::Usage, "`slotcask create DIR` makes a store there"),
         Error::HalfCreated { .. } => (
             Exit::Usage,

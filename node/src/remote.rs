@@ -29,6 +29,9 @@ const ANSWER_MAX: usize = 64 << 20;
 /// Advice against a promotion that would lose records.
 pub const ACCEPT_HELP: &str = "while the leader runs, end it with SHUTDOWN, which first sends all records. If it is lost, take the records of the other followers (--from), or give up those that only the leader has (--accept-loss)";
 
+/// Advice for a refusal that has no other.
+pub const SEE_THE_LOG: &str = "see the log of the server";
+
 /// Location of a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Place {
@@ -268,11 +271,15 @@ impl Remote {
                 what,
                 "or stop the server, and name the directory of its store",
             ),
+            _ if text.starts_with("unknown subcommand 'CLUSTER'") => Failure::usage(
+                format!("{} is no member of a cluster", self.address),
+                format!("`slotcask status {}` shows its role", self.address),
+            ),
             _ if text.starts_with("unknown command") => Failure::usage(
                 format!("{} is not `slotcask serve`, or an older one", self.address),
                 "name the address of a slotcask server of this version",
             ),
-            _ => Failure::new(Exit::Io, what, "see the log of the server"),
+            _ => Failure::new(Exit::Io, what, SEE_THE_LOG),
         }
     }
 }

@@ -181,7 +181,7 @@ pub enum Error {
     Stopped,
     /// The disk of the leader is nearly full. The request had no effect.
     #[error(
-        "the disk of the leader is nearly full, and the cluster takes no writes: free space there, or let another member lead"
+        "the disk of the leader is nearly full, and the cluster takes no writes: free some space there, or delete keys"
     )]
     DiskLow,
     /// This member's clock differs from the majority of members. The cluster uses the majority's time.

@@ -3,17 +3,19 @@
 use crate::VERSION;
 use crate::copy::{Item, SnapshotWriter};
 use crate::grpc::{Requests, Responses};
-use crate::service::{Service, mismatch, status};
+use crate::hub::Published;
+use crate::service::{PATIENCE, Service, mismatch, status, timed_out};
 use crate::stored::failed;
 use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
-use slotcask_mvcc::Span;
 use slotcask_mvcc::wire::{
     AlarmMember, AlarmRequest, AlarmResponse, Command, Empty, HashRequest, HashResponse,
     HeaderResponse, KeyValue, Reply, SnapshotResponse, StatusResponse,
 };
+use slotcask_mvcc::{Span, State};
 use std::sync::Arc;
+use tokio::time::timeout;
 use tonic::Status;
 
 /// Bytes of keys and values that are read at once.
@@ -43,14 +45,19 @@ pub async fn report(service: Arc<Service>, _: Empty) -> Result<StatusResponse, S
         raft_index: index,
         raft_applied_index: index,
         raft_term: identity.term,
-        errors: no_leader.into_iter().chain(state.alarms.iter().map(alarm)).collect(),
+        errors: no_leader.into_iter().chain(service.alarms(&published).iter().map(alarm)).collect(),
         is_learner: members.any(|member| member.id == identity.member && !member.votes),
     })
 }
 
 pub async fn alarm(service: Arc<Service>, request: AlarmRequest) -> Result<AlarmResponse, Status> {
+    let is_listing = request.action == 0 && request.alarm <= AlarmMember::NO_SPACE;
+    let full = service.disk_alarm(&service.hub.current()).filter(|_| is_listing);
     match service.run(Command::Alarm(request)).await? {
-        (Reply::Alarm(alarms), at) => Ok(AlarmResponse { header: service.header(at), ..alarms }),
+        (Reply::Alarm(AlarmResponse { mut alarms, .. }), at) => {
+            alarms.extend(full.filter(|full| !alarms.contains(full)));
+            Ok(AlarmResponse { header: service.header(at), alarms })
+        }
         _ => Err(mismatch()),
     }
 }
@@ -66,17 +73,26 @@ pub async fn defragment(service: Arc<Service>, _: Empty) -> Result<HeaderRespons
 /// Reads all keys at a revision, page by page.
 struct Pages<'a> {
     service: &'a Service,
+    published: Arc<Published>,
     revision: i64,
     from: Bytes,
 }
 
+/// Returns a state that no compaction can overtake. It is at least as new as `published`, and durable.
+async fn freeze(service: &Service, published: &Published) -> Result<Arc<Published>, Status> {
+    let tables = published.tables.frozen().map_err(status)?;
+    let state = State::read(&tables).map_err(status)?;
+    let durable = service.hub.wait_for(|known| known.sequence >= state.sequence);
+    timeout(PATIENCE, durable).await.map_err(|_| timed_out())?;
+    Ok(Arc::new(Published { state, tables }))
+}
+
 impl Pages<'_> {
     async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Status> {
-        let Self { service, revision, ref from } = *self;
-        let from = from.clone();
-        let page = service
-            .read(service.hub.current(), true, move |view| view.page(&from, revision, PAGE_LEN));
-        let page = page.await?;
+        let (published, revision, from) =
+            (self.published.clone(), self.revision, self.from.clone());
+        let read = move || published.read(|view| view.page(&from, revision, PAGE_LEN));
+        let page = self.service.blocking(read).await.map_err(status)?;
         let Some(last) = page.last() else { return Ok(None) };
         self.from = Span::successor(&last.key);
         Ok(Some(page))
@@ -85,9 +101,10 @@ impl Pages<'_> {
 
 /// Hashes the keys as of a revision. The hash does not depend on how far a member has compacted.
 pub async fn hash(service: Arc<Service>, request: HashRequest) -> Result<HashResponse, Status> {
-    let state = service.state(false).await?.state.clone();
+    let published = freeze(&service, &*service.state(false).await?).await?;
+    let state = published.state.clone();
     let revision = if request.revision > 0 { request.revision } else { state.revision };
-    let mut pages = Pages { service: &service, revision, from: Bytes::new() };
+    let mut pages = Pages { service: &service, published, revision, from: Bytes::new() };
     let mut hasher = Sha256::new();
     while let Some(page) = pages.next().await? {
         page.iter().for_each(|kv| hasher.update(kv.encode_length_delimited_to_vec()));
@@ -110,7 +127,7 @@ pub async fn snapshot(
     requests.only().await?;
     // A member without a leader can still serve a snapshot.
     let is_led = service.identity.read().leader.is_some();
-    let published = service.state(is_led).await?;
+    let published = freeze(&service, &*service.state(is_led).await?).await?;
     let revision = published.state.revision;
     let send = async |mut bytes: Bytes, is_last: bool| {
         while !bytes.is_empty() {
@@ -123,9 +140,9 @@ pub async fn snapshot(
         Ok::<(), Status>(())
     };
     let mut writer = SnapshotWriter::new(revision);
-    let leases = service.read(published, true, |view| view.leases()).await?;
+    let leases = service.read(Arc::clone(&published), true, |view| view.leases()).await?;
     leases.into_iter().for_each(|lease| writer.add(Item::Lease(lease)));
-    let mut pages = Pages { service: &service, revision, from: Bytes::new() };
+    let mut pages = Pages { service: &service, published, revision, from: Bytes::new() };
     while let Some(page) = pages.next().await? {
         page.into_iter().for_each(|kv| writer.add(Item::Key(kv)));
         send(writer.take(), false).await?;

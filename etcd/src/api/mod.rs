@@ -1,6 +1,7 @@
 //! Routes the calls of the API by their gRPC paths.
 
 mod election;
+mod health;
 mod kv;
 mod lease;
 mod maintenance;
@@ -53,6 +54,8 @@ pub(crate) fn route(service: Arc<Service>, request: Request<Incoming>) -> Boxed<
         "/etcdserverpb.Cluster/MemberUpdate" => refuse(Status::unimplemented(
             "slotcask: a member keeps its address: add a new member, and remove the old one",
         )),
+        "/grpc.health.v1.Health/Check" => call.unary(health::check),
+        "/grpc.health.v1.Health/Watch" => call.stream(health::watch),
         "/v3lockpb.Lock/Lock" => call.unary(election::lock),
         "/v3lockpb.Lock/Unlock" => call.unary(election::unlock),
         "/v3electionpb.Election/Campaign" => call.unary(election::campaign),

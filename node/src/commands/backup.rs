@@ -1,6 +1,7 @@
 //! `backup`: copies a store into a new directory, which can be opened at once.
 
 use crate::backup;
+use crate::commands::cluster;
 use crate::commands::status::{held, of_server};
 use crate::errors::{Exit, Failure};
 use crate::opening;
@@ -54,7 +55,7 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     let name = to.display().to_string();
     let follower = source.as_ref().filter(|source| source.role == Role::Follower);
-    let object = json!({
+    let mut object = json!({
         "bytes": bytes, "sequences": sequences, "to": name,
         "lag_records": follower.and_then(|follower| follower.lag_records),
         "lag_seconds": follower.and_then(|follower| follower.lag_seconds),
@@ -70,6 +71,13 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
             "\nthis is the copy of a follower that was behind its leader by {}",
             lag(follower)
         );
+    }
+    if let Place::Server(address) = Place::of(&args.of)
+        && cluster::status(&address, &args.secret).is_ok_and(|status| status["leader"].is_null())
+    {
+        text +=
+            "\nthis member has no leader, so the backup may lack writes that other members have";
+        object["has_leader"] = false.into();
     }
     output.result(&object, &text)?;
     Ok(Exit::Done)

@@ -4,7 +4,7 @@ use crate::commands::raft_dump::failure;
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
-use crate::remote::{ANSWER_WITHIN, Remote, SecretArgs, ask_again};
+use crate::remote::{ANSWER_WITHIN, Remote, SEE_THE_LOG, SecretArgs, ask_again};
 use crate::signals::Interrupt;
 use crate::text::{count, printable};
 use clap::Subcommand;
@@ -61,7 +61,7 @@ enum Action {
         #[arg(long)]
         learner: bool,
     },
-    /// Remove a member. Stop it afterwards
+    /// Remove a member, which then ends
     Remove {
         #[command(flatten)]
         asked: Asked,
@@ -71,7 +71,7 @@ enum Action {
     /// Create the first member of a new cluster from a plain store, or from the directory of a surviving member. No
     /// server may have the source open
     Reset {
-        /// Directory of the store or member. It is not changed
+        /// Directory of the store or member. Its rows do not change
         from: PathBuf,
         /// Directory of the new member
         dir: PathBuf,
@@ -80,7 +80,7 @@ enum Action {
     },
     /// Copy the data of a stopped member to a plain store
     Leave {
-        /// Directory of the member. It is not changed
+        /// Directory of the member. Its rows do not change
         from: PathBuf,
         /// Directory of the new store
         dir: PathBuf,
@@ -141,7 +141,12 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     change(&asked.address, &asked.secret, &[kind, member])?;
     let done = if kind == "REMOVE" { "removed" } else { "added" };
-    output.result(&json!({ done: member }), &format!("{member} was {done}"))?;
+    let state = match kind {
+        "ADD" => "is a member, and votes",
+        "LEARN" => "is a learner",
+        _ => "was removed",
+    };
+    output.result(&json!({ done: member }), &format!("{member} {state}"))?;
     Ok(Exit::Done)
 }
 
@@ -193,7 +198,12 @@ fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, 
     let mut remote = Remote::connect(address, secret)?;
     remote.be_patient();
     let words = ["SLOTCASK", "CLUSTER"].iter().chain(words).map(|word| word.as_bytes());
-    remote.ask(&words.collect::<Vec<_>>())
+    remote.ask(&words.collect::<Vec<_>>()).map_err(|mut failure| {
+        if failure.help == SEE_THE_LOG {
+            failure.help = format!("`slotcask cluster status {address}` shows the members");
+        }
+        failure
+    })
 }
 
 /// Writes the rows of a table into the cluster with their times to live. Returns the number of rows.
@@ -226,13 +236,18 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
     Ok(rows)
 }
 
-fn status(address: &str, secret: &SecretArgs) -> Result<Value, Failure> {
+/// Asks a server for the status of its cluster.
+///
+/// # Errors
+/// If the server does not answer, or belongs to no cluster.
+pub fn status(address: &str, secret: &SecretArgs) -> Result<Value, Failure> {
     ask_again(address, secret, ANSWER_WITHIN, |remote: &mut Remote| {
         parse(&remote.ask(&[b"SLOTCASK", b"CLUSTER"])?)
     })
 }
 
-fn describe(status: &Value) -> String {
+/// Formats the status of a cluster for people.
+pub fn describe(status: &Value) -> String {
     let text = |value: &Value| match value {
         Value::String(text) => text.clone(),
         Value::Null => "none".to_owned(),

@@ -28,6 +28,8 @@ Examples:
   slotcask etcd restore snapshot.db db
   slotcask etcd bench 127.0.0.1:2379 put --clients 64";
 
+const CONNECT_HELP: &str = "name one running server by its address for clients. If it uses TLS, give --ca-cert; if it asks clients for certificates, also --cert and --key";
+
 /// Timeout for a connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of connections that the clients of a benchmark share.
@@ -54,6 +56,9 @@ enum Action {
     Restore {
         /// The snapshot file
         file: PathBuf,
+        /// Continue this many revisions after the snapshot, so that clients which have seen later ones read all keys again
+        #[arg(long, value_name = "N", default_value = "0")]
+        bump_revision: u32,
         /// New or empty directory for the store
         dir: PathBuf,
     },
@@ -93,11 +98,7 @@ struct Server {
 
 impl Server {
     fn lost(&self, reason: impl std::fmt::Display) -> Failure {
-        Failure::new(
-            Exit::Io,
-            printable(&format!("{}: {reason}", self.address)),
-            "name a running server by its address for clients; for TLS give --ca-cert, --cert and --key",
-        )
+        Failure::new(Exit::Io, printable(&format!("{}: {reason}", self.address)), CONNECT_HELP)
     }
 
     async fn connect(&self) -> Result<Client, Failure> {
@@ -136,10 +137,15 @@ pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
             let import = |store: &Store| runtime.block_on(copy::import(&client, store));
             fill(dir, &server.address, import, output)
         }
-        Action::Restore { file, dir } => {
+        Action::Restore { file, dir, bump_revision } => {
             let name = file.display().to_string();
             let file = std::fs::File::open(file).map_err(|error| Failure::stream(&name, &error))?;
-            fill(dir, &name, |store| copy::restore(BufReader::new(file), store), output)
+            fill(
+                dir,
+                &name,
+                |store| copy::restore(BufReader::new(file), store, *bump_revision),
+                output,
+            )
         }
         Action::Bench { server, workload, clients, time } => {
             let measured = runtime()?.block_on(async {
@@ -177,7 +183,7 @@ fn fill(
         ));
     }
     let existed = dir.exists();
-    let Copied { revision, keys, leases, .. } = into_place(dir, |dir| {
+    let Copied { revision, keys, leases, missed_revisions, .. } = into_place(dir, |dir| {
         let store = Options::new().shards(1).open(dir)?;
         let copied = copy(&store).map_err(|error| {
             let mut failure = explain(&error, source);
@@ -189,9 +195,16 @@ fn fill(
         store.close()?;
         copied
     })?;
-    let object = json!({ "dir": name, "revision": revision, "keys": keys, "leases": leases });
+    let object = json!({ "dir": name, "revision": revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions });
     let (keys, leases, name) = (count(keys, "key"), count(leases, "lease"), printable(&name));
-    output.result(&object, &format!("{keys} and {leases} in {name}, at revision {revision}"))?;
+    let mut text = format!("{keys} and {leases} in {name}, at revision {revision}");
+    if missed_revisions > 0 {
+        text += &format!(
+            "\nwarning: the source has had {} since, which the copy lacks: stop its clients, and import again",
+            count(missed_revisions.unsigned_abs(), "write")
+        );
+    }
+    output.result(&object, &text)?;
     Ok(Exit::Done)
 }
 
@@ -205,10 +218,15 @@ fn explain(error: &CopyError, source: &str) -> Failure {
             "for a snapshot of etcd: restore it with etcdutl, start that etcd, and run slotcask etcd import",
         ),
         CopyError::Damaged => Failure::new(Exit::Corrupt, what, "use another snapshot"),
-        _ => Failure::new(
-            Exit::Io,
-            what,
-            "check the address and the certificates, turn off automatic compaction there, and run this again",
-        ),
+        CopyError::Source(status) if status.message().contains("user name is empty") => {
+            Failure::usage(
+                what,
+                "the import sends no password: run `etcdctl auth disable`, or give the certificate of root",
+            )
+        }
+        CopyError::Source(status) if status.message().contains("compacted") => {
+            Failure::new(Exit::Io, what, "turn off automatic compaction there, and run this again")
+        }
+        _ => Failure::new(Exit::Io, what, CONNECT_HELP),
     }
 }

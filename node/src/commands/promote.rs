@@ -101,6 +101,12 @@ fn promote_server(address: &str, args: &PromoteArgs, output: &mut Output) -> Res
     let secret = &args.secret;
     let mut remote = Remote::connect(address, secret)?;
     let before = of_server(&mut remote)?;
+    if remote.ask(&[b"SLOTCASK", b"CLUSTER"]).is_ok() {
+        return Err(Failure::usage(
+            format!("{address} is a member of a cluster, which elects its leader"),
+            format!("`slotcask switchover {address}` makes it the leader"),
+        ));
+    }
     refuse_a_leader(&before)?;
     refuse_unfinished(address, &before)?;
     let mut words: Vec<&[u8]> = vec![b"SLOTCASK", b"PROMOTE"];

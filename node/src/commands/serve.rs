@@ -99,9 +99,13 @@ pub struct ServeArgs {
     /// File with the secret that the members of the cluster share
     #[arg(long, env = "SLOTCASK_CLUSTER_SECRET_FILE", value_name = "FILE")]
     pub cluster_secret_file: Option<PathBuf>,
-    /// Maximum size of a member's log. When it is half full, the member copies its store and removes old entries
+    /// Maximum size of a member's log. When it is half full, the member removes old entries
     #[arg(long, env = "SLOTCASK_CLUSTER_LOG_SIZE", value_name = "SIZE", default_value = "2G", value_parser = parse_log_size)]
     pub cluster_log_size: u64,
+    /// Interval of the leader's heartbeats, from 10ms to 500ms. A round trip between members must take less. A failover
+    /// takes up to 16 times as long
+    #[arg(long, env = "SLOTCASK_CLUSTER_HEARTBEAT", value_name = "TIME", default_value = "100ms", value_parser = parse_heartbeat)]
+    pub cluster_heartbeat: Duration,
     /// Address and port for Redis Sentinel clients, which ask there for the current leader; no secret protects it
     #[arg(long, env = "SLOTCASK_SENTINEL", value_name = "ADDRESS", value_parser = parse_address)]
     pub sentinel: Option<SocketAddr>,
@@ -227,6 +231,14 @@ fn parse_limit(text: &str) -> Result<usize, String> {
     let size = parse_size(text)?;
     let fits = (1 << 10..=4 << 30).contains(&size);
     if fits { Ok(size as usize) } else { Err("a size from 1K to 4G".to_owned()) }
+}
+
+fn parse_heartbeat(text: &str) -> Result<Duration, String> {
+    let interval = parse_duration(text)?;
+    match interval.as_millis() {
+        10..=500 => Ok(interval),
+        _ => Err("a heartbeat interval is between 10ms and 500ms".to_owned()),
+    }
 }
 
 /// Parses the size of a member's log, which must have room for some of the largest entries.

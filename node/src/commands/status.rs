@@ -1,5 +1,6 @@
 //! `status`: shows the state of replication.
 
+use crate::commands::cluster;
 use crate::errors::{Exit, Failure};
 use crate::opening;
 use crate::output::Output;
@@ -32,8 +33,17 @@ pub struct StatusArgs {
 
 /// Prints the status.
 pub fn run(args: &StatusArgs, output: &mut Output) -> Result<Exit, Failure> {
-    let status = of_place(&Place::of(&args.of), &args.secret, output)?;
-    output.result(&json!(status), &lines(&status).join("\n"))?;
+    let place = Place::of(&args.of);
+    let status = of_place(&place, &args.secret, output)?;
+    let (mut object, mut lines) = (json!(status), lines(&status));
+    // The store of each member looks like that of a leader, so the cluster's status replaces the headline.
+    if let Place::Server(address) = &place
+        && let Ok(cluster) = cluster::status(address, &args.secret)
+    {
+        lines[0] = cluster::describe(&cluster);
+        object["cluster"] = cluster;
+    }
+    output.result(&object, &lines.join("\n"))?;
     Ok(Exit::Done)
 }
 

@@ -3,6 +3,7 @@
 //! A single thread checks the timeouts of all connections several times a second. A command therefore only writes a
 //! timestamp, and needs no timer.
 
+use crate::serve::blocked::Waiters;
 use crate::serve::buffers::Buffers;
 use crate::serve::channels::Channels;
 use crate::serve::client::{Client, Ended, Phase};
@@ -92,6 +93,8 @@ pub struct Clients {
     pub scripts: Library,
     /// Channels of published messages.
     pub channels: Arc<Channels>,
+    /// Clients that wait for items of lists.
+    pub waiters: Arc<Waiters>,
     /// Memory for the buffers of all connections.
     pub buffers: Buffers,
     /// Commands that took long.
@@ -120,6 +123,7 @@ impl Clients {
             maxmemory: MaxMemory::new(settings.maxmemory, settings.maxmemory_policy),
             scripts: Library::new(settings.script_time, settings.script_memory),
             channels: Arc::new(Channels::new(settings.buffers_max)),
+            waiters: Arc::default(),
             buffers: Buffers::new(settings.buffers_max),
             slow_log: SlowLog::default(),
             pause: Arc::default(),

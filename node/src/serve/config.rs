@@ -81,6 +81,10 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
         let value = match value {
             Value::String(text) => text,
             Value::Integer(number) => number.to_string(),
+            Value::Boolean(is_set) => is_set.to_string(),
+            Value::Array(items) if key == "cluster" && items.iter().all(Value::is_str) => {
+                items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",")
+            }
             other => {
                 let what = format!("{name}: {key} is of the type {}", other.type_str());
                 return Err(Failure::usage(what, "write it as a text or a whole number"));

@@ -57,7 +57,7 @@ enum Flow {
     Read(usize),
     /// Wait for a thread of this lane, because the next command may block.
     Enter(Lane),
-    /// Wait for the answer to `WAIT` in `Session::count`, or for those of a cluster's leader in `Session::asked`.
+    /// Wait for `Session::count`, `Session::asked` or `Session::blocked`.
     Count,
     /// Run no more commands, and close the connection after the answers.
     Close,

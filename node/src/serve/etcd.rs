@@ -8,16 +8,19 @@ use crate::serve::socket::{bind, clients_max, notice_loss};
 use crate::serve::tls::Tls;
 use crate::text::{parse_duration, parse_size};
 use crate::tls::PemFile;
+use parking_lot::Mutex;
 use slotcask_etcd::{Etcd, EtcdOptions};
 use socket2::SockRef;
-use std::net::{SocketAddr, TcpListener};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -32,6 +35,10 @@ const BEGIN_WITHIN: Duration = Duration::from_secs(10);
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 /// Pause after a failed accept, for example for lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Time that a new connection waits for the store before its requests are refused.
+const STORE_WITHIN: Duration = Duration::from_millis(500);
+/// Minimum interval between log lines about failed handshakes.
+const LOG_EVERY: Duration = Duration::from_secs(1);
 
 /// Options of `serve` for etcd's API.
 #[derive(Debug, Clone, clap::Args)]
@@ -39,7 +46,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct EtcdArgs {
     /// Address and port for clients of etcd's API, such as 127.0.0.1:2379. Addresses other than loopback need
     /// --etcd-trusted-ca-file or --etcd-no-auth
-    #[arg(long, env = "SLOTCASK_ETCD", value_name = "ADDRESS", value_parser = parse_address)]
+    #[arg(long, env = "SLOTCASK_ETCD", value_name = "ADDRESS", value_parser = parse_listen_url)]
     pub etcd: Option<SocketAddr>,
     /// URL of this port in the list of members; default: its address
     #[arg(long, env = "SLOTCASK_ETCD_ADVERTISE", value_name = "URL", value_parser = parse_url)]
@@ -69,6 +76,14 @@ pub struct EtcdArgs {
     /// Interval of progress notifications for idle watchers that ask for them
     #[arg(long, env = "SLOTCASK_ETCD_PROGRESS_INTERVAL", value_name = "TIME", default_value = "10m", value_parser = parse_interval)]
     etcd_progress_interval: Duration,
+}
+
+/// Parses an address, which may be written as a URL of etcd's `--listen-client-urls`.
+fn parse_listen_url(text: &str) -> Result<SocketAddr, String> {
+    let address = parse_address(text.strip_prefix("http://").unwrap_or(text));
+    address.map_err(|_| {
+        "one IP address and port, such as 127.0.0.1:2379; --etcd-cert-file turns on TLS".to_owned()
+    })
 }
 
 fn parse_url(text: &str) -> Result<String, String> {
@@ -122,18 +137,14 @@ impl EtcdArgs {
 
 /// The port for etcd's API. It serves from the call of [`Port::serve`] until it is dropped.
 pub struct Port<'a> {
-    /// Address of the port.
+    /// The bound address.
     pub address: SocketAddr,
     runtime: &'a Runtime,
-    listener: TcpListener,
-    tls: Option<Arc<Tls>>,
-    serving: Option<Serving>,
-}
-
-struct Serving {
-    etcd: Etcd,
+    has_tls: bool,
+    /// The server, once there is a store.
+    etcd: watch::Sender<Option<Etcd>>,
     acceptor: JoinHandle<()>,
-    /// A semaphore with one permit per connection, and the total number of permits.
+    /// One permit for each connection, and their number.
     slots: (Arc<Semaphore>, u32),
     drain: Duration,
 }
@@ -177,7 +188,15 @@ impl<'a> Port<'a> {
         }
         let listener = bind(address, "--etcd", wait)?;
         let address = listener.local_addr().map_err(|error| Failure::stream("--etcd", &error))?;
-        Ok(Some(Self { address, runtime, listener, tls, serving: None }))
+        let _inside = runtime.enter();
+        let listener = tokio::net::TcpListener::from_std(listener);
+        let listener = listener.map_err(|error| Failure::stream("--etcd", &error))?;
+        let count = clients_max(args.clients_max.get(), 0).min(1 << 24);
+        let (slots, etcd) = (Arc::new(Semaphore::new(count)), watch::Sender::new(None));
+        let (has_tls, drain) = (tls.is_some(), args.drain_timeout.min(DRAIN_MAX));
+        let acceptor = tokio::spawn(accept(listener, etcd.subscribe(), tls, Arc::clone(&slots)));
+        let slots = (slots, count as u32);
+        Ok(Some(Self { address, runtime, has_tls, etcd, acceptor, slots, drain }))
     }
 
     /// Starts serving the cluster member, or without one the store of `role`. No-op if already serving.
@@ -185,12 +204,12 @@ impl<'a> Port<'a> {
     /// # Errors
     /// If the store is a copy, and errors of the store.
     pub fn serve(
-        &mut self,
+        &self,
         args: &ServeArgs,
         role: &Role,
         member: Option<&Member>,
     ) -> Result<(), Failure> {
-        if self.serving.is_some() {
+        if self.etcd.borrow().is_some() {
             return Ok(());
         }
         let _inside = self.runtime.enter();
@@ -206,15 +225,7 @@ impl<'a> Port<'a> {
                 ));
             }
         };
-        let etcd = etcd.map_err(|error| failure(&error))?;
-        let listener = self.listener.try_clone().and_then(tokio::net::TcpListener::from_std);
-        let listener = listener.map_err(|error| Failure::stream("--etcd", &error))?;
-        let count = clients_max(args.clients_max.get(), 0).min(1 << 24);
-        let slots = Arc::new(Semaphore::new(count));
-        let acceptor =
-            tokio::spawn(accept(listener, etcd.clone(), self.tls.clone(), Arc::clone(&slots)));
-        let drain = args.drain_timeout.min(DRAIN_MAX);
-        self.serving = Some(Serving { etcd, acceptor, slots: (slots, count as u32), drain });
+        self.etcd.send_replace(Some(etcd.map_err(|error| failure(&error))?));
         Ok(())
     }
 
@@ -227,7 +238,7 @@ impl<'a> Port<'a> {
             true => format!("{}:{port}", host.map_or("localhost", |(host, _)| host)),
             false => self.address.to_string(),
         };
-        let url = format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" });
+        let url = format!("{}://{address}", if self.has_tls { "https" } else { "http" });
         let mut options = EtcdOptions::new(args.etcd_advertise.clone().unwrap_or(url));
         options.keep_revisions = args.etcd_keep_revisions;
         options.request_max = args.etcd_request_max;
@@ -239,13 +250,12 @@ impl<'a> Port<'a> {
 
 impl Drop for Port<'_> {
     fn drop(&mut self) {
-        let Some(Serving { etcd, acceptor, slots: (slots, count), drain }) = self.serving.take()
-        else {
-            return;
-        };
-        acceptor.abort();
+        self.acceptor.abort();
+        let Some(etcd) = self.etcd.send_replace(None) else { return };
         etcd.drain();
-        self.runtime.block_on(async { drop(timeout(drain, slots.acquire_many(count)).await) });
+        let (slots, count) = &self.slots;
+        self.runtime
+            .block_on(async { drop(timeout(self.drain, slots.acquire_many(*count)).await) });
         etcd.stop();
     }
 }
@@ -253,36 +263,61 @@ impl Drop for Port<'_> {
 /// Accepts connections. Those beyond the limit wait.
 async fn accept(
     listener: tokio::net::TcpListener,
-    etcd: Etcd,
+    etcd: watch::Receiver<Option<Etcd>>,
     tls: Option<Arc<Tls>>,
     slots: Arc<Semaphore>,
 ) {
+    let logged_at = Arc::new(Mutex::new(None::<Instant>));
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, client)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let (etcd, tls) = (etcd.clone(), tls.clone());
+        let (etcd, tls, logged_at) = (etcd.clone(), tls.clone(), Arc::clone(&logged_at));
         tokio::spawn(async move {
-            if let Err(error) = connect(stream, &etcd, tls.as_deref()).await {
-                tracing::debug!(%error, "a connection for etcd's API did not begin");
-            }
+            let connected = connect(stream, etcd, tls.as_deref()).await;
             drop(slot);
+            let (Err(error), mut last) = (connected, logged_at.lock()) else { return };
+            // Errors of TLS have this kind. A refused client tries again at once.
+            if error.kind() == ErrorKind::InvalidData
+                && last.is_none_or(|at| at.elapsed() >= LOG_EVERY)
+            {
+                *last = Some(Instant::now());
+                tracing::warn!(%client, %error, "a client of etcd's API failed its TLS handshake");
+            } else {
+                tracing::debug!(%client, %error, "a connection for etcd's API did not begin");
+            }
         });
     }
 }
 
-async fn connect(stream: TcpStream, etcd: &Etcd, tls: Option<&Tls>) -> std::io::Result<()> {
+async fn connect(
+    stream: TcpStream,
+    etcd: watch::Receiver<Option<Etcd>>,
+    tls: Option<&Tls>,
+) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     notice_loss(&SockRef::from(&stream), Duration::ZERO);
     if let Some(tls) = tls {
         let mut config = Arc::unwrap_or_clone(tls.config());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let handshake = TlsAcceptor::from(Arc::new(config)).accept(stream);
-        etcd.serve(timeout(BEGIN_WITHIN, handshake).await??).await;
+        serve(timeout(BEGIN_WITHIN, handshake).await??, etcd).await;
     } else {
         timeout(BEGIN_WITHIN, stream.peek(&mut [0])).await??;
-        etcd.serve(stream).await;
+        serve(stream, etcd).await;
     }
     Ok(())
+}
+
+async fn serve(
+    connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    mut etcd: watch::Receiver<Option<Etcd>>,
+) {
+    drop(timeout(STORE_WITHIN, etcd.wait_for(Option::is_some)).await);
+    let etcd = etcd.borrow().clone();
+    match etcd {
+        Some(etcd) => etcd.serve(connection).await,
+        None => Etcd::refuse(connection).await,
+    }
 }

@@ -3,6 +3,7 @@
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
 use crate::serve::backups::Backups;
+use crate::serve::cluster::Member;
 use crate::serve::figures::{Class, Figures, Refusal};
 use crate::serve::metrics::{self as names, Restarting};
 use crate::serve::process::{Memory, Space};
@@ -59,6 +60,7 @@ pub struct Page {
     /// Whether `--backups` is set.
     has_backups: bool,
     tls: Option<Arc<Tls>>,
+    member: Option<Arc<Member>>,
     counters: Arc<Restarting>,
     server: Arc<RwLock<Option<Arc<Server>>>>,
     part: Arc<RwLock<Option<Role>>>,
@@ -73,6 +75,7 @@ impl Page {
         listener: &TcpListener,
         args: &ServeArgs,
         tls: Option<Arc<Tls>>,
+        member: Option<Arc<Member>>,
     ) -> Result<Self, Failure> {
         let address =
             listener.local_addr().map_err(|error| Failure::stream("--metrics", &error))?;
@@ -94,6 +97,7 @@ impl Page {
             dir: args.dir.clone(),
             has_backups: args.backups.is_some(),
             tls,
+            member,
             counters: Arc::default(),
             server: Arc::default(),
             part: Arc::default(),
@@ -133,6 +137,8 @@ impl Page {
                 if let Some(part) = &*self.part.read() {
                     replication::gather(part, &self.counters);
                 }
+                // Last, because it overrides figures of a single server.
+                self.member.iter().for_each(|member| member.gather());
                 (StatusCode::OK, self.handle.render() + &latencies)
             }
             _ => (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz\n".to_owned()),
@@ -142,12 +148,10 @@ impl Page {
     /// Returns the reason why the server is not ready, if there is one.
     fn obstacle(&self) -> Option<String> {
         let copy = self.part.read().as_ref().and_then(Role::first_copy);
-        copy.or_else(|| match &*self.server.read() {
+        let cluster = || self.member.as_ref().and_then(|member| member.obstacle());
+        copy.or_else(cluster).or_else(|| match &*self.server.read() {
             None => Some("the store is being opened".to_owned()),
-            Some(server) => {
-                let alone = || server.cluster.as_ref().and_then(|member| member.obstacle());
-                server.failure().or_else(|| server.part.failure()).or_else(alone)
-            }
+            Some(server) => server.failure().or_else(|| server.part.failure()),
         })
     }
 
@@ -219,9 +223,6 @@ fn gather(server: &Server, counters: &Restarting) {
     counter!("slotcask_server_sent_bytes_total").absolute(read(&figures.sent_bytes));
     for (count, (_, reason)) in figures.refused.iter().zip(Refusal::ALL) {
         counter!("slotcask_server_refused_writes_total", "reason" => reason).absolute(read(count));
-    }
-    if let Some(member) = &server.cluster {
-        member.gather();
     }
     gauge!("slotcask_server_clients").set(server.clients.len() as f64);
     gauge!("slotcask_server_tls_clients").set(server.clients.with_tls() as f64);

@@ -5,7 +5,9 @@ mod connection;
 
 use crate::serve::client::Client;
 use crate::serve::clients::Clients;
+use crate::serve::cluster::Member;
 use crate::serve::commands::options::is;
+use crate::serve::commands::queue::Queue;
 use crate::serve::commands::{client_name, greet, link, shuts_down_now};
 use crate::serve::drain::Drain;
 use crate::serve::leader_address;
@@ -27,6 +29,8 @@ pub struct Loading {
     /// The current role; `None` while the store is being opened.
     part: Option<Role>,
     secret: Option<Arc<Secret>>,
+    /// Set if the server is a member of a cluster.
+    member: Option<Arc<Member>>,
     /// All connections.
     pub clients: Arc<Clients>,
     figures: Arc<Semaphore>,
@@ -56,10 +60,15 @@ struct Order {
 
 impl Loading {
     /// Creates the state for clients that authenticate with `secret`.
-    pub fn new(secret: Option<Arc<Secret>>, clients: Arc<Clients>) -> Self {
+    pub fn new(
+        secret: Option<Arc<Secret>>,
+        clients: Arc<Clients>,
+        member: Option<Arc<Member>>,
+    ) -> Self {
         Self {
             part: None,
             secret,
+            member,
             clients,
             figures: Arc::new(Semaphore::new(FIGURES)),
             order: Arc::default(),
@@ -139,6 +148,26 @@ impl Loading {
         if !client.trusted.load(Ordering::Relaxed) {
             return replies.error("NOAUTH Authentication required.");
         }
+        // Commands of a transaction that began here must not run one by one when the store is open.
+        match &mut session.queue {
+            None if is(name, "MULTI") => {
+                session.queue = Some(Queue::default());
+                return replies.ok();
+            }
+            Some(_) if is(name, "DISCARD") => {
+                session.queue = None;
+                return replies.ok();
+            }
+            Some(_) if is(name, "EXEC") => {
+                session.queue = None;
+                return replies.error(self.reason());
+            }
+            Some(queue) => {
+                queue.abort();
+                return replies.error(self.reason());
+            }
+            None => {}
+        }
         match &self.part {
             Some(Role::Leads { .. }) if is(name, "SHUTDOWN") && is(word, "ABORT") => {
                 replies.ok();
@@ -204,7 +233,16 @@ impl Loading {
                 Ok(status) => replies.bulk(serde_json::json!(status).to_string().as_bytes()),
                 Err(error) => replies.error(&format!("ERR {error}")),
             },
-            _ => replies.error(self.reason()),
+            _ => match self.member.as_ref().filter(|_| self.part.is_none()) {
+                Some(member)
+                    if is(word, "CLUSTER")
+                        && arguments.len() == 2
+                        && member.report(arguments, replies) => {}
+                member => match member.and_then(|member| member.obstacle()) {
+                    Some(obstacle) => replies.error(&format!("LOADING {obstacle}")),
+                    None => replies.error(self.reason()),
+                },
+            },
         }
     }
 
@@ -286,6 +324,8 @@ struct Session<'a> {
     replies: Replies,
     /// The connection closes after its answers.
     is_closing: bool,
+    /// Set from `MULTI` until `EXEC`.
+    queue: Option<Queue>,
     /// Bytes of this connection's buffers that count towards the shared limit.
     counted: usize,
 }

@@ -7,6 +7,7 @@
 mod absent;
 mod answer_memory;
 mod backups;
+mod blocked;
 mod buffers;
 mod changes;
 mod channels;
@@ -58,6 +59,7 @@ mod status;
 mod stream;
 mod sync_queue;
 mod tls;
+mod value;
 mod view;
 mod words;
 

@@ -55,13 +55,19 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             format!("give --secret-file FILE or {VARIABLE}, or listen on 127.0.0.1"),
         ));
     }
+    if args.etcd.etcd.is_some() && args.table.starts_with("etcd.") {
+        return Err(Failure::usage(
+            format!("the table {} belongs to etcd's API", args.table),
+            "give --table a name that does not begin with \"etcd.\"",
+        ));
+    }
+    let member = Member::of(args)?;
     if args.sync_replicas > 0 && args.replicate.is_none() {
         return Err(Failure::usage(
             "--sync-replicas waits for followers, and none can connect",
             "give --replicate ADDRESS, where followers connect",
         ));
     }
-    let member = Member::of(args)?;
     // Leaked, like the connections, because exiting the process is faster than closing thousands of sockets.
     let runtime: &Runtime = Box::leak(Box::new(runtime(args)?));
     // Handle signals before clients can connect.
@@ -69,7 +75,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     if let Some(tls) = &tls {
         tls.reload_on_hangup(runtime)?;
     }
-    let mut etcd = Port::open(args, runtime, output.wait())?;
+    let etcd = Port::open(args, runtime, output.wait())?;
     let etcd_address = etcd.as_ref().map(|port| port.address);
     let listeners = Listeners::bind(args, tls.as_ref(), output.wait())?;
     let replicate =
@@ -79,13 +85,15 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         member.open_sentinel((address, &args.sentinel_name), secret.clone(), runtime, wait)
     });
     let args = &ServeArgs { replicate, sentinel: sentinel.transpose()?, ..listeners.bound(args)? };
-    let page =
-        args.metrics.map(|at| open_page(at, args, tls, runtime, output.wait())).transpose()?;
+    let page = args
+        .metrics
+        .map(|at| open_page(at, args, (tls, member.clone()), runtime, wait))
+        .transpose()?;
     let settings = Settings::of(args);
     let figures = Arc::<Figures>::default();
     let clients = Arc::new(Clients::new(settings, secret.is_none(), Arc::clone(&figures)));
     Box::leak(Box::new(Arc::clone(&clients)));
-    let loading = Loading::new(secret.clone(), Arc::clone(&clients));
+    let loading = Loading::new(secret.clone(), Arc::clone(&clients), member.clone());
     let mut door = Door { runtime, listener: &listeners, loading, signals: &mut signals };
     // A starting member knows no leader yet. Report an unknown one, so that clients do not take this member for the
     // leader.
@@ -142,7 +150,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 if let Some(member) = &lasting.member {
                     member.serve(&server);
                 }
-                if let Some(port) = &mut etcd {
+                if let Some(port) = &etcd {
                     port.serve(args, &part, lasting.member.as_deref())?;
                 }
                 announce(&part)?;
@@ -295,12 +303,12 @@ fn runtime(args: &ServeArgs) -> Result<Runtime, Failure> {
 fn open_page(
     address: SocketAddr,
     args: &ServeArgs,
-    tls: Option<Arc<Tls>>,
+    (tls, member): (Option<Arc<Tls>>, Option<Arc<Member>>),
     runtime: &Runtime,
     wait: Duration,
 ) -> Result<Page, Failure> {
     let listener = bind(address, "--metrics", wait)?;
-    let page = Page::new(&listener, args, tls)?;
+    let page = Page::new(&listener, args, tls, member)?;
     let _inside = runtime.enter();
     let listener = tokio::net::TcpListener::from_std(listener);
     let listener = listener.map_err(|error| Failure::stream("--metrics", &error))?;

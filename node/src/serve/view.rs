@@ -7,10 +7,12 @@
 
 mod listing;
 mod marks;
+mod strings;
 
 use crate::serve::absent::AbsentKey;
 use crate::serve::keyspace::{Keyspace, Touched, Until};
 use crate::serve::server::Server;
+use crate::serve::value::encode_string;
 use slotcask::{Batch, Error, Expiry, Transaction, WriteOptions};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -108,16 +110,23 @@ impl<'a> View<'a> {
         self.evaluation.after_commit.push(Box::new(effect));
     }
 
+    /// Reads without a comparison at the commit, if the command stands alone. It must not write.
+    pub fn skip_comparison(&mut self) {
+        if self.evaluation.scope == Scope::Command {
+            self.evaluation.scope = Scope::Read;
+        }
+    }
+
     /// Returns whether the command is part of a transaction or script.
     pub fn is_in_transaction(&self) -> bool {
         self.evaluation.scope == Scope::Transaction
     }
 
-    /// Calls `f` with the value of a key.
+    /// Calls `f` with the bytes that the table has for a key.
     ///
     /// # Errors
     /// Errors of the table.
-    pub fn get_with<T>(
+    pub fn stored_with<T>(
         &mut self,
         key: &[u8],
         f: impl FnOnce(&[u8]) -> T,
@@ -125,14 +134,14 @@ impl<'a> View<'a> {
         if self.evaluation.scope == Scope::Read {
             return self.keyspace.get_with(key, f);
         }
-        Ok(self.value(key)?.map(|value| f(&value)))
+        Ok(self.stored(key)?.map(|value| f(&value)))
     }
 
-    /// Returns the value of a key.
+    /// Returns the bytes that the table has for a key.
     ///
     /// # Errors
     /// Errors of the table.
-    pub fn value(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    pub fn stored(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         if self.evaluation.scope == Scope::Read {
             return self.keyspace.get_with(key, <[u8]>::to_vec);
         }
@@ -183,11 +192,11 @@ impl<'a> View<'a> {
         self.evaluation.absent.push(Arc::clone(key));
     }
 
-    /// Sets the value of a key. If its expiry time has passed, the key is deleted.
+    /// Sets the bytes of a key. If its expiry time has passed, the key is deleted.
     ///
     /// # Errors
     /// Errors of the table.
-    pub fn put(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), Error> {
+    pub fn put_stored(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), Error> {
         match self.stage(key, value, &until.options()) {
             Err(Error::Deadline { .. }) => self.delete(key).map(drop),
             result => result,
@@ -210,16 +219,16 @@ impl<'a> View<'a> {
         let _joined = keyspace.join_writers()?;
         keyspace.absent.count(key);
         self.evaluation.written.add(keyspace.shard_of(key));
-        keyspace.table().put_with(key, value, &until.options())
+        keyspace.table().put_with(key, &encode_string(value), &until.options())
     }
 
-    /// Replaces the value of a key, and keeps its expiry time.
+    /// Replaces the bytes of a key, and keeps its expiry time.
     ///
     /// # Errors
     /// Errors of the table.
-    pub fn replace(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    pub fn replace_stored(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         if self.evaluation.has_removed(key) {
-            return self.put(key, value, Until::Forever);
+            return self.put_stored(key, value, Until::Forever);
         }
         self.stage(key, value, &WriteOptions::new().keep_ttl())?;
         // Keeping the expiry time counts as a read, which the commit must validate.
@@ -232,8 +241,8 @@ impl<'a> View<'a> {
     /// # Errors
     /// Errors of the table.
     pub fn expire(&mut self, key: &[u8], until: Until) -> Result<(), Error> {
-        match self.value(key)? {
-            Some(value) => self.put(key, &value, until),
+        match self.stored(key)? {
+            Some(value) => self.put_stored(key, &value, until),
             None => Ok(()),
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::clusters::Trio;
 use crate::common::{Client, json, run, slotcask, wait_for};
+use std::collections::BTreeSet;
 use std::io::BufRead;
 
 #[test]
@@ -47,6 +48,84 @@ fn sentinel_names_the_leader_and_tells_of_the_next_one() {
     );
     has(name, &format!("'{}']", message.trim_end_matches("']").rsplit(' ').next().unwrap()));
     has("SENTINEL REPLICAS mymaster", "slave,s_down,disconnected");
+}
+
+#[test]
+fn a_scan_misses_no_key_when_the_leader_changes() {
+    let trio = Trio::new();
+    let other = (trio.leader(0) + 1) % 3;
+    let mut client = trio.client(other);
+    let pairs: String = (0..300).map(|number| format!(" k{number} v")).collect();
+    assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
+    let (mut cursor, mut keys) = ("0".to_owned(), BTreeSet::new());
+    for page in 0.. {
+        if page == 1 {
+            run(&["switchover", &trio.servers[other].address.to_string()], 0);
+        }
+        let answer = client.ask(&format!("SCAN {cursor} COUNT 100"));
+        let mut words = answer.split('\'').skip(1).step_by(2).map(str::to_owned);
+        cursor = words.next().unwrap();
+        keys.extend(words);
+        if cursor == "0" {
+            break;
+        }
+    }
+    assert_eq!(keys.len(), 300);
+}
+
+#[test]
+fn watch_notices_a_key_that_was_created_and_deleted() {
+    let trio = Trio::new();
+    let (mut watcher, mut writer) = (trio.client(0), trio.client(1));
+    for (writes, expected) in [(&["SET a 1", "DEL a"][..], "nil"), (&["SET b 1"], "[nil]")] {
+        assert_eq!(watcher.ask("WATCH a"), "OK");
+        writes.iter().for_each(|write| drop(writer.ask(write)));
+        assert_eq!([watcher.ask("MULTI"), watcher.ask("GET a")], ["OK", "QUEUED"]);
+        assert_eq!(watcher.ask("EXEC"), expected);
+    }
+    watcher.ask("MULTI");
+    assert!(watcher.ask("CLIENT SETNAME x").starts_with("-ERR a transaction of a cluster cannot"));
+}
+
+#[test]
+fn a_member_without_a_majority_reports_that_and_sends_clients_away() {
+    let mut trio = Trio::new();
+    let mut subscriber = trio.client(0);
+    subscriber.ask("SUBSCRIBE news");
+    assert_eq!(trio.client(0).ask("SET key value"), "OK");
+    for at in [1, 2] {
+        trio.servers[at].child.kill().unwrap();
+    }
+    assert_eq!(subscriber.receive(), None);
+    trio.servers[0].child.kill().unwrap();
+    trio.servers[0].ended();
+    trio.servers[0] = trio.start(0, "127.0.0.1:0");
+    let status = json(&["cluster", "status", &trio.servers[0].address.to_string()], 0);
+    assert!(status["leader"].is_null() && status["members"][2].is_object(), "{status}");
+    let mut client = trio.client(0);
+    assert!(client.ask("SET key other").starts_with("-TRYAGAIN"));
+    assert_eq!(client.receive(), None);
+}
+
+#[test]
+fn the_data_of_a_killed_member_has_all_its_writes() {
+    let mut trio = Trio::new();
+    let leader = trio.leader(0);
+    let mut client = trio.client(leader);
+    for number in 1..=50 {
+        assert_eq!(client.ask("INCR count"), format!(":{number}"));
+    }
+    let synced = |trio: &Trio| {
+        let status = json(&["cluster", "status", &trio.servers[leader].address.to_string()], 0);
+        status["members"].as_array().unwrap().iter().all(|member| member["lag"] == 0)
+    };
+    wait_for("the last entry in each log", || synced(&trio).then_some(()));
+    // The store syncs once a second, so only the Raft log has the last writes.
+    trio.servers[leader].child.kill().unwrap();
+    trio.servers[leader].ended();
+    let plain = format!("{}-plain", trio.db(leader));
+    run(&["cluster", "leave", &trio.db(leader), &plain], 0);
+    assert_eq!(run(&["get", &plain, "keys", "count"], 0).trim(), "50");
 }
 
 #[test]

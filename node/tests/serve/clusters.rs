@@ -238,6 +238,7 @@ fn add(address: std::net::SocketAddr, sum: &Sum, stop: &AtomicBool) {
         } else {
             assert!(answer.starts_with("-TRYAGAIN"), "{answer}");
             sum.refused.fetch_add(1, Ordering::Relaxed);
+            client = Client::to(address);
         }
     }
 }

@@ -18,6 +18,7 @@ mod expiring;
 mod faults;
 mod hostile;
 mod killed;
+mod lists;
 mod loading;
 mod logs;
 mod messages;

@@ -4,6 +4,7 @@ use crate::cluster::member::Member;
 use crate::cluster::message::{Answer, Hello, Message};
 use crate::consensus::NodeState;
 use crate::error::{Error, Result};
+use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,8 @@ use tokio::time::timeout;
 
 /// Timeout for a leadership transfer.
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
+/// Timeout for a member to show that it runs, before another one is removed.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// A membership change. Members are named by their peer addresses. Every change is idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +39,9 @@ pub enum Change {
     },
 }
 
+/// The remedy for a cluster without a majority.
+pub(crate) const NO_MAJORITY: &str = "start the other members; if most of them are lost for good, `slotcask cluster reset` makes a new cluster from a survivor";
+
 fn refused(reason: impl Into<String>) -> Error {
     Error::Consensus { action: "change the members", reason: reason.into() }
 }
@@ -51,7 +57,9 @@ impl Member {
             return Err(refused("this member belongs to no cluster yet"));
         };
         let Some((id, address)) = self.node.leader() else {
-            return Err(refused("the cluster has no leader now: repeat this in a moment"));
+            return Err(refused(format!(
+                "the cluster has no leader now: repeat this in a moment, or {NO_MAJORITY}"
+            )));
         };
         if id == self.node.id() {
             return self.carry_out(&change).await;
@@ -70,9 +78,17 @@ impl Member {
     /// Applies a membership change on the leader.
     pub(crate) async fn carry_out(&self, change: &Change) -> Result<()> {
         // A leader may change the membership only after committing an entry of its own term.
-        self.node.confirm().await?;
+        self.node.confirm().await.map_err(|error| match error {
+            Error::Consensus { reason, .. } => refused(format!("{reason}: {NO_MAJORITY}")),
+            error => error,
+        })?;
         if let Change::Add { address, .. } = change {
             let state = self.node.state();
+            if state.members.values().filter(|known| *known == address).count() > 1 {
+                return Err(refused(format!(
+                    "the member at {address} is being replaced: wait for that"
+                )));
+            }
             let id = match id_of(&state, address) {
                 Some(id) => id,
                 None => self.find(address).await?.id,
@@ -89,24 +105,55 @@ impl Member {
                 Some(id) if *votes && !state.voters.contains(&id) => {
                     self.node.set_voters(&state.voters | &BTreeSet::from([id])).await
                 }
+                Some(id) if !*votes && state.voters.contains(&id) => Err(refused(format!(
+                    "the member at {address} votes: to make it a learner, remove it, and add it with an empty directory"
+                ))),
                 Some(_) => Ok(()),
-                None => Err(stranger(address)),
+                None => Err(stranger(&state, address)),
             },
             Change::Remove { address } => {
-                let Some(id) = id_of(&state, address) else { return Err(stranger(address)) };
+                let Some(id) = id_of(&state, address) else {
+                    return Err(stranger(&state, address));
+                };
                 let voters = &state.voters - &BTreeSet::from([id]);
                 match state.voters.contains(&id) {
                     true if voters.is_empty() => Err(refused("the last voter cannot be removed")),
-                    true => self.node.set_voters(voters).await,
+                    true => {
+                        self.check_majority(&state, &voters).await?;
+                        self.node.set_voters(voters).await
+                    }
                     false => self.node.remove_learner(id).await,
                 }
             }
             Change::Lead { address } => match id_of(&state, address) {
+                Some(id) if self.heard.lock().get(&id).is_some_and(|heard| heard.is_disk_low) => {
+                    Err(refused(format!("the disk of the member at {address} is nearly full")))
+                }
                 Some(id) if state.voters.contains(&id) => self.hand_over(id).await,
                 Some(_) => Err(refused(format!("the member at {address} does not vote"))),
-                None => Err(stranger(address)),
+                None => Err(stranger(&state, address)),
             },
         }
+    }
+
+    /// Refuses new voters of which no majority runs. The change could not be committed, and would stop all writes.
+    async fn check_majority(&self, state: &NodeState, voters: &BTreeSet<u64>) -> Result<()> {
+        let hello = Message::Hello(self.hello());
+        let silent = join_all(voters.iter().map(async |id| {
+            let address = state.members.get(id).filter(|_| *id != self.node.id())?;
+            match timeout(ANSWER_TIME, self.peers.ask(address, &hello)).await {
+                Ok(Ok(Answer::Hello(hello))) if hello.id == *id => None,
+                _ => Some(address.as_str()),
+            }
+        }));
+        let silent: Vec<_> = silent.await.into_iter().flatten().collect();
+        if 2 * silent.len() < voters.len() {
+            return Ok(());
+        }
+        Err(refused(format!(
+            "the remaining voters would have no majority: first start or remove {}",
+            silent.join(", ")
+        )))
     }
 
     /// Finds a new member at its address.
@@ -135,18 +182,21 @@ impl Member {
 
     /// Starts replacing a member with the empty member that now has its address.
     pub(crate) fn begin_replacing(self: &Arc<Self>, id: u64, address: String) {
+        if !self.replacing.lock().insert(id) {
+            return;
+        }
         let member = Arc::clone(self);
         tokio::spawn(async move {
             if let Err(error) = member.replace(id, &address).await
                 && member.may_tell_refusal()
             {
-                tracing::warn!(address, %error, "a member was not replaced");
+                tracing::warn!(address, %error, "a member was not replaced yet");
             }
+            member.replacing.lock().remove(&id);
         });
     }
 
-    /// Resumes replacements that an earlier leader began. An unfinished replacement is a non-voter with the address of
-    /// a voter.
+    /// Resumes replacements that failed, or that an earlier leader began: a learner has the address of a voter.
     pub(crate) fn resume_replacing(self: &Arc<Self>, state: &NodeState) {
         let is_voter = |(id, _): &(&u64, &String)| state.voters.contains(*id);
         for (id, address) in state.members.iter().filter(|member| !is_voter(member)) {
@@ -218,6 +268,7 @@ impl Member {
     }
 }
 
-fn stranger(address: &str) -> Error {
-    refused(format!("the cluster has no member at {address}"))
+fn stranger(state: &NodeState, address: &str) -> Error {
+    let members = state.members.values().cloned().collect::<Vec<_>>().join(", ");
+    refused(format!("the cluster has no member at {address}: its members are {members}"))
 }

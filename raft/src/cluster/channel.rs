@@ -51,6 +51,10 @@ fn unknown() -> io::Error {
 async fn receive_format(stream: &mut BufReader<TcpStream>) -> io::Result<()> {
     match stream.read_u8().await? {
         FORMAT => Ok(()),
+        // The first bytes of TLS and of text protocols.
+        0x15 | 0x16 | b'*' | b'+' | b'-' | b'A'..=b'Z' => Err(failed(
+            "it is no member of a cluster: members have a port of their own (--cluster, --advertise), which is not their port for clients",
+        )),
         found => Err(failed(format!(
             "it uses the cluster format {found}, and this member {FORMAT}: run the same release of slotcask on all members, and check that the address is that of a member"
         ))),

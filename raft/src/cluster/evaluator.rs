@@ -17,6 +17,7 @@ use crate::consensus::Node;
 use crate::error::{Error, Result};
 use crate::store::{Head, Stamp, TableMachine, WriteSet};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use slotcask::{Store, driven};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -90,6 +91,18 @@ pub struct Evaluator {
     clocks: Option<Arc<Clocks>>,
     /// Free bytes of the disk below which writes are refused.
     disk_reserve: u64,
+    space: Mutex<Space>,
+}
+
+/// Free space on the member's disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Space {
+    #[default]
+    Enough,
+    /// Below the reserve: the leader accepts only deletes.
+    Low,
+    /// Below a quarter of the reserve: the leader writes nothing.
+    None,
 }
 
 /// State of a leader that has applied all earlier entries.
@@ -115,8 +128,8 @@ impl Evaluator {
         clocks: Option<Arc<Clocks>>,
         disk_reserve: u64,
     ) -> Arc<Self> {
-        let (queue, turn) = Default::default();
-        Arc::new(Self { node, application, queue, turn, run, clocks, disk_reserve })
+        let (queue, turn, space) = Default::default();
+        Arc::new(Self { node, application, queue, turn, run, clocks, disk_reserve, space })
     }
 
     /// Runs a request if this member leads.
@@ -135,12 +148,12 @@ impl Evaluator {
     /// Runs requests until the future is dropped. It blocks while requests read the disk.
     pub async fn serve(&self) {
         let (mut leading, mut number, mut last) = (None::<Leading>, 0, Kind::Own);
-        let (mut is_disk_low, mut looked) = (self.is_disk_low(false), Instant::now());
+        let (mut space, mut looked) = (self.measure_space(), Instant::now());
         loop {
             let has_requests = self.queue.wait(LOOK_EVERY).await;
             let _turn = self.turn.lock().await;
             if looked.elapsed() >= LOOK_EVERY {
-                (is_disk_low, looked) = (self.is_disk_low(is_disk_low), Instant::now());
+                (space, looked) = (self.measure_space(), Instant::now());
             }
             let term = self.node.leads_in();
             if leading.as_ref().map(|leading| leading.term) != term {
@@ -150,8 +163,9 @@ impl Evaluator {
                 self.queue.refuse_all();
                 continue;
             };
-            let ends_leases = !is_disk_low && state.lessor.due().is_some();
-            if !has_requests && !ends_leases && (is_disk_low || !self.is_due(time_ms)) {
+            let may_write = space != Space::None;
+            let ends_leases = may_write && state.lessor.due().is_some();
+            if !has_requests && !ends_leases && (!may_write || !self.is_due(time_ms)) {
                 continue;
             }
             // Alternate between the two kinds of requests.
@@ -160,10 +174,11 @@ impl Evaluator {
                 self.queue.has(Kind::Application) && (last == Kind::Own || !has_own);
             last = if is_others_turn { Kind::Application } else { Kind::Own };
             // On a low disk, run one request per batch, so that reads do not fail together with refused writes.
-            let batch = self.queue.take(last, if is_disk_low { 1 } else { REQUESTS_MAX });
+            let batch =
+                self.queue.take(last, if space == Space::Enough { REQUESTS_MAX } else { 1 });
             number += 1;
             let stamp = Stamp { run: self.run, number };
-            let time_ms = Some(time_ms).filter(|_| !is_disk_low);
+            let time_ms = Some(time_ms).filter(|_| may_write);
             let fate = self.run((last, batch), state, stamp, time_ms).await;
             // After a batch that was not applied, the leases in memory may differ from the store, so reload them.
             if fate != Fate::Applied {
@@ -198,17 +213,27 @@ impl Evaluator {
         machine.next_expiry_ms().is_some_and(|next_ms| next_ms.min(tick_ms) <= time_ms)
     }
 
-    fn is_disk_low(&self, was_low: bool) -> bool {
-        let (env, dir) = self.node.handler().place();
-        let is_low = env.disk.free_bytes(dir).is_some_and(|free| free < self.disk_reserve);
-        if is_low && !was_low {
-            let reserve = self.disk_reserve;
-            tracing::error!(
+    /// Returns whether the free space was below the reserve at the last measurement.
+    pub(crate) fn is_disk_low(&self) -> bool {
+        *self.space.lock() != Space::Enough
+    }
+
+    fn measure_space(&self) -> Space {
+        let ((env, dir), reserve) = (self.node.handler().place(), self.disk_reserve);
+        let space = match env.disk.free_bytes(dir) {
+            Some(free) if free < reserve / 4 => Space::None,
+            Some(free) if free < reserve => Space::Low,
+            _ => Space::Enough,
+        };
+        match (std::mem::replace(&mut *self.space.lock(), space), space) {
+            (Space::Enough, Space::Low | Space::None) => tracing::error!(
                 reserve,
                 "the disk is nearly full: while this member leads, writes are refused"
-            );
+            ),
+            (Space::Low | Space::None, Space::Enough) => tracing::info!("the disk has room again"),
+            _ => {}
         }
-        is_low
+        space
     }
 
     /// Runs a batch at `time_ms`. If `time_ms` is `None`, the batch must not write.
@@ -256,10 +281,10 @@ impl Evaluator {
         } else if size > room {
             tracing::error!(size, room, "a batch is too large, and was dropped");
             Fate::Unknown
-        } else if !may_write {
+        } else if !may_write || writes.takes_space() && self.is_disk_low() {
             Fate::DiskLow
         } else if self.node.is_nearly_full() {
-            // The requests are repeated until a snapshot replaces old entries.
+            // The requests are repeated until old entries are purged.
             Fate::NotDone
         } else {
             self.propose(&mut batch, writes.encode(head)).await

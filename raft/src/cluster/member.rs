@@ -1,6 +1,8 @@
 //! The state shared by a member's tasks, and the handling of messages from other members.
 
+use crate::cluster::SILENCE_MAX;
 use crate::cluster::broadcast::{Listener, Outbox};
+use crate::cluster::change::NO_MAJORITY;
 use crate::cluster::channel::Channel;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::evaluator::Evaluator;
@@ -15,7 +17,7 @@ use crate::log::RaftLog;
 use crate::store::TableMachine;
 use parking_lot::Mutex;
 use slotcask_io::Env;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -56,6 +58,10 @@ pub(crate) struct Member {
     /// Addresses of the founding members, in ascending order.
     pub founders: Vec<String>,
     pub labels: BTreeMap<String, String>,
+    /// Interval of heartbeats, which is also their timeout.
+    pub heartbeat: Duration,
+    /// Ids of the empty members that are being put in the place of others.
+    pub replacing: Mutex<BTreeSet<u64>>,
     pub identity: Mutex<Identity>,
     pub log: RaftLog,
     pub node: Arc<Node<TableMachine>>,
@@ -105,7 +111,7 @@ impl Member {
         let warning = format!("{address}: {why}");
         match self.warnings.lock().insert(address.to_owned(), warning.clone()) {
             Some(known) if known == warning => {}
-            _ if is_mistake => tracing::warn!(address, "waiting for a member: {why}"),
+            _ if is_mistake => tracing::warn!(address, "a member needs attention: {why}"),
             _ => tracing::info!(address, "waiting for a member: {why}"),
         }
     }
@@ -274,7 +280,7 @@ impl Member {
                 "it belongs to a cluster without a member at {address}: add this one with `slotcask cluster add`, or give a second cluster addresses of its own"
             ));
         }
-        match self.node.leader() {
+        match self.node.leader().filter(|_| self.leader(SILENCE_MAX).is_some()) {
             Some((id, _)) if id == self.node.id() => {
                 self.begin_replacing(hello.id, address.clone());
             }
@@ -283,9 +289,9 @@ impl Member {
                 tokio::spawn(async move { drop(peers.ask(&leader, &join).await) });
             }
             None => {
-                return later(
-                    "its cluster has no leader, and an empty member cannot help to elect one: start the others",
-                );
+                return later(&format!(
+                    "its cluster has no leader, and an empty member cannot help to elect one: {NO_MAJORITY}"
+                ));
             }
         }
         later("the leader is about to replace the member that was at this address")

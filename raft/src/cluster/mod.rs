@@ -44,6 +44,7 @@ mod message;
 mod options;
 mod peers;
 mod probes;
+mod purging;
 mod queue;
 mod router;
 mod start;
@@ -195,6 +196,14 @@ impl Cluster {
         })
     }
 
+    /// Returns whether this member belongs to a founded cluster, which may have no leader at the moment.
+    #[must_use]
+    pub fn is_member(&self) -> bool {
+        let member = &self.link.member;
+        // A new member knows the leader before it has the entry that adds it.
+        !member.is_gathering() && member.node.state().members.contains_key(&member.node.id())
+    }
+
     /// Waits until this member belongs to a cluster with a leader.
     ///
     /// # Errors
@@ -209,9 +218,7 @@ impl Cluster {
             if member.is_stopping.load(Ordering::Relaxed) {
                 return Err(Error::Stopped);
             }
-            // A new member knows the leader before it has the entry that adds it.
-            let is_member = || member.node.state().members.contains_key(&member.node.id());
-            if !member.is_gathering() && member.leader(self.silence_max).is_some() && is_member() {
+            if member.leader(self.silence_max).is_some() && self.is_member() {
                 return Ok(());
             }
             if self.link.now() >= until {

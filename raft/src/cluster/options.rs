@@ -13,6 +13,12 @@ use std::time::Duration;
 /// Time allowed for a follower's sync. Its disk may be busy with a snapshot.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
+/// Default interval of heartbeats. openraft also uses it as their timeout, so it limits the round trip between members.
+const HEARTBEAT: Duration = Duration::from_millis(100);
+
+/// Prefix of the labels that must be equal on all members.
+pub(crate) const SHARED: &str = "shared:";
+
 /// Options of a cluster's member.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -47,6 +53,7 @@ impl ClusterOptions {
             // openraft's own snapshots could purge entries that are about to be applied. `upkeep` triggers them.
             node: NodeConfig { sync_time: SYNC_TIME, ..NodeConfig::default() }
                 .snapshots(u64::MAX, u64::MAX)
+                .timing(HEARTBEAT, 4 * HEARTBEAT)
                 .pre_vote(true),
             labels: BTreeMap::new(),
             // Two of the largest entries, in the log and in the store.
@@ -100,6 +107,13 @@ impl ClusterOptions {
         self
     }
 
+    /// Declares a setting of the application that must be the same on all members. A member with another value causes a
+    /// warning in the log and the status of the others.
+    #[must_use]
+    pub fn shared_setting(self, name: &str, value: impl Into<String>) -> Self {
+        self.label(format!("{SHARED}{name}"), value)
+    }
+
     /// Calls `hear` with each message of [`Cluster::broadcast`](crate::Cluster::broadcast) from another member. It must not
     /// block.
     #[must_use]
@@ -123,7 +137,8 @@ impl ClusterOptions {
         self
     }
 
-    /// Sets [`NodeConfig::heartbeat`] and [`NodeConfig::election`].
+    /// Sets [`NodeConfig::heartbeat`] and [`NodeConfig::election`]. Defaults: 100 ms and 400 ms. A round trip between members
+    /// must take less than `heartbeat`.
     #[must_use]
     pub fn timing(mut self, heartbeat: Duration, election: Duration) -> Self {
         self.node = self.node.timing(heartbeat, election);

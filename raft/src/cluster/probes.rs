@@ -3,6 +3,7 @@
 
 use crate::cluster::member::Member;
 use crate::cluster::message::{Answer, ClusterId, Message, Probed};
+use crate::cluster::options::SHARED;
 use crate::error::Error;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +19,17 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// Number of consecutive answers that must report this member as removed. The delay lets this member answer a client
 /// that requested the removal through it.
 const VERDICTS: u32 = 2;
+/// Number of consecutive late answers after which a member is reported as too distant.
+const LATE_ANSWERS: u32 = 3;
 
 /// Key of the warning about the local clock.
 const CLOCK: &str = "clock";
+/// Milliseconds by which the time of the log may be ahead of the clocks without a warning.
+const AHEAD_MS: u64 = 5000;
+
+/// Labels that an answer adds to those of the application: the disk is nearly full, and the index of the log's last entry.
+const DISK_LOW: &str = "raft-disk-low";
+const LAST_INDEX: &str = "raft-last-index";
 
 /// Another member, as of its last answer.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +37,11 @@ pub(crate) struct Heard {
     pub labels: BTreeMap<String, String>,
     /// True if the member answered the last probe.
     pub is_reachable: bool,
+    /// Its free disk space is below the reserve.
+    pub is_disk_low: bool,
     verdicts: u32,
+    /// Number of consecutive answers that took longer than a heartbeat may.
+    late_answers: u32,
 }
 
 impl Member {
@@ -72,6 +85,17 @@ impl Member {
         let last_ms = self.node.handler().machine().time_ms();
         let offset_ms = self.clocks.read(last_ms).map_or(0, |(_, offset_ms)| offset_ms);
         let mut warnings = self.warnings.lock();
+        let ahead_ms = self.clocks.read(0).map_or(0, |(now_ms, _)| last_ms.saturating_sub(now_ms));
+        if offset_ms == 0 && ahead_ms > AHEAD_MS {
+            let warning = format!(
+                "most clocks were ahead: no value expires during the next {} s",
+                ahead_ms / 1000
+            );
+            if warnings.insert(CLOCK.to_owned(), warning.clone()).is_none() {
+                tracing::warn!("{warning}");
+            }
+            return;
+        }
         if offset_ms == 0 {
             if warnings.remove(CLOCK).is_some() {
                 tracing::info!("the clock of this member is right again");
@@ -86,26 +110,51 @@ impl Member {
 
     async fn ask(self: Arc<Self>, cluster: ClusterId, id: u64, address: String) {
         let (message, began) = (Message::Probe { cluster, from: self.node.id() }, Instant::now());
+        let matched = self.node.state().matched.get(&id).copied();
         let answer = timeout(ASK_EVERY, self.peers.ask(&address, &message)).await;
         let mut heard = self.heard.lock();
         let heard = heard.entry(id).or_default();
         heard.is_reachable = false;
         let why = match answer {
-            Ok(Ok(Answer::Probed(probed))) if probed.id == id => {
+            Ok(Ok(Answer::Probed(mut probed))) if probed.id == id => {
                 // Ignore a late answer: if this process was paused, the reported time is stale.
                 if began.elapsed() <= ASK_EVERY {
                     self.clocks.note(id, probed.wall_ms);
                 }
                 let verdicts = if probed.is_stranger { heard.verdicts + 1 } else { 0 };
-                *heard = Heard { labels: probed.labels, is_reachable: true, verdicts };
+                let is_late = began.elapsed() > self.heartbeat;
+                let late_answers = if is_late { heard.late_answers + 1 } else { 0 };
+                let is_disk_low = probed.labels.remove(DISK_LOW).is_some();
+                let last = probed.labels.remove(LAST_INDEX).and_then(|last| last.parse().ok());
+                *heard = Heard {
+                    labels: probed.labels,
+                    is_reachable: true,
+                    is_disk_low,
+                    verdicts,
+                    late_answers,
+                };
                 if verdicts >= VERDICTS {
                     self.end_as_stranger();
+                }
+                if last.is_some() && last < matched {
+                    let why = "it lacks entries that it had acknowledged, as an old copy of its directory does: start it with an empty directory";
+                    return self.note(&address, why, true);
+                }
+                if let Some(why) = self.difference(&heard.labels) {
+                    return self.note(&address, &why, true);
+                }
+                if late_answers >= LATE_ANSWERS {
+                    let why = format!(
+                        "a round trip takes more than {} ms: raise the heartbeat interval of all members (--cluster-heartbeat)",
+                        self.heartbeat.as_millis()
+                    );
+                    return self.note(&address, &why, true);
                 }
                 self.warnings.lock().remove(&address);
                 return;
             }
             // A new, empty member answered at this address, and is waiting to replace the old one.
-            Ok(Ok(Answer::Probed(_))) => return,
+            Ok(Ok(Answer::Probed(_))) => "it has an empty directory, and no vote yet".to_owned(),
             Ok(Ok(Answer::Refused(why))) => return self.note(&address, &why, true),
             Ok(Ok(_)) => "it sent an unexpected answer".to_owned(),
             Ok(Err(silence)) => std::io::Error::from(silence).to_string(),
@@ -113,6 +162,17 @@ impl Member {
         };
         // Failed connections are logged where they are made.
         self.warnings.lock().insert(address.clone(), format!("{address}: {why}"));
+    }
+
+    /// Describes the first shared setting that has another value in the labels of a member.
+    fn difference(&self, labels: &BTreeMap<String, String>) -> Option<String> {
+        labels.iter().find_map(|(label, theirs)| {
+            let (name, own) = (label.strip_prefix(SHARED)?, self.labels.get(label)?);
+            let why = || {
+                format!("it has {name} {theirs}, and this member {own}: give all members the same")
+            };
+            (own != theirs).then(why)
+        })
     }
 
     fn end_as_stranger(&self) {
@@ -129,7 +189,13 @@ impl Member {
     /// Builds the answer to a probe from the member `from`.
     pub(crate) async fn probed(&self, from: u64) -> Probed {
         let is_stranger = self.node.knows_as_stranger(from).await;
-        let (wall_ms, labels) = (self.env.clock.wall_ms(), self.labels.clone());
+        let (wall_ms, mut labels) = (self.env.clock.wall_ms(), self.labels.clone());
+        if self.evaluator.is_disk_low() {
+            labels.insert(DISK_LOW.to_owned(), String::new());
+        }
+        // After an installed copy of the store, the log may be empty.
+        let last = self.node.log().state().last.max(self.node.handler().last_applied());
+        labels.extend(last.map(|last| (LAST_INDEX.to_owned(), last.index.to_string())));
         Probed { id: self.node.id(), wall_ms, labels, is_stranger }
     }
 }

@@ -8,6 +8,7 @@ use crate::cluster::member::Member;
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::peers::{Peers, Wires};
 use crate::cluster::router::Router;
+use crate::cluster::upkeep::lost_log;
 use crate::cluster::{address, stores};
 use crate::consensus::Node;
 use crate::error::{Error, Result};
@@ -108,7 +109,11 @@ pub(crate) fn start(
     let dir = env.disk.absolute(dir)?;
     create_dir(&env, &dir)?;
     let (log, identity, listener) = open(&env, &dir, options)?;
-    let machine = TableMachine::open(&env, dir.join("data"), options.store.clone())?;
+    let machine = TableMachine::open(&env, dir.join("data"), options.store.clone());
+    let machine = machine.map_err(|error| match error {
+        Error::Store(slotcask::Error::CopiedDirectory { .. }) => stores::copied(&env, &dir),
+        error => error,
+    })?;
     let policy = SnapshotPolicy::never().keep(1);
     let handler = Arc::new(Handler::new(&env, machine, dir.join("snapshots"), policy)?);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -122,7 +127,10 @@ pub(crate) fn start(
     let peers = Arc::new(peers);
     let wires = Arc::new(Wires(Arc::clone(&peers)));
     let started = Node::start(identity.id, log.group(GroupId(0)), handler, wires, &options.node);
-    let node = Arc::new(runtime.block_on(started)?);
+    let node = Arc::new(runtime.block_on(started).map_err(|error| match error {
+        Error::LostLog { .. } => lost_log(),
+        error => error,
+    })?);
     let mut run = [0; 8];
     env.entropy.fill(&mut run);
     let clocks = Arc::new(Clocks::new(identity.id, Arc::clone(&env.clock)));
@@ -136,6 +144,7 @@ pub(crate) fn start(
         dir,
         founders: options.founders.clone(),
         labels: options.labels.clone(),
+        heartbeat: options.node.heartbeat,
         identity: Mutex::new(identity),
         log,
         node,
@@ -145,6 +154,7 @@ pub(crate) fn start(
         clocks,
         listener: options.listener.clone(),
         election: Mutex::default(),
+        replacing: Mutex::default(),
         heard: Mutex::default(),
         warnings: Mutex::default(),
         outboxes: Mutex::default(),

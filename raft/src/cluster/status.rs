@@ -55,11 +55,19 @@ pub struct MemberStatus {
     pub matched: Option<u64>,
     /// True if the member has answered within the last few seconds.
     pub is_reachable: bool,
+    /// Its free disk space is below the [reserve](crate::ClusterOptions::disk_reserve).
+    pub is_disk_low: bool,
     /// The member's [labels](crate::ClusterOptions::label), as of its last answer.
     pub labels: BTreeMap<String, String>,
 }
 
 impl ClusterStatus {
+    /// Returns whether the leader refuses writes, because its disk is nearly full.
+    #[must_use]
+    pub fn refuses_writes(&self) -> bool {
+        self.members.iter().any(|member| Some(member.id) == self.leader && member.is_disk_low)
+    }
+
     /// Returns whether this member leads.
     #[must_use]
     pub fn is_leader(&self) -> bool {
@@ -99,12 +107,15 @@ impl Member {
                 votes: state.voters.contains(id),
                 matched: state.matched.get(id).copied(),
                 is_reachable: is_own || heard.is_reachable,
+                is_disk_low: if is_own { self.evaluator.is_disk_low() } else { heard.is_disk_low },
                 labels: if is_own { self.labels.clone() } else { heard.labels },
             }
         };
-        let members = state.members.iter().map(member).collect();
+        let members: Vec<_> = state.members.iter().map(member).collect();
         let (machine, (syncs, sync_time)) = (self.node.handler().machine(), self.node.syncs());
-        let warnings = self.warnings.lock().values().cloned().collect();
+        let mut warnings: Vec<_> = self.warnings.lock().values().cloned().collect();
+        let full = members.iter().filter(|member| member.is_disk_low);
+        warnings.extend(full.map(|member| format!("{}: its disk is nearly full", member.address)));
         ClusterStatus {
             id: identity.id,
             address: identity.address,

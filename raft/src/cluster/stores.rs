@@ -11,7 +11,7 @@ use crate::ids::{GroupId, Vote};
 use crate::log::directory::create_dir;
 use crate::log::{RaftLog, RaftLogConfig};
 use crate::store::{self, TableMachine};
-use slotcask::{Options, Store};
+use slotcask::{Options, Store, driven};
 use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, parse_shard_dir};
 use slotcask_io::{Env, OsOptions};
 use std::path::{Path, PathBuf};
@@ -22,6 +22,15 @@ pub(crate) const ORIGINAL: &str = "before-cluster";
 const STAGED: &str = "member.new";
 /// Directories of a member.
 const PARTS: [&str; 2] = ["data", "log"];
+/// Size limit for opening the log of a member whose options are unknown.
+const LOG_SIZE_MAX: u64 = 1 << 42;
+
+fn check_empty(env: &Env, dir: &Path) -> Result<()> {
+    if env.disk.stat(dir)?.is_some() && !env.disk.list(dir)?.is_empty() {
+        return Err(refused(format!("{} is not empty: name a new directory", dir.display())));
+    }
+    Ok(())
+}
 
 fn refused(reason: String) -> Error {
     Error::Founding { reason }
@@ -50,10 +59,25 @@ fn copy(env: &Env, from: &Path, to: &Path) -> Result<()> {
     Ok(env.disk.sync_dir(to)?)
 }
 
+/// Copies a plain store, or the store of a member together with the entries that only its Raft log has.
+fn copy_whole(env: &Env, from: &Path, to: &Path) -> Result<()> {
+    copy(env, &store_in(env, from)?, to)?;
+    if Identity::read(env, from)?.is_none() || env.disk.stat(&from.join("log"))?.is_none() {
+        return Ok(());
+    }
+    let config = RaftLogConfig::default().size_max(LOG_SIZE_MAX).background(false);
+    let log = RaftLog::open_in(env.clone(), from.join("log"), config)?;
+    TableMachine::replay(env, to, &log.group(GroupId(0)))?;
+    log.close()
+}
+
+/// Opens a store, in which no value expires meanwhile.
 fn open(env: &Env, dir: &Path) -> Result<Store> {
-    Options::new().create(false).open_in(env.clone(), dir).map_err(|error| match error {
-        slotcask::Error::Locked { .. } => Error::Locked { path: dir.to_owned() },
-        error => error.into(),
+    driven::options(Options::new().create(false)).open_in(env.clone(), dir).map_err(|error| {
+        match error {
+            slotcask::Error::Locked { .. } => Error::Locked { path: dir.to_owned() },
+            error => error.into(),
+        }
     })
 }
 
@@ -67,7 +91,8 @@ pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
     if Identity::read(&env, &from)?.is_none() {
         return Err(refused(format!("{} belongs to no member of a cluster", from.display())));
     }
-    copy(&env, &store_in(&env, &from)?, &to)?;
+    check_empty(&env, &to)?;
+    copy_whole(&env, &from, &to)?;
     let store = open(&env, &to)?;
     store::forget_entries(&store)?;
     lessor::leave(&store)?;
@@ -83,12 +108,16 @@ pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
 pub fn reset(from: impl AsRef<Path>, dir: impl AsRef<Path>, address: &str) -> Result<u64> {
     let env = Env::system(OsOptions::default());
     let (from, dir) = (env.disk.absolute(from.as_ref())?, env.disk.absolute(dir.as_ref())?);
-    create_dir(&env, &dir)?;
-    if !env.disk.list(&dir)?.is_empty() {
-        return Err(refused(format!("{} is not empty: name a new directory", dir.display())));
+    if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
+        return Err(refused(format!(
+            "{address} is no address: give host and port, such as db1:7070"
+        )));
     }
-    let (mut identity, index) =
-        create(&env, &store_in(&env, &from)?, &dir, address, &RaftLogConfig::default())?;
+    // Refuses a store that is in use before the directory is created.
+    open(&env, &store_in(&env, &from)?)?.close()?;
+    check_empty(&env, &dir)?;
+    create_dir(&env, &dir)?;
+    let (mut identity, index) = create(&env, &from, &dir, address, &RaftLogConfig::default())?;
     let mut cluster = [0; 16];
     env.entropy.fill(&mut cluster);
     identity.cluster = Some(cluster);
@@ -108,7 +137,7 @@ fn create(
     let identity = Identity::new(env, address.to_owned());
     let members = sole_member(identity.id, address)?;
     let copied = store::first_dir(&data);
-    copy(env, from, &copied)?;
+    copy_whole(env, from, &copied)?;
     let store = open(env, &copied)?;
     let last = TableMachine::begin_anew(&store, members)?;
     store.close()?;
@@ -188,4 +217,14 @@ pub(crate) fn check_new(env: &Env, dir: &Path) -> Result<()> {
         "{} has the data of a member, but not its file `member`: name an empty directory, and the other members bring it up to date",
         dir.display()
     )))
+}
+
+/// The error for a member whose directory was copied.
+pub(crate) fn copied(env: &Env, dir: &Path) -> Error {
+    let store = store_in(env, dir).unwrap_or_else(|_| dir.to_owned());
+    refused(format!(
+        "{} is a copy of a member's directory. An old copy lacks votes and entries: start the member with an empty directory instead. Only if the member has not run since the copy was made, run `slotcask repair {} --adopt --yes`",
+        dir.display(),
+        store.display()
+    ))
 }

@@ -1,9 +1,10 @@
 //! Requests between nodes, over the application's transport.
 
-use crate::consensus::adapter::{SnapshotBody, TypeConfig};
+use crate::consensus::adapter::{SnapshotBody, TypeConfig, off_thread};
 use crate::consensus::roster::{Logs, Roster};
 use crate::consensus::wire::{Request, Response};
 use crate::error::Error;
+use crate::machine::{Images, SnapshotReader};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -21,6 +22,9 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Pause after an image could not be created or was refused, because each attempt copies the whole state.
+const IMAGE_PAUSE: Duration = Duration::from_secs(3);
+
 /// Future response to a request.
 pub type Call = Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send>>;
 
@@ -31,22 +35,23 @@ pub trait Transport: Send + Sync + 'static {
 }
 
 /// Makes connections for openraft.
-#[derive(Debug)]
 pub(crate) struct Network<T> {
     pub transport: Arc<T>,
     pub roster: Arc<Roster>,
     /// See [`super::NodeConfig::sync_time`].
     pub sync_time: Duration,
+    /// Set if snapshots get their images on demand.
+    pub images: Option<Arc<dyn Images>>,
 }
 
 /// A connection to one node.
-#[derive(Debug)]
 pub(crate) struct Peer<T> {
     transport: Arc<T>,
     roster: Arc<Roster>,
     target: u64,
     address: String,
     sync_time: Duration,
+    images: Option<Arc<dyn Images>>,
     /// The roster as last sent to the target.
     told: Option<Logs>,
 }
@@ -62,6 +67,7 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
             target,
             address: node.addr.clone(),
             sync_time: self.sync_time,
+            images: self.images.clone(),
             told: None,
         }
     }
@@ -124,12 +130,46 @@ impl<T: Transport> Peer<T> {
     }
 
     async fn send_snapshot(
-        &self,
+        &mut self,
         vote: VoteOf<TypeConfig>,
         snapshot: SnapshotBody,
         option: &RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let SnapshotBody::Kept(reader) = snapshot else { return Err(wrong("snapshot").into()) };
+        let Some(images) = self.images.clone() else {
+            return self.send_image(vote, reader, option).await;
+        };
+        // No image is created for a node that is down.
+        self.introduce(option).await?;
+        let address = self.address.as_str();
+        tracing::info!(address, "a node lacks purged entries, and gets a copy of the state");
+        let (opening, last) = (Arc::clone(&images), reader.meta().applied.last);
+        drop(reader);
+        let sent = match off_thread(move || opening.image_with(last)).await {
+            Ok(reader) => self.send_image(vote, reader, option).await,
+            Err(error) => Err(NetworkError::new(&error).into()),
+        };
+        // An interrupted transfer resumes with the same image. A refused image may be damaged.
+        if !matches!(sent, Err(StreamingError::Unreachable(_))) {
+            drop(TypeConfig::spawn_blocking(move || images.remove_spent_images()).await);
+        }
+        match &sent {
+            Ok(_) => tracing::info!(address, "a node has installed its copy of the state"),
+            Err(StreamingError::Unreachable(_)) => {}
+            Err(error) => {
+                tracing::warn!(address, %error, "a node did not get its copy of the state");
+                TypeConfig::sleep(IMAGE_PAUSE).await;
+            }
+        }
+        sent
+    }
+
+    async fn send_image(
+        &self,
+        vote: VoteOf<TypeConfig>,
+        reader: SnapshotReader,
+        option: &RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let reader = reader.with_term(vote.leader_id.term);
         let offer = Request::Offer { vote, meta: reader.meta().clone() };
         let mut answer = self.ask(&offer, option).await?;

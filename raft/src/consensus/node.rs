@@ -9,7 +9,7 @@ use crate::consensus::wire::{Request, Response};
 use crate::error::{Error, Result};
 use crate::ids::LogId;
 use crate::log::Group;
-use crate::machine::{Handler, StateMachine};
+use crate::machine::{Handler, Images, StateMachine};
 use crate::store::{Command, Query, Reply};
 use bytes::Bytes;
 #[cfg(feature = "cluster")]
@@ -192,16 +192,19 @@ impl<M: StateMachine> Node<M> {
         let config = Arc::new(config.validate().map_err(|error| failed(action, error))?);
         let (env, dir) = handler.place();
         let roster = Arc::new(Roster::open(env, dir, id, log.id_of_log())?);
-        if handler.last_applied() > log.state().last {
+        let (starting, last) = (Arc::clone(&handler), log.state().last);
+        let prepared = off_thread(move || {
             // After a crash, the log may lack entries that the machine has applied. openraft then purges the log up to
             // the last applied entry, and needs a snapshot that covers it.
-            let handler = Arc::clone(&handler);
-            off_thread(move || handler.create_snapshot())
-                .await
-                .map_err(|error| failed(action, error))?;
-        }
+            if !starting.make_durable()? && starting.last_applied() > last {
+                starting.create_snapshot()?;
+            }
+            Ok(())
+        });
+        prepared.await.map_err(|error| failed(action, error))?;
         let machine = Machine::new(Arc::clone(&handler));
-        let network = Network { transport, roster: Arc::clone(&roster), sync_time };
+        let images = handler.is_on_demand().then(|| Arc::clone(&handler) as Arc<dyn Images>);
+        let network = Network { transport, roster: Arc::clone(&roster), sync_time, images };
         let syncs = Arc::default();
         let store = LogStore::timed(log.clone(), Arc::clone(&syncs));
         let raft = Raft::new(id, config, network, store, machine);
@@ -252,7 +255,7 @@ impl<M: StateMachine> Node<M> {
                 for entry in &request.entries {
                     if let EntryPayload::Normal(Proposal(command)) = &entry.payload {
                         self.check_len("an entry of the leader", command.len())?;
-                        if self.fill() > FILL_LAST {
+                        if self.fill() + self.fill_of(command.len()) > FILL_LAST {
                             return Err(failed(action, "its log is full until it has a snapshot"));
                         }
                     }
@@ -300,8 +303,21 @@ impl<M: StateMachine> Node<M> {
         if size > max { Err(Error::TooLarge { what, size, max }) } else { Ok(()) }
     }
 
+    /// The most that an entry of `len` bytes adds to the fill: it may leave the rest of a segment unused. The result is
+    /// capped, so that a log of few segments still takes its largest entry.
+    fn fill_of(&self, len: usize) -> u32 {
+        let capacity = self.log.log().core.log.config().capacity_of_writes();
+        (2000 * len as u64 / capacity).min(250) as u32
+    }
+
+    /// Returns whether the node has learned that it had another log before.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn has_lost_log(&self) -> bool {
+        matches!(self.roster.check(), Err(Error::LostLog { .. }))
+    }
+
     /// Usage of the log in thousandths of its size limit.
-    fn fill(&self) -> u32 {
+    pub(crate) fn fill(&self) -> u32 {
         self.log.log().core.log.fill_permille()
     }
 
@@ -367,6 +383,9 @@ impl<M: StateMachine> Node<M> {
             |error| match &error {
                 RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
                     not_leader(forward)
+                }
+                RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
+                    failed("read", "a majority of the voters does not answer")
                 }
                 error => failed("read", error),
             },

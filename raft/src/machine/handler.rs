@@ -25,11 +25,13 @@ pub struct Handler<M> {
     env: Env,
     machine: M,
     policy: SnapshotPolicy,
-    snapshots: Snapshots,
+    pub(super) snapshots: Snapshots,
+    /// Position up to which the machine is durable without a snapshot; see [`StateMachine::make_durable`].
+    pub(super) durable: Mutex<Option<Applied>>,
     /// Locked while entries are applied or a snapshot is installed.
     applying: Mutex<()>,
     /// Locked while a snapshot is created or installed.
-    making: Mutex<()>,
+    pub(super) making: Mutex<()>,
     progress: Mutex<Progress>,
     changed: Condvar,
     incoming: Mutex<Receiving>,
@@ -85,6 +87,7 @@ impl<M: StateMachine> Handler<M> {
             machine,
             policy,
             snapshots,
+            durable: Mutex::default(),
             applying: Mutex::new(()),
             making: Mutex::new(()),
             progress: Mutex::new(progress),
@@ -213,9 +216,16 @@ impl<M: StateMachine> Handler<M> {
     /// If the machine or the disk fails. Earlier snapshots remain.
     pub fn create_snapshot(&self) -> Result<SnapshotMeta> {
         let _one = self.making.lock();
+        self.write_snapshot()
+    }
+
+    /// As [`Handler::create_snapshot`], for the holder of `making`.
+    pub(super) fn write_snapshot(&self) -> Result<SnapshotMeta> {
         let before = self.progress.lock().since;
         let slot = self.snapshots.begin()?;
-        let applied = self.machine.image(&slot.data())?;
+        let applied = self.machine.image(&slot.data());
+        // An incomplete image may have filled the disk.
+        let applied = applied.inspect_err(|_| drop(files::empty(&self.env, &slot.data())))?;
         let files = files::describe(&self.env, &slot.data())?;
         files::sync_names(&self.env, &slot.data(), &files)?;
         let mut id = [0; 16];
@@ -247,7 +257,8 @@ impl<M: StateMachine> Handler<M> {
     /// # Errors
     /// When the disk fails.
     pub fn clean_up(&self) -> Result<usize> {
-        self.snapshots.clean_up(self.policy.keep)
+        let found = self.snapshots.list()?;
+        self.snapshots.remove(&found[..found.len().saturating_sub(self.policy.keep.max(1))])
     }
 
     /// Opens the newest snapshot, to send it as a leader of `term`. `None` if there is none.
@@ -285,6 +296,8 @@ impl<M: StateMachine> Handler<M> {
         }
         // Drop the chunks of another snapshot.
         receiving.incoming = None;
+        let bytes: u64 = meta.files.iter().map(|file| file.len).sum();
+        tracing::info!(bytes, "receiving a copy of the leader's state");
         let incoming = Incoming::new(self.snapshots.begin()?, meta.clone());
         let ack = incoming.ack();
         receiving.incoming = Some(incoming);
@@ -353,6 +366,10 @@ impl<M: StateMachine> Handler<M> {
             return Err(Error::OldSnapshot { given, last });
         }
         let applied = self.machine.install(ready)?;
+        tracing::info!("installed the copy of the leader's state");
+        if let Some(durable) = &mut *self.durable.lock() {
+            durable.clone_from(&applied);
+        }
         let mut progress = self.progress.lock();
         progress.last = applied.last;
         progress.pending_end = progress.pending_end.max(index_after(applied.last));

@@ -7,6 +7,8 @@ mod chunk;
 pub(crate) mod files;
 mod handler;
 mod meta;
+#[cfg(feature = "openraft")]
+mod on_demand;
 mod policy;
 mod receive;
 mod send;
@@ -15,6 +17,8 @@ mod snapshots;
 pub use chunk::{Ack, CHUNK_LEN_MAX, Chunk};
 pub use handler::Handler;
 pub use meta::{ImageFile, SnapshotMeta};
+#[cfg(feature = "openraft")]
+pub(crate) use on_demand::Images;
 pub use policy::SnapshotPolicy;
 pub use receive::Received;
 pub use send::SnapshotReader;
@@ -65,6 +69,17 @@ pub trait StateMachine: Send + Sync + 'static {
     /// # Errors
     /// If the query is invalid, or the machine fails.
     fn read(&self, query: &[u8]) -> Result<Option<Bytes>>;
+
+    /// Makes all applied entries durable in the machine's own files, and returns true. A node then purges its log without
+    /// an image, and creates one only for a node that lacks purged entries.
+    ///
+    /// The default returns false: each purge needs an image.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn make_durable(&self) -> Result<bool> {
+        Ok(false)
+    }
 
     /// Writes an image of the state to the empty directory `dir`, while entries continue to be applied. Returns the
     /// position of the image.

@@ -28,7 +28,7 @@ pub(crate) struct Snapshots {
 }
 
 /// A snapshot directory. It is reserved as long as this value exists.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Slot {
     dir: PathBuf,
 }
@@ -124,12 +124,16 @@ impl Snapshots {
         files::replace_small(&self.env, &slot.dir, META, &bytes)
     }
 
-    /// Removes all snapshots except the newest `keep` and those in use. Returns the number removed.
-    pub(crate) fn clean_up(&self, keep: usize) -> Result<usize> {
-        let found = self.list()?;
-        let old = found.len().saturating_sub(keep.max(1));
+    /// Returns whether a snapshot is being created, sent or received.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn is_busy(&self) -> bool {
+        self.held.lock().values().any(|slot| slot.strong_count() > 0)
+    }
+
+    /// Removes these snapshots, except for those in use. Returns the number of removed ones.
+    pub(crate) fn remove(&self, snapshots: &[(SnapshotMeta, u32)]) -> Result<usize> {
         let mut gone = 0;
-        for (_, number) in &found[..old] {
+        for (_, number) in snapshots {
             if self.is_held(*number) {
                 continue;
             }

@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 use crate::ids::Entry;
 #[cfg(feature = "cluster")]
 use crate::ids::LogId;
-use crate::machine::{Applied, StateMachine};
+use crate::machine::{Applied, StateMachine, files};
 use crate::store::command::{Payload, Query};
 use crate::store::deadlines::Deadlines;
 use crate::store::digest::{Digest, Frozen};
@@ -27,6 +27,10 @@ const ROW_ROOM: usize = 64 << 10;
 /// Time in milliseconds for which a state is kept for its digest.
 const FROZEN_MS: u64 = 60_000;
 
+/// Bytes of entries that a replay reads at once.
+#[cfg(feature = "cluster")]
+const REPLAY_LEN: usize = 1 << 20;
+
 /// The state row. Its numbers are the stamp and the time of the last batch.
 type Row = row::Row<3>;
 
@@ -36,7 +40,7 @@ type Row = row::Row<3>;
 /// The store's time is that of the last applied batch, so expiry never depends on a member's own clock.
 ///
 /// Writes are not synced: after a power failure, the Raft log restores them. So purge the Raft log only up to the last
-/// entry of a snapshot.
+/// entry of a snapshot, or after [`StateMachine::make_durable`].
 #[derive(Debug)]
 pub struct TableMachine {
     directory: Directory<Tables>,
@@ -189,6 +193,25 @@ impl TableMachine {
         state.put(&mut batch, &row)?;
         batch.commit().map_err(Error::machine)?;
         Ok(last)
+    }
+
+    /// Applies to the closed store in `dir` all entries of `log` that follow its last one, whether committed or not. A
+    /// killed member's store lacks its latest entries.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn replay(env: &Env, dir: &Path, log: &crate::log::Group) -> Result<()> {
+        let options = Options::new().create(false).durability(slotcask::Durability::Buffered);
+        let tables = Tables::new(driven::options(options).open_in(env.clone(), dir)?, true)?;
+        let end = log.state().last.map_or(0, |last| last.index + 1);
+        let purged_end = log.state().purged.map_or(0, |last| last.index + 1);
+        let mut next = end_of(&tables.applied());
+        // Entries are missing in between if the member was killed while it installed a copy.
+        while (purged_end..end).contains(&next) {
+            let entries = log.read_up_to(next..end, REPLAY_LEN)?;
+            let Some(last) = entries.last() else { break };
+            next = last.id.index + 1;
+            entries.iter().try_for_each(|entry| tables.apply(entry, false).map(drop))?;
+        }
+        Ok(tables.store.close()?)
     }
 
     /// Makes all applied entries durable and closes the store, which can then be opened again.
@@ -394,7 +417,19 @@ impl StateMachine for TableMachine {
         self.directory.live().get(&query)
     }
 
+    fn make_durable(&self) -> Result<bool> {
+        self.directory.sync().map(|()| true)
+    }
+
     fn image(&self, dir: &Path) -> Result<Applied> {
+        // A copy that fills the disk would stop this member.
+        let (env, store) = (&self.directory.env, self.store());
+        let size: u64 = files::files_below(env, store.path())?.iter().map(|(_, len)| len).sum();
+        if let Some(free) = env.disk.free_bytes(dir).filter(|free| *free < size + size / 4) {
+            return Err(Error::machine(format!(
+                "a copy of the store needs {size} bytes, and the disk has {free}: free some space, or let another member lead"
+            )));
+        }
         self.directory.image(dir)
     }
 

@@ -86,6 +86,8 @@ pub struct WriteSet {
     len: usize,
     /// Bytes of the store's records.
     records: usize,
+    /// The set has a put, and is not marked as a cleanup.
+    takes_space: bool,
 }
 
 impl WriteSet {
@@ -110,6 +112,7 @@ impl WriteSet {
 
     /// Adds a put to a cask table. Without an expiry time, the value does not expire.
     pub fn put(&mut self, table: &str, key: &[u8], value: &[u8], expires_ms: Option<u64>) {
+        self.takes_space = true;
         let kind = if expires_ms.is_some() { PUT_UNTIL } else { PUT };
         let out = self.begin(table, kind, key.len() + value.len()).bytes(key).bytes(value);
         if let Some(expires_ms) = expires_ms {
@@ -153,12 +156,24 @@ impl WriteSet {
         self.count += other.count;
         self.len += other.len;
         self.records += other.records;
+        self.takes_space |= other.takes_space;
         self.table = other.table.or(self.table.take());
     }
 
     /// Adds the removal of all keys of a table. No put to the table may come before it in the set.
     pub fn clear(&mut self, table: &str) {
         self.begin(table, CLEAR, 0);
+    }
+
+    /// Declares that the puts so far only serve to remove data, like tombstones. A leader whose disk is nearly full accepts
+    /// such a set, as it accepts one without puts.
+    pub const fn mark_as_cleanup(&mut self) {
+        self.takes_space = false;
+    }
+
+    #[cfg(feature = "cluster")]
+    pub(crate) const fn takes_space(&self) -> bool {
+        self.takes_space
     }
 
     /// Returns whether there are no writes.

@@ -3,6 +3,7 @@
 use crate::trio::{PATIENCE, RUNTIME, SEGMENT, Trio, addresses, ask, settled, start, wait_for};
 use slotcask::WriteOptions;
 use slotcask_io::sim::env_of;
+use slotcask_io::{Env, OsOptions};
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::cluster::watch::{Event, EventKind, Watcher};
 use slotcask_raft::cluster::{Change, Lock};
@@ -242,6 +243,12 @@ fn a_watcher_that_moves_to_a_lagging_member_gets_no_old_events() {
     assert_eq!(changes(&mut second, 2), all[3..]);
 }
 
+/// Number of complete copies of the store that the members keep.
+fn images(trio: &Trio) -> usize {
+    let dirs = (0..3).flat_map(|at| std::fs::read_dir(trio.dir_of(at).join("snapshots")).unwrap());
+    dirs.flatten().filter(|image| image.path().join("snapshot").exists()).count()
+}
+
 #[test]
 fn purges_and_an_image_under_load_stop_no_member_and_compact_watches() {
     let mut trio = Trio::new();
@@ -267,30 +274,69 @@ fn purges_and_an_image_under_load_stop_no_member_and_compact_watches() {
         for at in (0..3).filter(|at| *at != behind) {
             wait_for("a purge", || is_compacted(&trio, at));
         }
+        assert_eq!(images(&trio), 0, "a purge needs no image, and neither does a stopped member");
         trio.start(behind);
         wait_for("an image", || is_compacted(&trio, behind));
         is_done.store(true, Ordering::Relaxed);
     });
     assert_eq!(trio.equal_rows(), 21);
+    wait_for("the removal of the images", || (images(&trio) == 0).then_some(()));
 }
 
 #[test]
 fn a_full_disk_refuses_writes_before_they_are_proposed() {
     let mut trio = Trio::new();
     let [full, other, _] = trio.roles();
-    let map = settled(|| trio.member(other).map::<String, u32>("map")).unwrap();
-    settled(|| map.put("key", &1)).unwrap();
+    let map_of = |trio: &Trio| trio.member(other).map::<String, u32>("map");
+    settled(|| map_of(&trio)?.put("key", &1)).unwrap();
     trio.stop(full);
     trio.disk_reserve = u64::MAX;
     trio.start(full);
-    let error = wait_for("a refusal", || {
-        trio.lead(full);
-        settled(|| map.put("key", &1)).err()
-    });
+    let warning = format!("{}: its disk is nearly full", trio.addresses[full]);
+    wait_for("a warning", || trio.member(other).status().warnings.contains(&warning).then_some(()));
+    settled(|| map_of(&trio)?.put("key", &1)).unwrap();
+    for at in (0..3).filter(|at| *at != full) {
+        trio.stop(at);
+        trio.start(at);
+    }
+    let error = wait_for("a refusal", || settled(|| map_of(&trio)?.put("key", &1)).err());
     assert!(matches!(error, Error::DiskLow), "{error}");
-    assert_eq!(settled(|| map.get("key")).unwrap(), Some(1));
-    trio.lead(other);
-    settled(|| map.put("key", &2)).unwrap();
+    assert_eq!(settled(|| map_of(&trio)?.get("key")).unwrap(), Some(1));
+    // The leader hands over to the only member with free space.
+    let roomy = (trio.leader() + 1) % 3;
+    trio.disk_reserve = 0;
+    trio.stop(roomy);
+    trio.start(roomy);
+    wait_for("a write", || settled(|| map_of(&trio)?.put("key", &2)).ok());
+    assert_eq!(trio.leader(), roomy);
+}
+
+#[test]
+fn a_nearly_full_disk_still_takes_deletes() {
+    let mut trio = Trio::new();
+    let map_of = |trio: &Trio| trio.member(0).map::<String, u32>("map");
+    settled(|| map_of(&trio)?.put("key", &1)).unwrap();
+    let disk = Env::system(OsOptions::default()).disk;
+    trio.disk_reserve = 2 * disk.free_bytes(&trio.dir_of(0)).unwrap();
+    for at in 0..3 {
+        trio.stop(at);
+        trio.start(at);
+    }
+    let error = settled(|| map_of(&trio)?.put("other", &1)).unwrap_err();
+    assert!(matches!(error, Error::DiskLow), "{error}");
+    settled(|| map_of(&trio)?.remove("key")).unwrap();
+    assert_eq!(settled(|| map_of(&trio)?.get("key")).unwrap(), None);
+}
+
+#[test]
+fn a_few_large_entries_do_not_fill_the_log() {
+    let trio = Trio::new();
+    let map = settled(|| trio.member(0).map::<u32, Vec<u8>>("map")).unwrap();
+    // Each entry takes a segment, and the log has 24 of them.
+    for number in 0..60 {
+        settled(|| map.put(&0, &vec![number; SEGMENT as usize * 6 / 10])).unwrap();
+    }
+    assert_eq!(trio.equal_rows(), 2);
 }
 
 #[test]

@@ -79,6 +79,19 @@ fn a_member_without_its_directory_is_replaced() {
 }
 
 #[test]
+fn a_removal_that_leaves_no_majority_is_refused() {
+    let mut trio = Trio::new();
+    let [leader, running, stopped] = trio.roles();
+    trio.stop(stopped);
+    let remove = |at: usize| Change::Remove { address: trio.addresses[at].clone() };
+    wait_for("a refusal", || {
+        let error = RUNTIME.block_on(trio.member(leader).change(remove(running))).unwrap_err();
+        error.to_string().contains("would have no majority").then_some(())
+    });
+    settled(|| ask(trio.member(leader), "count")).unwrap();
+}
+
+#[test]
 fn members_are_added_and_removed() {
     let mut trio = Trio::new();
     assert_eq!(ask(trio.member(0), "kept").unwrap(), "1");

@@ -47,12 +47,18 @@ pub struct Asked {
 pub struct Replied {
     /// The answers, encoded in the client's version of the protocol.
     pub bytes: Vec<u8>,
-    /// True if it is unknown whether the next command has run. The connection must then be closed without an error
-    /// answer, so that the client does not retry the command.
+    /// The connection must close after these answers: the cluster has no leader, or the next command may have run.
     pub is_lost: bool,
     watched: Option<Watched>,
     /// Commands that have not run yet, and where each of them ends.
     rest: (Vec<u8>, Vec<usize>),
+}
+
+impl Replied {
+    /// An answer that the client's own member gives.
+    pub fn with(bytes: &[u8]) -> Self {
+        Self { bytes: bytes.to_vec(), ..Self::default() }
+    }
 }
 
 /// How a member handles a command.
@@ -204,6 +210,8 @@ impl Member {
             Err(error @ (Error::NotLeader { .. } | Error::DiskLow)) => {
                 // An empty transaction has no commands, and one answer.
                 let count = if head.kind == Kind::Each { ends.len() } else { 1 };
+                // Clients look for another member only when their connection closes.
+                replied.is_lost = matches!(error, Error::NotLeader { .. });
                 let error = match error {
                     Error::DiskLow => format!("-ERR {error}\r\n"),
                     _ => "-TRYAGAIN the cluster has no leader, and did not run the command\r\n"
@@ -223,13 +231,13 @@ impl Asked {
         !self.ends.is_empty() || self.change.is_some() || matches!(self.kind, Kind::Exec(_))
     }
 
-    /// Keeps a message of a script or transaction until its writes are committed.
+    /// Keeps a message of a script or transaction until its writes are committed. See [`add_message`].
     ///
     /// # Errors
     /// If its messages get too long.
     pub fn publish(
         &mut self,
-        kind: channels::Kind,
+        kind: Option<channels::Kind>,
         channel: &[u8],
         text: &[u8],
     ) -> Result<(), CommandError> {

@@ -91,19 +91,29 @@ pub fn add_command(request: &mut Vec<u8>, arguments: Arguments<'_>) {
     request.extend_from_slice(&out.finish());
 }
 
-/// Appends a published message to `messages`.
-pub fn add_message(messages: &mut Vec<u8>, kind: channels::Kind, channel: &[u8], text: &[u8]) {
+/// Appends a published message to `messages`. Without a `kind`, the channel is the key of a list that has new items.
+pub fn add_message(
+    messages: &mut Vec<u8>,
+    kind: Option<channels::Kind>,
+    channel: &[u8],
+    text: &[u8],
+) {
     let mut out = Writer::new();
-    out.u8(u8::from(kind == channels::Kind::Shard)).bytes(channel).bytes(text);
+    out.u8(kind.map_or(2, |kind| u8::from(kind == channels::Kind::Shard)))
+        .bytes(channel)
+        .bytes(text);
     messages.extend_from_slice(&out.finish());
 }
 
 /// The messages of [`add_message`], each with its kind, its channel and its text.
-pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (channels::Kind, &[u8], &[u8])> {
+pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Option<channels::Kind>, &[u8], &[u8])> {
     let mut reader = Reader::new(bytes);
     std::iter::from_fn(move || {
-        let kind =
-            if reader.u8().ok()? == 0 { channels::Kind::Channel } else { channels::Kind::Shard };
+        let kind = match reader.u8().ok()? {
+            0 => Some(channels::Kind::Channel),
+            1 => Some(channels::Kind::Shard),
+            _ => None,
+        };
         Some((kind, reader.bytes().ok()?, reader.bytes().ok()?))
     })
 }

@@ -8,8 +8,9 @@ mod format;
 mod report;
 mod running;
 mod sentinel;
+mod watching;
 
-pub use asking::{Asked, Taken};
+pub use asking::{Asked, Replied, Taken};
 
 use crate::commands::raft_dump::failure;
 use crate::commands::serve::ServeArgs;
@@ -28,8 +29,8 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// Duration of one wait for a leader. The wait is repeated until there is one.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Time that a member waits for a leader before it serves clients without one.
+const LEADER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Interval of start attempts while an earlier process still locks the directory.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
@@ -40,7 +41,9 @@ fn secrets(file: &Path) -> Result<Vec<slotcask::Secret>, Failure> {
     let text = std::fs::read(file).map_err(|error| Failure::stream(&name, &error))?;
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let secret = |line| {
-        slotcask::Secret::new(line).map_err(|error| Failure::usage(name.clone(), error.to_string()))
+        slotcask::Secret::new(line).map_err(|error| {
+            Failure::usage(format!("{name}: {error}"), "make a secret with `openssl rand -hex 32`")
+        })
     };
     lines.filter(|line| !line.is_empty()).map(secret).collect()
 }
@@ -83,6 +86,12 @@ impl Member {
                 "leave out --replicate and --leader-addr: the members copy the store among themselves",
             ));
         }
+        if args.sync_replicas > 0 {
+            return Err(Failure::usage(
+                "a cluster answers each write when a majority has it",
+                "leave out --sync-replicas",
+            ));
+        }
         if args.maxmemory > 0 {
             return Err(Failure::usage(
                 "a cluster evicts no keys: each member would evict different ones",
@@ -103,7 +112,8 @@ impl Member {
             ));
         };
         let store = Options::new().value_cache(args.value_cache);
-        let options = ClusterOptions::new(args.cluster.iter().cloned(), first);
+        let options = ClusterOptions::new(args.cluster.iter().cloned(), first)
+            .timing(args.cluster_heartbeat, 4 * args.cluster_heartbeat);
         let mut options =
             options.store(store).log(RaftLogConfig::default().size_max(args.cluster_log_size));
         if let Some(address) = &args.advertise {
@@ -134,21 +144,26 @@ impl Member {
             }
         };
         loop {
-            match cluster.wait_ready(LOOK_EVERY) {
-                Err(Error::NotReady { .. }) => {}
-                ready => {
-                    ready.map_err(|error| failure(&error))?;
-                    let (store, trouble) = (cluster.store(), Arc::default());
-                    return Ok(Role::Leads { store, leader: None, former: None, trouble });
-                }
+            let was_member = cluster.is_member();
+            match cluster.wait_ready(LEADER_WITHIN) {
+                Err(Error::NotReady { .. }) if !was_member => {}
+                // Without a majority, the member still reports its status and answers local reads.
+                Ok(()) | Err(Error::NotReady { .. }) => break,
+                Err(error) => return Err(failure(&error)),
             }
         }
+        let (store, trouble) = (cluster.store(), Arc::default());
+        Ok(Role::Leads { store, leader: None, former: None, trouble })
     }
 
     /// Starts the member. Waits up to `wait` for an earlier process that is ending.
     fn start(&self, args: &ServeArgs, wait: Duration) -> Result<Arc<Cluster>, Error> {
-        let mut options =
-            self.options.clone().label(report::CLIENTS, args.address_for_others().to_string());
+        let mut options = self
+            .options
+            .clone()
+            .label(report::CLIENTS, args.address_for_others().to_string())
+            .shared_setting("--table", &args.table)
+            .shared_setting("--cluster-heartbeat", format!("{:?}", args.cluster_heartbeat));
         if let Some(address) = args.sentinel {
             options = options.label(report::SENTINEL, address.to_string());
         }
@@ -190,6 +205,12 @@ impl Member {
         self.cluster.get().map(|cluster| cluster.status())
     }
 
+    /// Returns whether the member has lost its leader, and has not found another one in time.
+    pub fn is_cut_off(&self) -> bool {
+        let status = self.status().filter(|status| status.leader.is_none());
+        status.and_then(|status| status.led_for).is_some_and(|time| time >= LEADER_WITHIN)
+    }
+
     /// Prepares a watch whose positions are valid on all members.
     pub fn watch(&self, table: &str) -> Option<Watch> {
         self.cluster.get().map(|cluster| cluster.watch(table))
@@ -198,7 +219,7 @@ impl Member {
     /// Sends a published message to the subscribers of the other members.
     pub fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) {
         let mut message = Vec::new();
-        format::add_message(&mut message, kind, channel, text);
+        format::add_message(&mut message, Some(kind), channel, text);
         self.cluster.get().inspect(|cluster| cluster.broadcast(message));
     }
 

@@ -66,7 +66,7 @@ const MEMBER: &str = "ERR this server is a member of a cluster, whose leader is 
 
 impl Member {
     /// Answers commands about replication. Returns false for all others.
-    pub(super) fn report(&self, arguments: Arguments<'_>, replies: &mut Replies) -> bool {
+    pub fn report(&self, arguments: Arguments<'_>, replies: &mut Replies) -> bool {
         let (name, word) = (arguments.get(0), arguments.get(1));
         let names = ["WAIT", "REPLICAOF", "SLAVEOF", "SLOTCASK"];
         let cluster = self.cluster.get().filter(|_| names.iter().any(|known| is(name, known)));
@@ -169,6 +169,10 @@ impl Member {
         let reachable = status.members.iter().filter(|member| member.is_reachable).count();
         gauge!("slotcask_cluster_has_leader").set(of(status.leader.is_some()));
         gauge!("slotcask_cluster_leads").set(of(status.is_leader()));
+        gauge!("slotcask_replication_leading").set(of(status.is_leader()));
+        if status.refuses_writes() {
+            gauge!("slotcask_writes_refused", "shard" => "0").set(1.0);
+        }
         gauge!("slotcask_cluster_term").set(status.term as f64);
         gauge!("slotcask_cluster_leader_seconds")
             .set(status.led_for.unwrap_or_default().as_secs_f64());
@@ -189,9 +193,17 @@ impl Member {
 
     /// Reason why the member cannot run commands now.
     pub fn obstacle(&self) -> Option<String> {
-        let status = self.cluster.get()?.status();
-        let alone = || "the cluster has no leader".to_owned();
-        status.trouble.or_else(|| status.leader.is_none().then(alone))
+        let cluster = self.cluster.get()?;
+        let status = cluster.status();
+        let obstacle = match status.leader {
+            _ if status.trouble.is_some() => return status.trouble,
+            _ if !cluster.is_member() => "this member waits to join its cluster",
+            None => "the cluster has no leader",
+            Some(_) if status.refuses_writes() => "the cluster refuses writes",
+            Some(_) => return None,
+        };
+        let causes = status.warnings.iter().map(String::as_str);
+        Some(std::iter::once(obstacle).chain(causes).collect::<Vec<_>>().join("; "))
     }
 
     /// Parses a cluster request: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD` (makes this

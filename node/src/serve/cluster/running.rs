@@ -2,6 +2,7 @@
 
 use crate::serve::client::Client;
 use crate::serve::cluster::format::{self, Answer, Kind, Watched};
+use crate::serve::cluster::watching::AbsentWatches;
 use crate::serve::commands::{self, CommandError, Context, Session, dispatch};
 use crate::serve::figures::Tally;
 use crate::serve::lanes;
@@ -25,7 +26,7 @@ const ANSWERS: usize = 4 << 20;
 
 /// The commands of the server, as the application of a cluster.
 #[derive(Debug, Default)]
-pub struct Commands(Mutex<Option<Running>>);
+pub struct Commands(Mutex<Option<Running>>, Mutex<AbsentWatches>);
 
 #[derive(Debug, Clone)]
 struct Running {
@@ -47,7 +48,10 @@ impl Commands {
         let server = self.0.lock().as_ref().and_then(|running| running.server.upgrade());
         let Some(server) = server else { return };
         for (kind, channel, text) in format::messages(messages) {
-            server.clients.channels.publish(kind, channel, text);
+            match kind {
+                Some(kind) => drop(server.clients.channels.publish(kind, channel, text)),
+                None => server.clients.waiters.wake(channel),
+            }
         }
     }
 }
@@ -61,7 +65,7 @@ impl Application for Commands {
         // retried, possibly on another leader.
         match server.upgrade() {
             Some(server) if server.keyspace.store().path() == store.path() => {
-                lanes::run(|| Batch::new(&server, &client, room).run(requests))
+                lanes::run(|| Batch::new(&server, &client, &self.1, room).run(requests))
             }
             _ => Evaluated::default(),
         }
@@ -72,6 +76,7 @@ impl Application for Commands {
 struct Batch<'a> {
     server: &'a Arc<Server>,
     client: &'a Arc<Client>,
+    absent: &'a Mutex<AbsentWatches>,
     room: usize,
     evaluation: Evaluation,
     tally: Tally,
@@ -82,13 +87,19 @@ struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    fn new(server: &'a Arc<Server>, client: &'a Arc<Client>, room: usize) -> Self {
+    fn new(
+        server: &'a Arc<Server>,
+        client: &'a Arc<Client>,
+        absent: &'a Mutex<AbsentWatches>,
+        room: usize,
+    ) -> Self {
         let mut evaluation = Evaluation::default();
         // The evaluator is the only writer of the store.
         View::new(&server.keyspace, &mut evaluation).restart(Scope::Transaction, true);
         Self {
             server,
             client,
+            absent,
             room,
             evaluation,
             tally: Tally::default(),
@@ -149,17 +160,17 @@ impl<'a> Batch<'a> {
                 self.is_over = true;
             }
             Kind::Exec(watched) => {
+                let is_unchanged = self.absent.lock().is_unchanged(self.server, watched);
                 let all = || commands.iter(request);
                 let exec =
-                    |context: &mut Context<'_>| exec(context, watched, commands.len(), all());
+                    |context: &mut Context<'_>| exec(context, is_unchanged, commands.len(), all());
                 done = if self.call(&mut replies, exec) { commands.len().max(1) } else { 0 };
             }
             Kind::Watch => {
                 let keys = commands.iter(request).flat_map(|arguments| arguments.from(1));
-                let version = |key: &[u8]| Ok((key.to_vec(), self.server.keyspace.version(key)?));
-                match keys.map(version).collect::<Result<_, slotcask::Error>>() {
-                    Ok(keys) => {
-                        watched = Watched { run: self.server.run_id.clone(), keys };
+                match self.absent.lock().watch(self.server, keys) {
+                    Ok(versions) => {
+                        watched = versions;
                         replies.ok();
                     }
                     Err(error) => replies.error(&commands::store_error(&error)),
@@ -197,7 +208,9 @@ impl<'a> Batch<'a> {
             return false;
         }
         if result.is_ok() && replies.is_too_long() {
-            result = Err(CommandError::AnswerTooLong { max: ANSWER_MAX });
+            result = Err(CommandError::text(
+                "ERR an answer of a cluster has at most 20 MiB; ask for fewer keys",
+            ));
         }
         if view.size() > self.room {
             if !mark.is_first() {
@@ -236,9 +249,12 @@ impl<'a> Batch<'a> {
             writes.clear(table);
         }
         if let Some(batch) = batch {
-            batch.resolve(|table, key, value| match value {
-                Some((value, expires_ms)) => writes.put(table, key, value, expires_ms),
-                None => writes.delete(table, key),
+            batch.resolve(|table, key, value| {
+                self.server.keyspace.absent.count(key);
+                match value {
+                    Some((value, expires_ms)) => writes.put(table, key, value, expires_ms),
+                    None => writes.delete(table, key),
+                }
             })?;
         }
         Ok(writes)
@@ -252,16 +268,13 @@ fn answer_of(mut replies: Replies) -> Answer {
 /// `EXEC`: runs all commands, or none if a watched key has changed.
 fn exec<'a>(
     context: &mut Context<'_>,
-    watched: &Watched,
+    is_unchanged: bool,
     count: usize,
     mut commands: impl Iterator<Item = Arguments<'a>>,
 ) -> Result<(), CommandError> {
-    let is_same_leader = watched.keys.is_empty() || watched.run == context.server.run_id;
-    for (key, version) in &watched.keys {
-        if !is_same_leader || context.view.version(key)? != *version {
-            context.replies.null_array();
-            return Ok(());
-        }
+    if !is_unchanged {
+        context.replies.null_array();
+        return Ok(());
     }
     context.replies.array(count);
     commands.try_for_each(|arguments| dispatch::call(context, arguments))

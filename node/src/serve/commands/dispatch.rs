@@ -30,6 +30,8 @@ pub enum Ran {
     MustBlock(Lane),
     /// There is no memory for the answer, which needs this number of bytes. The command had no effect.
     NeedsMemory(usize),
+    /// A blocking pop has found no item. It had no effect, and runs again after its pause.
+    Blocked,
 }
 
 /// Runs a command and writes its answer. With `has_memory`, it may exceed the memory limit for buffers.
@@ -94,6 +96,7 @@ fn run_command(
                 }
                 Err(CommandError::AnswerMemory(size)) => Some(Ran::NeedsMemory(size)),
                 Err(CommandError::Paused) => Some(Ran::MustBlock(Lane::Pause)),
+                Err(CommandError::Blocked) => Some(Ran::Blocked),
                 _ => None,
             };
             if let Some(stop) = stop {
@@ -305,6 +308,15 @@ fn check(
     if transaction::queues(context.session, command) {
         if command.flags.contains(&"no_multi") {
             return Err(CommandError::text("ERR Command not allowed inside a transaction"));
+        }
+        // The leader runs the transaction, and has neither the client's connection nor its server's settings.
+        let is_local = command.flags.contains(&"noscript")
+            && !matches!(command.group, "scripting" | "transactions");
+        if is_local && context.server.cluster.is_some() {
+            let name = command.name;
+            return Err(CommandError::Text(format!(
+                "ERR a transaction of a cluster cannot contain '{name}': send it outside of MULTI"
+            )));
         }
         if !command.subcommands().is_empty() && arguments.len() > 1 {
             subcommands::check(command.name, command.subcommands(), arguments)?;

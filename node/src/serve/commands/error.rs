@@ -14,6 +14,8 @@ pub enum CommandError {
     Syntax,
     #[error("ERR wrong number of arguments for '{command}' command")]
     ArgumentCount { command: String },
+    #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
+    WrongType,
     #[error("ERR value is not an integer or out of range")]
     NotAnInteger,
     #[error("ERR increment or decrement would overflow")]
@@ -44,6 +46,9 @@ pub enum CommandError {
     /// The command has to wait for the end of `CLIENT PAUSE`. Never sent to a client.
     #[error("ERR commands are paused")]
     Paused,
+    /// A blocking pop has found no item, and waits. Never sent to a client.
+    #[error("ERR the lists are empty")]
+    Blocked,
     /// A script was aborted, so its whole transaction writes nothing.
     #[error("{0}")]
     ScriptEnded(String),

@@ -4,11 +4,15 @@ use crate::serve::commands::glob::Pattern;
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::request::Arguments;
+use crate::serve::value::Value;
 
 type Done = Result<(), CommandError>;
 
 /// Maximum number of keys that a `SCAN` reads, regardless of its `COUNT`.
 const SCAN_MAX: usize = 100_000;
+
+/// Number of bits below the shard in a position of [`slotcask::KeyPages`].
+const SHARD_SHIFT: u32 = 45;
 
 /// `DEL key ...` and `UNLINK key ...`.
 pub fn del(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
@@ -34,9 +38,14 @@ pub fn exists(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `TYPE key`.
 pub fn kind(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let found = context.view.exists(arguments.get(1))?;
-    context.replies.simple(if found { "string" } else { "none" });
+    let name = type_name(context, arguments.get(1))?;
+    context.replies.simple(name);
     Ok(())
+}
+
+fn type_name(context: &mut Context<'_>, key: &[u8]) -> Result<&'static str, CommandError> {
+    let name = context.view.stored_with(key, |stored| Value::decode(stored).type_name())?;
+    Ok(name.unwrap_or("none"))
 }
 
 /// `DBSIZE`.
@@ -76,7 +85,7 @@ pub fn keys(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
 pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let cursor = cursor(arguments.get(1)).ok_or(CommandError::Cursor)?;
-    let (mut pattern, mut count, mut has_type) = (None, 10, true);
+    let (mut pattern, mut count, mut wanted) = (None, 10, None);
     let mut words = arguments.from(2);
     while let Some(word) = words.next() {
         let value = words.next().ok_or(CommandError::Syntax)?;
@@ -88,22 +97,48 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
                 return Err(CommandError::Syntax);
             }
         } else if is(word, "TYPE") {
-            // All values are strings.
-            has_type = is(value, "string");
+            wanted = Some(value);
         } else {
             return Err(CommandError::Syntax);
         }
     }
+    let has_type = wanted.is_none_or(|name| is(name, "string") || is(name, "list"));
     let (mut found, next) =
-        if has_type { context.view.page(cursor, count.min(SCAN_MAX))? } else { (Vec::new(), 0) };
+        if has_type { page(context, cursor, count.min(SCAN_MAX))? } else { (Vec::new(), 0) };
     if let Some(pattern) = pattern {
         found.retain(|key| pattern.matches(key));
+    }
+    if let Some(wanted) = wanted {
+        context.view.skip_comparison();
+        for key in std::mem::take(&mut found) {
+            if is(wanted, type_name(context, &key)?) {
+                found.push(key);
+            }
+        }
     }
     context.replies.array(2);
     context.replies.bulk(next.to_string().as_bytes());
     context.replies.array(found.len());
     found.iter().for_each(|key| context.replies.bulk(key));
     Ok(())
+}
+
+/// Returns the keys at a cursor, and the next cursor.
+///
+/// Each member of a cluster orders its keys differently. So a cursor has the term in the bits that a single server uses for
+/// the shard, and a scan begins again under a new leader: clients expect repeated keys, but no missing ones.
+fn page(
+    context: &Context<'_>,
+    cursor: u64,
+    count: usize,
+) -> Result<(Vec<Vec<u8>>, u64), CommandError> {
+    let Some(status) = context.server.cluster.as_ref().and_then(|member| member.status()) else {
+        return Ok(context.view.page(cursor, count)?);
+    };
+    let term = (status.term % 256) << SHARD_SHIFT;
+    let position = Some(cursor ^ term).filter(|position| position >> SHARD_SHIFT == 0);
+    let (keys, next) = context.view.page(position.unwrap_or(0), count)?;
+    Ok((keys, if next == 0 { 0 } else { next | term }))
 }
 
 /// Parses a cursor like Redis does with `strtoul`: it may have a sign, or be empty.

@@ -12,6 +12,16 @@ struct Run {
     len: usize,
 }
 
+/// Returns the string of a key, or an empty one. `LCS` has its own error for other types.
+fn string(context: &mut Context<'_>, key: &[u8]) -> Result<Vec<u8>, CommandError> {
+    context.view.value(key).map(Option::unwrap_or_default).map_err(|error| match error {
+        CommandError::WrongType => {
+            CommandError::text("ERR The specified keys must contain string values")
+        }
+        error => error,
+    })
+}
+
 /// `LCS key key [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]`.
 pub fn lcs(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), CommandError> {
     let (mut wants_len, mut wants_runs, mut with_len, mut min) = (false, false, false, 0);
@@ -33,8 +43,8 @@ pub fn lcs(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), Co
             "ERR If you want both the length and indexes, please just use IDX.",
         ));
     }
-    let first = context.view.value(arguments.get(1))?.unwrap_or_default();
-    let second = context.view.value(arguments.get(2))?.unwrap_or_default();
+    let first = string(context, arguments.get(1))?;
+    let second = string(context, arguments.get(2))?;
     let size = (first.len() + 1).saturating_mul(second.len() + 1).saturating_mul(size_of::<u32>());
     if size > context.server.settings.request.size {
         return Err(CommandError::text(

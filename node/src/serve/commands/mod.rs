@@ -14,6 +14,7 @@ mod keys;
 mod kill;
 mod lcs;
 pub mod link;
+mod lists;
 mod long_double;
 mod modes;
 mod object;
@@ -37,10 +38,12 @@ mod transaction;
 pub use dispatch::{Ran, run};
 pub use error::{CommandError, store_error};
 pub use glob::Pattern;
+pub use lists::block;
 pub use server::shuts_down_now;
 pub use session::{REDIS_VERSION, client_name, greet};
 pub use table::{Command, find, last_command};
 
+use crate::serve::blocked::Blocked;
 use crate::serve::client::Client;
 use crate::serve::cluster::Asked;
 use crate::serve::commands::modes::Muted;
@@ -68,6 +71,8 @@ pub struct Session {
     pub closing: bool,
     /// Pending answer to `WAIT`. Later commands wait for it.
     pub count: Option<Count>,
+    /// The blocking pop at the front of the input.
+    pub blocked: Option<Blocked>,
     /// Commands for the leader of a cluster. Later commands wait for the answers.
     pub asked: Asked,
     /// Subscriptions of the client.

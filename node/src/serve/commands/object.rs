@@ -4,6 +4,7 @@ use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::subcommands::{self, Subcommand, subcommands};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::request::Arguments;
+use crate::serve::value::Value;
 
 type Done = Result<(), CommandError>;
 
@@ -21,7 +22,7 @@ const KEY_SIZE: usize = 16;
 
 /// Subcommands of `OBJECT`.
 pub const OBJECT: &[Subcommand] = subcommands! {
-    "ENCODING" 3 "ENCODING <key>", "The encoding that Redis would choose for the value: int, embstr or raw.";
+    "ENCODING" 3 "ENCODING <key>", "The encoding that Redis would choose for the value: int, embstr, raw or listpack.";
     "FREQ" 3 "FREQ <key>", "How often the key is used, if maxmemory-policy is one of LFU.";
     "IDLETIME" 3 "IDLETIME <key>", "Always 0: the server does not record access times.";
     "REFCOUNT" 3 "REFCOUNT <key>", "Number of references to the value.";
@@ -32,17 +33,19 @@ pub fn object(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let Some(word) = subcommands::find(context, "OBJECT", OBJECT, arguments)? else {
         return Ok(());
     };
-    let measure = |value: &[u8]| (integer(value).ok(), value.len());
-    let Some((number, len)) = context.view.get_with(arguments.get(2), measure)? else {
+    let measure = |stored: &[u8]| match Value::decode(stored) {
+        Value::List(_) => (None, "listpack"),
+        Value::String(string) => match integer(string) {
+            Ok(number) => (Some(number), "int"),
+            Err(_) => (None, if string.len() <= EMBEDDED_MAX { "embstr" } else { "raw" }),
+        },
+    };
+    let Some((number, encoding)) = context.view.stored_with(arguments.get(2), measure)? else {
         context.replies.null();
         return Ok(());
     };
     match word {
-        "ENCODING" => context.replies.bulk(match number {
-            Some(_) => b"int",
-            None if len <= EMBEDDED_MAX => b"embstr",
-            None => b"raw",
-        }),
+        "ENCODING" => context.replies.bulk(encoding.as_bytes()),
         "FREQ" => {
             let uses = context.server.keyspace.table().frequency(arguments.get(2));
             let uses = uses.ok_or_else(|| CommandError::text(
@@ -79,7 +82,7 @@ pub fn memory(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
         _ => return Err(CommandError::Syntax),
     }
-    match context.view.get_with(key, <[u8]>::len)? {
+    match context.view.stored_with(key, <[u8]>::len)? {
         Some(len) => context.replies.count((KEY_SIZE + key.len() + len) as u64),
         None => context.replies.null(),
     }

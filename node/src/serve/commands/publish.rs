@@ -29,7 +29,7 @@ fn send(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind) -> Done
     }
     context.replies.count(channels.audience(kind, channel));
     if context.server.cluster.is_some() {
-        return context.session.asked.publish(kind, channel, text);
+        return context.session.asked.publish(Some(kind), channel, text);
     }
     context.view.add_message(channel.len() + text.len());
     let (channel, text) = (channel.to_vec(), text.to_vec());

@@ -1,21 +1,25 @@
 //! Commands that move and copy keys, with their expiry times.
 
 use crate::serve::commands::options::{integer, is};
-use crate::serve::commands::{CommandError, Context};
+use crate::serve::commands::{CommandError, Context, lists};
 use crate::serve::keyspace::Until;
 use crate::serve::request::Arguments;
+use crate::serve::value::Value;
 use slotcask::Expiry;
 
 type Done = Result<(), CommandError>;
 
 /// Copies the value and the expiry time of `from` to `to`. Returns false if `from` does not exist.
 fn duplicate(context: &mut Context<'_>, from: &[u8], to: &[u8]) -> Result<bool, CommandError> {
-    let Some(value) = context.view.value(from)? else { return Ok(false) };
+    let Some(value) = context.view.stored(from)? else { return Ok(false) };
     let until = match context.view.expiry(from)? {
         Some(Expiry::At { deadline_ms, .. }) => Until::At(deadline_ms),
         _ => Until::Forever,
     };
-    context.view.put(to, &value, until)?;
+    context.view.put_stored(to, &value, until)?;
+    if let Value::List(_) = Value::decode(&value) {
+        lists::announce(context, to)?;
+    }
     Ok(true)
 }
 

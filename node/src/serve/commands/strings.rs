@@ -26,7 +26,10 @@ pub fn mget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let keys = arguments.from(1);
     context.replies.array(keys.len());
     for key in keys {
-        one(context, key)?;
+        match one(context, key) {
+            Err(CommandError::WrongType) => context.replies.null(),
+            result => result?,
+        }
         if context.replies.is_too_long() {
             break;
         }

@@ -4,8 +4,8 @@ use crate::serve::commands::options::is;
 use crate::serve::commands::stats::CommandStats;
 use crate::serve::commands::subcommands::Subcommand;
 use crate::serve::commands::{
-    Run, bitfield, bits, config, counters, dump, expiry, info, keys, lcs, object, publish, ranges,
-    rename, replication, script, server, session, slowlog, strings, subscribe, transaction,
+    Run, bitfield, bits, config, counters, dump, expiry, info, keys, lcs, lists, object, publish,
+    ranges, rename, replication, script, server, session, slowlog, strings, subscribe, transaction,
 };
 use crate::serve::figures::Class;
 use crate::serve::lanes::Lane;
@@ -50,6 +50,7 @@ const EVENTS: Flags = &["pubsub", "noscript", "loading", "stale"];
 const SEND: Flags = &["pubsub", "loading", "stale", "fast", "may_replicate"];
 const SCRIPT: Flags =
     &["noscript", "stale", "skip_monitor", "may_replicate", "no_mandatory_keys", "movablekeys"];
+const BLOCKS: Flags = &["write", "blocking"];
 const NEVER: Flags = &["noscript"];
 const ADMIN: Flags = &["admin", "noscript", "loading", "stale"];
 const ALONE: Flags = &["admin", "noscript", "loading", "stale", "no_multi"];
@@ -58,6 +59,7 @@ const OPEN: Flags = &["noscript", "loading", "stale", "fast", "no_auth"];
 const NONE: (i8, i8, i8) = (0, 0, 0);
 const ONE: (i8, i8, i8) = (1, 1, 1);
 const ALL: (i8, i8, i8) = (1, -1, 1);
+const BUT_LAST: (i8, i8, i8) = (1, -2, 1);
 const PAIRS: (i8, i8, i8) = (1, -1, 2);
 const TWO: (i8, i8, i8) = (1, 2, 1);
 /// The key follows a subcommand or an operator.
@@ -119,7 +121,7 @@ commands! {
     "persist" 2 TAKE_FAST ONE "generic" expiry::persist, "Has a value not expire";
     "expiretime" 2 READ ONE "generic" expiry::expiretime, "When a value expires, in seconds since 1970";
     "pexpiretime" 2 READ ONE "generic" expiry::pexpiretime, "When a value expires, in milliseconds since 1970";
-    "type" 2 READ ONE "generic" keys::kind, "Whether a key has a value: string or none";
+    "type" 2 READ ONE "generic" keys::kind, "The type of a value: string, list or none";
     "scan" -2 READ_PART NONE "generic" keys::scan, "Some keys, and where to go on";
     "keys" 2 READ_PART NONE "generic" keys::keys, "All keys that match a pattern";
     "rename" 3 TAKE TWO "generic" rename::rename, "Gives a key another name";
@@ -134,6 +136,20 @@ commands! {
     "dbsize" 1 READ NONE "server" keys::dbsize, "Number of keys";
     "flushdb" -1 TAKE NONE "server" keys::flush, "Removes all keys";
     "flushall" -1 TAKE NONE "server" keys::flush, "Removes all keys";
+    "lpush" -3 PUT_FAST ONE "list" lists::lpush, "Adds items at the head of a list";
+    "rpush" -3 PUT_FAST ONE "list" lists::rpush, "Adds items at the tail of a list";
+    "lpushx" -3 PUT_FAST ONE "list" lists::lpush, "Adds items at the head of an existing list";
+    "rpushx" -3 PUT_FAST ONE "list" lists::rpush, "Adds items at the tail of an existing list";
+    "lpop" -2 TAKE_FAST ONE "list" lists::lpop, "Removes and returns the first items of a list";
+    "rpop" -2 TAKE_FAST ONE "list" lists::rpop, "Removes and returns the last items of a list";
+    "blpop" -3 BLOCKS BUT_LAST "list" lists::blpop, "Waits for an item, and pops it from the head of a list";
+    "brpop" -3 BLOCKS BUT_LAST "list" lists::brpop, "Waits for an item, and pops it from the tail of a list";
+    "llen" 2 READ ONE "list" lists::llen, "Number of items in a list";
+    "lindex" 3 READ_PART ONE "list" lists::lindex, "The item at an index";
+    "lrange" 4 READ_PART ONE "list" lists::lrange, "The items between two indexes";
+    "ltrim" 4 TAKE ONE "list" lists::ltrim, "Keeps only the items between two indexes";
+    "lset" 4 PUT ONE "list" lists::lset, "Replaces the item at an index";
+    "lrem" 4 TAKE ONE "list" lists::lrem, "Removes items that equal the argument";
     "ping" -1 PLAIN NONE "connection" session::ping, "Answers PONG, or the argument";
     "echo" 2 PLAIN NONE "connection" session::echo, "Answers the argument";
     "hello" -1 OPEN NONE "connection" session::hello, "Chooses the version of the protocol, and logs in";
@@ -361,6 +377,7 @@ mod tests {
             ("mget a b c", "a b c"),
             ("mset a 1 b 2", "a b"),
             ("lcs a b len", "a b"),
+            ("blpop a b 0", "a b"),
             ("bitop and a b c", "a b c"),
             ("object encoding a", "a"),
             ("object help", ""),

@@ -92,9 +92,22 @@ impl Connection {
             };
             match self.reader.next(&self.input[used..], &limits) {
                 Ok(Next::Command(arguments, len)) => {
+                    if limits.trusted
+                        && self.session.blocked.is_none()
+                        && self.session.queue.is_none()
+                        && let Some(blocked) =
+                            commands::block(&self.server.clients.waiters, arguments, len)
+                    {
+                        if self.session.asked.has_commands() {
+                            break Flow::Run;
+                        }
+                        self.session.blocked = Some(blocked);
+                    }
                     if let Some(member) = self.server.cluster.as_ref().filter(|_| limits.trusted) {
                         let begin = self.replies.len();
                         match member.take(&mut self.session, &mut self.replies, arguments) {
+                            // The command stays in the input until the leader has an item.
+                            Taken::Yes if self.session.blocked.is_some() => break Flow::Run,
                             Taken::Yes => {
                                 // The member may have answered locally, without the leader.
                                 if self.replies.len() > begin && self.session.is_muted() {
@@ -131,12 +144,13 @@ impl Connection {
                     let shards = match commands::run(&mut context, arguments, has_memory) {
                         Ran::Done(shards) => shards,
                         Ran::MustBlock(lane) => break Flow::Enter(lane),
+                        Ran::Blocked => break Flow::Count,
                         Ran::NeedsMemory(size) => {
                             self.large_answer = size;
                             break Flow::Run;
                         }
                     };
-                    self.large_answer = 0;
+                    (self.large_answer, self.session.blocked) = (0, None);
                     used += len;
                     let end = self.replies.len();
                     // Without an answer, nothing waits for the sync.

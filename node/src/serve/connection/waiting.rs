@@ -3,6 +3,7 @@
 use super::{AHEAD, Connection, Event, Flow, Gone, READ, SEND_AT, STALLED_AFTER};
 use crate::serve::buffers::KEPT;
 use crate::serve::client::Phase;
+use crate::serve::cluster::Replied;
 use crate::serve::commands;
 use bytes::{Buf, BytesMut};
 use std::future::Future;
@@ -54,8 +55,12 @@ impl Connection {
             return Poll::Ready(Ok(Event::Answered));
         }
         if self.flow == Flow::Count
-            && let Poll::Ready(replied) = self.session.asked.poll(context)
+            && let Poll::Ready(replied) = self.poll_answer(context)
         {
+            let Some(replied) = replied else {
+                self.flow = Flow::Run;
+                return Poll::Ready(Ok(Event::Answered));
+            };
             self.replies.begin();
             if !self.session.is_muted() {
                 self.replies.buffer().extend_from_slice(&replied.bytes);
@@ -101,6 +106,27 @@ impl Connection {
             }
         }
         Poll::Pending
+    }
+
+    /// Completes with the answers of a cluster's leader, or with `None` when a blocking pop is due to run again.
+    fn poll_answer(&mut self, context: &mut task::Context<'_>) -> Poll<Option<Replied>> {
+        let Some(blocked) = &mut self.session.blocked else {
+            return self.session.asked.poll(context).map(Some);
+        };
+        let no_item: &[u8] = if self.replies.resp3 { b"_\r\n" } else { b"*-1\r\n" };
+        let answered = match self.session.asked.poll(context) {
+            Poll::Ready(replied) if replied.bytes != no_item || !blocked.pause() => Some(replied),
+            _ => None,
+        };
+        let replied = match answered {
+            Some(replied) => replied,
+            // A client that has gone must not take an item.
+            None if blocked.is_paused() && self.input_ended => Replied::with(no_item),
+            None => return blocked.poll(context).map(|()| None),
+        };
+        self.input.advance(blocked.len);
+        (self.session.blocked, self.begun_ms) = (None, None);
+        Poll::Ready(Some(replied))
     }
 
     /// Completes when the feed has written events, or with false when it has ended. Reads no events while earlier

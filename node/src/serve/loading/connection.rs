@@ -47,14 +47,15 @@ impl Loading {
         let mut replies = Replies::new(ANSWER_MAX);
         replies.resp3 = client.resp3.load(Ordering::Relaxed);
         *replies.buffer() = std::mem::take(&mut transfer.unsent);
-        let is_closing = transfer.session.closing;
-        let mut session = Session { client: &client, replies, is_closing, counted: 0 };
+        let (is_closing, queue) = (transfer.session.closing, transfer.session.queue.take());
+        let mut session = Session { client: &client, replies, is_closing, queue, counted: 0 };
         let outcome = self.answer(&mut transfer.stream, &mut transfer.input, &mut session).await;
         self.clients.buffers.count(&mut session.counted, 0);
         match outcome {
             Outcome::Transfer => {
                 transfer.unsent = session.replies.take(BytesMut::new());
                 transfer.session.closing = session.is_closing;
+                transfer.session.queue = session.queue;
                 self.clients.transfer(transfer);
             }
             Outcome::Close => {

@@ -3,7 +3,7 @@
 use crate::consensus::adapter::members::decode_members;
 use crate::consensus::adapter::types::{Answer, TypeConfig, entry_from, id_of, to_io};
 use crate::error::Error;
-use crate::machine::{Applied, Handler, Received, SnapshotReader, StateMachine};
+use crate::machine::{Applied, Handler, Images, Received, SnapshotReader, StateMachine};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta};
 use openraft::type_config::TypeConfigExt;
@@ -72,6 +72,9 @@ impl<M: StateMachine> RaftSnapshotBuilder<TypeConfig> for SnapshotMaker<M> {
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotBody>> {
         let handler = Arc::clone(&self.0);
         let reader = off_thread(move || {
+            if handler.is_on_demand() && handler.make_durable()? {
+                return handler.current_snapshot()?.ok_or(Error::UnknownSnapshot);
+            }
             handler.create_snapshot()?;
             handler.load_snapshot(0)?.ok_or(Error::UnknownSnapshot)
         });
@@ -124,7 +127,10 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
                 // The snapshot belongs to another handler of this process.
                 SnapshotBody::Kept(reader) => handler.copy_snapshot(&reader)?,
             };
-            match handler.install(&received) {
+            let installed = handler.install(&received);
+            drop(received);
+            handler.remove_spent_images();
+            match installed {
                 // The machine has applied these entries by now, so the snapshot is not needed.
                 Err(Error::OldSnapshot { .. }) => Ok(()),
                 installed => installed.map(drop),
@@ -136,7 +142,7 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotBody>>> {
-        self.0.load_snapshot(0).map_err(to_io)?.map(kept).transpose()
+        self.0.current_snapshot().map_err(to_io)?.map(kept).transpose()
     }
 }
 

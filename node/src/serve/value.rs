@@ -1,0 +1,105 @@
+//! The two types of values, and their bytes in the table.
+//!
+//! | value | bytes |
+//! | --- | --- |
+//! | string | the string |
+//! | string that begins with [`MARK`] | the mark, 0, the string |
+//! | list | the mark, 1, then each item as its length (`u32`, little endian) and its bytes |
+//!
+//! A list is one value, so commands for keys, replication and eviction need not know the type. In return, each change
+//! writes the whole list, and [`LIST_MAX`] limits that cost.
+
+use std::borrow::Cow;
+
+/// Maximum bytes of a list's items, with 4 more for each.
+pub const LIST_MAX: usize = 64 << 10;
+
+/// Random bytes, which no text begins with: they are not UTF-8.
+const MARK: &[u8; 16] = b"\xff\x00\x9c\x4e\xb1\x27\xd8\x63\x05\xea\x7b\xc2\x36\x91\x58\xaf";
+const STRING: u8 = 0;
+const LIST: u8 = 1;
+
+/// A value of the table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Value<'a> {
+    String(&'a [u8]),
+    List(Items<'a>),
+}
+
+/// The items of a list, from its head to its tail.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Items<'a>(&'a [u8]);
+
+impl<'a> Value<'a> {
+    /// Interprets bytes of the table.
+    pub fn decode(stored: &'a [u8]) -> Self {
+        match stored.strip_prefix(MARK) {
+            Some([STRING, string @ ..]) => Self::String(string),
+            Some([LIST, items @ ..]) => Self::List(Items(items)),
+            _ => Self::String(stored),
+        }
+    }
+
+    /// The name that `TYPE` returns.
+    pub const fn type_name(&self) -> &'static str {
+        match self {
+            Self::String(_) => "string",
+            Self::List(_) => "list",
+        }
+    }
+}
+
+impl<'a> Iterator for Items<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (len, rest) = self.0.split_first_chunk()?;
+        let (item, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+        self.0 = rest;
+        Some(item)
+    }
+}
+
+/// Returns the bytes of a string for the table.
+pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
+    match string.starts_with(MARK) {
+        true => [&MARK[..], &[STRING], string].concat().into(),
+        false => string.into(),
+    }
+}
+
+/// Returns the bytes of a list for the table, or `None` if it exceeds [`LIST_MAX`].
+pub fn encode_list<'a>(items: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
+    let mut stored = [&MARK[..], &[LIST]].concat();
+    let end = stored.len() + LIST_MAX;
+    for item in items {
+        if stored.len() + size_of::<u32>() + item.len() > end {
+            return None;
+        }
+        stored.extend_from_slice(&(item.len() as u32).to_le_bytes());
+        stored.extend_from_slice(item);
+    }
+    Some(stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_with_the_bytes_of_a_list_stays_a_string() {
+        let list = encode_list([&b"a"[..], b"", b"bc"]).unwrap();
+        let Value::List(items) = Value::decode(&list) else { panic!("a list") };
+        assert_eq!(items.collect::<Vec<_>>(), [&b"a"[..], b"", b"bc"]);
+        for string in [&list[..], MARK, b"plain", b""] {
+            assert_eq!(Value::decode(&encode_string(string)), Value::String(string));
+        }
+    }
+
+    #[test]
+    fn the_limit_counts_items_and_their_lengths() {
+        let item = vec![0; LIST_MAX - 4];
+        assert!(encode_list([&item[..]]).is_some());
+        assert_eq!(encode_list([&item[..], b""]), None);
+    }
+}

@@ -1,0 +1,54 @@
+//! Reads and writes of strings. A key that holds a list fails the reads with `WRONGTYPE`.
+
+use super::View;
+use crate::serve::commands::CommandError;
+use crate::serve::keyspace::Until;
+use crate::serve::value::{Value, encode_string};
+use slotcask::Error;
+
+impl View<'_> {
+    /// Calls `f` with the string of a key.
+    ///
+    /// # Errors
+    /// [`CommandError::WrongType`], and errors of the table.
+    pub fn get_with<T>(
+        &mut self,
+        key: &[u8],
+        f: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, CommandError> {
+        let read = |stored: &[u8]| match Value::decode(stored) {
+            Value::String(string) => Ok(f(string)),
+            Value::List(_) => Err(CommandError::WrongType),
+        };
+        self.stored_with(key, read)?.transpose()
+    }
+
+    /// Returns the string of a key.
+    ///
+    /// # Errors
+    /// As [`View::get_with`].
+    pub fn value(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, CommandError> {
+        let Some(mut stored) = self.stored(key)? else { return Ok(None) };
+        let Value::String(string) = Value::decode(&stored) else {
+            return Err(CommandError::WrongType);
+        };
+        stored.drain(..stored.len() - string.len());
+        Ok(Some(stored))
+    }
+
+    /// [`View::put_stored`] for a string.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn put(&mut self, key: &[u8], string: &[u8], until: Until) -> Result<(), Error> {
+        self.put_stored(key, &encode_string(string), until)
+    }
+
+    /// [`View::replace_stored`] for a string.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn replace(&mut self, key: &[u8], string: &[u8]) -> Result<(), Error> {
+        self.replace_stored(key, &encode_string(string))
+    }
+}

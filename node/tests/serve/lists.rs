@@ -1,0 +1,78 @@
+//! Lists: their limit, their type, and clients that wait for items. `random_commands` compares the answers with Redis.
+
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, wait_for};
+
+/// Sends a blocking pop, and returns when the server has run the commands before it.
+fn begin_pop(client: &mut Client, command: &str) {
+    client.raw(format!("PING\r\n{command}\r\n").as_bytes());
+    assert_eq!(client.receive().as_deref(), Some("PONG"));
+}
+
+#[test]
+fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
+    let place = Place::new();
+    let mut server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for command in ["SET text a", "RPUSH old b c", "EXPIRE old 1000", "LPUSH old a", "RENAME old l"]
+    {
+        client.ask(command);
+    }
+    server.child.kill().unwrap();
+    server.ended();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    assert_eq!(client.ask("LRANGE l 0 -1"), "['a' 'b' 'c']");
+    assert_eq!(client.ask("PERSIST l"), ":1");
+    assert_eq!(client.ask("MGET l text"), "[nil 'a']");
+    assert_eq!(client.ask("SCAN 0 COUNT 1000 TYPE list"), "['0' ['l']]");
+    for command in ["GET l", "APPEND l x", "LPUSH text x", "BLPOP text 0"] {
+        assert!(client.ask(command).starts_with("-WRONGTYPE"), "{command}");
+    }
+}
+
+#[test]
+fn a_push_beyond_the_limit_changes_nothing() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    let push = format!("RPUSH l {}", "x".repeat(30_000));
+    assert_eq!([client.ask(&push), client.ask(&push)], [":1", ":2"]);
+    assert!(client.ask(&push).starts_with("-ERR a list has at most 65536 bytes"));
+    assert_eq!(client.ask("LLEN l"), ":2");
+}
+
+#[test]
+fn waiters_get_items_in_the_order_of_their_arrival() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let (mut first, mut second, mut pusher) = (server.client(), server.client(), server.client());
+    let mut gone = server.client();
+    begin_pop(&mut gone, "BLPOP l 0");
+    begin_pop(&mut first, "BLPOP other l 0");
+    begin_pop(&mut second, "BLPOP l 0\r\nLLEN l");
+    drop(gone);
+    wait_for("a closed connection", || {
+        pusher.ask("INFO clients").contains("connected_clients:3").then_some(())
+    });
+    assert_eq!(pusher.ask("RPUSH l a b c"), ":3");
+    let items = [first.receive().unwrap(), second.receive().unwrap()];
+    assert_eq!(items, ["['l' 'a']", "['l' 'b']"]);
+    assert_eq!(second.receive().unwrap(), ":1");
+    assert_eq!(first.ask("BRPOP none 0.01"), "nil");
+    for command in ["MULTI", "BLPOP none 0"] {
+        first.ask(command);
+    }
+    assert_eq!(first.ask("EXEC"), "[nil]");
+}
+
+#[test]
+fn a_push_on_one_member_reaches_a_waiter_on_another() {
+    let trio = Trio::new();
+    let leader = trio.leader(0);
+    let (mut waiter, mut pusher) = (trio.client((leader + 1) % 3), trio.client((leader + 2) % 3));
+    assert_eq!(waiter.ask("BLPOP l 0.05"), "nil");
+    begin_pop(&mut waiter, "BRPOP l 0\r\nLRANGE l 0 -1");
+    assert_eq!(pusher.ask("RPUSH l a b"), ":2");
+    assert_eq!([waiter.receive().unwrap(), waiter.receive().unwrap()], ["['l' 'b']", "['a']"]);
+}
