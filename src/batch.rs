@@ -235,7 +235,7 @@ impl Batch {
         Ok(())
     }
 
-    /// Refuses another store.
+    /// Returns an error if `store` is not the store of this batch.
     pub(crate) fn check_store(&self, store: &Arc<StoreInner>) -> Result<()> {
         if Arc::ptr_eq(store, &self.store) {
             return Ok(());

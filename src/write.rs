@@ -37,7 +37,7 @@ pub(crate) trait WriteTable {
     fn pack_current(&self, _key: &[u8]) -> Result<Option<(u64, Option<Vec<u8>>)>> {
         Ok(None)
     }
-    /// Maximum size of a record with this key, if it is known before the value is.
+    /// Maximum size of a record with this key; `None` if that depends on the value.
     fn record_size_max(&self, _key: &[u8]) -> Option<usize> {
         None
     }

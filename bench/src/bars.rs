@@ -52,7 +52,7 @@ pub struct Row {
 
 /// Column of slotcask.
 pub const OURS: &str = "slotcask";
-/// Column of the raw loop, in rows that have one.
+/// Name of the column for the baseline without an engine. Only some benchmarks have this baseline.
 pub const RAW: &str = "raw";
 
 /// Bytes of a page per slot of the workload.

@@ -204,7 +204,7 @@ impl Cache {
         self.parts.get(at)
     }
 
-    /// The part of a key, if the cache holds any records.
+    /// The partition of the cache for `key`; `None` if the cache holds no records.
     #[inline]
     fn used_part(&self, key: CacheKey) -> Option<&OneLine> {
         if self.is_used.load(Ordering::Relaxed) { self.part(key) } else { None }

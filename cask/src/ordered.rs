@@ -40,7 +40,7 @@ pub(crate) struct OrderedState {
     hash_seed: u64,
     /// Number of stale rows.
     stale: AtomicU64,
-    /// Whether any row may be stale. If false, only rows with an expiry time may be.
+    /// If true, even rows without an expiry time may be stale. If false, only rows with an expiry time may be stale.
     any_is_stale: AtomicBool,
     changes: Changes,
 }

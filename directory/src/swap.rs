@@ -40,11 +40,11 @@ fn is_left(name: &str) -> bool {
     [LOCK, NEXT, OLD].contains(&name) || name.starts_with(ASIDE)
 }
 
-/// Removes the closed store in `root`, except the entries that `is_left` accepts. Moves the superblock first; without
-/// it, the directory holds no store.
+/// Removes the closed store in `root`, but keeps the entries for which the function `is_left` returns true. Moves the
+/// superblock first; without it, the directory holds no store.
 ///
-/// With `empties`, truncates the files before their removal. This frees their space even if closed handles keep them
-/// open. None of the files may be mapped.
+/// If `empties` is true, truncates the files before their removal. This frees their space even if closed handles keep
+/// them open. None of the files may be mapped.
 pub fn remove_store(env: &Env, root: &Path, empties: bool) -> Result<()> {
     let old = root.join(OLD);
     if env.disk.stat(&old)?.is_none() {

@@ -56,7 +56,7 @@ fn text<T: Debug>(answer: Result<T>) -> String {
     }
 }
 
-/// Names, sizes and identities of all files except the lock file, which writes do not change.
+/// Names, sizes and identities of all files. Omits the lock file, because writes to the store do not change it.
 fn listing(env: &Env, dir: &Path) -> String {
     let entries = env.disk.list(dir).map_err(Error::Io);
     text(entries.map(|mut entries| {

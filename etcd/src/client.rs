@@ -58,7 +58,8 @@ fn with_causes(error: &dyn std::error::Error) -> String {
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// Marks a failure of the connection as unavailable, with its causes. Errors of the server have no source.
+/// Converts a connection error to the status `Unavailable`, with its causes in the message. Server errors have no
+/// `source()`, and stay unchanged.
 fn explained(status: Status) -> Status {
     match std::error::Error::source(&status) {
         Some(cause) => Status::unavailable(with_causes(cause)),

@@ -117,7 +117,14 @@ impl Subscription {
             self.compacted(id, watchable);
         }
         if let Some(from) = self.watchers.oldest_from(i64::MIN).filter(|from| *from < floor) {
-            let read = move || published.read(|view| view.history(from, ROUND_SIZE));
+            let spans = self.watchers.lagging_spans();
+            let read = move || {
+                published.read(|view| {
+                    // The search is only a shortcut, and may fail beside a compaction.
+                    let next = view.next_change(spans.iter(), from).unwrap_or(from);
+                    view.history(next, ROUND_SIZE)
+                })
+            };
             match self.service.blocking(read).await {
                 Ok(old) => self.deliveries.extend(self.watchers.deliver(from, &old, current)),
                 Err(Error::Changed) => Service::pause().await,

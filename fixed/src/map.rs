@@ -89,7 +89,7 @@ impl PageMap {
         Ok(map)
     }
 
-    /// Adds the newest copy of a block that is not newer than the committed checkpoint.
+    /// Adds the newest copy of a block, ignoring copies that were written after the committed checkpoint.
     fn take_block(
         &mut self,
         seed: Seed,

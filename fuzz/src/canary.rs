@@ -102,7 +102,7 @@ fn nested(data: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
-/// Canary for a manifest state, which has no checksum itself but lies in a record with two.
+/// Canary for a manifest state, which has no checksum of its own. Its record has two checksums.
 fn state(data: &[u8]) -> Outcome {
     let seed = manifest_seed(STORE, SHARD, GENERATION);
     let Ok((_, bytes, _)) = decode_record(seed, MANIFEST_OFFSET, data) else {

@@ -4,10 +4,10 @@
 //! A store may have thousands of tables with a few rows each. Full-size reservations for all of
 //! them could exhaust the address space.
 //!
-//! The writer copies the small reservation once, between two changes, and from then on changes only
-//! the copy. A reader uses one reservation for a whole attempt. If that is the small one, the
-//! attempt began before the copy was published, and its result was true at that moment. Such a
-//! reader cannot have seen a bucket count of the copy, because it loads the count first.
+//! The writer copies the small reservation once, between two changes, and from then on changes only the copy. A reader
+//! uses one reservation for a whole attempt. If that is the small one, the attempt began before the copy was published,
+//! and its result was true at the moment of publication. A reader loads the bucket count before it picks the
+//! reservation, so it never uses the copy's count with the small reservation.
 
 use crate::bucket::Bucket;
 use crate::error::IndexError;

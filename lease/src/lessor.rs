@@ -8,8 +8,8 @@
 //! | taken: a caller is removing its values | [`Lessor::forget`], [`Lessor::put_back`] |
 //!
 //! A lease that is over is never revived, and no value can be attached to it. A write that attaches a value *pins* the
-//! lease until the value is in the table. A pinned lease is not taken, so the caller that takes a lease finds all its
-//! values.
+//! lease until the value is in the table. The lessor hands out no pinned lease for removal. So the caller that removes
+//! a lease finds all values of that lease.
 
 use crate::queues::Queues;
 use slotcask_format::{LeaseId, mutants};

@@ -329,8 +329,8 @@ impl<S> ShardLog<S> {
             && self.files.images().read(generation, offset, &mut copy).is_some()
     }
 
-    /// Returns true if the calling writer should pause. This happens once per flush-sized amount of
-    /// log, while the log is more than 85 % full or other work is behind.
+    /// Returns true if the calling writer should pause. While the log is over 85 % full or background work lags, this
+    /// happens each time the log grows by the size of one flush.
     #[inline]
     pub fn take_pace(&self) -> bool {
         self.pace_due.load(Ordering::Relaxed) && self.pace_due.swap(false, Ordering::Relaxed)

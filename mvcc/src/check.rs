@@ -4,7 +4,8 @@ use crate::error::{Error, Result};
 use crate::wire::{DeleteRangeRequest, Op, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use std::collections::BTreeSet;
 
-/// Maximum key length in bytes. A store allows 65,535, and the rows of a lease prefix the key with the lease id.
+/// Maximum key length in bytes. This is below the store's limit of 65,535, because the rows of a lease put its id
+/// before the key.
 pub const KEY_LEN_MAX: usize = 65_000;
 
 /// Maximum number of operations in all nested transactions together, as a multiple of the limit for one branch.

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A longer gap between batches counts as a stall, in which holders may have been unable to renew. The tick interval is
 /// shorter.
 const PAUSE_MAX: Duration = Duration::from_millis(1800);
-/// Time for holders to find a new leader, in addition to their time to live.
+/// Extra time for each lease after a change of the leader, so that its holder can find the new one.
 const GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -25,11 +25,16 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// Begins a batch. A new or stalled leader resets every lease to its full time to live.
+    /// Begins a batch. A new leader resets every lease to its full time to live. A stall extends every lease by its
+    /// duration.
     pub fn begin(&mut self, view: &View<'_>, term: u64, now: Duration) -> Result<()> {
         let is_same_leader = self.last.is_some_and(|(last, _)| last == term);
-        let is_stalled = self.last.is_some_and(|(_, at)| now.saturating_sub(at) > PAUSE_MAX);
-        if is_same_leader && !is_stalled {
+        if is_same_leader {
+            let gap = self.last.map_or(Duration::ZERO, |(_, at)| now.saturating_sub(at));
+            if gap > PAUSE_MAX {
+                self.deadlines.values_mut().for_each(|at| *at = (*at + gap).max(now + GRACE));
+                self.queue = self.deadlines.iter().map(|(id, at)| (*at, *id)).collect();
+            }
             while let Some(&id) = self.doubtful.last() {
                 if view.lease(id)?.is_none()
                     && let Some(deadline) = self.deadlines.remove(&id)

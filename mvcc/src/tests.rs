@@ -1,7 +1,9 @@
 //! The machine on tables in memory.
 
 use crate::wire::*;
-use crate::{Circumstances, Error, Machine, Result, State, Table, Tables, View, Visit, Writes};
+use crate::{
+    Circumstances, Error, Machine, Result, Span, State, Table, Tables, View, Visit, Writes,
+};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -191,15 +193,32 @@ fn a_lease_expires_after_its_last_renewal_even_if_a_batch_is_lost() {
 }
 
 #[test]
-fn a_new_or_stalled_leader_gives_leases_their_whole_time() {
-    for (term, stall) in [(1, 0), (0, 60)] {
+fn a_new_leader_restarts_leases_and_a_stall_extends_them() {
+    for (term, stall, left) in [(1, 0, 6), (0, 60, 3)] {
         let mut server = Server::default();
         server.batch(&[grant(1, 5), Command::Put(pair(0, 1))]);
-        server.pass(4);
+        server.pass(2);
         (server.term, server.now) = (term, server.now + Duration::from_secs(stall));
-        server.pass(6);
+        server.pass(left);
         assert_eq!(server.count(), 1);
         server.pass(1);
         assert_eq!(server.count(), 0);
     }
+}
+
+#[test]
+fn a_watcher_of_quiet_keys_skips_to_their_next_change() {
+    let mut server = Server::default();
+    // Revisions 2 to 11.
+    for key in [0, 1, 9, 9, 1, 9, 9, 2, 9, 9] {
+        server.run(Command::Put(pair(key, 0)));
+    }
+    server.run(Command::Delete(between(2, 3)));
+    let view = View::new(&server.tables, server.state());
+    let next = |first: u64, end: u64, from: i64| {
+        let span = Span::new(&pair(first, 0).key, &pair(end, 0).key);
+        view.next_change([span].iter(), from).unwrap()
+    };
+    assert_eq!([next(0, 1, 2), next(0, 1, 3), next(1, 2, 4), next(0, 3, 7)], [2, 13, 6, 9]);
+    assert_eq!([next(2, 3, 10), next(5, 6, 2)], [12, 13]);
 }

@@ -143,6 +143,15 @@ groups:
           summary: "{{ $labels.instance }}: 1 % of the reads take over {{ $value | humanizeDuration }}"
           description: Values come from a slow disk. A larger --value-cache or more --threads help.
 
+      - alert: SlotcaskClusterDown
+        expr: count by (job) (slotcask_cluster_term offset 10m) unless count by (job) (slotcask_cluster_term)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }}: no member of the cluster answers"
+          description: Start the members. The log of each has the reason for its end.
+
       - alert: SlotcaskClusterNoLeader
         expr: slotcask_cluster_has_leader == 0
         for: 30s

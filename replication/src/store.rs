@@ -197,8 +197,8 @@ pub struct ImageEnd {
     pub sequence: u64,
     /// Newest catalogue change in the image, 0 for none.
     pub catalogue: u64,
-    /// Epochs that had begun by `sequence` and were not in the follower's history when the image was finished, oldest
-    /// first.
+    /// Epochs that began at or before `sequence`, oldest first. Lists only those that the follower's history lacked
+    /// when the image was finished.
     pub epochs: Vec<Epoch>,
 }
 

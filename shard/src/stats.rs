@@ -53,8 +53,8 @@ pub struct ShardStats {
     pub batches: u64,
     /// Number of removed expired keys.
     pub expired: u64,
-    /// Number of rows evicted from cache tables. Evictions also count as `deletes`; followers count
-    /// them only there.
+    /// Number of rows evicted from cache tables. A leader also counts evictions in `deletes`. A follower counts them
+    /// only in `deletes`.
     pub evicted: u64,
     /// Number of files with records of cask tables, including log segments.
     pub cask_files: u64,

@@ -130,7 +130,7 @@ impl Shared {
         // Maximum interval between two answers of the leader.
         let due = limits.heartbeat + limits.heartbeat / 4 + gauge.delay;
         let is_heard = connected && missing == 0 && heard.is_some_and(|heard| heard <= due);
-        // A prompt leader would already have sent any further records.
+        // If the leader had more records and was not slow, they would have arrived by now.
         let is_current =
             is_heard && !self.meter.is_slow(&gauge) && age.is_some_and(|age| age <= due);
         let is_confirmed =

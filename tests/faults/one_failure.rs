@@ -1,5 +1,5 @@
-//! One disk call fails, then the power. The test does this for every call. No write that was acknowledged before or
-//! after the failure is lost, and the store can be opened.
+//! One disk call fails, and then the power fails. The test does this for every call. No write that was acknowledged
+//! before or after the failure is lost, and the store can be opened.
 
 use crate::common::{ROOT, b, tiny, world};
 use slotcask::TableOptions;

@@ -126,7 +126,7 @@ pub trait Rows: ReadRows<Count = u64> {
     /// If `read` fails, the row stays.
     ///
     /// # Errors
-    /// As `get_with`, and those of `read`.
+    /// The same errors as `get_with`, and any error that `read` returns.
     fn take<T>(
         &self,
         key: &[u8],

@@ -14,8 +14,8 @@ use std::time::Duration;
 /// Keys and values are passed by reference. Borrowed forms are accepted: `str` for `String`, `(7, "a")` for
 /// `(u64, String)`. Methods that end in `_with` take options: a time to live, durability, a timeout.
 ///
-/// Every method returns the errors of its table, and an error that names the type if a row was written with another
-/// one.
+/// Every method can return the errors of the underlying table. If a row was written with a different type, the error
+/// names the expected type.
 pub struct Map<K, V, R> {
     table: R,
     types: PhantomData<fn() -> (K, V)>,

@@ -149,8 +149,8 @@ fn full_speed<E: Engine>(
     })
 }
 
-/// Calls `operation` with random numbers and the number of the call, at 80 % of the rate (in thousands per second). A
-/// delayed call runs at once, and later calls keep their schedule.
+/// Calls `operation` at 80 % of `sustained` (thousands of calls per second). Each call gets random numbers and its own
+/// index. A delayed call runs at once, and later calls keep their schedule.
 fn paced(
     args: &Args,
     round: u64,

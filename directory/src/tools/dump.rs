@@ -161,7 +161,8 @@ pub fn dump_changes(
 /// Passes the records of the manifest to `out`, one per line.
 ///
 /// # Errors
-/// [`Error::Locked`] as [`dump_log`]. Other errors if there is no store, or if the manifest is corrupt.
+/// Returns [`Error::Locked`] in the same cases as [`dump_log`]. Other errors if there is no store, or if the manifest
+/// is corrupt.
 pub fn dump_manifest(
     env: &Env,
     root: &Path,

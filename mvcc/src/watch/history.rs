@@ -1,7 +1,8 @@
 //! Reads events from the table of revisions.
 
 use crate::error::Result;
-use crate::rows::{Position, Record};
+use crate::rows::{Entry, Position, Record, State};
+use crate::span::Span;
 use crate::tables::{Table, Tables};
 use crate::view::View;
 use crate::wire::Event;
@@ -11,6 +12,8 @@ use std::sync::Arc;
 
 /// Memory overhead of a change in bytes, excluding its key and its event.
 const CHANGE_REST: usize = 160;
+/// Maximum number of rows that [`View::next_change`] reads.
+const SEARCH_ROWS: usize = 1000;
 
 /// A put or a delete.
 #[derive(Debug)]
@@ -59,6 +62,41 @@ impl Change {
 }
 
 impl View<'_> {
+    /// Returns a revision from `from` on before which no key of `spans` has changed, so that watchers of quiet keys need
+    /// not read the whole history. Returns `from` if the search would read more than a thousand rows.
+    ///
+    /// # Errors
+    /// Errors of the tables.
+    pub fn next_change<'s>(&self, spans: impl Iterator<Item = &'s Span>, from: i64) -> Result<i64> {
+        let mut lasts = Vec::new();
+        for span in spans {
+            match span {
+                Span::Key(key) => lasts.push(self.latest(key)?.map(|entry| entry.position)),
+                Span::Range(start, end) => {
+                    self.scan(Table::Latest, start, end.as_deref(), &mut |_, row| {
+                        lasts.push(Some(Entry::decode(row)?.position));
+                        Ok(lasts.len() <= SEARCH_ROWS)
+                    })?;
+                }
+            }
+            if lasts.len() > SEARCH_ROWS {
+                return Ok(from);
+            }
+        }
+        let (mut next, mut rows) = (self.revision() + 1, lasts.len());
+        for mut position in lasts.into_iter().flatten() {
+            while position.revision >= from {
+                (next, rows) = (next.min(position.revision), rows + 1);
+                if rows > SEARCH_ROWS || next == from {
+                    return Ok(from);
+                }
+                position = self.record(position)?.previous;
+            }
+        }
+        // A compaction up to `from` may have removed the last trace of a key that was deleted at `from`.
+        Ok(if State::read(self.base)?.removable >= from { from } else { next })
+    }
+
     /// Reads whole revisions starting at `from`. Stops at the current revision or after `size_max` bytes. Check the
     /// result with [`View::verify`].
     ///

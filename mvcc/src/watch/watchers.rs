@@ -108,14 +108,20 @@ impl Watchers {
         self.behind.values().copied().filter(|from| *from >= floor).min()
     }
 
+    /// The key spans of all lagging watchers.
+    #[must_use]
+    pub fn lagging_spans(&self) -> Vec<Span> {
+        self.behind.keys().filter_map(|id| Some(self.all.get(id)?.span.clone())).collect()
+    }
+
     /// Ids of the watchers that need a revision before `floor`.
     #[must_use]
     pub fn older_than(&self, floor: i64) -> Vec<i64> {
         self.behind.iter().filter(|(_, from)| **from < floor).map(|(id, _)| *id).collect()
     }
 
-    /// Distributes the events of `revisions` to the watchers. `revisions` are consecutive, start at `from`, and end at
-    /// or before `current`. Watchers that need older revisions are unaffected. May stop before the last revision.
+    /// Distributes the events of `revisions` to the watchers. `revisions` are consecutive, and end at or before
+    /// `current`. They start at `from`, or later if no lagging watcher has an event in between. Watchers that need older revisions are unaffected. May stop before the last revision.
     pub fn deliver(
         &mut self,
         from: i64,

@@ -25,7 +25,7 @@ pub struct DropArgs {
     yes: bool,
 }
 
-/// Removes the table, or counts its rows without `--yes`.
+/// With `--yes`, removes the table. Otherwise only counts its rows.
 pub fn run(args: &DropArgs, output: &mut Output) -> Result<Exit, Failure> {
     let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
     let rows = AnyTable::open(&store, &args.at.table)?.len();

@@ -118,9 +118,9 @@ pub struct ServeArgs {
     /// Threads that run commands; default: one per core
     #[arg(long, env = "SLOTCASK_THREADS", value_name = "N", value_parser = parse_count)]
     pub threads: Option<NonZeroUsize>,
-    /// Memory for recently read values
-    #[arg(long, env = "SLOTCASK_VALUE_CACHE", value_name = "SIZE", default_value = "64M", value_parser = parse_size)]
-    pub value_cache: u64,
+    /// Memory for recently read values [default: 64M, or 1G with --etcd]
+    #[arg(long, env = "SLOTCASK_VALUE_CACHE", value_name = "SIZE", value_parser = parse_size)]
+    pub value_cache: Option<u64>,
     /// Maximum size of all keys and values, such as 1G; 0: no limit; see docs/CACHE.md
     #[arg(long, env = "SLOTCASK_MAXMEMORY", value_name = "SIZE", default_value = "0", value_parser = parse_size)]
     pub maxmemory: u64,
@@ -179,6 +179,11 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
+    /// Size of the value cache. Clients of etcd's API list many keys at once, and expect them to be in memory.
+    pub fn value_cache(&self) -> u64 {
+        self.value_cache.unwrap_or(if self.etcd.etcd.is_some() { 1 << 30 } else { 64 << 20 })
+    }
+
     /// The client address to advertise to other servers and their users. Prefers the address without TLS, unless only
     /// the TLS address is reachable from other machines.
     pub fn address_for_others(&self) -> SocketAddr {

@@ -41,7 +41,7 @@ pub struct Loading {
     over: Drain,
 }
 
-/// Passes the connections of a [`Loading`] on when it is dropped. Their next commands reach the store.
+/// Dropping this guard hands over the connections of a [`Loading`]. Their next commands reach the store.
 #[derive(Debug)]
 pub struct Over(Drain);
 

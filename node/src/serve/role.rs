@@ -228,7 +228,7 @@ impl Means<'_> {
         let options = Options::new().durability(Durability::Buffered).lock_timeout(self.wait);
         // Keep log history long enough for followers to reconnect, so that interrupted copies can resume.
         let history = if self.replicate.is_some() { HISTORY_TIME } else { Duration::ZERO };
-        options.value_cache(self.args.value_cache).history_time(history)
+        options.value_cache(self.args.value_cache()).history_time(history)
     }
 
     fn begin(&self, follow: Option<&str>) -> Result<Role, Failure> {

@@ -191,5 +191,8 @@ pub(crate) fn start(
             });
         });
     let evaluator = evaluator.map_err(|error| failed("start threads", error))?;
-    Ok((Link { member, runtime: runtime.handle().clone() }, Threads { runtime, evaluator, ends }))
+    Ok((
+        Link { member, runtime: runtime.handle().clone(), deadline: None },
+        Threads { runtime, evaluator, ends },
+    ))
 }

@@ -138,7 +138,7 @@ impl Snapshots {
                 continue;
             }
             let dir = self.dir_of(*number);
-            // Remove the description first. Without it, the directory is free.
+            // Remove `META` first: a directory without that file holds no snapshot, and can be reused.
             self.env.disk.remove(&dir.join(META))?;
             self.env.disk.sync_dir(&dir)?;
             files::empty(&self.env, &dir)?;

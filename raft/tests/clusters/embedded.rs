@@ -85,6 +85,15 @@ fn a_change_of_what_was_read_runs_the_closure_again() {
 }
 
 #[test]
+fn a_write_beside_the_transaction_is_refused() {
+    let (cluster, _dir) = sole();
+    let map = settled(|| cluster.map::<String, u32>("map")).unwrap();
+    let error = settled(|| cluster.transact(|_| map.put("key", &1))).unwrap_err();
+    assert!(matches!(error, Error::Store(slotcask::Error::InTransaction)), "{error}");
+    assert_eq!(settled(|| map.get("key")).unwrap(), None);
+}
+
+#[test]
 fn a_map_has_the_methods_of_a_store() {
     let (member, _dir) = sole();
     let map = member.map::<String, u32>("map").unwrap();

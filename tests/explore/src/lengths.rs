@@ -3,8 +3,8 @@
 use crate::model::value;
 use slotcask_cask::{compress, decompress};
 
-/// Tries every length up to twice the true one, for values of several lengths. Returns the number of attempts, and the
-/// first false length that was accepted.
+/// For values of several sizes, tries every claimed length up to twice the real size. Returns the number of attempts,
+/// and the first false length that was accepted.
 #[must_use]
 pub fn run() -> (u64, Option<String>) {
     let mut tried = 0;

@@ -111,7 +111,7 @@ impl Member {
                 "make one with `openssl rand -hex 32`",
             ));
         };
-        let store = Options::new().value_cache(args.value_cache);
+        let store = Options::new().value_cache(args.value_cache());
         let options = ClusterOptions::new(args.cluster.iter().cloned(), first)
             .timing(args.cluster_heartbeat, 4 * args.cluster_heartbeat);
         let mut options =

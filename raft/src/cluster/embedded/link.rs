@@ -10,6 +10,7 @@ use slotcask::{Snapshot, Store};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -21,6 +22,8 @@ const ATTEMPTS: usize = 3;
 pub(crate) struct Link {
     pub member: Arc<Member>,
     pub runtime: Handle,
+    /// Monotonic time at which requests stop waiting for the leader.
+    pub deadline: Option<Duration>,
 }
 
 impl Link {
@@ -42,7 +45,15 @@ impl Link {
             self.runtime
                 .spawn(async move { answer.send(router.run(Kind::Own, frame).await).is_ok() });
             attempts -= 1;
-            match answered.recv().unwrap_or_else(|_| Err(unknown())) {
+            let left = self.deadline.map_or(Duration::MAX, |at| at.saturating_sub(self.now()));
+            let answer = match answered.recv_timeout(left) {
+                Err(RecvTimeoutError::Timeout) => {
+                    let accepted = !request.is_repeatable();
+                    return Err(slotcask::Error::TimedOut { accepted }.into());
+                }
+                received => received.unwrap_or_else(|_| Err(unknown())),
+            };
+            match answer {
                 Ok((answer, index)) => {
                     return Ok((decode_answer(&answer).map_err(malformed)?, index));
                 }

@@ -10,6 +10,7 @@ use crate::log::ENTRY_LEN_MAX;
 use slotcask::driven::Wanted;
 use slotcask::{CaskTable, Expiry, Snapshot, Store, WriteOptions};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, TransactionBackend, Writes};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -43,6 +44,27 @@ pub struct Backend {
     is_outdated: bool,
 }
 
+thread_local! {
+    /// Number of transaction closures that are running on this thread.
+    static CLOSURES: Cell<u32> = const { Cell::new(0) };
+}
+
+/// Counts a running closure until it is dropped.
+struct InClosure;
+
+impl InClosure {
+    fn enter() -> Self {
+        CLOSURES.set(CLOSURES.get() + 1);
+        Self
+    }
+}
+
+impl Drop for InClosure {
+    fn drop(&mut self) {
+        CLOSURES.set(CLOSURES.get() - 1);
+    }
+}
+
 impl From<&WriteOptions> for Life {
     fn from(options: &WriteOptions) -> Self {
         let wanted = Wanted::from(options);
@@ -62,11 +84,15 @@ impl Link {
         options: &WriteOptions,
         mut f: impl FnMut(&Transaction) -> Result<T, E>,
     ) -> Result<T, E> {
-        let until = self.now().saturating_add(Wanted::from(options).timeout.unwrap_or(TIMEOUT));
+        let timeout = Wanted::from(options).timeout;
+        let until = self.now().saturating_add(timeout.unwrap_or(TIMEOUT));
+        let link = Self { deadline: timeout.map(|_| until), ..self.clone() };
         let mut pause_us = 250;
         loop {
-            let transaction = Transaction::new(Backend::new(self.clone(), options.into()));
+            let transaction = Transaction::new(Backend::new(link.clone(), options.into()));
+            let inside = InClosure::enter();
             let answer = f(&transaction);
+            drop(inside);
             let (backend, _) = transaction.into_parts();
             if !backend.is_outdated {
                 let answer = answer?;
@@ -108,6 +134,10 @@ impl Backend {
         let writes: Vec<_> = writes.collect();
         if writes.is_empty() && !self.must_compare {
             return Ok(true);
+        }
+        // Such a write would be repeated with the outer closure.
+        if !writes.is_empty() && CLOSURES.get() > 0 {
+            return Err(slotcask::Error::InTransaction.into());
         }
         match self.link.ask(&Request::Commit { reads: self.reads, writes })?.0 {
             Ok(_) => Ok(true),

@@ -14,7 +14,7 @@ pub struct Position {
     pub(crate) cluster: u64,
     /// Index of the entry with the next change.
     pub(crate) index: u64,
-    /// Number of changes in that entry before the next one.
+    /// Index of the next change within that entry.
     pub(crate) number: u32,
 }
 
