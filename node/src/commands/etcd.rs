@@ -211,6 +211,11 @@ fn fill(
 fn explain(error: &CopyError, source: &str) -> Failure {
     let what = printable(&format!("{source}: {error}"));
     match error {
+        CopyError::Target(slotcask_etcd::Error::NoSpace) => Failure::new(
+            Exit::Full,
+            "the disk of the new store is full",
+            "free some space, or name a directory on another disk",
+        ),
         CopyError::Target(error) => failure(error),
         CopyError::Io(error) => Failure::stream(source, error),
         CopyError::Foreign => Failure::usage(

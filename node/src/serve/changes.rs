@@ -2,6 +2,7 @@
 
 use crate::events::Told;
 use crate::serve::server::Server;
+use crate::serve::value;
 use slotcask::watch::{Event, EventKind, Watcher};
 use slotcask_raft::cluster::watch as cluster;
 use std::task::{Context, Poll};
@@ -96,18 +97,18 @@ impl Change {
     /// Class, name and key of the event as a keyspace notification, if it is one.
     pub fn notification(&self) -> Option<(u8, &'static [u8], &[u8])> {
         use cluster::EventKind as Replicated;
-        let (put, delete) = ((b'$', &b"set"[..]), (b'g', &b"del"[..]));
+        let delete = (b'g', &b"del"[..]);
         let (expire, evict) = ((b'x', &b"expired"[..]), (b'e', &b"evicted"[..]));
         let ((class, name), key) = match self {
             Self::Store(event) => match &event.kind {
-                EventKind::Put { key, .. } => (put, key),
+                EventKind::Put { key, value, .. } => (value::notification(value), key),
                 EventKind::Delete { key, .. } => (delete, key),
                 EventKind::Expire { key, .. } => (expire, key),
                 EventKind::Evict { key, .. } => (evict, key),
                 _ => return None,
             },
             Self::Cluster(event) => match &event.kind {
-                Replicated::Put { key, .. } => (put, key),
+                Replicated::Put { key, value, .. } => (value::notification(value), key),
                 Replicated::Delete { key, .. } => (delete, key),
                 Replicated::Expire { key, .. } => (expire, key),
                 _ => return None,

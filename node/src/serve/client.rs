@@ -140,6 +140,8 @@ pub struct Client {
     pub is_never_evicted: AtomicBool,
     /// `CLIENT NO-TOUCH`: the client's reads should not keep values in memory.
     pub touches_nothing: AtomicBool,
+    /// The client has started `SLOTCASK.WATCH`.
+    pub has_watched: AtomicBool,
     /// Number of the client's last command, for [`last_command`](crate::serve::commands::last_command).
     pub command: AtomicUsize,
     /// Name and version of the client's library.
@@ -178,6 +180,7 @@ impl Client {
             shard_channels: AtomicUsize::new(0),
             is_never_evicted: AtomicBool::new(false),
             touches_nothing: AtomicBool::new(false),
+            has_watched: AtomicBool::new(false),
             command: AtomicUsize::new(0),
             library: Mutex::default(),
             memory: Memory::default(),

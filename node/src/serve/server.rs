@@ -174,7 +174,7 @@ impl Server {
     pub fn housekeeping(&self) {
         let (mut second, mut commands) = (Instant::now(), 0);
         let (ended, bell) = &self.ended;
-        let (mut full, mut was_cut_off) = (None, false);
+        let mut full = None;
         let mut is_over = ended.lock();
         while !*is_over {
             self.clients.look();
@@ -183,15 +183,15 @@ impl Server {
                 self.end_with(NextRole::Renew);
             }
             if let Some(member) = &self.cluster {
-                let is_cut_off = member.is_cut_off();
-                if is_cut_off && !was_cut_off {
+                if member.is_cut_off() {
                     // Subscribers would wait in vain, while other members may have a leader.
                     let clients = self.clients.all().into_iter();
                     clients
-                        .filter(|client| client.is_subscriber())
+                        .filter(|client| {
+                            client.is_subscriber() || client.has_watched.load(Ordering::Relaxed)
+                        })
                         .for_each(|client| client.end(Ended::Answer));
                 }
-                was_cut_off = is_cut_off;
                 if member.trouble().is_some() {
                     self.end_with(NextRole::EndNow);
                 } else if !member.has(self.keyspace.store()) {

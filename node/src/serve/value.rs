@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | string | the string |
 //! | string that begins with [`MARK`] | the mark, 0, the string |
-//! | list | the mark, 1, then each item as its length (`u32`, little endian) and its bytes |
+//! | list | the mark, the [`ListWrite`] that wrote it, then each item as its length (`u32`, little endian) and its bytes |
 //!
 //! A list is one value, so commands for keys, replication and eviction need not know the type. In return, each change
 //! writes the whole list, and [`LIST_MAX`] limits that cost.
@@ -17,7 +17,55 @@ pub const LIST_MAX: usize = 64 << 10;
 /// Random bytes, which no text begins with: they are not UTF-8.
 const MARK: &[u8; 16] = b"\xff\x00\x9c\x4e\xb1\x27\xd8\x63\x05\xea\x7b\xc2\x36\x91\x58\xaf";
 const STRING: u8 = 0;
-const LIST: u8 = 1;
+
+/// The command that wrote a list. Keyspace notifications come from the log, and get their names from this byte.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListWrite {
+    Lpush = 1,
+    Rpush,
+    Lpop,
+    Rpop,
+    Ltrim,
+    Lset,
+    Lrem,
+    Expire,
+    Persist,
+    RenameTo,
+    CopyTo,
+}
+
+/// Class and name of the notification for each [`ListWrite`].
+const NOTIFICATIONS: [(u8, &str); 11] = [
+    (b'l', "lpush"),
+    (b'l', "rpush"),
+    (b'l', "lpop"),
+    (b'l', "rpop"),
+    (b'l', "ltrim"),
+    (b'l', "lset"),
+    (b'l', "lrem"),
+    (b'g', "expire"),
+    (b'g', "persist"),
+    (b'g', "rename_to"),
+    (b'g', "copy_to"),
+];
+
+impl ListWrite {
+    /// Records this command in a stored list. Returns false, and changes nothing, for a string.
+    pub fn note(self, stored: &mut [u8]) -> bool {
+        let is_list = matches!(Value::decode(stored), Value::List(_));
+        if is_list {
+            stored[MARK.len()] = self as u8;
+        }
+        is_list
+    }
+}
+
+/// Returns the class and the name of the keyspace notification for a put of these bytes.
+pub fn notification(stored: &[u8]) -> (u8, &'static [u8]) {
+    let command = stored.strip_prefix(MARK).and_then(|rest| rest.first()?.checked_sub(1));
+    let known = command.and_then(|command| NOTIFICATIONS.get(usize::from(command)));
+    known.map_or((b'$', b"set"), |(class, name)| (*class, name.as_bytes()))
+}
 
 /// A value of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +83,7 @@ impl<'a> Value<'a> {
     pub fn decode(stored: &'a [u8]) -> Self {
         match stored.strip_prefix(MARK) {
             Some([STRING, string @ ..]) => Self::String(string),
-            Some([LIST, items @ ..]) => Self::List(Items(items)),
+            Some([1..=0x3f, items @ ..]) => Self::List(Items(items)),
             _ => Self::String(stored),
         }
     }
@@ -69,8 +117,11 @@ pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Returns the bytes of a list for the table, or `None` if it exceeds [`LIST_MAX`].
-pub fn encode_list<'a>(items: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
-    let mut stored = [&MARK[..], &[LIST]].concat();
+pub fn encode_list<'a>(
+    command: ListWrite,
+    items: impl IntoIterator<Item = &'a [u8]>,
+) -> Option<Vec<u8>> {
+    let mut stored = [&MARK[..], &[command as u8]].concat();
     let end = stored.len() + LIST_MAX;
     for item in items {
         if stored.len() + size_of::<u32>() + item.len() > end {
@@ -88,7 +139,9 @@ mod tests {
 
     #[test]
     fn a_string_with_the_bytes_of_a_list_stays_a_string() {
-        let list = encode_list([&b"a"[..], b"", b"bc"]).unwrap();
+        let list = encode_list(ListWrite::Rpop, [&b"a"[..], b"", b"bc"]).unwrap();
+        assert_eq!(notification(&list), (b'l', &b"rpop"[..]));
+        assert_eq!(notification(&encode_string(&list)), (b'$', &b"set"[..]));
         let Value::List(items) = Value::decode(&list) else { panic!("a list") };
         assert_eq!(items.collect::<Vec<_>>(), [&b"a"[..], b"", b"bc"]);
         for string in [&list[..], MARK, b"plain", b""] {
@@ -99,7 +152,7 @@ mod tests {
     #[test]
     fn the_limit_counts_items_and_their_lengths() {
         let item = vec![0; LIST_MAX - 4];
-        assert!(encode_list([&item[..]]).is_some());
-        assert_eq!(encode_list([&item[..], b""]), None);
+        assert!(encode_list(ListWrite::Lset, [&item[..]]).is_some());
+        assert_eq!(encode_list(ListWrite::Lset, [&item[..], b""]), None);
     }
 }

@@ -12,7 +12,7 @@ mod strings;
 use crate::serve::absent::AbsentKey;
 use crate::serve::keyspace::{Keyspace, Touched, Until};
 use crate::serve::server::Server;
-use crate::serve::value::encode_string;
+use crate::serve::value::{ListWrite, encode_string};
 use slotcask::{Batch, Error, Expiry, Transaction, WriteOptions};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -219,7 +219,7 @@ impl<'a> View<'a> {
         let _joined = keyspace.join_writers()?;
         keyspace.absent.count(key);
         self.evaluation.written.add(keyspace.shard_of(key));
-        keyspace.table().put_with(key, &encode_string(value), &until.options())
+        keyspace.table().put_with(key, encode_string(value), &until.options())
     }
 
     /// Replaces the bytes of a key, and keeps its expiry time.
@@ -242,7 +242,12 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn expire(&mut self, key: &[u8], until: Until) -> Result<(), Error> {
         match self.stored(key)? {
-            Some(value) => self.put_stored(key, &value, until),
+            Some(mut value) => {
+                let command =
+                    if until == Until::Forever { ListWrite::Persist } else { ListWrite::Expire };
+                command.note(&mut value);
+                self.put_stored(key, &value, until)
+            }
             None => Ok(()),
         }
     }

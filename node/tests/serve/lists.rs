@@ -43,6 +43,23 @@ fn a_push_beyond_the_limit_changes_nothing() {
 }
 
 #[test]
+fn notifications_name_the_command_that_changed_a_list() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let (mut subscriber, mut client) = (server.client(), server.client());
+    client.ask("CONFIG SET notify-keyspace-events Klg");
+    subscriber.ask("SUBSCRIBE __keyspace@0__:l");
+    for (command, name) in [("RPUSH l a b", "rpush"), ("EXPIRE l 99", "expire"), ("LPOP l", "lpop")]
+    {
+        client.ask(command);
+        assert_eq!(
+            subscriber.receive().unwrap(),
+            format!("['message' '__keyspace@0__:l' '{name}']")
+        );
+    }
+}
+
+#[test]
 fn waiters_get_items_in_the_order_of_their_arrival() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);

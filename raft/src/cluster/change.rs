@@ -14,6 +14,8 @@ use tokio::time::timeout;
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
 /// Timeout for a member to show that it runs, before another one is removed.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Timeout for a new member to get its copy of the store.
+const CATCH_UP_TIME: Duration = Duration::from_secs(24 * 3600);
 
 /// A membership change. Members are named by their peer addresses. Every change is idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,7 +96,7 @@ impl Member {
                 None => self.find(address).await?.id,
             };
             if !state.voters.contains(&id) {
-                self.node.add_learner(id, address).await?;
+                self.add_learner(id, address).await?;
             }
         }
         // Take the lock only now, because the wait for a new member to catch up may never end.
@@ -133,6 +135,23 @@ impl Member {
                 Some(_) => Err(refused(format!("the member at {address} does not vote"))),
                 None => Err(stranger(&state, address)),
             },
+        }
+    }
+
+    /// Adds a learner, and waits until it has the entry that added it. openraft alone accepts a lag of many entries, even
+    /// for a node that still needs its copy of the store.
+    async fn add_learner(&self, id: u64, address: &str) -> Result<()> {
+        self.node.add_learner(id, address).await?;
+        let added = self.node.state().applied.map(|last| last.index);
+        let has_it = |state: &NodeState| state.matched.get(&id).copied() >= added;
+        let is_over = |state: &NodeState| {
+            has_it(state)
+                || state.leader != Some(self.node.id())
+                || !state.members.contains_key(&id)
+        };
+        match self.node.wait_until(CATCH_UP_TIME, is_over).await {
+            Ok(state) if has_it(&state) => Ok(()),
+            _ => Err(refused(format!("the member at {address} has not caught up: repeat this"))),
         }
     }
 
@@ -208,7 +227,7 @@ impl Member {
 
     async fn replace(&self, id: u64, address: &str) -> Result<()> {
         self.node.confirm().await?;
-        self.node.add_learner(id, address).await?;
+        self.add_learner(id, address).await?;
         let _one = self.changing.lock().await;
         let state = self.node.state();
         let had = |member: &(&u64, &String)| *member.0 != id && member.1 == address;

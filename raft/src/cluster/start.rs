@@ -129,6 +129,10 @@ pub(crate) fn start(
     let started = Node::start(identity.id, log.group(GroupId(0)), handler, wires, &options.node);
     let node = Arc::new(runtime.block_on(started).map_err(|error| match error {
         Error::LostLog { .. } => lost_log(),
+        Error::Consensus { action, reason } => failed(
+            action,
+            format!("{reason}; if files of this member are lost, start it with an empty directory"),
+        ),
         error => error,
     })?);
     let mut run = [0; 8];

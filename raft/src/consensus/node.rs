@@ -15,7 +15,6 @@ use bytes::Bytes;
 #[cfg(feature = "cluster")]
 use openraft::Instant;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
-use openraft::raft::AppendEntriesResponse;
 use openraft::storage::{Snapshot, SnapshotMeta};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::InstantOf;
@@ -260,12 +259,13 @@ impl<M: StateMachine> Node<M> {
                         }
                     }
                 }
-                let response = self.raft.append_entries(request).await;
-                let response = response.map_err(|error| failed(action, error))?;
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                // Noted before the answer, which may have to wait for the installation of a snapshot.
+                if request.vote.leader_id.term >= self.raft.metrics().borrow_watched().current_term
+                {
                     *self.heard.lock() = Some(TypeConfig::now());
                 }
-                Response::Append(response)
+                let response = self.raft.append_entries(request).await;
+                Response::Append(response.map_err(|error| failed(action, error))?)
             }
             Request::Offer { vote, meta } => {
                 match self.handler.offer_snapshot(vote.leader_id.term, &meta) {

@@ -425,9 +425,10 @@ impl StateMachine for TableMachine {
         // A copy that fills the disk would stop this member.
         let (env, store) = (&self.directory.env, self.store());
         let size: u64 = files::files_below(env, store.path())?.iter().map(|(_, len)| len).sum();
-        if let Some(free) = env.disk.free_bytes(dir).filter(|free| *free < size + size / 4) {
+        let size = size + size / 4;
+        if let Some(free) = env.disk.free_bytes(dir).filter(|free| *free < size) {
             return Err(Error::machine(format!(
-                "a copy of the store needs {size} bytes, and the disk has {free}: free some space, or let another member lead"
+                "a copy of the store needs {size} bytes with a margin, and the disk has {free}: free some space, or let another member lead"
             )));
         }
         self.directory.image(dir)

@@ -4,7 +4,7 @@ use crate::serve::blocked::{Blocked, Waiters};
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::request::Arguments;
-use crate::serve::value::{Items, LIST_MAX, Value, encode_list};
+use crate::serve::value::{Items, LIST_MAX, ListWrite, Value, encode_list};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,11 +26,11 @@ fn items(stored: Option<&[u8]>) -> Result<Vec<&[u8]>, CommandError> {
 }
 
 /// Writes a list and keeps its expiry time, or deletes the key if there are no items.
-fn store(context: &mut Context<'_>, key: &[u8], items: &[&[u8]]) -> Done {
+fn store(context: &mut Context<'_>, key: &[u8], command: ListWrite, items: &[&[u8]]) -> Done {
     if items.is_empty() {
         return Ok(context.view.delete(key).map(drop)?);
     }
-    let stored = encode_list(items.iter().copied()).ok_or_else(|| {
+    let stored = encode_list(command, items.iter().copied()).ok_or_else(|| {
         CommandError::Text(format!(
             "ERR a list has at most {LIST_MAX} bytes, with 4 for each item; remove items, or store them under keys of their own"
         ))
@@ -69,7 +69,8 @@ fn push(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
             items[old..].reverse();
             items.rotate_right(new);
         }
-        store(context, key, &items)?;
+        let command = if end == End::Head { ListWrite::Lpush } else { ListWrite::Rpush };
+        store(context, key, command, &items)?;
         announce(context, key)?;
     }
     context.replies.count(items.len() as u64);
@@ -124,7 +125,8 @@ fn take(
         End::Tail => items.drain(items.len() - count..).rev().map(<[u8]>::to_vec).collect(),
     };
     if count > 0 {
-        store(context, key, &items)?;
+        let command = if end == End::Head { ListWrite::Lpop } else { ListWrite::Rpop };
+        store(context, key, command, &items)?;
     }
     Ok(Some(taken))
 }
@@ -229,7 +231,7 @@ pub fn ltrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let indexes = (integer(arguments.get(2))?, integer(arguments.get(3))?);
     let stored = context.view.stored(arguments.get(1))?;
     let items = items(stored.as_deref())?;
-    store(context, arguments.get(1), &items[positions(indexes, items.len())])?;
+    store(context, arguments.get(1), ListWrite::Ltrim, &items[positions(indexes, items.len())])?;
     context.replies.ok();
     Ok(())
 }
@@ -241,7 +243,7 @@ pub fn lset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut items = items(Some(&stored))?;
     let at = position(integer(arguments.get(2))?, items.len());
     items[at.ok_or_else(|| CommandError::text("ERR index out of range"))?] = arguments.get(3);
-    store(context, key, &items)?;
+    store(context, key, ListWrite::Lset, &items)?;
     context.replies.ok();
     Ok(())
 }
@@ -257,7 +259,7 @@ pub fn lrem(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let is_removed = |number: u64| (first..first + removed).contains(&number);
     items.retain(|item| *item != unwanted || !seen.next().is_some_and(is_removed));
     if removed > 0 {
-        store(context, key, &items)?;
+        store(context, key, ListWrite::Lrem, &items)?;
     }
     context.replies.count(removed);
     Ok(())

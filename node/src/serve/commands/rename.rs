@@ -4,27 +4,32 @@ use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context, lists};
 use crate::serve::keyspace::Until;
 use crate::serve::request::Arguments;
-use crate::serve::value::Value;
+use crate::serve::value::ListWrite;
 use slotcask::Expiry;
 
 type Done = Result<(), CommandError>;
 
 /// Copies the value and the expiry time of `from` to `to`. Returns false if `from` does not exist.
-fn duplicate(context: &mut Context<'_>, from: &[u8], to: &[u8]) -> Result<bool, CommandError> {
-    let Some(value) = context.view.stored(from)? else { return Ok(false) };
+fn duplicate(
+    context: &mut Context<'_>,
+    (from, to): (&[u8], &[u8]),
+    command: ListWrite,
+) -> Result<bool, CommandError> {
+    let Some(mut value) = context.view.stored(from)? else { return Ok(false) };
     let until = match context.view.expiry(from)? {
         Some(Expiry::At { deadline_ms, .. }) => Until::At(deadline_ms),
         _ => Until::Forever,
     };
+    let is_list = command.note(&mut value);
     context.view.put_stored(to, &value, until)?;
-    if let Value::List(_) = Value::decode(&value) {
+    if is_list {
         lists::announce(context, to)?;
     }
     Ok(true)
 }
 
 fn move_key(context: &mut Context<'_>, from: &[u8], to: &[u8]) -> Done {
-    if from != to && duplicate(context, from, to)? {
+    if from != to && duplicate(context, (from, to), ListWrite::RenameTo)? {
         context.view.delete(from)?;
     }
     Ok(())
@@ -77,7 +82,7 @@ pub fn copy(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return Err(CommandError::text("ERR source and destination objects are the same"));
     }
     let may = replaces || !context.view.exists(to)?;
-    let is_copied = may && duplicate(context, from, to)?;
+    let is_copied = may && duplicate(context, (from, to), ListWrite::CopyTo)?;
     context.replies.integer(is_copied.into());
     Ok(())
 }

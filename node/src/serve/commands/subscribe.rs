@@ -7,6 +7,7 @@ use crate::serve::commands::{CommandError, Context};
 use crate::serve::feed::{Feed, Subscriptions};
 use crate::serve::reply::Replies;
 use crate::serve::request::Arguments;
+use std::sync::atomic::Ordering;
 
 type Done = Result<(), CommandError>;
 
@@ -114,6 +115,7 @@ pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     let changes = Changes::start(context.server, &name, &wanted);
     let changes = changes.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+    context.client.has_watched.store(true, Ordering::Relaxed);
     context.session.feed = Some(Feed::Events(changes));
     context.replies.ok();
     Ok(())
