@@ -46,7 +46,7 @@ macro_rules! table {
                 self.shared.key_count()
             }
 
-            /// Returns true if the table has no keys. Expired ones do not count.
+            /// Returns true if the table has no keys. Expired keys do not count.
             #[must_use]
             pub fn is_empty(&self) -> bool {
                 self.len() == 0 || !self.has_live()
@@ -145,8 +145,8 @@ macro_rules! table {
             /// accesses overlap.
             ///
             /// # Errors
-            /// As `put`. All lengths are checked before the first pair is stored. Pairs that were stored before another
-            /// failure stay.
+            /// As `put`. All lengths are checked before the first pair is stored. If a later step fails, the pairs that
+            /// were already stored remain.
             pub fn put_many<K: AsRef<[u8]>, V: AsRef<[u8]>>(&self, pairs: &[(K, V)]) -> Result<()> {
                 self.put_many_with(pairs, &WriteOptions::default())
             }
@@ -154,7 +154,8 @@ macro_rules! table {
             /// As `put_many`, with options.
             ///
             /// # Errors
-            /// As `put_many`, and as `put_with`.
+            /// The errors of `put_many` and `put_with`. With a lease or [`WriteOptions::keep_ttl`], each pair's lengths
+            /// are checked only when that pair is stored.
             pub fn put_many_with<K: AsRef<[u8]>, V: AsRef<[u8]>>(
                 &self,
                 pairs: &[(K, V)],
@@ -309,8 +310,8 @@ macro_rules! table {
                 Ok(put.is_some())
             }
 
-            /// Replaces the value of `key` with `new` if it equals `expected`. `None` stands for a missing key, so `new
-            /// = None` deletes the key. If the value differs, returns the current one in `Err`.
+            /// If the value of `key` equals `expected`, replaces it with `new`. `None` stands for a missing key, so
+            /// `new = None` deletes the key. If the value differs, returns the current one in `Err`.
             ///
             /// The new value does not expire. Use [`WriteOptions::keep_ttl`] to keep the expiry time. Nothing is
             /// written if neither the value nor its expiry time changes.
@@ -371,7 +372,8 @@ macro_rules! table {
             /// ```
             ///
             /// # Errors
-            /// As `put`, for the result of `f`, and as `get`; [`Error::Reentered`] inside another `update`.
+            /// Fails like `get`, and like a `put` of the result of `f`. Returns [`Error::Reentered`] inside another
+            /// `update`.
             pub fn update(
                 &self,
                 key: impl AsRef<[u8]>,
@@ -408,7 +410,7 @@ macro_rules! table {
                 conditional::set_expiry(self, key.as_ref(), &WriteOptions::new().ttl(ttl))
             }
 
-            /// Sets the expiry time of `key`, in milliseconds since 1970. Otherwise as `expire_in`.
+            /// Sets the expiry time of `key`, in milliseconds since 1970. Otherwise works like `expire_in`.
             ///
             /// # Errors
             /// As `expire_in`; [`Error::Deadline`] when the time has passed.

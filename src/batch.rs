@@ -52,7 +52,7 @@ struct Operation {
     options: Option<WriteOptions>,
     /// Index of the previous operation with the same key hash.
     before: Option<usize>,
-    /// Index of the operation that determines the expiry time: this one, or the earlier put whose expiry time it keeps.
+    /// Index of the operation that determines the expiry time: this operation, or, with `keep_ttl`, an earlier put.
     expiry_from: usize,
 }
 
@@ -244,7 +244,7 @@ impl Batch {
         Err(Error::Options { option: "batch", reason })
     }
 
-    /// Checks that a key of this store and shard can be added, and sets the shard for the first key.
+    /// Checks that a key belongs to the store and shard of this batch. The first key determines the shard.
     pub(crate) fn join(&mut self, store: &Arc<StoreInner>, shard: usize) -> Result<()> {
         self.check_store(store)?;
         match self.shard {

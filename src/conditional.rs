@@ -18,7 +18,8 @@ use std::time::Duration;
 pub(crate) struct Seen<'a> {
     pub value: Option<&'a [u8]>,
     pub expires_ms: Option<u64>,
-    /// Sequence that must be durable before replying: that of the value's record, or the last one for a missing key.
+    /// Sequence that must be durable before replying: the sequence of the value's record or, for a missing key, the
+    /// shard's last sequence.
     pub sequence: u64,
     pub row: Row<'a>,
 }
@@ -38,7 +39,7 @@ pub(crate) struct Decided<T> {
 }
 
 impl<T> Decided<T> {
-    /// Returns the result once it is durable, if the options or the store ask for that.
+    /// Waits for the durability that the options or the store require, then returns the result.
     pub(crate) fn finish(
         self,
         store: &StoreInner,
@@ -51,10 +52,10 @@ impl<T> Decided<T> {
 }
 
 /// Result of the closure that [`WriteTable::decide`] calls: an answer, and the sequence of the record if one was
-/// written. An error if the write cannot proceed yet.
+/// written. `Err` means that the write cannot proceed yet.
 pub(crate) type Decision<T> = std::result::Result<(T, Option<u64>), WriteBlocked>;
 
-/// Stores a value that keeps the expiry time of the previous one.
+/// Stores a value that keeps the expiry time of the previous value.
 #[cold]
 pub(crate) fn put_keeping<T: WriteTable>(
     table: &T,
@@ -92,7 +93,7 @@ pub(crate) fn put_if_absent<T: WriteTable>(
     })
 }
 
-/// `Err` has the current value if it differs from the expected one.
+/// Result of a compare-and-swap. On a mismatch, `Err` contains the current value.
 pub(crate) type Swapped = std::result::Result<(), Option<Vec<u8>>>;
 
 pub(crate) fn compare_and_swap<T: WriteTable>(
@@ -158,7 +159,7 @@ pub(crate) fn take<T: WriteTable, A>(
     })
 }
 
-/// Sets or removes the expiry time of a key. Returns the previous one.
+/// Sets or removes the expiry time of a key. Returns the previous expiry.
 pub(crate) fn set_expiry<T: WriteTable>(
     table: &T,
     key: &[u8],

@@ -2,7 +2,7 @@
 
 use slotcask_shard::{Error, Result};
 
-/// Set once the iterator has returned such an error.
+/// Set once an iterator has returned an error that would repeat for ever.
 #[derive(Debug, Default)]
 pub(crate) struct ErrorFuse(bool);
 

@@ -12,7 +12,7 @@ pub enum Expiry {
     At {
         /// Expiry time in milliseconds since 1970.
         deadline_ms: u64,
-        /// Remaining time when it was read, in whole milliseconds; never zero.
+        /// Time remaining at the moment of the read, in whole milliseconds; never zero.
         left: Duration,
     },
 }
@@ -39,7 +39,7 @@ impl Expiry {
         }
     }
 
-    /// Remaining time when it was read, if there is an expiry time.
+    /// Time remaining at the moment of the read, if there is an expiry time.
     #[must_use]
     pub const fn left(&self) -> Option<Duration> {
         match self {

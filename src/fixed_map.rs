@@ -290,7 +290,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
         self.table.delete_with(key.as_bytes(), options)
     }
 
-    /// Replaces the value with `new` if it equals `expected`; see [`Table::compare_and_swap`].
+    /// If the value equals `expected`, replaces it with `new`; see [`Table::compare_and_swap`].
     ///
     /// # Errors
     /// As [`Table::put`].

@@ -72,7 +72,7 @@ impl FollowerOptions {
     }
 
     /// For a former leader that handed its store over to the follower `heir` ([`crate::Leader::hand_over`]). If `heir`
-    /// connects to this copy, it is told to lead.
+    /// connects to this copy, this copy tells `heir` to become the leader.
     pub const fn handed_over_to(mut self, heir: FollowerId) -> Self {
         self.heir = Some(heir);
         self
@@ -84,7 +84,7 @@ impl FollowerOptions {
         client
     }
 
-    /// Options for opening the copy. Number of shards, prefix bits and size of segments are the leader's.
+    /// Options for opening the copy. The shard count, prefix bits and segment size are always taken from the leader.
     pub fn store(mut self, options: Options) -> Self {
         self.store = options;
         self
@@ -130,7 +130,7 @@ pub struct FollowerShard {
     /// Whether `leader_end` is the leader's final sequence: the leader has handed over, or was shut down cleanly in the
     /// last 10 seconds.
     pub is_end_final: bool,
-    /// Whether the leader's last message announced a shutdown, however long ago.
+    /// Whether the leader's last message announced a shutdown, no matter how long ago it arrived.
     pub(crate) has_stopped: bool,
     /// Estimated lag in bytes, from the size of recent records.
     pub lag_bytes: u64,
@@ -139,7 +139,7 @@ pub struct FollowerShard {
     pub lag: Option<Duration>,
     /// As `lag`, but never rounded down to zero.
     pub(crate) age: Option<Duration>,
-    /// As `lag`; while `lag` is unknown, the time since the follower started.
+    /// Equal to `lag` or, while `lag` is unknown, to the time since the follower started.
     pub behind: Duration,
     /// Time since the leader last answered.
     pub heard: Option<Duration>,
@@ -156,7 +156,7 @@ impl FollowerShard {
         self.is_end_known.then(|| self.lag_records())
     }
 
-    /// As [`FollowerShard::missing`], but 0 until it is known.
+    /// As [`FollowerShard::missing`], but returns 0 while the lag is unknown.
     #[must_use]
     pub const fn lag_records(&self) -> u64 {
         self.leader_end.saturating_sub(self.applied)
@@ -199,8 +199,8 @@ pub struct FollowerStatus {
     pub is_full: bool,
     /// Reason for the end of the last session, by shard. Kept after the shard has reconnected.
     pub shard_errors: Vec<Option<String>>,
-    /// Whether the upstream server has no leader itself: it follows this follower, or is a copy that has not reached a
-    /// leader since it started.
+    /// Whether the upstream server has no leader itself: that server either follows this follower, or is a copy that
+    /// has not reached a leader since it started.
     pub is_leaderless: bool,
     /// Directory of the records that were most recently set aside because the leader lacks them, if any.
     pub aside: Option<PathBuf>,
@@ -234,8 +234,8 @@ impl Follower {
     /// or the store of a former leader.
     ///
     /// # Errors
-    /// Errors of opening a store; [`Error::Replication`] when the store in `path` is a leader's, and the server at
-    /// `leader` follows it. An unreachable leader is not an error here; see [`Follower::status`].
+    /// Errors of opening a store; [`Error::Replication`] when `path` holds a leader's store and the server at `leader`
+    /// follows that store. An unreachable leader is not an error here; see [`Follower::status`].
     pub fn start(
         path: impl AsRef<Path>,
         leader: impl Into<String>,
@@ -273,8 +273,8 @@ impl Follower {
         self.shared.status()
     }
 
-    /// Waits up to `timeout` until the copy has `sequence` of `shard`. Returns false if it does not. The
-    /// [`crate::Ticket`] of a write on the leader has both numbers.
+    /// Waits up to `timeout` until the copy has `sequence` of `shard`. Returns false on timeout, or if the follower has
+    /// stopped or failed. The [`crate::Ticket`] of a write on the leader has both numbers.
     #[must_use]
     pub fn wait_for(&self, shard: u32, sequence: u64, timeout: Duration) -> bool {
         let has = |status: &FollowerStatus| {
@@ -284,8 +284,8 @@ impl Follower {
         self.wait(timeout, has)
     }
 
-    /// Waits up to `timeout` until the copy has everything that the leader reported as durable. Returns false if it
-    /// does not.
+    /// Waits up to `timeout` until the copy has everything that the leader reported as durable. Returns false on
+    /// timeout, or if the follower has stopped or failed.
     #[must_use]
     pub fn wait_until_current(&self, timeout: Duration) -> bool {
         self.wait(timeout, |status| {
@@ -310,8 +310,8 @@ impl Follower {
         }
     }
 
-    /// Returns whether `path` contains an incomplete first copy. Only a follower can open such a directory, and it
-    /// resumes the copy.
+    /// Returns whether `path` contains an incomplete first copy. Only a follower can open such a directory, and doing
+    /// so resumes the copy.
     #[must_use]
     pub fn is_unfinished(path: impl AsRef<Path>) -> bool {
         let env = Env::system(OsOptions::default());
@@ -319,8 +319,8 @@ impl Follower {
         is_begun && !matches!(look(&env, path.as_ref()), Ok(Found::Store(..)))
     }
 
-    /// Returns whether the leader has handed its store over to this follower ([`crate::Leader::hand_over`]). Call
-    /// [`Follower::promote`] then.
+    /// Returns whether the leader has handed its store over to this follower ([`crate::Leader::hand_over`]). If so,
+    /// call [`Follower::promote`].
     #[must_use]
     pub fn is_to_lead(&self) -> bool {
         let session = self.shared.state.lock().session.clone();
@@ -328,14 +328,14 @@ impl Follower {
     }
 
     /// Stops following and promotes the copy: it becomes a leader's store, which accepts writes. Records that never
-    /// reached this follower are missing from it. The former leader can then follow this store.
+    /// reached this follower are missing from the promoted store. The former leader can then follow this store.
     ///
-    /// To lose less, check [`Follower::promotion_loss`] before, or fetch missing records from other followers
-    /// with [`Follower::promote_with`].
+    /// To lose less, check [`Follower::promotion_loss`] first, or fetch missing records from other followers with
+    /// [`Follower::promote_with`].
     ///
     /// # Errors
-    /// Errors of opening a store; [`Error::Replication`] when there is no complete copy yet; the follower then keeps
-    /// running.
+    /// Errors of opening a store; [`Error::Replication`] when there is no complete copy yet, in which case the follower
+    /// keeps running.
     pub fn promote(&self) -> Result<Store> {
         self.shared.dir.check_begun()?;
         self.stop();

@@ -77,7 +77,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Starts to listen for followers of `store`.
+    /// Starts listening for followers of `store`.
     ///
     /// # Errors
     /// [`Error::Replication`] when the address cannot be used, or other machines could connect without a secret;
@@ -193,7 +193,7 @@ impl Leader {
     /// leaders, even if this process crashes.
     ///
     /// # Errors
-    /// If the store cannot be marked as a copy. It still leads then.
+    /// Fails if the store cannot be marked as a copy. The store then remains the leader.
     pub fn hand_over(&self, to: FollowerId) -> Result<()> {
         self.store.inner.mark_as_copy()?;
         self.store.inner.set_heir(to);
@@ -201,7 +201,8 @@ impl Leader {
         Ok(())
     }
 
-    /// Ends all sessions, as dropping the leader does. The store stays open, and writes no longer wait for followers.
+    /// Ends all sessions. Dropping the leader has the same effect. The store stays open, and writes no longer wait for
+    /// followers.
     pub fn stop(&self) {
         self.store.inner.role.replicas.forget();
         self.server.stop();

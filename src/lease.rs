@@ -1,4 +1,4 @@
-//! Leases: a holder renews them, and the attached values are removed when it stops.
+//! Leases. A holder keeps its lease alive by renewing it. When the lease ends, the attached values are removed.
 
 use crate::cask::{CaskOptions, CaskTable};
 use crate::options::{Durability, WriteOptions};
@@ -13,9 +13,9 @@ use std::time::Duration;
 
 /// The leases of a store; see [`Store::leases`] and `docs/LEASES.md`.
 ///
-/// A lease ends unless it is renewed within its time to live. The values that [`WriteOptions::lease`] attached to it
-/// are then removed, in one batch per shard. Leases use a monotonic clock, and restart with their full time to live
-/// when the store is opened.
+/// A lease ends unless it is renewed within its time to live. The values that [`WriteOptions::lease`] attached to the
+/// lease are then removed, in one batch per shard. Leases use a monotonic clock, and restart with their full time to
+/// live when the store is opened.
 ///
 /// ```
 /// use slotcask::WriteOptions;
@@ -104,8 +104,8 @@ impl Leases {
     /// Ends a lease and removes the attached values. Durable when this returns.
     ///
     /// # Errors
-    /// [`Error::NoSuchLease`]. As [`CaskTable::delete`]: the lease has ended, and the store removes the remaining
-    /// values later.
+    /// [`Error::NoSuchLease`], and the errors of [`CaskTable::delete`]. If a delete fails, the lease has still ended,
+    /// and the store removes the remaining values later.
     pub fn revoke(&self, id: LeaseId) -> Result<()> {
         self.store.inner.check_writable("end a lease")?;
         match self.store.inner.leases.revoke(id)? {
@@ -127,8 +127,8 @@ impl Leases {
         Ok(inner.leases.lessor()?.get(id, inner.leases.now()))
     }
 
-    /// Lists all leases by id. On followers and read-only stores leases do not expire, so each reports its full time to
-    /// live.
+    /// Lists all leases by id. Leases do not expire on followers and read-only stores, so there each lease reports its
+    /// full time to live.
     ///
     /// # Errors
     /// [`Error::Closed`]; [`Error::Corrupt`] when the leases cannot be read now, or could not be read at the opening.
@@ -174,7 +174,7 @@ impl Leases {
 }
 
 impl StoreInner {
-    /// Pins the lease of a write, if it has one, and records it on the shard.
+    /// If the write has a lease, pins the lease and records it on the shard.
     #[inline]
     pub(crate) fn attach(
         self: &Arc<Self>,
@@ -252,7 +252,7 @@ impl StoreInner {
         Ok(leases)
     }
 
-    /// Restarts the leases that an opening found.
+    /// Restarts the timers of the leases that were found when the store was opened.
     pub(crate) fn take_in_leases(self: &Arc<Self>) -> Result<()> {
         let has_leases = self.names.read().values().any(|table| table.schema.has_leases());
         if !has_leases || self.read_only || self.role.follows() {

@@ -131,7 +131,8 @@ struct FrontPage;
 struct CachePage;
 
 #[cfg(any(doc, doctest))]
-// Markdown uses the first definition of a link. These replace the links of the page, which are relative to `docs/`.
+// Markdown uses the first definition of a link. These definitions replace the links of the page, which are relative to
+// `docs/`.
 #[doc = "[backup]: crate::Store::backup"]
 #[doc = "[crash]: crate::Durability"]
 #[doc = "[error]: crate::Error"]

@@ -41,7 +41,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Returns the lock that `key` of `table` represents. Does not acquire it. Its holder must renew it within `ttl`.
+    /// Returns the lock that is represented by `key` in `table`, without acquiring it. A holder must renew the lock
+    /// within `ttl`.
     #[must_use]
     pub fn new(table: &CaskTable, key: impl AsRef<[u8]>, ttl: Duration) -> Self {
         Self { table: table.clone(), key: key.as_ref().to_vec(), ttl }
@@ -72,7 +73,7 @@ impl Lock {
         }
     }
 
-    /// Acquires the lock, and waits up to `timeout` for it. Waiting callers get it in no particular order.
+    /// Acquires the lock, waiting up to `timeout`. Waiting callers get the lock in no particular order.
     ///
     /// # Errors
     /// [`Error::TimedOut`]; otherwise as [`Lock::try_acquire`].
@@ -138,10 +139,10 @@ impl Held {
         self.leases.keep_alive(self.lease)
     }
 
-    /// Releases the lock. It is free when this returns.
+    /// Releases the lock. The lock is free when this returns.
     ///
     /// # Errors
-    /// As [`Leases::revoke`]. [`Error::NoSuchLease`]: the lock was lost before.
+    /// The errors of [`Leases::revoke`]. [`Error::NoSuchLease`] means that the lock was already lost.
     pub fn release(mut self) -> Result<()> {
         self.is_released = true;
         self.leases.revoke(self.lease)

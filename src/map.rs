@@ -2,7 +2,7 @@
 //!
 //! The cask table `slotcask.types` has a row for each map: the id of its table and the names of its types. If a table
 //! of the same name is created later, it has another id, so the old row does not apply to it. A non-empty fixed table
-//! without an entry there is not a map, because its numbers may be little-endian.
+//! without a row in `slotcask.types` is not a map, because its numbers may be little-endian.
 
 mod backend;
 mod byte_table;
@@ -59,7 +59,7 @@ fn lens_of(table: &Table) -> (usize, usize) {
     (table.shared.layout.key_len, table.shared.layout.value_len)
 }
 
-/// Refuses a table that is not pinned to the requested shard.
+/// Returns an error if `wanted` names a shard and the table is not pinned to that shard.
 fn check_placement(table: &MapTable, wanted: Placement) -> Result<()> {
     let found = table.info().placement;
     if wanted == Placement::Hashed || wanted == found {
@@ -81,9 +81,9 @@ impl Store {
     /// Opens the ordered map `name` with keys `K` and values `V`, or creates it. The names of both types are recorded,
     /// and compared at later openings.
     ///
-    /// A new map is durable no later than its first durable row. It gets the kind of table that fits its types. If keys
-    /// and values have a fixed length and take at most 64 bytes together, like `u64` and tuples of numbers, it is a
-    /// fixed table, held in memory. Otherwise it is a cask table.
+    /// A new map is durable no later than its first durable row. The key and value types determine the kind of table.
+    /// If keys and values have a fixed length and take at most 64 bytes together, like `u64` and tuples of numbers, the
+    /// map uses a fixed table, held in memory. Otherwise it uses a cask table.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -99,9 +99,9 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::SchemaMismatch`] when the map has other types, which the error names, or `name` is a fixed table that
-    /// no map created; [`Error::NotOrdered`] when the table has no order; otherwise as [`Store::open_table`] and
-    /// [`Store::create_table`].
+    /// [`Error::SchemaMismatch`] when the map has other types (the error names them), or when `name` is a fixed table
+    /// that was not created as a map; [`Error::NotOrdered`] when the table is not ordered; and the errors of
+    /// [`Store::open_table`] and [`Store::create_table`].
     pub fn map<K: Key, V: Value>(&self, name: &str) -> Result<Map<K, V>> {
         let lens = K::LEN.zip(V::VALUE_LEN);
         match lens.filter(|(key, value)| *key > 0 && key + value <= FIXED_ROW_MAX) {
@@ -118,8 +118,8 @@ impl Store {
     /// limits also apply to an existing map, until the store is closed.
     ///
     /// # Errors
-    /// As [`Store::map`]; [`Error::SchemaMismatch`] also when `options` pin the map to a shard, and the existing one is
-    /// not pinned to it.
+    /// As [`Store::map`]; [`Error::SchemaMismatch`] also when `options` pin the map to a shard, and the existing map is
+    /// not pinned to that shard.
     pub fn map_with<K: Key, V: Value>(
         &self,
         name: &str,
@@ -133,7 +133,7 @@ impl Store {
         Ok(map)
     }
 
-    /// Returns the names of the key and value types of the map `name`, or `None` if no map created the table.
+    /// Returns the names of the key and value types of the map `name`, or `None` if the table was not created as a map.
     ///
     /// # Errors
     /// As [`Store::open_table`].
@@ -148,7 +148,7 @@ impl Store {
         Ok(known.map(|(_, key, value)| (key, value)))
     }
 
-    /// Copies the recorded types of another store's maps. This store must have all its tables.
+    /// Copies the recorded types of another store's maps. This store must already have all tables of `source`.
     pub(crate) fn take_types_of(&self, source: &Self) -> Result<()> {
         for table in source.tables()? {
             if let Some((key, value)) = source.map_types(&table.name)? {
@@ -259,8 +259,8 @@ impl Store {
         }
     }
 
-    /// Refuses a table that a map created. For callers that interpret rows by their memory layout, which differs from a
-    /// map's encoding.
+    /// Returns an error if the table was created as a map. For callers that interpret rows by their memory layout,
+    /// which differs from a map's encoding.
     pub(crate) fn check_no_map(&self, table: &MapTable) -> Result<()> {
         match self.types_of(table)? {
             None => Ok(()),

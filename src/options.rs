@@ -18,13 +18,13 @@ pub enum Durability {
     #[default]
     Sync,
     /// When the write is in memory. It is flushed and synced within `flush_interval`. A crash of the process or a power
-    /// failure may lose the writes since the last flush. Each shard loses only its newest writes, never an earlier one
-    /// while keeping a later one.
+    /// failure may lose the writes since the last flush. Each shard loses only its newest writes, so if a write
+    /// survives, all earlier writes to its shard survive too.
     Buffered,
 }
 
-/// Options of a store. Number of shards, prefix bits, size of the log and torn page protection are recorded at
-/// creation. Opening an existing store fails if one of these is set to a different value.
+/// Options of a store. The shard count, prefix bits, log size and torn page protection are recorded at creation.
+/// Opening an existing store fails if one of these is set to a different value.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Options {
@@ -136,8 +136,8 @@ impl Options {
     }
 
     /// Number of shards, 1 to 255. Recorded at creation. Default: 1. Batches and transactions are limited to a single
-    /// shard, so only with one shard can they combine any keys. `slotcask reshard` copies a store to another number of
-    /// shards.
+    /// shard, so they can combine arbitrary keys only in a store with one shard. `slotcask reshard` copies a store to
+    /// another number of shards.
     #[must_use]
     pub fn shards(mut self, count: u32) -> Self {
         self.shards = Some(count);
@@ -202,8 +202,8 @@ impl Options {
     /// A store that was not closed cleanly is recovered in memory, with the same rules and the same report as for
     /// writing.
     ///
-    /// This also works without write permission. The store is then not locked, so another process can write to it. The
-    /// opening, or a later get that hits a changed record, reports that as an error.
+    /// This also works without write permission. The store is then not locked, so another process can write to it. Such
+    /// a write causes an error, either during the opening or when a later get reads a changed record.
     #[must_use]
     pub fn read_only(mut self, yes: bool) -> Self {
         self.read_only = yes;
@@ -245,9 +245,9 @@ impl Options {
         self
     }
 
-    /// Opens a copied directory, or one that lost its lock file. The store gets a new node id, and its next epoch has
-    /// the kind `restored`. Make sure that no other process has the directory open: without the lock file, the store
-    /// cannot detect that. Default: false.
+    /// Opens a directory that was copied or has lost its lock file. The store gets a new node id, and its next epoch
+    /// has the kind `restored`. Make sure that no other process has the directory open: without the lock file, the
+    /// store cannot detect that. Default: false.
     #[must_use]
     pub fn adopt_copy(mut self, yes: bool) -> Self {
         self.adopt_copy = yes;
@@ -255,8 +255,8 @@ impl Options {
     }
 
     /// Promotes a copy: a follower's store accepts writes, and begins an epoch of the kind `promoted`. Records that
-    /// never reached the follower are missing from it. The former leader can become a follower of this store. No effect
-    /// on other stores. Default: false.
+    /// never reached the follower are missing from the promoted store. The former leader can become a follower of this
+    /// store. No effect on other stores. Default: false.
     #[must_use]
     pub fn promote_copy(mut self, yes: bool) -> Self {
         self.promote = yes;
@@ -269,9 +269,9 @@ impl Options {
     /// [`crate::RecoveryReport::warnings`]. Without a reset, the store's clock never goes back: until the machine's
     /// clock has caught up, it advances only while the store is open.
     ///
-    /// Set the machine's clock first. If it is behind, expired values become visible again unless their space was
-    /// reclaimed, and new values with a time to live expire as soon as the clock is corrected. Values written while the
-    /// clock was wrong keep their expiry times; set new ones. No effect on read-only stores.
+    /// Set the machine's clock first. If that clock is behind, expired values become visible again unless their space
+    /// was reclaimed, and new values with a time to live expire as soon as the clock is corrected. Values written while
+    /// the clock was wrong keep their wrong expiry times until you set new ones. No effect on read-only stores.
     #[must_use]
     pub fn reset_time(mut self, yes: bool) -> Self {
         self.reset_time = yes;
@@ -299,8 +299,9 @@ impl Options {
         self
     }
 
-    /// Bytes of memory for records of cask tables, over all shards: those written lately, and those read from disk.
-    /// This includes the values in the pages of ordered tables, but not their keys. 0 keeps none. Default: 64 MiB.
+    /// Size in bytes of the cache for records of cask tables, over all shards. It holds records that were recently
+    /// written or read from disk. The size includes the values in the pages of ordered tables, but not their keys. 0
+    /// disables the cache. Default: 64 MiB.
     ///
     /// Values over 1.5 MiB are not cached when they are read from disk. If a shard's share of the cache is less than 4
     /// MiB, this limit is a third of the share instead. Values over a tenth of the limit are cached only at their
@@ -319,7 +320,7 @@ impl Options {
         self
     }
 
-    /// Bytes of fixed tables that the store's threads verify per second; 0 for none. They rewrite damaged pages from
+    /// Bytes of fixed tables that the store's threads verify per second; 0 for none. Damaged pages are rewritten from
     /// memory. Reads bypass the page cache if the file system supports it. Default: 4 MiB, over all shards.
     #[must_use]
     pub fn scrub_rate(mut self, bytes_per_second: u64) -> Self {
@@ -363,8 +364,9 @@ impl Options {
 
     /// Maximum bytes that a merge reads per second on each shard. Default: no limit.
     ///
-    /// Without a limit, writers are slowed down when merges fall behind, so that disk usage is bounded. With a limit
-    /// they are not, and disk usage grows while writers replace more than merges reclaim.
+    /// Without a limit, writers are slowed down when merges fall behind, so that disk usage is bounded. With a limit,
+    /// writers are not slowed down, so disk usage grows as long as writes create dead records faster than merges
+    /// reclaim them.
     ///
     /// After a pause, a merge may exceed the rate to catch up. It makes up for at most a minute spent on checkpoints,
     /// and at most a second of any other pause, such as a suspended machine.
@@ -465,8 +467,8 @@ impl TableOptions {
         }
     }
 
-    /// Places all keys on one shard, so that a batch can contain any of them. Uses shard 0 if the store does not have
-    /// this shard.
+    /// Places all keys on one shard, so that a batch can contain any of them. If the store has no shard `shard`, the
+    /// keys go to shard 0.
     #[must_use]
     pub const fn pinned(mut self, shard: u8) -> Self {
         self.placement = Placement::Pinned(shard);
@@ -537,7 +539,7 @@ pub(crate) fn slot_count_default(schema: &TableSchema, shards: u32) -> u32 {
     SLOT_COUNT_MAX_DEFAULT.min(fit.try_into().unwrap_or(u32::MAX))
 }
 
-/// Refuses names that are reserved for the engine.
+/// Returns an error if `name` is reserved for the engine's internal tables.
 pub(crate) fn check_name(name: &str) -> Result<()> {
     if !is_reserved(name) {
         return Ok(());
@@ -562,11 +564,11 @@ pub struct WriteOptions {
 /// Expiry of a value.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Expiration {
-    /// This time after the write.
+    /// The value expires this long after the write.
     After(Duration),
-    /// At this time, milliseconds since 1970.
+    /// The value expires at this time, in milliseconds since 1970.
     At(u64),
-    /// When the lease ends.
+    /// The value is removed when this lease ends.
     With(LeaseId),
 }
 
@@ -610,7 +612,8 @@ impl WriteOptions {
         self
     }
 
-    /// Sets the time at which the value expires, in milliseconds since 1970. Otherwise as [`WriteOptions::ttl`].
+    /// Sets the time at which the value expires, in milliseconds since 1970. Otherwise works like
+    /// [`WriteOptions::ttl`].
     #[must_use]
     pub const fn deadline_ms(mut self, deadline_ms: u64) -> Self {
         self.vanish = Some(Expiration::At(deadline_ms));
@@ -619,7 +622,7 @@ impl WriteOptions {
 
     /// Keeps the expiry time of the previous value; the new value does not expire if the previous one did not. For a
     /// new key, [`WriteOptions::ttl`] or [`WriteOptions::deadline_ms`] apply if they are set too. A put to a cask table
-    /// has to read the previous value for this.
+    /// has to read the previous value to find its expiry time.
     #[must_use]
     pub const fn keep_ttl(mut self) -> Self {
         if let Some(Expiration::With(_)) = self.vanish {
@@ -629,9 +632,10 @@ impl WriteOptions {
         self
     }
 
-    /// Attaches the value to a lease: it is removed when the lease ends. Replaces a time to live, and works for the
-    /// same tables. The next write of the key detaches it, except one with [`WriteOptions::keep_ttl`]. The write fails
-    /// with [`Error::NoSuchLease`] if the lease has ended.
+    /// Attaches the value to a lease, so that the value is removed when the lease ends. This option replaces a time to
+    /// live, and works for the same tables as [`WriteOptions::ttl`]. The next write to the key detaches the value from
+    /// the lease, unless that write uses [`WriteOptions::keep_ttl`]. If the lease has already ended, the write fails
+    /// with [`Error::NoSuchLease`].
     #[must_use]
     pub const fn lease(mut self, id: LeaseId) -> Self {
         (self.vanish, self.keeps_ttl) = (Some(Expiration::With(id)), false);
@@ -667,7 +671,7 @@ impl WriteOptions {
         }
     }
 
-    /// Refuses options that apply only to a batch as a whole.
+    /// Returns an error if an option is set that applies only to a whole batch: durability or timeout.
     pub(crate) fn check_for_one_put(&self) -> Result<()> {
         let option = match (self.durability, self.timeout) {
             (None, None) => return Ok(()),

@@ -47,7 +47,7 @@ pub struct TableView<T> {
 macro_rules! view {
     ($table:ty, $parts:ident, $part:ty) => {
         impl TableView<$table> {
-            /// Number of keys, including ones that had expired but were not reclaimed yet.
+            /// Number of keys, including keys that had expired but were not reclaimed yet.
             ///
             /// # Errors
             /// [`Error::SnapshotOver`], [`Error::TableDropped`], [`Error::Closed`], [`Error::Reentered`].
@@ -64,7 +64,7 @@ macro_rules! view {
                 parts.map(len).sum()
             }
 
-            /// Returns whether there were no keys.
+            /// Returns whether the table had no keys at the snapshot.
             ///
             /// # Errors
             /// As `len`.
@@ -186,7 +186,7 @@ impl Snapshot {
         self.inner.open.as_ref().map_or(Ok(()), |open| open.check(table))
     }
 
-    /// A shard and the state of the snapshot there; `None` in read-only stores.
+    /// Returns a shard together with the snapshot's shared state; `None` in read-only stores.
     fn shard(&self, shard: usize) -> Option<(&Shard, &OpenSnapshot)> {
         Some((self.inner.store.shards.get(shard)?, self.inner.open.as_ref()?))
     }
@@ -266,7 +266,7 @@ impl Snapshot {
         self.inner.last.get(shard).is_none_or(|last| sequence <= *last)
     }
 
-    /// Returns whether a value with this expiry time was live; 0 for none.
+    /// Returns whether a value with this expiry time was live at the snapshot. An expiry time of 0 means no expiry.
     #[inline]
     pub(crate) fn is_live(&self, deadline_ms: u64) -> bool {
         deadline_ms == 0 || deadline_ms > self.inner.now_ms

@@ -32,14 +32,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// An open store. Cheap to clone; dropping the last handle closes it. Tables, maps, batches and iterators are handles
-/// too. Tickets are not, because closing flushes their writes.
+/// too. Tickets do not keep the store open, because closing flushes their writes anyway.
 ///
 /// All methods may be called from any thread.
 ///
 /// A store belongs to the process that opened it. In a forked child, calls return [`Error::Forked`], and dropping a
 /// handle has no effect. Methods that cannot fail read the child's copy of the memory. A child can open another store,
-/// or this one after the parent has closed it. It is best to fork before opening a store: a lock that another thread
-/// holds during the fork, even the allocator's, stays locked in the child.
+/// or the same store after the parent has closed it. It is best to fork before opening a store: a lock that another
+/// thread holds during the fork, even the allocator's, stays locked in the child.
 #[derive(Debug, Clone)]
 pub struct Store {
     pub(crate) inner: Arc<StoreInner>,
@@ -48,7 +48,7 @@ pub struct Store {
 #[derive(Debug)]
 pub(crate) struct StoreInner {
     pub env: Env,
-    /// As `env`, for directories outside the store.
+    /// The environment for directories outside the store. `env` is limited to the store's directory.
     pub outside: Env,
     pub root: PathBuf,
     pub id: StoreId,
@@ -75,7 +75,7 @@ pub(crate) struct StoreInner {
     pub found: Vec<ShardStats>,
     /// Locked during a change of the catalogue.
     pub catalogue: Mutex<Catalogue>,
-    /// Locked only briefly, and while the thread takes no other lock.
+    /// Held only briefly. A thread that holds this lock takes no other lock.
     pub names: RwLock<Names>,
     pub epoch: Mutex<EpochState>,
     pub leases: Arc<Leases>,
@@ -83,9 +83,9 @@ pub(crate) struct StoreInner {
     pub workers: Mutex<Vec<Worker>>,
     pub watches: Watches,
     pub file_lock: Mutex<Option<Box<dyn FileLock>>>,
-    /// Tracks whether the store is usable. It is not after closing, or in a forked child.
+    /// Tracks whether the store is usable. It is unusable after closing and in a forked child.
     pub using: Using,
-    /// Whether the store was closed without an error. Locked while it is being closed.
+    /// Whether the store was closed without an error. Locked while the store is being closed.
     pub closed_well: Mutex<bool>,
     pub options: Options,
 }
@@ -110,7 +110,7 @@ pub(crate) fn refuse_in_update() -> Result<()> {
     if CLOSURE.with(Cell::get) == Closure::Update { Err(Error::Reentered) } else { Ok(()) }
 }
 
-/// Reports internal tables as missing.
+/// Returns [`Error::NoSuchTable`] if `name` is reserved for an internal table.
 pub(crate) fn visible(name: &str) -> Result<()> {
     if is_reserved(name) { Err(Error::NoSuchTable { table: name.to_owned() }) } else { Ok(()) }
 }
@@ -197,8 +197,8 @@ impl Store {
     /// [`Error::TableDropped`].
     ///
     /// # Errors
-    /// [`Error::NoSuchTable`], [`Error::ReadOnly`], and errors of the disk. If it fails after a shard has logged the
-    /// drop, the table is gone, and the next opening completes the drop.
+    /// [`Error::NoSuchTable`], [`Error::ReadOnly`], and errors of the disk. If the call fails after a shard has logged
+    /// the drop, the table is gone, and the next opening completes the drop.
     pub fn drop_table(&self, name: &str) -> Result<()> {
         self.inner.check_writable("drop a table")?;
         visible(name)?;
@@ -209,9 +209,9 @@ impl Store {
     /// proportional to the size of the table. Slot files do not shrink.
     ///
     /// # Errors
-    /// [`Error::NoSuchTable`], [`Error::ReadOnly`], and errors of the disk. If it fails after a shard has logged the
-    /// change, the next opening completes it. Until then all calls on the table return [`Error::CatalogueInterrupted`],
-    /// so that no new row is lost with the old ones.
+    /// [`Error::NoSuchTable`], [`Error::ReadOnly`], and errors of the disk. If the call fails after a shard has logged
+    /// the change, the next opening finishes clearing the table. Until then, all calls on the table return
+    /// [`Error::CatalogueInterrupted`], so that no newly written row is cleared along with the old rows.
     pub fn clear_table(&self, name: &str) -> Result<()> {
         self.inner.check_writable("clear a table")?;
         visible(name)?;
@@ -257,12 +257,12 @@ impl Store {
     /// # Errors
     /// The first failure, after all shards were tried. Completed merges stay.
     ///
-    /// [`Error::DiskFull`] when there is no room for the copies, and the space reserved for merges on a full disk did
-    /// not help either. If that space allowed some merges, the result is `Ok`, and
-    /// [`crate::ShardStats::cask_dead_bytes`] has the bytes that are left.
+    /// [`Error::DiskFull`] when there is no room to copy the live records, even in the space that is reserved for
+    /// merges. If the reserve allowed some merges, the result is `Ok`, and [`crate::ShardStats::cask_dead_bytes`]
+    /// reports the remaining dead bytes.
     ///
-    /// [`Error::Corrupt`] and [`Error::Io`] name an unreadable data file. The other files of its shard are merged.
-    /// [`Error::Poisoned`].
+    /// [`Error::Corrupt`] or [`Error::Io`] when a data file is unreadable. The error names the file, and the other
+    /// files of its shard are still merged. [`Error::Poisoned`] when a shard has failed.
     pub fn merge(&self) -> Result<bool> {
         self.inner.check_maintained("merge")?;
         // Merge all shards, even after an error.
@@ -294,8 +294,8 @@ impl Store {
     /// Starts a new log segment on every shard whose active segment has records.
     ///
     /// # Errors
-    /// [`Error::DiskFull`] when no segment can be created; [`Error::Poisoned`]. Shards with lower numbers already have
-    /// a new segment then.
+    /// [`Error::DiskFull`] when no segment can be created; [`Error::Poisoned`]. Shards are rotated in order, so the
+    /// shards before the failed one already have a new segment.
     pub fn rotate(&self) -> Result<()> {
         self.inner.check_maintained("rotate the log")?;
         let refused = |error: Error| error.refusing("a new log segment");
@@ -348,10 +348,9 @@ impl Store {
     /// # Ok::<(), slotcask::Error>(())
     /// ```
     ///
-    /// # Errors
-    /// The first failure. The next opening then recovers the store, and a second call returns [`Error::Closed`].
-    /// [`Error::Reentered`] inside the waker of a ticket. The last handle may be dropped there; another thread then
-    /// closes the store.
+    /// Returns the first failure. The next opening then recovers the store, and a second call returns
+    /// [`Error::Closed`]. Inside the waker of a ticket, returns [`Error::Reentered`]. A waker may still drop the last
+    /// handle; another thread then closes the store.
     pub fn close(&self) -> Result<()> {
         refuse_in_update()?;
         self.inner.close()
@@ -378,7 +377,7 @@ impl StoreInner {
     }
 
     #[cfg(feature = "replication")]
-    /// Checks that the store can serve followers. Both a leader's store and a follower's copy can.
+    /// Checks that the store can serve followers. A follower's copy can serve followers too.
     pub(crate) fn check_followable(&self) -> Result<()> {
         if self.role.follows() && !self.using.is_over() && !self.read_only {
             return Ok(());
@@ -386,7 +385,7 @@ impl StoreInner {
         self.check_writable("have it followed")
     }
 
-    /// Refuses reads of a table that was dropped, or whose store was closed.
+    /// Returns an error if the table was dropped or its store was closed.
     #[inline]
     pub(crate) fn check_readable(&self, table: &TableHead) -> Result<()> {
         if table.dropped.load(Ordering::Relaxed) || self.using.is_over() {
@@ -496,7 +495,7 @@ impl StoreInner {
         self.watches.close();
         stop_merges(&self.shards);
         self.leases.stop();
-        // Wait for changes of the catalogue and for a new epoch in progress. Writers that have already passed the
+        // Wait until any catalogue change or new epoch in progress is complete. Writers that have already passed the
         // `using` check are refused under the shard lock.
         let _catalogue = self.catalogue.lock();
         {
@@ -522,7 +521,7 @@ fn refuse_writers(shards: &[Arc<Shard>]) {
     }
 }
 
-/// Stops the threads, closes the logs, and unlocks the directory. Writers must be refused by now.
+/// Stops the threads, closes the logs, and unlocks the directory. The caller must have called `refuse_writers`.
 fn end(
     shards: &[Arc<Shard>],
     workers: &mut [Worker],
@@ -552,7 +551,7 @@ fn say_unclean(result: Result<()>) {
 }
 
 impl StoreInner {
-    /// Closes the store on another thread. This thread is inside a flush, and closing waits for that.
+    /// Closes the store on another thread. This thread is inside a flush, and closing would wait for that flush.
     fn close_elsewhere(&mut self) {
         if self.using.is_over() {
             return;
@@ -577,7 +576,7 @@ impl StoreInner {
             && let Some(left) = left.lock().take()
         {
             left.abandon();
-            // Last, because a tracing subscriber may panic.
+            // Log last, because a tracing subscriber may panic.
             tracing::error!(%error, "a store could not be closed: its directory stays locked until this process ends");
         }
     }
@@ -612,7 +611,7 @@ impl Left {
     /// Shuts the store down without joining its threads. They stop by themselves, and no more writes are acknowledged.
     /// The directory stays locked, because a thread may be in the middle of a write.
     fn abandon(self) {
-        // First: if a line below panics, the directory must stay locked.
+        // Leak the lock first, so that the directory stays locked even if a line below panics.
         std::mem::forget(self.file_lock);
         stop_merges(&self.shards);
         for shard in &self.shards {

@@ -16,8 +16,9 @@ use std::sync::Arc;
 
 /// A fixed table: keys of one length and values of one length, held in memory. Cheap to clone. Keeps its store open.
 ///
-/// Reads take no lock and never wait for writers. They can return a value that a crash undoes: one written as
-/// `Buffered`, or not yet flushed. [`Table::get_durable`] cannot. All methods may be called from any thread.
+/// Reads take no lock and never wait for writers. A read can return a value that is not durable yet, such as a
+/// `Buffered` write, and a crash can undo that value. [`Table::get_durable`] returns only durable values. All methods
+/// may be called from any thread.
 #[derive(Debug, Clone)]
 pub struct Table {
     pub(crate) store: Arc<StoreInner>,
@@ -142,8 +143,8 @@ impl Table {
         Ok(self.get_into(key, &mut value)?.then_some(value))
     }
 
-    /// Copies the value of `key` into `out`, which must have the length of the table's values. Returns false if there
-    /// is none.
+    /// Copies the value of `key` into `out`, which must have the length of the table's values. Returns false if the key
+    /// is missing.
     ///
     /// # Errors
     /// As [`Table::get`], and [`Error::ValueLength`].
@@ -158,12 +159,13 @@ impl Table {
         Ok(found.is_some_and(|(_, meta)| !self.is_over(&meta)))
     }
 
-    /// Returns the value of `key` once it is durable, so that no crash undoes the answer. This also holds for a missing
-    /// key.
+    /// Returns the value of `key` once it is durable, so that a crash cannot undo the result. For a missing key, waits
+    /// until its absence is durable.
     ///
-    /// There is one exception, for an expired value. The store records the time with each flush and checkpoint. If
-    /// nothing was written since the value expired, the process crashes, and the clock is set back before the next
-    /// opening, the value is visible again. Any durable write after the read rules this out.
+    /// One exception concerns expired values, because the store records the time only with each flush and checkpoint.
+    /// An expired value becomes visible again if three things happen: nothing is written after it expires, the process
+    /// or machine crashes, and the clock is set back before the next opening. Any durable write after the read rules
+    /// this out.
     ///
     /// # Errors
     /// As [`Table::get`], and [`Error::Poisoned`] when the shard failed before the value was durable.
@@ -179,7 +181,8 @@ impl Table {
         Ok(seen.map(|_| value))
     }
 
-    /// Waits until the value that was read is durable: the record of the slot, or for a missing key all records so far.
+    /// Waits until the result of a read is durable. For an existing key, waits for the record of its slot. For a
+    /// missing key, waits for all records so far.
     pub(crate) fn wait_for_seen(&self, shard: usize, seen: Option<SlotMeta>) -> Result<()> {
         let Some(shard) = self.store.shards.get(shard) else { return Ok(()) };
         refuse_in_update()?;
@@ -213,7 +216,7 @@ impl Table {
         Ok(values)
     }
 
-    /// Fetches buckets, then slots, of a group of keys into the cache.
+    /// Prefetches the buckets of a group of keys into the processor's cache, and then their slots.
     #[inline]
     pub(crate) fn prefetch(&self, routes: &[Route]) {
         for route in routes {
@@ -237,12 +240,13 @@ impl Table {
         Ok(found.is_some_and(|meta| !self.is_over(&meta)))
     }
 
-    /// Iterates over all pairs as they are now, in no order. Concurrent writes do not change the result, so a loop may
-    /// write to the table.
+    /// Iterates over all pairs as they are now, in no particular order. Concurrent writes do not change the result, so
+    /// a loop may write to the table.
     ///
-    /// There are two exceptions: writers replace more than [`crate::Options::snapshot_size`] bytes before the iteration
-    /// has read them, or the iteration runs inside an `update`. Each pair then existed at some moment of the iteration,
-    /// and a key that is deleted and put again may appear twice or not at all.
+    /// The iterator falls back to the current rows in two cases: when writers replace more than
+    /// [`crate::Options::snapshot_size`] bytes of rows that it has not read yet, and when it runs inside an `update`.
+    /// Each returned pair then existed at some moment of the iteration, and a key that is deleted and put again may
+    /// appear twice or not at all.
     #[must_use]
     pub fn iter(&self) -> Iter {
         Iter::new(self.clone(), None)

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Reports when a write is durable. A ticket is also a [`Future`] that works with any executor; the shard's thread then
 /// does the flush. Dropping a ticket does not undo the write. A ticket does not keep its store open: closing the store
-/// completes it.
+/// completes the ticket.
 #[derive(Debug, Clone)]
 #[must_use = "a ticket tells when the write is durable"]
 pub struct Ticket {
@@ -40,12 +40,13 @@ impl Ticket {
         self.sequence
     }
 
-    /// Refuses a forked child. The parent flushes, and the child cannot see its progress.
+    /// Returns [`Error::Forked`] in a forked child. Only the parent flushes, and the child cannot see the parent's
+    /// progress.
     fn check_process(&self) -> Result<()> {
         if self.shard.process.is_this() { Ok(()) } else { Err(Error::Forked) }
     }
 
-    /// Waits until the write is durable. Flushes if no other thread does.
+    /// Waits until the write is durable. This thread flushes the log unless another thread is already doing so.
     ///
     /// # Errors
     /// [`Error::Poisoned`] when the shard failed before the write was durable; [`Error::Forked`].

@@ -29,7 +29,7 @@ pub struct TransactionBackend {
     compared: u64,
     /// A read is outdated: the closure must run again, regardless of its result.
     has_conflict: bool,
-    /// Compares all reads after each one, and not only at the commit.
+    /// Whether all earlier reads are checked for conflicts after each new read, and not only at the commit.
     compares_early: bool,
 }
 
@@ -77,8 +77,8 @@ impl Store {
         self.run(options, f, |error| matches!(error, Error::Conflict))
     }
 
-    /// As [`Store::transact`], for a closure with its own error type. Errors of the store are converted to it, so `?`
-    /// works on both.
+    /// As [`Store::transact`], for a closure with its own error type. Errors of the store are converted to that type,
+    /// so `?` works on both kinds of errors.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -128,7 +128,7 @@ impl Store {
     /// [`Store::commit`]. [`Store::transact`] does both, and repeats them after a conflict.
     ///
     /// Reads are compared only at the commit. Until then they may belong to different moments, so do not act on them
-    /// outside of the transaction. A copy of a leader can be read like this, too.
+    /// outside of the transaction. Such a transaction can also read a follower's copy.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -154,8 +154,9 @@ impl Store {
         Ok(self.transaction(options, false))
     }
 
-    /// Commits a transaction of [`Store::begin`] with the options given there. Returns false, and writes nothing, if a
-    /// row that it read has changed or was moved by a merge. Then repeat the work in a new transaction.
+    /// Commits a transaction that was started by [`Store::begin`], with the options passed to `begin`. If a row that
+    /// the transaction read has changed or was moved by a merge, returns false and writes nothing. The caller should
+    /// then repeat the work in a new transaction.
     ///
     /// # Errors
     /// As [`Batch::commit_with`].
@@ -172,7 +173,8 @@ impl Store {
         Transaction::new(backend)
     }
 
-    /// Runs `f` until none of its reads is outdated. Also repeats it after errors for which `runs_again` returns true.
+    /// Runs `f` until none of its reads is outdated. Also runs `f` again after errors for which `runs_again` returns
+    /// true.
     fn run<T, E: From<Error>>(
         &self,
         options: &WriteOptions,
@@ -261,8 +263,8 @@ impl TransactionBackend {
         self.batch.commit_if(&self.options, deadline, |guard| Read::all_hold(reads, guard))
     }
 
-    /// Runs `join`, which adds a key to the batch. The first key determines the shard, and reads are compared from
-    /// there on.
+    /// Runs `join`, which adds a key to the batch. The first key determines the shard, and reads are compared from that
+    /// moment on.
     fn enter<T>(&mut self, join: impl FnOnce(&mut Batch) -> Result<T>) -> Result<T> {
         let is_first = self.batch.shard().is_none();
         let _mark = ReentryGuard::set(Closure::None);

@@ -20,15 +20,15 @@ pub(crate) const GROUP: usize = 32;
 pub(crate) trait WriteTable {
     fn store(&self) -> &Arc<StoreInner>;
     fn head(&self) -> &TableHead;
-    /// Returns the shard of a key, and the hashed key for lookups there.
+    /// Returns the shard of a key, and the hashed key for lookups on that shard.
     fn locate<'a>(&'a self, key: &'a [u8]) -> (usize, HashedKey<'a>);
     /// Prefetches the memory for a put of a key.
     fn prefetch_put(&self, shard: usize, key: HashedKey<'_>);
     /// Prefetches the memory whose address depends on the result of [`WriteTable::prefetch_put`].
     fn prefetch_more(&self, _shard: usize, _key: HashedKey<'_>) {}
-    /// Refuses a key or a value of a wrong length. Deletes have no value.
+    /// Returns an error if the key or value has an invalid length. For a delete, `value` is `None`.
     fn check_lengths(&self, key: &[u8], value: Option<&[u8]>) -> Result<()>;
-    /// Refuses an expected value that no key of the table can have.
+    /// Returns an error if the expected value of a compare-and-swap has a length that the table cannot store.
     fn check_expected(&self, _value: &[u8]) -> Result<()> {
         Ok(())
     }
@@ -59,11 +59,11 @@ pub(crate) trait WriteTable {
         })
     }
 
-    /// Compresses a value, if the table does so and the result is shorter. Done before the shard lock is taken, if
-    /// possible.
+    /// Compresses a value, if the table uses compression and the result is shorter. Where possible, callers do this
+    /// before taking the shard lock.
     #[inline]
     fn pack(&self, value: &[u8]) -> Option<Vec<u8>> {
-        // Tables with a compression that this build does not have are not opened.
+        // No check of the algorithm is needed: a table with an unsupported compression cannot be opened.
         self.head().schema.compression.as_ref()?;
         slotcask_cask::compress(value)
     }
@@ -119,7 +119,7 @@ pub(crate) fn put<T: WriteTable>(
     let change = Change::put(key, value, packed.as_deref(), expires_ms);
     let (shard, key) = table.locate(key);
     let _lease = if expires { store.attach(options, || shard)? } else { None };
-    // Loads the memory while the record is appended.
+    // The prefetch overlaps with appending the record.
     table.prefetch_put(shard, key);
     let sequence = store.accept(shard, policy, |guard| guard.write(guard.find(key)?, &change))?;
     Ok((shard, sequence))

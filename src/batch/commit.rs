@@ -20,7 +20,7 @@ use std::time::Duration;
 pub(crate) type Left = Option<Option<u64>>;
 
 impl Operation {
-    /// Expiry after this operation; `before` is that of the previous value.
+    /// Expiry of the key after this operation. `before` returns the expiry of the previous value.
     fn left(
         &self,
         common: &WriteOptions,
@@ -55,7 +55,7 @@ impl Operation {
 struct Expiries {
     /// Leases of the values in the batch.
     leases: BTreeSet<LeaseId>,
-    /// Reads of values whose expiry time is kept. They must not have changed at the commit.
+    /// Reads of the values whose expiry time is kept. The commit checks that these values have not changed.
     kept: Vec<Read>,
 }
 
@@ -73,9 +73,9 @@ impl Batch {
     /// put without options of their own.
     ///
     /// # Errors
-    /// As [`Batch::commit`], [`Error::TimedOut`], [`Error::Deadline`]; [`Error::Options`] when a value would expire in
-    /// a fixed table without room for expiry times. As [`CaskTable::get`] if the expiry time of previous values is
-    /// kept.
+    /// The errors of [`Batch::commit`], [`Error::TimedOut`] and [`Error::Deadline`]; [`Error::Options`] when a value
+    /// would expire in a fixed table without room for expiry times. With [`WriteOptions::keep_ttl`], also the errors of
+    /// [`CaskTable::get`].
     pub fn commit_with(self, options: &WriteOptions) -> Result<()> {
         let deadline = self.store.deadline(options);
         while !self.commit_if(options, deadline, |_| true)? {
@@ -143,7 +143,7 @@ impl Batch {
     /// programs that replicate writes to other stores themselves.
     ///
     /// # Errors
-    /// As [`CaskTable::get`] if the expiry time of previous values is kept.
+    /// With [`WriteOptions::keep_ttl`], the errors of [`CaskTable::get`].
     pub fn resolve(
         &self,
         mut f: impl FnMut(&str, &[u8], Option<(&[u8], Option<u64>)>),
@@ -157,8 +157,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Calls `f` with each operation and the expiry time of its value. All of them are computed from the same current
-    /// time.
+    /// Calls `f` with each operation and the expiry time of its value. All expiry times are computed from the same
+    /// current time.
     fn each<'a, T>(
         &'a self,
         common: &WriteOptions,
@@ -193,7 +193,7 @@ impl Batch {
         Ok(done)
     }
 
-    /// Expiry of a key after this batch; `before` reads the current one in the table.
+    /// Expiry of a key after this batch; `before` reads its current expiry in the table.
     pub(crate) fn left(
         &self,
         (table, key): (u32, &[u8]),

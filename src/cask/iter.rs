@@ -104,8 +104,8 @@ impl CaskIter {
         Ok(None)
     }
 
-    /// Returns the next key. Unlike [`CaskIter::next_record`], this tolerates a damaged record: it returns the key if
-    /// that is intact, and skips the record otherwise.
+    /// Returns the next key. Unlike [`CaskIter::next_record`], this tolerates a damaged record: if the record's key is
+    /// intact, the key is returned; otherwise the record is skipped.
     ///
     /// # Errors
     /// As [`CaskIter::next_record`].
@@ -273,7 +273,7 @@ impl CaskIter {
         Ok(record)
     }
 
-    /// End of the records that are read together with the one at `at`.
+    /// End offset of the records that are read together with the record at `at`.
     fn end_of_dense(&self, at: Location) -> u64 {
         let mut end = at.offset() + at.size_max() as u64;
         for (next, _) in self.places.iter().rev() {

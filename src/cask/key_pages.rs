@@ -73,8 +73,8 @@ impl Chunk {
         known.read.as_ref().filter(|_| known.at == at)
     }
 
-    /// Returns whether the chunk is still useful: at least half of its records among `places` have not been moved by a
-    /// write or merge.
+    /// Returns whether the chunk is still useful. Of the records in `places` that the chunk covers, at least half must
+    /// be cached at their current location. Writes and merges move records.
     fn serves(&self, places: &[(CaskRoute, Location)]) -> bool {
         let own = places.iter().take_while(|(route, _)| position_of(*route) < self.end);
         let known = own.clone().filter(|(route, at)| self.get(*route, *at).is_some());

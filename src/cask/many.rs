@@ -7,7 +7,7 @@ use slotcask_cask::{CachedRecord, KeyHash, Location};
 use slotcask_io::side_by_side;
 use slotcask_shard::Result;
 
-/// Maximum number of threads, and minimum number of records per thread.
+/// Maximum number of threads. Each thread gets at least `RECORDS_MIN` records.
 const THREADS_MAX: usize = 8;
 const RECORDS_MIN: usize = 8;
 

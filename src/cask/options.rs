@@ -11,7 +11,7 @@ use slotcask_format::schema::{
 use slotcask_shard::{Error, Result};
 use std::borrow::Borrow;
 
-/// How the values of a cask table are compressed. Recorded at its creation.
+/// How the values of a cask table are compressed. The setting is stored when the table is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum Compression {
@@ -82,8 +82,8 @@ impl CaskOptions {
         self.placement
     }
 
-    /// Places all keys on one shard, so that a batch can contain any of them. Uses shard 0 if the store does not have
-    /// this shard.
+    /// Places all keys on one shard, so that a batch can contain any of them. If the store has no shard `shard`, the
+    /// keys go to shard 0.
     #[must_use]
     pub const fn pinned(mut self, shard: u8) -> Self {
         self.placement = Placement::Pinned(shard);
@@ -186,7 +186,7 @@ impl CaskOptions {
     }
 }
 
-/// Refuses a table whose compression this build does not have.
+/// Returns an error if this build does not support the table's compression.
 fn check_compression(schema: &TableSchema) -> Result<()> {
     match (&schema.compression, Compression::built_in(schema.compression.as_deref())) {
         (Some(name), None) => {

@@ -101,8 +101,8 @@ impl CaskTable {
         (found, 0)
     }
 
-    /// Returns the key with this hash, if its value has not expired. The key of a damaged record is returned if it is
-    /// intact.
+    /// Returns the key with this hash, if its value has not expired. If the record is damaged but its key is intact,
+    /// the key is still returned.
     pub(crate) fn key_of(&self, route: CaskRoute) -> Result<Option<Vec<u8>>> {
         let (keydir, reader) = (self.keydir(route.shard), &self.store.shelves[route.shard]);
         let hash_of = |key: &[u8]| KeyHash::of(self.store.hash_seed, key);

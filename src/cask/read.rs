@@ -20,8 +20,8 @@ thread_local! {
 
 /// Calls `read` with this thread's value buffer.
 fn with_buffer<T>(read: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-    // A nested read finds the cell empty, and allocates its own buffer. So does a read from the destructor of another
-    // thread-local, when this one is already destroyed.
+    // A nested read finds the cell empty, and allocates its own buffer. A read from the destructor of another
+    // thread-local also allocates, if `VALUE` is already destroyed.
     let mut value = VALUE.try_with(Cell::take).unwrap_or_default();
     let result = read(&mut value);
     if value.capacity() <= VALUE_KEPT {
@@ -33,7 +33,7 @@ fn with_buffer<T>(read: impl FnOnce(&mut Vec<u8>) -> T) -> T {
 /// Minimum size of a record that is borrowed from the log's memory. Copying is cheaper for shorter records.
 const LENT_FROM: usize = 4 << 10;
 
-/// Where a lookup left the value.
+/// Location of the value after a lookup.
 enum Lent {
     /// In the log's memory.
     Pinned(Pinned),
@@ -161,12 +161,13 @@ impl CaskTable {
         Ok(found.map(|found| found.record.sequence()))
     }
 
-    /// Returns the value of `key` once it is durable, so that no crash undoes the answer. This also holds for a missing
-    /// key.
+    /// Returns the value of `key` once it is durable, so that a crash cannot undo the result. For a missing key, waits
+    /// until its absence is durable.
     ///
-    /// There is one exception, for an expired value. The store records the time with each flush and checkpoint. If
-    /// nothing was written since the value expired, the process or machine crashes, and the clock is set back before
-    /// the next opening, the value is visible again. Any durable write after the read rules this out.
+    /// One exception concerns expired values, because the store records the time only with each flush and checkpoint.
+    /// An expired value becomes visible again if three things happen: nothing is written after it expires, the process
+    /// or machine crashes, and the clock is set back before the next opening. Any durable write after the read rules
+    /// this out.
     ///
     /// # Errors
     /// As [`CaskTable::get`], and [`Error::Poisoned`] when the shard failed before the value was durable.
@@ -199,7 +200,7 @@ impl CaskTable {
         Ok(self.is_of(route, key, at, record)? && self.is_live(record.deadline_ms()))
     }
 
-    /// True unless this expiry time has passed.
+    /// Returns true unless `expires_ms` has passed.
     #[inline]
     pub(crate) fn is_live(&self, expires_ms: Option<u64>) -> bool {
         expires_ms.is_none_or(|expires_ms| expires_ms > self.store.now_ms())
@@ -295,8 +296,8 @@ impl CaskTable {
         Ok(found.is_some())
     }
 
-    /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if it is not in memory, and
-    /// `Some(false)` if it has expired. Large values are copied without a lock.
+    /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if the record is not in memory, and
+    /// `Some(false)` if the value has expired. Large values are copied without a lock.
     #[inline(always)]
     pub(super) fn copy_from_memory(
         &self,
@@ -317,8 +318,8 @@ impl CaskTable {
         self.copy_cached(route, key, at, value)
     }
 
-    /// Pins the record of `key` in the log's memory. Returns `None` if it is not there, and `Some(None)` if it has
-    /// expired.
+    /// Pins the record of `key` in the log's memory. Returns `None` if the log's memory does not hold the record, and
+    /// `Some(None)` if the value has expired.
     fn pin(&self, route: CaskRoute, key: &[u8], at: Location) -> Result<Option<Option<Pinned>>> {
         let Some(record) = self.store.shelves[route.shard].pin(at) else { return Ok(None) };
         let is_visible = record.read(|bytes| {
@@ -351,8 +352,8 @@ impl CaskTable {
         Ok(self.find(route, key)?.map(|found| Lent::Record(found.record)))
     }
 
-    /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if it is not in memory, and
-    /// `Some(false)` if it has expired.
+    /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if the record is not in memory, and
+    /// `Some(false)` if the value has expired.
     #[inline]
     pub(crate) fn copy_cached(
         &self,
@@ -368,7 +369,7 @@ impl CaskTable {
     }
 
     /// Copies the value of `record`, which is stored at `at`, if the record belongs to `key` and has not expired.
-    /// Returns whether it did.
+    /// Returns whether the value was copied.
     #[inline]
     pub(crate) fn copy_visible(
         &self,
@@ -387,7 +388,7 @@ impl CaskTable {
     }
 
     /// Returns the live record of `key`. Holds no shard lock while it reads the disk, but takes the lock briefly if the
-    /// record may not be written yet. It therefore fails inside an `update`, which already holds a shard lock.
+    /// record may not be written yet. The call therefore fails inside an `update`, which already holds a shard lock.
     pub(crate) fn find(&self, route: CaskRoute, key: &[u8]) -> Result<Option<Found>> {
         crate::store::refuse_in_update()?;
         let keydir = self.keydir(route.shard);

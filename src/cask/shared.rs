@@ -11,8 +11,8 @@ use std::sync::Arc;
 /// Values are stored on disk, and a cache of bounded size keeps some of them in memory. Each key takes a little over 16
 /// bytes of memory, regardless of its length.
 ///
-/// Reads can return a value that a crash undoes: one written as `Buffered`, or not yet flushed.
-/// [`CaskTable::get_durable`] cannot. All methods may be called from any thread.
+/// A read can return a value that is not durable yet, such as a `Buffered` write, and a crash can undo that value.
+/// [`CaskTable::get_durable`] returns only durable values. All methods may be called from any thread.
 #[derive(Debug, Clone)]
 pub struct CaskTable {
     pub(crate) store: Arc<StoreInner>,

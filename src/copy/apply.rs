@@ -18,9 +18,9 @@ pub(crate) enum Sequences {
     /// Records keep their sequences, which must continue this log without a gap.
     #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "followers alone use it"))]
     Same,
-    /// As `Same`, but skips records after this sequence.
+    /// Like `Same`, but records after this sequence are skipped.
     UpTo(u64),
-    /// Records get new sequences. For live records, which arrive in any order.
+    /// Records get new sequences. Used for live records, which arrive in any order.
     Own,
 }
 

@@ -49,13 +49,14 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotAStore`] when `path` is not empty; [`Error::DiskFull`] on either disk. An incomplete backup, also
-    /// after a crash, cannot be opened: remove it.
+    /// [`Error::NotAStore`] when `path` is not empty; [`Error::DiskFull`] on either disk. An error or a crash leaves an
+    /// incomplete backup, which cannot be opened and should be removed.
     pub fn backup(&self, path: impl AsRef<Path>) -> Result<BackupReport> {
         self.backup_with(path, &|_| {})
     }
 
-    /// As [`Store::backup`], with a callback for the number of bytes copied so far. Several threads call it.
+    /// As [`Store::backup`], with a callback for the number of bytes copied so far. The callback is called from several
+    /// threads.
     ///
     /// # Errors
     /// As [`Store::backup`].
@@ -114,7 +115,7 @@ impl Store {
     }
 }
 
-/// Creates an empty store in `root` for the records of the store with this superblock and history.
+/// Creates an empty store in `root` as the target of a copy. `superblock` and `history` are those of the source.
 pub(crate) fn begin_copy(
     env: &Env,
     root: &Path,

@@ -1,16 +1,16 @@
-//! Tracks how up to date the durable log of a follower is, so that it can tell its own followers.
+//! Tracks how up to date the durable log of a follower is, so that the follower can report this to its own followers.
 //!
 //! Invariant: a time is reported only when all records written up to that time are durable here. A follower learns the
 //! time when it applies records, but it sends only durable records, which may be several flushes behind.
 
-/// A shard that has `sequence` has all writes that the leader made up to `time_ms`.
+/// A shard that has reached `sequence` contains all writes that the leader made up to `time_ms`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Complete {
     pub sequence: u64,
     pub time_ms: u64,
 }
 
-/// Holds times back until their records are durable.
+/// Delays the report of a time until all records written up to that time are durable.
 #[derive(Debug, Default)]
 pub(super) struct DurableTime {
     time_ms: Option<u64>,
@@ -18,7 +18,8 @@ pub(super) struct DurableTime {
 }
 
 impl DurableTime {
-    /// Returns the time up to which the log is complete at `durable`; `None` if it is unknown.
+    /// Returns the time up to which the log is complete, given that it is durable up to sequence `durable`. Returns
+    /// `None` if that time is unknown.
     pub(super) fn at(&mut self, durable: u64, applied: Complete) -> Option<u64> {
         if applied.sequence <= durable {
             (self.time_ms, self.waiting) = (Some(applied.time_ms), None);

@@ -1,4 +1,4 @@
-//! Retains the log while followers copy the store, so that they can continue from it after the copy.
+//! Retains the log while followers copy the store, so that they can follow the log once the copy is complete.
 
 use parking_lot::Mutex;
 use slotcask_log::Keeping;
@@ -23,8 +23,8 @@ impl CopyHolds {
         self.0.lock().insert((follower, shard.id() as u8), keeping);
     }
 
-    /// Advances the hold to the follower's position. Releases it once the follower reports durable records, which means
-    /// that its copy is complete.
+    /// Advances the hold to the follower's position. Releases the hold once the follower reports durable records,
+    /// because its copy is then complete.
     pub(super) fn note(&self, follower: FollowerId, shard: &Shard, ack: &Ack) {
         let key = (follower, shard.id() as u8);
         let mut holds = self.0.lock();

@@ -12,8 +12,8 @@ fn path(root: &Path, shard: usize) -> PathBuf {
     root.join(format!("{MARK}{shard}"))
 }
 
-/// Saves the position of a shard in its image durably, in a file of one block. The follower sends it to the leader to
-/// continue.
+/// Durably saves a shard's position in its image, in a file of one block. To resume the copy, the follower sends this
+/// position to the leader.
 pub(super) fn write(env: &Env, root: &Path, shard: usize, mark: &ImageMark) -> Result<()> {
     let path = path(root, shard);
     let temporary = path.with_extension(&TEMPORARY[1..]);

@@ -110,7 +110,7 @@ mod tests {
         assert!(is_in(vec![epoch(1, 0)]));
         assert!(is_in(vec![epoch(1, 0), epoch(2, 62)]));
         assert!(!is_in(vec![epoch(1, 0), epoch(2, 61), epoch(3, 70)]));
-        // The epoch itself was lost, and another one has its number.
+        // The epoch itself was lost, and a different epoch has the same number.
         assert!(!is_in(vec![Epoch { id: [7; 16], ..epoch(1, 0) }]));
         assert!(!is_in(Vec::new()));
     }

@@ -60,7 +60,7 @@ impl StoreInner {
 
     /// Durable positions of all shards. The first call creates them, and flushes advance them.
     fn durable_cursors(&self) -> Vec<Arc<DurableCursor>> {
-        // Hold the lock, so that no epoch begins during the call.
+        // New cursors start at this epoch. Once they exist, `Role::epoch_began` announces later epochs to them.
         let epoch = self.epoch.lock().history.last();
         let mut cursors = self.role.durable.lock();
         if cursors.is_empty() {
@@ -78,7 +78,7 @@ impl StoreInner {
     }
 }
 
-/// Converts an error of the store to one of a session.
+/// Converts a store error to the error type of replication sessions.
 pub(super) fn of_store(error: &Error) -> StoreError {
     let reason = error.to_string().into();
     match error {
@@ -186,7 +186,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Returns the last accepted sequence once it is durable.
+    /// Waits until the last accepted sequence is durable, and returns that sequence.
     fn end(&self) -> Result<u64> {
         let end = self.shard.lock().last_sequence();
         self.shard.wait_durable(end, None).map_err(|error| of_store(&error))?;
@@ -235,7 +235,7 @@ enum Live {
 
 struct Sending {
     reader: Reader,
-    /// Retains the log until it is dropped. `None` if the follower has all live records.
+    /// The image, which retains the log while it exists. `None` if the follower has all live records.
     image: Option<Image>,
     live: Live,
     last: u64,

@@ -33,7 +33,7 @@ pub struct ReplicaWriter {
     follower: FollowerId,
     /// The copy is being made.
     is_new: bool,
-    /// Directory of an unfinished newer copy, and the shards that can follow the leader without it.
+    /// Directory of an unfinished newer copy, and the shards that can follow the leader without that copy.
     beside: Mutex<Option<(PathBuf, BTreeSet<u8>)>>,
     pub(super) state: Mutex<State>,
     turned: Condvar,
@@ -54,7 +54,7 @@ pub(super) struct State {
 #[derive(Debug, Clone, Default)]
 pub(super) struct ShardCopy {
     pub part: ShardProgress,
-    /// Position in the image, if the leader can continue from it.
+    /// Position in the image; `None` if the leader cannot resume the image.
     pub mark: Option<ImageMark>,
     /// Last saved position.
     pub saved: Option<ImageMark>,
@@ -75,7 +75,7 @@ pub(super) enum ShardProgress {
     Live,
     /// All live records, and some of the log after them.
     Log,
-    /// Everything up to this end. The other shards may not have reached it yet.
+    /// All records up to the end of the image. The other shards may not have finished yet.
     Finished(ImageEnd),
     /// A complete copy, which follows the log.
     Whole,
@@ -111,8 +111,8 @@ impl ReplicaWriter {
         Self { env, root, options, follower, is_new: true, beside, state, turned }
     }
 
-    /// Creates the writer for an existing copy. The unfinished copy in `beside` is removed once all shards can follow
-    /// without it.
+    /// Creates the writer for an existing copy. `beside` is the directory of an unfinished newer copy, which is removed
+    /// once all shards can follow the leader with the existing copy.
     pub(crate) fn whole(env: Env, store: &Store, beside: PathBuf) -> slotcask_shard::Result<Self> {
         let (root, options) = (store.path().to_owned(), store.inner.options.clone());
         let identity = store.inner.identity()?;
@@ -155,7 +155,7 @@ impl ReplicaWriter {
         }
     }
 
-    /// Sets the outcome. The first one wins; `Stop` overrides it.
+    /// Sets the outcome. The first outcome wins; `Stop` overrides it.
     pub(crate) fn turn(&self, turn: CopyOutcome) {
         let mut state = self.state.lock();
         if state.turn.is_none() || turn == CopyOutcome::Stop {
@@ -358,7 +358,7 @@ impl FollowerStore for ReplicaWriter {
         Arc::new(self.state.lock().begun.clone())
     }
 
-    /// A new copy lasts only until all its shards are complete. It then replaces the older one.
+    /// A new copy is temporary: once all its shards are complete, it is closed and replaces the older copy.
     fn is_lasting(&self) -> bool {
         !self.is_new
     }

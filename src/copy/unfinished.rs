@@ -73,7 +73,8 @@ impl ReplicaWriter {
         Ok(Some(shards))
     }
 
-    /// Returns the position from which `leader` can continue the image of a shard; `None` if another node sent it.
+    /// Returns the position from which `leader` can continue the image of a shard; `None` if the image came from
+    /// another node, or has no position.
     pub(super) fn go_on(&self, shard: u8, leader: [u8; 16]) -> Result<Option<ImageMark>> {
         let Ok(store) = self.store() else { return Ok(None) };
         let at = usize::from(shard);

@@ -1,5 +1,5 @@
-//! Records that a follower set aside because its leader does not have them. They are stores in subdirectories of the
-//! follower's directory.
+//! Records that a follower set aside because its leader does not have them. Each set of such records is a store in a
+//! subdirectory of the follower's directory.
 
 use super::rejoin::no_such;
 use slotcask_directory::swap::ASIDE;
@@ -18,7 +18,7 @@ pub struct Aside {
     pub name: String,
     /// Path of the directory.
     pub path: PathBuf,
-    /// Time when they were set aside, in milliseconds since 1970.
+    /// Time when the records were set aside, in milliseconds since 1970.
     pub time_ms: u64,
     /// Size of the files in bytes.
     pub bytes: u64,
@@ -32,7 +32,7 @@ pub fn list(dir: impl AsRef<Path>) -> Result<Vec<Aside>> {
     list_in(&Env::system(OsOptions::default()), dir.as_ref())
 }
 
-/// Deletes a store that was set aside. [`list`] returns its name.
+/// Deletes a store that was set aside. `name` is one of the names that [`list`] returns.
 ///
 /// # Errors
 /// [`crate::Error::NotAStore`] when no store has this name; errors of the disk.

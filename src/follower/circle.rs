@@ -14,7 +14,8 @@ use slotcask_shard::{Error, Result};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long to repeat the question. A server reports that it follows until its promotion is complete.
+/// How long to keep asking a server that reports a cycle. A server that is being promoted still reports itself as a
+/// follower until the promotion is complete.
 const PROMOTED_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -52,7 +53,7 @@ impl Follower {
     }
 }
 
-/// Returns an error if the store in `path` is a leader's, and the server that `client` names follows it.
+/// Returns an error if `path` holds a leader's store and the server at `client.leader` follows that store.
 pub(super) fn refuse(path: &Path, client: &ClientOptions) -> Result<()> {
     let env = Env::system(OsOptions::default());
     // Other faults of the directory are reported when it is opened.

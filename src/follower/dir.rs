@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Manages the copies of a follower. The caller gets the writer for the leader's records from [`CopyDir::target`], and
-/// reports its outcome to [`CopyDir::turned`].
+/// reports the writer's outcome to [`CopyDir::turned`].
 pub struct CopyDir {
     pub(super) env: Env,
     pub(super) root: PathBuf,
@@ -49,7 +49,7 @@ impl std::fmt::Debug for CopyDir {
 }
 
 impl CopyDir {
-    /// Opens the copy in `path`. Without one, locks the directory for a new copy.
+    /// Opens the copy in `path`. If there is no copy, locks the directory for a new copy.
     ///
     /// # Errors
     /// Errors of opening a store.
@@ -78,7 +78,7 @@ impl CopyDir {
         self.state.lock().store.clone()
     }
 
-    /// Last sequences of the copy that can be read, by shard; empty without one.
+    /// Last sequences of the copy that can be read, by shard; empty if there is no such copy.
     pub fn ends(&self) -> Vec<u64> {
         let store = self.store();
         let shards = store.iter().flat_map(|store| &store.inner.shards);
@@ -113,8 +113,8 @@ impl CopyDir {
         Ok(Arc::new(ReplicaWriter::vacant(self.env.clone(), next, self.options.clone(), older)))
     }
 
-    /// Deletes the old copy, after setting aside the records that the leader lacks. If these cannot be set aside, keeps
-    /// and returns the copy.
+    /// Deletes the old copy, after setting aside the records that the leader lacks. If these records cannot be set
+    /// aside, keeps and returns the copy.
     fn drop_old(&self, store: Store) -> Result<Option<Store>> {
         let parted = self.state.lock().parted.clone();
         if let Some(epoch) = parted
@@ -160,8 +160,8 @@ impl CopyDir {
         self.replace(&target.history())
     }
 
-    /// Replaces the old copy with the complete one, which has this history. Sets the old one aside if it has records
-    /// that the new one lacks.
+    /// Replaces the old copy with the complete new copy, whose epoch history is `history`. If the old copy has records
+    /// that the new copy lacks, the old copy is set aside.
     fn replace(&self, history: &History) -> Result<()> {
         let old = self.state.lock().store.take();
         let has_more = old.as_ref().is_some_and(|old| has_more(old, history));
@@ -249,7 +249,8 @@ impl CopyDir {
         Ok(store)
     }
 
-    /// Refuses a directory that has no first copy yet. Accepts a copy that is only closed temporarily.
+    /// Returns an error if the directory has no complete copy yet. A copy that is only closed temporarily counts as
+    /// complete.
     pub fn check_begun(&self) -> Result<()> {
         let is_there = || matches!(look(&self.env, &self.root), Ok(Found::Store(..)));
         if self.store().is_some() || is_there() { Ok(()) } else { Err(no_copy()) }

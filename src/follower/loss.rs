@@ -13,10 +13,9 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PromotionLoss {
-    /// The whole store is being copied again. A promotion now would use the older copy, which the new one is to
-    /// replace.
+    /// The whole store is being copied again. A promotion now would use the older copy, not the new copy.
     Copying,
-    /// The leader has not answered since this follower, or an intermediate follower in the chain, started.
+    /// The leader has not answered since the start of this follower, or of an intermediate follower in the chain.
     Unknown,
     /// The leader had at least this number of additional records when it last answered.
     Records(u64),
@@ -72,7 +71,8 @@ impl fmt::Display for PromotionLoss {
     }
 }
 
-/// Maximum time for a leader to confirm that it has no more records. It does so after a second without writes.
+/// Maximum time for a leader to confirm that it has no more records. The leader sends this confirmation after a second
+/// without writes.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Polling interval while waiting for the leader's answer.
@@ -107,8 +107,9 @@ impl Follower {
 }
 
 impl FollowerStatus {
-    /// Possible loss if this follower is promoted. `None` if the copy has everything that the leader reported, and the
-    /// leader still answers or has handed over, or was shut down cleanly in the last 10 seconds.
+    /// Possible loss if this follower is promoted. Returns `None` if two conditions hold. First, the copy has all
+    /// records that the leader reported. Second, the leader still answers, has handed over, or was shut down cleanly in
+    /// the last 10 seconds.
     ///
     /// A closed connection proves nothing: a leader that crashed, or was cut off, may have acknowledged writes that it
     /// had not sent.

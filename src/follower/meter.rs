@@ -16,7 +16,8 @@ use std::time::Duration;
 /// Number of recent records from which the average record size is estimated. At this count, the totals are halved.
 const RECORDS_LATELY: u64 = 1 << 16;
 
-/// Maximum age of an answer on a link that counts as prompt. A slower answer may hide records that the leader has.
+/// Maximum delay of an answer that still counts as prompt. If an answer is slower, the leader may have written more
+/// records since.
 const PROMPT: Duration = Duration::from_millis(100);
 
 /// After a late answer, a link counts as slow for this time: its next answer may be late as well.
@@ -57,7 +58,7 @@ pub(super) struct Gauge {
     age: Option<Age>,
     /// The last sequence that the leader's last answer reported, and the age of that report.
     answer: Option<(u64, Age)>,
-    /// Age of the leader's last answer at the time when the shard had caught up with it.
+    /// Age of the leader's last answer at the moment when the shard caught up with that answer.
     pub(super) delay: Duration,
     /// Time of the last late answer, by the monotonic clock.
     late: Option<Duration>,
@@ -65,7 +66,7 @@ pub(super) struct Gauge {
     pub(super) leader_end: Option<u64>,
     /// The leader's last report was that it has no more records.
     pub(super) is_confirmed: bool,
-    /// Time of the leader's last report of its end, by the monotonic clock.
+    /// Time of the leader's last report of its last sequence, by the monotonic clock.
     heard: Option<Duration>,
     /// The leader closed the last session itself.
     pub(super) is_closed_by_leader: bool,
@@ -75,7 +76,7 @@ pub(super) struct Gauge {
     pub(super) leader_client_port: Option<u16>,
     /// State of the leader at the top of the chain, if this copy follows another follower.
     pub(super) upstream: Option<Upstream>,
-    /// Number of ended sessions of earlier clients.
+    /// Number of sessions that ended under earlier replication clients.
     pub(super) ended: u64,
 }
 
@@ -128,7 +129,7 @@ struct State {
 /// An estimate of the leader's clock that is never behind it, so that no record looks newer than it is.
 #[derive(Debug, Clone, Copy)]
 struct LeaderClock {
-    /// Latest possible time of that clock, in milliseconds since 1970.
+    /// Latest possible time of the leader's clock, in milliseconds since 1970.
     time_ms: u64,
     /// Time of the estimate, by the monotonic clock.
     at: Duration,
@@ -143,7 +144,7 @@ impl LeaderClock {
     }
 
     /// Updates the estimate: the leader's clock showed `time_ms` at most `error` ago. The older estimate is replaced if
-    /// the new one is tighter, or if the clock has jumped.
+    /// the new estimate is tighter, or if the clock has jumped.
     fn update(older: Option<Self>, time_ms: u64, now: Duration, error: Duration) -> Self {
         let latest = Self { time_ms: time_ms.saturating_add(millis(error)), at: now, error };
         let is_valid = |older: &Self| (time_ms..=latest.time_ms).contains(&older.at(now));
@@ -183,7 +184,7 @@ impl Meter {
             report.complete.map(|(last, then)| (last, Age { then, since }));
     }
 
-    /// The copy has applied `records` records up to `last`, which the leader flushed at `time_ms`.
+    /// Records that the copy has applied `records` records up to sequence `last`. The leader flushed them at `time_ms`.
     fn received(&self, shard: u8, (records, last): (u64, u64), bytes: u64, time_ms: u64) {
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
@@ -250,7 +251,7 @@ impl Meter {
         self.state.lock().shards.iter().map(|gauge| gauge.copied).sum()
     }
 
-    /// Copies the figures of a client that ends now.
+    /// Copies the figures of a replication client that is about to stop.
     pub(super) fn ended(&self, shards: &[ShardStatus]) {
         let mut state = self.state.lock();
         for (at, shard) in shards.iter().enumerate() {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 impl Follower {
     /// As [`Follower::promote`], but first fetches missing records from other followers, so that each shard ends with
-    /// the last record that any of them has. This is useful if writes wait for only some of the followers, because
+    /// the last record that any follower has. This is useful if writes wait for only some of the followers, because
     /// different followers may have the last writes of different shards.
     ///
     /// `siblings` are the addresses on which other followers serve their own copies (a [`crate::Leader`] of their

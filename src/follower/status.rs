@@ -116,7 +116,7 @@ impl Shared {
         let (heard, age) = self.meter.ages(&gauge);
         let (now, limits) = (self.dir.env.clock.monotonic(), &self.client.limits);
         let connected = client.is_some_and(|client| client.is_linked(now, limits));
-        // The leader refuses a copy with records of its own.
+        // The leader refuses a copy that has records that the leader lacks.
         let lacks = client.and_then(lacks);
         let end = gauge.leader_end.max(lacks.map(|lacks| applied.saturating_add(lacks)));
         let is_receiving = client.is_some_and(|client| client.is_receiving);
@@ -140,8 +140,8 @@ impl Shared {
             && (heard.is_some_and(|heard| heard <= FINAL_FOR)
                 || client.is_some_and(ShardStatus::is_to_lead));
         let is_end_final = match upstream {
-            // In a chain, the intermediate follower must still be connected to confirm this, or must have shut down
-            // cleanly itself.
+            // In a chain, the intermediate follower must still be connected to confirm that the end is final, or must
+            // have shut down cleanly itself.
             Some(upstream) => upstream.is_end_final && (connected || is_final),
             None => is_final,
         };

@@ -40,14 +40,14 @@ struct State {
     images: BTreeMap<u64, ImageProgress>,
 }
 
-/// A store that measures its images.
+/// Wraps a leader's store, and measures the progress of its images.
 pub(super) struct Counted {
     source: ReplicaReader,
     store: Store,
     images: Images,
 }
 
-/// Progress of the current images. The stored `elapsed` is the start time; `list` converts it.
+/// Progress of the current images. The stored `elapsed` is the start time; `list` converts it to the elapsed time.
 #[derive(Debug, Clone)]
 pub(super) struct Images {
     clock: Arc<dyn Clock>,

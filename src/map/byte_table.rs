@@ -157,7 +157,8 @@ fn number_of(table: &Table, key: &[u8; 8]) -> Result<Option<[u8; 8]>> {
     Ok(table.get_into(key, &mut value)?.then_some(value))
 }
 
-/// Calls `f` with a value on the stack. Values of tables that maps create always fit there.
+/// Calls `f` with the value of `key`, which is copied to a stack buffer if it fits. Values of tables created as maps
+/// always fit.
 #[inline]
 fn lend<T>(table: &Table, key: impl AsRef<[u8]>, f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
     match table.shared.layout.value_len {

@@ -6,14 +6,14 @@
 //!  1. take the locations of the next 16 keys from the keydir, except those with a value in memory;
 //!  2. sort the locations by file and offset, and read near records together, with the gaps between them. Several
 //!     threads share the reads of a large batch. Records that are not on disk yet are copied from the log's memory;
-//!  3. use each record when the scan arrives at its key, if the keydir still points to it. Its checksum, table, key and
-//!     sequence are verified then, as a get does.
+//!  3. use each record when the scan arrives at its key, if the keydir still points to the record. Its checksum, table,
+//!     key and sequence are then verified, as in a get.
 //!
-//! The next batch has twice as many keys if the scan used most of this one, up to 65,536 keys and 16 MiB of records.
+//! If the scan used most of a batch, the next batch has twice as many keys, up to 65,536 keys and 16 MiB of records.
 //! Each scan holds at most one batch. A record that could not be read, or is invalid, is left to a get, which reports
 //! the error.
 //!
-//! A scan at a snapshot reads the records that the snapshot sees, also those that were replaced since.
+//! A scan at a snapshot reads the records that the snapshot sees, including records that have been replaced since.
 
 use crate::cask::{CaskRoute, CaskTable, NEAR_MAX, is_near};
 use crate::snapshot::Snapshot;
@@ -63,7 +63,7 @@ struct Batch {
     /// Number of records read, and number of those that the scan has used.
     count: usize,
     used: usize,
-    /// Caching these values may evict other values from the table's pages.
+    /// Whether caching the batch's values may evict other values from the table's pages.
     evicts: bool,
     /// Number of values that the scan found neither in this batch nor in the cache.
     missed: usize,
@@ -75,7 +75,7 @@ struct Batch {
 struct Row {
     at: Location,
     start: usize,
-    /// The record was replaced since the snapshot of the scan, which holds its file.
+    /// The record was replaced after the scan's snapshot was taken. The snapshot holds the record's file open.
     is_past: bool,
 }
 
@@ -142,7 +142,7 @@ impl Ahead {
     }
 
     /// As [`Ahead::record`], for the record that a snapshot sees. That record never changes, so it is not compared with
-    /// the keydir. For a key that was added since, returns a newer record.
+    /// the keydir. If the key was added after the snapshot, the returned record is newer than the snapshot.
     pub(super) fn record_at(
         &mut self,
         table: &CaskTable,

@@ -84,7 +84,7 @@ macro_rules! ordered {
                 remove::pop(self, self.scan()?, options, remove::pair)
             }
 
-            /// Removes and returns the pair with the highest key; otherwise as `pop_first`.
+            /// Removes and returns the pair with the highest key. Otherwise works like `pop_first`.
             ///
             /// # Errors
             /// As `pop_first`.
@@ -131,7 +131,7 @@ macro_rules! ordered {
             }
 
             /// Returns an iterator that removes and yields the pairs within `bounds` for which `take` returns true,
-            /// sorted by key. Otherwise as `retain`.
+            /// sorted by key. Otherwise works like `retain`.
             ///
             /// The iterator removes a few hundred pairs at a time, and yields them once the removal has the requested
             /// durability. Dropping the iterator early loses the pairs that were removed but not yet yielded.
@@ -152,11 +152,11 @@ macro_rules! ordered {
                 remove::extract_if(self, self.range(bounds)?, options, take)
             }
 
-            /// Removes all keys within `bounds`, and returns their number, not counting expired ones.
+            /// Removes all keys within `bounds`, and returns their number, not counting expired keys.
             ///
-            /// The removal is atomic per shard, also across a crash: each shard logs it as one record. After an error,
-            /// the range may be gone from only some shards. Each shard is locked for a time proportional to the number
-            /// of its removed keys.
+            /// The removal is atomic per shard, even if the process crashes: each shard logs it as one record. After an
+            /// error, the range may be gone from only some shards. Each shard is locked for a time proportional to the
+            /// number of its removed keys.
             ///
             /// # Errors
             /// As `delete`; [`crate::Error::NotOrdered`]; [`crate::Error::RangeTooLarge`] when a shard has more keys in
@@ -180,7 +180,7 @@ macro_rules! ordered {
                 delete_range(self, $table_ref(&self.shared), &range, options)
             }
 
-            /// Removes all keys that begin with `prefix`; otherwise as `delete_range`.
+            /// Removes all keys that begin with `prefix`. Otherwise works like `delete_range`.
             ///
             /// # Errors
             /// As `delete_range`.

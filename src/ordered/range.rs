@@ -28,7 +28,7 @@ pub struct Range<T: OrderedTable> {
     pub(crate) ended: ErrorFuse,
 }
 
-/// A pair with its shard. `before` was computed from the key before the value was read.
+/// A pair with its shard. `before` is the result of the callback that ran before the value was read.
 pub(super) struct Seen<'a, S> {
     pub shard: usize,
     pub before: S,
@@ -81,7 +81,7 @@ impl<T: OrderedTable> Range<T> {
         self
     }
 
-    /// Hints that only `count` pairs will be read. For counts below the size of a short scan.
+    /// Hints that only `count` pairs will be read. Intended for counts below the length of a short scan.
     pub(super) fn expect(mut self, count: usize) -> Self {
         self.cursor.expect(count);
         self

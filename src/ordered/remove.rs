@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Maximum number of pairs removed per acquisition of the shard lock.
 const GROUP: usize = 256;
-/// Number of keys that a pop reads: the first one, and the next one to prefetch its memory for the following pop.
+/// Number of keys that a pop reads. The second key is read only to prefetch its memory for the next pop.
 const POPPED: usize = 2;
 /// Size in bytes of keys and values at which a group is removed before it is full.
 const GROUP_BYTES: usize = 4 << 20;
@@ -38,9 +38,9 @@ pub(crate) trait RemoveMany: OrderedTable + WriteTable {
 /// Identifies a value of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stamp {
-    /// For a value in a slot or a page.
+    /// The sequence, for a value in a slot or a page.
     Sequence(u64),
-    /// For other values. A location is never reused for another record.
+    /// The record's location, for any other value. A location is never reused for another record.
     Place(Location),
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn pop<T: RemoveMany, A>(
     while let Some(key) = keys.next_ref()?.map(<[u8]>::to_vec) {
         keys.prepare_next();
         let taken = conditional::take(table, &key, deadline, |value| read(&key, value))?;
-        // If another caller has taken the key, try the next one.
+        // If another caller has taken the key, try the next key.
         if taken.answer.is_some() {
             return taken.finish(store, options, deadline);
         }

@@ -116,7 +116,7 @@ impl CaskTable {
         CaskRoute { shard: hit.shard, hash: KeyHash::of(self.store.hash_seed, hit.key) }
     }
 
-    /// True if the row that a scan has copied for its key is still the current one.
+    /// Returns true if the row that a scan copied is still the current row of its key.
     #[inline]
     fn is_current(&self, hit: Hit<'_>, copied: &Copied) -> bool {
         let rows = self.keydir(hit.shard).ordered();
@@ -248,8 +248,8 @@ impl sealed::Sealed for TableView<CaskTable> {
 
 impl TableView<CaskTable> {
     /// Returns whether the row that the scan copied is live at the snapshot, or `None` if the snapshot does not see
-    /// that row. A row that was written before the snapshot, and was still current after it, was also current at the
-    /// snapshot.
+    /// that row. If a row was written before the snapshot and was still current when the scan copied it, the row was
+    /// also current at the snapshot.
     #[inline]
     fn sees_copy(&self, scan: &Cursor) -> Option<bool> {
         let Copied { row, moment } = scan.copied();

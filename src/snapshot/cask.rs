@@ -88,7 +88,7 @@ impl TableView<CaskTable> {
             if self.snapshot.sees(route.shard, record.sequence()) {
                 return Ok(copy(record.image()));
             }
-            // This record is newer than the snapshot, so the current record is too, and need not be read.
+            // This record is newer than the snapshot, so the key's current record is also newer and need not be read.
             is_replaced = true;
         }
         if !is_replaced
@@ -104,7 +104,7 @@ impl TableView<CaskTable> {
         Ok(is_seen && table.is_of(route, key, at, record.image())? && copy(record.image()))
     }
 
-    /// Iterates over all pairs, in no order.
+    /// Iterates over all pairs, in no particular order.
     #[must_use]
     pub fn iter(&self) -> CaskIter {
         CaskIter::new(self.table.clone(), Some(self.snapshot.clone()))

@@ -23,8 +23,8 @@ impl TableView<Table> {
         Ok(self.get_into(key, &mut value)?.then_some(value))
     }
 
-    /// Copies the value of `key` into `out`, which must have the length of the table's values. Returns false if there
-    /// is none.
+    /// Copies the value of `key` into `out`, which must have the length of the table's values. Returns false if the key
+    /// is missing.
     ///
     /// # Errors
     /// As `get`, and [`crate::Error::ValueLength`].
@@ -54,7 +54,7 @@ impl TableView<Table> {
         Ok(past.is_some())
     }
 
-    /// Iterates over all pairs, in no order.
+    /// Iterates over all pairs, in no particular order.
     #[must_use]
     pub fn iter(&self) -> Iter {
         Iter::new(self.table.clone(), Some(self.snapshot.clone()))

@@ -4,7 +4,7 @@ use crate::ordered::{OrderedTable, Pair, Range};
 use crate::snapshot::{Snapshot, TableView};
 use slotcask_shard::{Error, Result};
 
-/// Iterator over a whole ordered table. If its snapshot ends, it continues with the current pairs.
+/// Iterator over a whole ordered table. If its snapshot ends, the iterator continues with the current pairs.
 #[derive(Debug)]
 pub struct Whole<T>
 where
@@ -24,7 +24,8 @@ where
     T: OrderedTable,
     TableView<T>: OrderedTable,
 {
-    /// Without a snapshot, as inside an `update`, iterates over the current pairs.
+    /// Creates the iterator. If `snapshot` is `None`, for example inside an `update`, it iterates over the current
+    /// pairs.
     pub(crate) fn new(table: T, snapshot: Option<Snapshot>, descending: bool) -> Result<Self> {
         let mut whole = Self { table, descending, at: None, live: None, last: None };
         match snapshot {

@@ -52,7 +52,7 @@ impl StoreInner {
         }
     }
 
-    /// Waits for durability if the options or the store ask for it.
+    /// Waits for durability if the write's options or the store's default require it.
     #[inline]
     pub(crate) fn finish(
         &self,

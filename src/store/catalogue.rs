@@ -1,7 +1,7 @@
 //! The catalogue: the list of a store's tables, and the logging of changes to it.
 //!
 //! Every shard logs each change, under the same number. A change is acknowledged once it is durable on all shards. If
-//! an opening finds it on some shards only, it completes the change before the store is used.
+//! recovery finds a change on only some shards, it completes the change before the store is used.
 
 mod copy;
 
@@ -54,7 +54,7 @@ impl StoreInner {
         }
     }
 
-    /// Placement of a new table. A pinned shard that the store does not have becomes shard 0.
+    /// Placement of a new table. A table that is pinned to a nonexistent shard goes to shard 0.
     pub(crate) fn placement(&self, wanted: Placement) -> Placement {
         match wanted {
             Placement::Pinned(shard) if u32::from(shard) >= self.shard_count => {
@@ -71,7 +71,7 @@ impl StoreInner {
 
     /// As [`StoreInner::create`], for calls that open a table or create it. In a store with one shard, the table
     /// becomes durable with the next flush, so no later than its first row. `logged` is called with the table's id
-    /// before any wait, so its writes become durable together with the table.
+    /// before any wait, so the callback's writes become durable together with the table.
     pub(crate) fn create_soon(
         &self,
         schema: TableSchema,
@@ -201,14 +201,14 @@ impl StoreInner {
         Ok(NewTable::Fixed(Box::new(table)))
     }
 
-    /// Logs and applies `ddl` on every shard, then waits until it is durable on all. `new` has the parts of a new table
-    /// by shard.
+    /// Logs and applies `ddl` on every shard, then waits until it is durable on all shards. `new` has the parts of a
+    /// new table by shard.
     fn change(&self, catalogue: &mut Catalogue, ddl: &Ddl, new: Vec<NewTable>) -> Result<()> {
         self.change_with(catalogue, ddl, new, true, &mut |_| {})
     }
 
-    /// Like [`StoreInner::change`]. If `awaits` is false, a store with one shard does not wait for durability. Several
-    /// shards must always wait, because recovery can complete only the newest change. For `logged`, see
+    /// Like [`StoreInner::change`]. If `awaits` is false, a store with one shard does not wait for durability. A store
+    /// with several shards must always wait, because recovery can complete only the newest change. For `logged`, see
     /// [`StoreInner::create_soon`].
     fn change_with(
         &self,

@@ -1,4 +1,4 @@
-//! Epochs: the first write after an opening begins one.
+//! Epochs. The first write after the store is opened begins a new epoch.
 
 use crate::store::{Store, StoreInner};
 use slotcask_directory::write_history;
@@ -19,8 +19,8 @@ pub(crate) struct EpochState {
 const LENT_FOR_A_FILE: u64 = 256 << 10;
 
 impl Store {
-    /// Begins the epoch of this opening now, which otherwise the first write does. Until then expired values are
-    /// hidden, but not removed.
+    /// Begins the epoch of this opening now, instead of at the first write. Until the epoch begins, expired values are
+    /// hidden but not removed.
     ///
     /// # Errors
     /// If the history of epochs cannot be written.
@@ -31,8 +31,8 @@ impl Store {
 }
 
 impl StoreInner {
-    /// Begins the epoch of this opening. Replacing the history file commits it; no record of the epoch is appended
-    /// earlier.
+    /// Begins the epoch of this opening. The epoch is committed by replacing the history file. No record of the epoch
+    /// is appended before that.
     ///
     /// # Errors
     /// If the history cannot be written. The write is then refused, and the next write retries.
@@ -74,7 +74,7 @@ impl StoreInner {
             }
             guard.state().epoch_open = true;
         }
-        // Clear this last: while it is set, writers of a shard that lacks the new epoch come here and wait.
+        // Clear `pending` last: while it is set, writers of a shard that lacks the new epoch come here and wait.
         state.pending = None;
         Ok(())
     }

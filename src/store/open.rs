@@ -147,7 +147,7 @@ impl Store {
         }
         if store.inner.options.reset_time && !store.inner.read_only {
             // Take a checkpoint, so that records with the wrong time leave the log. Otherwise the next opening would
-            // restore that time.
+            // restore the wrong time.
             store.checkpoint()?;
         }
         if store.inner.options.promote
@@ -363,7 +363,7 @@ impl Options {
         self.adopt_copy && !self.read_only
     }
 
-    /// Required features of the store after this opening; `features` are the current ones.
+    /// Required features of the store after this opening; `features` are the features required so far.
     fn features(&self, features: u64) -> u64 {
         let features = features | FEATURES_NEW;
         match (self.promote, self.follow) {

@@ -100,7 +100,7 @@ impl Role {
 }
 
 impl Store {
-    /// Returns whether the store is a copy. A copy can be read, and accepts writes after its promotion.
+    /// Returns whether the store is a copy. A copy can be read, and accepts writes only after its promotion.
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.inner.role.follows()
@@ -122,7 +122,8 @@ impl StoreInner {
         *self.role.heir.lock() = Some((heir, epoch));
     }
 
-    /// The follower that this store was handed over to; `None` once a newer epoch shows that it leads.
+    /// The follower that this store was handed over to; `None` once a newer epoch shows that the follower has become
+    /// the leader.
     #[cfg(feature = "replication")]
     pub(crate) fn heir(&self) -> Option<FollowerId> {
         let (heir, epoch) = (*self.role.heir.lock())?;

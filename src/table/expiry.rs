@@ -1,8 +1,8 @@
 //! Expiry of the values of fixed tables.
 //!
-//! A change of the expiry time logs a put of the same value, because logs, slots and data files have no other record
-//! for it. After a crash, the value has the old or the new expiry time. The clock of the store never goes back (see
-//! [`slotcask_shard::Timer`]).
+//! A change of the expiry time logs a put of the same value, because logs, slots and data files have no separate record
+//! kind for such a change. After a crash, the value has the old or the new expiry time. The clock of the store never
+//! goes back (see [`slotcask_shard::Timer`]).
 
 use crate::expiry::Expiry;
 use crate::table::Table;
@@ -31,7 +31,7 @@ impl Table {
         self.is_over_by(meta.deadline_ms)
     }
 
-    /// As [`Table::is_over`], for an expiry time; 0 for none.
+    /// Returns whether the expiry time `deadline_ms` has passed. 0 means no expiry.
     #[inline(always)]
     pub(crate) fn is_over_by(&self, deadline_ms: u64) -> bool {
         deadline_ms != 0 && self.is_past(deadline_ms)

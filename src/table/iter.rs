@@ -16,7 +16,7 @@ pub struct Iter {
     table: Table,
     /// The snapshot to read; `None` to read current rows.
     snapshot: Option<Snapshot>,
-    /// The iterator opened the snapshot itself. If the snapshot ends, it continues with current rows.
+    /// The iterator opened the snapshot itself. If the snapshot ends, the iterator continues with current rows.
     is_own: bool,
     shard: usize,
     slot: u32,

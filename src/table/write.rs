@@ -92,7 +92,7 @@ impl WriteTable for Table {
         })
     }
 
-    /// Does not read the value.
+    /// Deletes a key without reading its value.
     fn delete_accept(&self, key: &[u8], policy: WaitPolicy) -> Result<Decided<bool>> {
         self.check_key(key)?;
         self.check_readable()?;

@@ -23,20 +23,20 @@ pub struct RepairPlan {
     pub beyond_repair: Vec<String>,
 }
 
-/// Repairs a store, or with `plan_only` lists the needed repairs. A damaged copy of the superblock is replaced by the
-/// other copy. A store that was not closed cleanly is recovered and closed. Acknowledged data is never dropped: damage
-/// that would need this is listed in `beyond_repair`. Keeps the store locked until the end.
+/// Repairs a store. With `plan_only`, only lists the needed repairs. A damaged copy of the superblock is replaced by
+/// the other copy. A store that was not closed cleanly is recovered and closed. Acknowledged data is never dropped:
+/// damage whose repair would drop such data is listed in `beyond_repair`. Keeps the store locked until the end.
 ///
 /// # Errors
-/// [`Error::Locked`], without waiting, if the store is open; with `plan_only`, only if it is open for writing. A plan
-/// made without write permission also returns this error if the store was written to during the check.
+/// [`Error::Locked`], without waiting, if the store is open. With `plan_only`, a store that is open for reading is
+/// accepted. A plan made without write permission also returns this error if the store was written to during the check.
 ///
 /// [`Error::LockMissing`], and errors when there is no store or the disk fails.
 pub fn repair(env: &Env, root: &Path, plan_only: bool) -> Result<RepairPlan> {
     let held = if plan_only {
         keep_closed(env, root)?
     } else {
-        // Do not create a lock file: neither without a store, nor for a store that lost its own.
+        // Do not create a lock file in a directory without a store, or for a store that has lost its lock file.
         if let Some(found) = look_before_lock(env, root)? {
             found.store(root)?;
             return Err(Error::LockMissing { path: root.to_owned() });
@@ -49,7 +49,7 @@ pub fn repair(env: &Env, root: &Path, plan_only: bool) -> Result<RepairPlan> {
     }
 }
 
-/// As [`repair`], for a store that `held` keeps closed.
+/// Implements [`repair`]. The lock `held` keeps other processes from opening the store for writing.
 fn mend(env: &Env, root: &Path, plan_only: bool, held: Option<SharedLock>) -> Result<RepairPlan> {
     let mut plan = RepairPlan::default();
     let open = |options: Options| {

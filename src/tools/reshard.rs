@@ -28,11 +28,11 @@ pub struct ReshardReport {
 }
 
 /// Copies the store in `root` to the directory `to`, which is empty or missing, as a store with `shards` shards. Table
-/// options, expiry times, leases and the types of maps are preserved. Tables that are pinned to a shard that the copy
-/// lacks go to shard 0. The copy has its own identity, so followers and watch positions of the source cannot continue
-/// on it.
+/// options, expiry times, leases and the types of maps are preserved. If a table is pinned to a shard that the copy
+/// does not have, the table goes to shard 0. The copy has its own identity, so followers and watch positions of the
+/// source cannot continue on it.
 ///
-/// The source does not change, and is locked for writers until the end. The copy cannot be opened before it is
+/// The source does not change, and is locked against writers until the end. The copy cannot be opened before it is
 /// complete.
 ///
 /// # Errors
@@ -99,7 +99,8 @@ fn fill(source: &Store, copy: &Store) -> Result<ReshardReport> {
     Ok(report)
 }
 
-/// The schema of a table in the copy. A default for the maximum number of slots is computed again.
+/// The schema of a table in the copy. If the table uses the default maximum number of slots, that default is recomputed
+/// for the copy's shard count.
 fn schema_in(copy: &Store, source: &Store, schema: &TableSchema) -> TableSchema {
     let count_in = |store: &Store| slot_count_default(schema, store.shard_count());
     let is_default = schema.kind == TableKind::Fixed && schema.slot_count_max == count_in(source);

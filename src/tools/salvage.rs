@@ -55,7 +55,8 @@ fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
             }
         }
     }
-    // All shards have the same tables. A shard that lost a change of the catalogue gets it from the others.
+    // All shards have the same tables. A shard that lost a change of the catalogue gets that change from the other
+    // shards.
     let known = || shards.iter().map(Salvage::tables);
     let newest = known().max_by_key(|tables| (tables.number, Reverse(tables.lost)));
     let table_last = known().map(|tables| tables.table_last).max().unwrap_or(0);

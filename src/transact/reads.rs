@@ -212,7 +212,7 @@ impl CaskTable {
     pub(crate) fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
         self.check_readable()?;
         let route = self.route(key);
-        // If the key is missing, its location from before the read must be unchanged at the commit.
+        // If the key has no live value, the commit checks that its keydir entry is the same as before the read.
         let before = self.keydir(route.shard).get(route.hash);
         let found = self.find(route, key)?;
         let at = found.as_ref().map_or(before, |found| Some(found.at));

@@ -14,7 +14,8 @@ impl StoreInner {
         let ddl = Ddl::decode(record.value)
             .map_err(|reason| Error::corrupt(&self.root, record.sequence, reason.to_string()))?;
         self.prepare_ddl(&ddl)?;
-        // Keep the entry until the shard has the table. Other shards look for the table both here and in the shard.
+        // Keep the entry until the shard has the table. Other shards look for the table both in `coming` and in the
+        // shard.
         let taken = self.role.coming.lock().get_mut(&(ddl.table, shard)).and_then(Option::take);
         let at = &self.shards[shard];
         {
@@ -41,8 +42,9 @@ impl StoreInner {
         Ok(())
     }
 
-    /// Prepares a change when the first shard applies it, or an opening finds it on some shards. A new table can be
-    /// opened as soon as one shard has created it. Handles to a table fail as soon as one shard has dropped it.
+    /// Prepares a change for all shards. Called when a shard applies the change, or when an opening finds it on only
+    /// some shards. A new table can be opened as soon as one shard has created it. Handles to a table fail as soon as
+    /// one shard has dropped it.
     pub(crate) fn prepare_ddl(&self, ddl: &Ddl) -> Result<()> {
         let mut catalogue = self.catalogue.lock();
         catalogue.ddl_last = catalogue.ddl_last.max(ddl.number);
