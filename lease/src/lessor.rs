@@ -8,8 +8,8 @@
 //! | taken: a caller is removing its values | [`Lessor::forget`], [`Lessor::put_back`] |
 //!
 //! A lease that is over is never revived, and no value can be attached to it. A write that attaches a value *pins* the
-//! lease until the value is in the table. The lessor hands out no pinned lease for removal. So the caller that removes
-//! a lease finds all values of that lease.
+//! lease until the value is in the table. The lessor never hands out a pinned lease for removal. So the caller that
+//! removes a lease finds all values of that lease.
 
 use crate::queues::Queues;
 use slotcask_format::{LeaseId, mutants};
@@ -93,7 +93,7 @@ impl Lessor {
         true
     }
 
-    /// Starts a lease, reserved or new.
+    /// Makes a reserved or new lease live.
     pub fn start(&mut self, id: LeaseId, ttl: Duration, now: Duration) {
         self.reserve(id);
         let at = self.places[&id];
@@ -114,7 +114,8 @@ impl Lessor {
         Some(ttl)
     }
 
-    /// Prevents a lease from being taken until [`Lessor::unpin`]; returns false if it has ended or never existed.
+    /// Prevents a lease from being taken until [`Lessor::unpin`]; returns false if the lease has ended or never
+    /// existed.
     pub fn pin(&mut self, id: LeaseId, now: Duration) -> bool {
         let Some(at) = self.live(id, now) else { return false };
         self.entries[at as usize].pins += 1;
@@ -139,7 +140,7 @@ impl Lessor {
         state.is_some_and(|state| state != State::Reserved)
     }
 
-    /// Moves expired leases to the queue of ended ones.
+    /// Moves expired leases to the queue of ended leases.
     pub fn expire(&mut self, now: Duration) {
         let Self { queues, entries, over, .. } = self;
         queues.take_due(now, |at| {
@@ -166,7 +167,7 @@ impl Lessor {
         taken
     }
 
-    /// Takes an ended lease, unless it was already taken or a write still pins it.
+    /// Takes an ended lease, unless the lease was already taken or is still pinned by a write.
     pub fn take_one(&mut self, id: LeaseId) -> Option<Ended> {
         self.take_at(*self.places.get(&id)?)
     }
@@ -209,7 +210,7 @@ impl Lessor {
         leases
     }
 
-    /// Time of the next check for ended leases; `None` if there are no leases.
+    /// Time of the next check for ended leases; `None` if no lease is live or ready to be taken.
     #[must_use]
     pub fn look_at(&self) -> Option<Duration> {
         let is_free = |at: &u32| self.is_over(*at) && self.entries[*at as usize].pins == 0;

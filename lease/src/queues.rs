@@ -1,9 +1,9 @@
 //! Deadlines in one queue per time to live.
 //!
-//! A granted or renewed lease expires after all others with the same time to live, so it is appended to their queue,
-//! and the heads of the queues are the next to expire. Times to live that differ by less than a 64th share a queue,
-//! which bounds the number of queues. A lease may therefore be found expired up to a 64th late, behind one with a
-//! longer time to live, but never early.
+//! A granted or renewed lease expires after all other leases with the same time to live, so it is appended to their
+//! queue. The head of each queue is therefore the next to expire. Times to live that differ by less than 1/64 may share
+//! a queue, which bounds the number of queues. A lease can then sit behind a lease with a slightly longer time to live,
+//! and its expiry is detected up to 1/64 of that time late. Expiry is never detected early.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const PART_BITS: u32 = 6;
 pub(crate) struct Queues {
     links: Vec<Link>,
     queues: Vec<Queue>,
-    /// No deadline is earlier than this. Renewals do not recompute it, so it may lie before the first deadline.
+    /// Lower bound of all deadlines. Renewals do not recompute the bound, so it may lie before the first deadline.
     quiet_until: Duration,
     count: usize,
 }
@@ -113,7 +113,7 @@ impl Queues {
     }
 }
 
-/// Queue number for a time to live. Times in one queue differ by less than a 64th, or by less than a millisecond.
+/// Queue number for a time to live. Times in one queue differ by less than 1/64, or by less than a millisecond.
 fn queue_of(ttl: Duration) -> usize {
     let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
     let shift = (u64::BITS - ttl_ms.leading_zeros()).saturating_sub(PART_BITS + 1);

@@ -75,8 +75,8 @@ impl SharedLessor {
         self.shared.lock().lessor.renew(id, now)
     }
 
-    /// Pins a lease, so that its values are not removed until the pin is dropped; `None` if it has ended or never
-    /// existed.
+    /// Pins a lease, so that its values are not removed until the pin is dropped; `None` if the lease has ended or
+    /// never existed.
     pub fn pin(&self, id: LeaseId, now: Duration) -> Option<Pin<'_>> {
         self.shared.lock().lessor.pin(id, now).then_some(Pin { lessor: self, id })
     }
@@ -85,7 +85,7 @@ impl SharedLessor {
     /// there is no such lease.
     ///
     /// # Errors
-    /// Errors of `release`. The lease has ended all the same, and [`SharedLessor::expire`] retries the removal.
+    /// Errors of `release`. The lease has still ended, and [`SharedLessor::expire`] retries the removal.
     pub fn revoke<E>(
         &self,
         id: LeaseId,
@@ -157,7 +157,7 @@ impl SharedLessor {
         self.shared.lock().gone
     }
 
-    /// Waits until the number of forgotten leases differs from `counted`, for `timeout` at most.
+    /// Waits up to `timeout` until the number of forgotten leases differs from `counted`.
     pub fn wait_gone(&self, counted: u64, timeout: Duration) {
         let mut shared = self.shared.lock();
         self.changed.wait_while_for(&mut shared, |shared| shared.gone == counted, timeout);
@@ -172,7 +172,7 @@ impl SharedLessor {
         is_first
     }
 
-    /// Guard that marks the expiry thread as running.
+    /// Returns a guard for the expiry thread. Dropping the guard marks the thread as ended.
     pub fn running(&self) -> Running<'_> {
         Running(self)
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Orders the holders of a lock: each holder has a higher token than all earlier ones, also after restarts and
+/// Orders the holders of a lock: each holder has a higher token than all earlier ones, even after restarts and
 /// promotions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FencingToken {

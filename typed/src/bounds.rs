@@ -48,7 +48,7 @@ impl<K, Q: AsKey<K>> KeyRange<K> for (Bound<Q>, Bound<Q>) {
 }
 
 /// A prefix of keys of type `K`: the first parts of a tuple, such as `(7,)` for `(u64, String)`, or the beginning of a
-/// text.
+/// string.
 #[diagnostic::on_unimplemented(
     message = "no key `{K}` begins with `{Self}`",
     note = "give the first parts of a tuple as a tuple, `&(7,)`, or the beginning of a text"

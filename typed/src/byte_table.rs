@@ -1,4 +1,4 @@
-//! The table of bytes under a map: its keys and values are the encoded ones of the map.
+//! The table of bytes underneath a map. It stores the map's encoded keys and values.
 
 use crate::bounds::Span;
 use crate::key::Malformed;
@@ -28,7 +28,7 @@ pub trait ReadRows {
     /// Calls `f` with the value of `key`.
     ///
     /// # Errors
-    /// Errors of the table, as for all methods below.
+    /// Errors of the underlying table. All other methods return these errors too.
     fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T)
     -> Result<Option<T>, Self::Error>;
 
@@ -58,12 +58,12 @@ pub trait RowsAt<S> {
     /// The table at that moment.
     type Rows;
 
-    /// Returns the table as it was.
+    /// Returns the table as it was at the snapshot.
     fn at(&self, snapshot: &S) -> Self::Rows;
 }
 
 /// A table of bytes that a [`Map`](crate::Map) can read and write. A store implements this for its tables; programs use
-/// the map.
+/// `Map` instead.
 pub trait Rows: ReadRows<Count = u64> {
     /// Write options.
     type Options: Default;
@@ -111,7 +111,7 @@ pub trait Rows: ReadRows<Count = u64> {
         options: &Self::Options,
     ) -> Result<(), Self::Error>;
 
-    /// Stores a row if its key is absent; returns true if it was stored.
+    /// Stores a row if its key is absent; returns true if the row was stored.
     ///
     /// # Errors
     /// As `get_with`.
@@ -138,7 +138,7 @@ pub trait Rows: ReadRows<Count = u64> {
     /// `read` fails, the row stays.
     ///
     /// # Errors
-    /// As `get_with`, and those of `read`.
+    /// The same errors as `get_with`, and any error that `read` returns.
     fn pop<T>(
         &self,
         last: bool,
@@ -148,7 +148,7 @@ pub trait Rows: ReadRows<Count = u64> {
     /// Atomically replaces a value with the result of `f`. Without `options`, the value keeps its expiry time.
     ///
     /// # Errors
-    /// As `get_with`, and those of `f`.
+    /// The same errors as `get_with`, and any error that `f` returns.
     fn update(
         &self,
         key: &[u8],
@@ -162,7 +162,7 @@ pub trait Rows: ReadRows<Count = u64> {
     /// As `get_with`.
     fn delete_range(&self, span: Span) -> Result<u64, Self::Error>;
 
-    /// Adds a put, or a delete if `value` is `None`, to a batch. A put without options gets those of the batch.
+    /// Adds a put to a batch, or a delete if `value` is `None`. A put without options uses the options of the batch.
     ///
     /// # Errors
     /// As `get_with`.

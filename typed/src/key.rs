@@ -3,13 +3,13 @@
 use std::cell::Cell;
 use std::fmt;
 
-/// Position of a part in a key. Text and bytes in the last part are stored unchanged. In other parts they are escaped
-/// and terminated, so that a shorter one sorts first.
+/// Position of a field within a composite key. Strings and bytes in the last field are stored unchanged. In other
+/// fields they are escaped and terminated, so that a shorter string sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// The last part.
+    /// The last field.
     Last,
-    /// A part followed by others.
+    /// A field that is followed by other fields.
     Inner,
 }
 
@@ -62,7 +62,7 @@ pub trait Key: AsKey<Self> + Sized {
     /// Encoded size of every value; `None` if it varies.
     const LEN: Option<usize> = None;
 
-    /// Decodes a value from the front of `bytes` and advances them.
+    /// Decodes a value from the front of `bytes` and advances `bytes` past it.
     ///
     /// # Errors
     /// [`Malformed`] if `bytes` do not start with a valid value.
@@ -81,7 +81,8 @@ pub trait Key: AsKey<Self> + Sized {
     }
 }
 
-/// Accepted in place of a key of type `K`: a `K`, a `str` for a `String`, a `[u8]` for a `Vec<u8>`, also inside tuples.
+/// A type that is accepted in place of a key of type `K`: `K` itself, `str` for `String`, or `[u8]` for `Vec<u8>`.
+/// These borrowed forms also work inside tuples.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a key of a map with keys `{K}`",
     label = "expected `&{K}`"
@@ -93,7 +94,8 @@ pub trait AsKey<K: ?Sized> {
     /// Calls `f` with the encoded key.
     #[inline]
     fn lend<T>(&self, f: impl FnOnce(&[u8]) -> T) -> T {
-        // The thread's buffer is not available in a nested call or while the thread ends; then a new one is allocated.
+        // The thread's buffer is not available in a nested call or while the thread ends. In those cases a new buffer
+        // is allocated.
         let mut bytes = ROOM.try_with(Cell::take).unwrap_or_default();
         bytes.clear();
         self.write(&mut bytes, Place::Last);
@@ -113,7 +115,7 @@ thread_local! {
     static ROOM: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Total length of consecutive parts.
+/// Sum of the encoded lengths of a key's fields; `None` if any length varies.
 pub(crate) const fn len_of_all(parts: &[Option<usize>]) -> Option<usize> {
     let (mut sum, mut at) = (0, 0);
     while at < parts.len() {

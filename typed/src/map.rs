@@ -61,7 +61,7 @@ impl<K: Key, V: Value, R, Error, Count> Map<K, V, R>
 where
     R: ReadRows<Error = Error, Count = Count> + Clone,
 {
-    /// Number of keys, including expired ones that are not reclaimed yet.
+    /// Number of keys, including expired keys that are not reclaimed yet.
     pub fn len(&self) -> Count {
         self.table.len()
     }
@@ -101,7 +101,7 @@ where
     }
 
     /// Iterates in key order over the pairs with a key prefix: the first parts of a tuple, `&(7,)`, or the beginning of
-    /// a text.
+    /// a string.
     pub fn prefix<P: KeyPrefix<K> + ?Sized>(&self, prefix: &P) -> Pairs<K, V, R> {
         Pairs::new(self.table.clone(), Some(prefix_span(prefix)))
     }
@@ -127,7 +127,7 @@ where
         value.map_err(|error| self.table.unstorable(error))
     }
 
-    /// True if the map has no keys. Expired ones do not count.
+    /// True if the map has no keys. Expired keys do not count.
     pub fn is_empty(&self) -> bool {
         self.table.is_empty()
     }
@@ -249,7 +249,8 @@ where
         self.update_by(key, None, f)
     }
 
-    /// As [`Map::update`], with options. They set the expiry time; without a time to live the value does not expire.
+    /// As [`Map::update`], with options. The options replace the expiry time: unless they set a time to live or keep
+    /// the old one, the new value does not expire.
     pub fn update_with<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
@@ -259,8 +260,8 @@ where
         self.update_by(key, Some(options), f)
     }
 
-    /// Changes the value of `key` in place and returns the new value: `hits.modify("page", 0, |count| *count += 1)`. An
-    /// absent key starts with `start`. Otherwise as [`Map::update`].
+    /// Changes the value of `key` in place and returns the new value: `hits.modify("page", 0, |count| *count += 1)`. If
+    /// the key is absent, `f` receives `start`. Otherwise works like [`Map::update`].
     pub fn modify<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,
@@ -324,8 +325,8 @@ where
         self.stage(batch, key, value, None)
     }
 
-    /// Adds a put with options of its own to a batch: a time to live, an expiry time, a lease, or the expiry time of
-    /// the previous value.
+    /// Adds a put to a batch, with options for this value only. The options can set a time to live, an expiry time or a
+    /// lease, or keep the expiry time of the previous value.
     pub fn put_in_with<Q, W>(
         &self,
         batch: &mut Batch,
@@ -361,7 +362,7 @@ where
         key.lend(|key| self.table.stage(batch, key, None, None))
     }
 
-    /// Returns the expiry time of `key`; `None` if the map does not contain it.
+    /// Returns the expiry time of `key`; `None` if the map does not contain the key.
     pub fn expiry<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expiry(key))
     }
@@ -375,7 +376,7 @@ where
         key.lend(|key| self.table.expire(key, Some(ttl)))
     }
 
-    /// Removes the expiry time of `key`. Returns the previous one.
+    /// Removes the expiry time of `key`. Returns the previous expiry, or `None` if the key is absent.
     pub fn persist<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expire(key, None))
     }

@@ -1,6 +1,6 @@
 //! Names of types.
 
-/// Name of a type without its modules, so that moving the type does not change it.
+/// Name of a type without its module path, so that moving the type to another module does not change the name.
 pub(crate) fn short_name<T>() -> String {
     without_modules(std::any::type_name::<T>())
 }

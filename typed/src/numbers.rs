@@ -49,7 +49,8 @@ macro_rules! signed {
     };
 }
 
-/// Negative floats have all bits flipped, because their magnitude sorts in reverse; others only the sign bit.
+/// Negative floats have all bits flipped, because their magnitude sorts in reverse. Other floats have only the sign bit
+/// flipped.
 macro_rules! float {
     ($($type:ty, $bits:ty;)*) => {
         number!($(

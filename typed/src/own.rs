@@ -2,7 +2,8 @@
 
 use crate::key::{AsKey, Key, Malformed, Place};
 
-/// Makes a user-defined type a key. It is stored as another key type and sorts like that one.
+/// Makes a user-defined type usable as a key. The type is converted to an existing key type, which determines its
+/// encoding and order.
 ///
 /// ```
 /// use slotcask_typed::{AsKey, Key, OwnKey};
@@ -24,7 +25,7 @@ pub trait OwnKey: Sized {
     /// Stored type.
     type As: Key;
 
-    /// Name stored with the map. Keep it when you rename the type.
+    /// Name stored with the map. Keep this name unchanged when you rename the type.
     const NAME: &'static str;
 
     /// Converts to the stored type.

@@ -8,8 +8,9 @@ use zerocopy::{FromBytes, Immutable, IntoBytes};
 
 /// Values of type `T`, stored in their memory layout: `map::<u64, Plain<Point>>`, then `put(&1, &point)`.
 ///
-/// `T` has `#[repr(C)]` and derives zerocopy's `FromBytes`, `IntoBytes` and `Immutable`. Adding a field changes the
-/// layout; opening the map is refused then.
+/// `T` must have `#[repr(C)]` and derive zerocopy's `FromBytes`, `IntoBytes` and `Immutable`. If the name or size of
+/// `T` changes, for example because a field is added, opening the map fails. Other changes of the layout are not
+/// detected.
 #[derive(Debug)]
 pub struct Plain<T>(PhantomData<fn() -> T>);
 

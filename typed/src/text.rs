@@ -1,7 +1,7 @@
 //! Text and bytes as keys.
 //!
-//! In all parts but the last, a zero byte is written as `00 FF` and `00 00` terminates the text. The terminator sorts
-//! before any continuation of the text, even an escaped zero.
+//! In every field of a key except the last, a zero byte is written as `00 FF` and `00 00` terminates the text. The
+//! terminator sorts before any continuation of the text, even an escaped zero.
 
 use crate::key::{AsKey, Key, Malformed, Place, take};
 

@@ -1,7 +1,7 @@
 //! Reads and writes of a transaction's closure.
 //!
-//! The transaction collects writes, and for each read a token that later shows whether the read is still valid. After
-//! each read all earlier reads are validated, so the closure never acts on an inconsistent state. The
+//! The transaction collects its writes. For each read, it keeps a token that later shows whether the read is still
+//! valid. After each read, all earlier reads are validated, so the closure never acts on an inconsistent state. The
 //! [`TransactionBackend`] validates reads and commits writes.
 
 use crate::bounds::{KeyPrefix, KeyRange, Span, prefix_span};
@@ -53,8 +53,8 @@ pub trait BackendTable<G: TransactionBackend> {
     /// Returns the transaction's own writes to the table.
     fn writes(&self, backend: &G) -> Writes;
 
-    /// Returns the transaction's own writes in `span`, which the first `limit` rows of the range need. May stop after
-    /// `limit` puts in the given direction.
+    /// Returns the transaction's own writes in `span`. Only the writes that can affect the first `limit` rows are
+    /// needed, so an implementation may stop after `limit` puts in the given direction.
     fn writes_in(&self, backend: &mut G, span: &Span, _descending: bool, _limit: usize) -> Writes {
         let mut writes = self.writes(backend);
         writes.retain(|key, _| span.contains(key));
@@ -67,8 +67,8 @@ pub trait BackendTable<G: TransactionBackend> {
     /// Errors of the table.
     fn look(&self, backend: &mut G, key: &[u8]) -> Result<(Option<Vec<u8>>, G::Read), G::Error>;
 
-    /// Returns the expiry time of a key, including that of the transaction's own writes; `None` for an absent key. Also
-    /// returns a read token if it read the table.
+    /// Returns the expiry time of a key, taking the transaction's own writes into account; `None` for an absent key. If
+    /// the table had to be read, also returns a read token.
     ///
     /// # Errors
     /// Errors of the table.
@@ -90,7 +90,7 @@ pub trait BackendTable<G: TransactionBackend> {
         f: &mut dyn FnMut(&mut G, &[u8]) -> Result<bool, G::Error>,
     ) -> Result<G::Read, G::Error>;
 
-    /// Collects a put, or a delete if `value` is `None`. A put without options gets those of the transaction.
+    /// Collects a put, or a delete if `value` is `None`. A put without options uses the options of the transaction.
     ///
     /// # Errors
     /// Errors of the table.
@@ -175,7 +175,7 @@ where
         (backend, reads)
     }
 
-    /// Returns the value of `key`, including the transaction's own writes.
+    /// Returns the value of `key`, taking the transaction's own writes into account.
     pub fn get<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Item<G, T>>, Error>
     where
         T: TransactTable<G>,
@@ -198,8 +198,8 @@ where
         self.stage(table, key, value, None)
     }
 
-    /// As [`Transaction::put`], with options for this value: a time to live, an expiry time, a lease, or the expiry
-    /// time of the previous value. They replace those of the transaction.
+    /// Like [`Transaction::put`], with options for this value only. The options can set a time to live, an expiry time
+    /// or a lease, or keep the expiry time of the previous value. They replace the options of the transaction.
     pub fn put_with<T, Q, W>(
         &self,
         table: &T,
@@ -243,8 +243,7 @@ where
         key.lend(|key| table.rows().stage(backend, key, None, None))
     }
 
-    /// Returns the expiry time of `key`, including that of the transaction's own writes; `None` if the table does not
-    /// contain it.
+    /// Returns the expiry time of `key`, taking the transaction's own writes into account; `None` if the key is absent.
     pub fn expiry<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Expiry>, Error>
     where
         T: TransactTable<G>,
@@ -279,7 +278,7 @@ where
     }
 
     /// As [`Transaction::range`], for the keys with a prefix: the first parts of a tuple, `&(7,)`, or the beginning of
-    /// a text.
+    /// a string.
     pub fn prefix<T: TransactTable<G>, P: KeyPrefix<T::Key> + ?Sized>(
         &self,
         table: &T,
@@ -326,7 +325,7 @@ where
         end.map(|(key, value)| self.delete(table, &key).map(|()| (key, value))).transpose()
     }
 
-    /// Returns the transaction's own writes to a table by their encoded keys; `None` for a delete.
+    /// Returns the transaction's own writes to a table, indexed by encoded key; `None` for a delete.
     pub fn writes<T: TransactTable<G>>(&self, table: &T) -> Writes {
         table.rows().writes(&self.state.borrow().backend)
     }

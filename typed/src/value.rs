@@ -26,7 +26,7 @@ pub trait Value: Sized {
     fn of_value(bytes: &[u8]) -> Result<Self::Item, Malformed>;
 }
 
-/// Accepted in place of a value of type `V`, as [`AsKey`] is for keys.
+/// A type that is accepted in place of a value of type `V`. It is the counterpart of [`AsKey`] for values.
 #[diagnostic::on_unimplemented(message = "`{Self}` is not a value of a map with values `{V}`")]
 pub trait AsValue<V: ?Sized> {
     /// Calls `f` with the encoded value.

@@ -65,7 +65,8 @@ impl<S: Source> Hub<S> {
             Ok(run)
         });
         let caught = match read {
-            // The shared read is ahead of this reader's durable end. A retry loses nothing.
+            // The reader found no durable records, although the shared read is further ahead. Retry later; nothing is
+            // lost.
             Ok(None) => {
                 self.bytes = bytes;
                 watching.behind.push(behind);
@@ -121,7 +122,8 @@ impl<S: Source> Hub<S> {
             let from = if mutants::active("watch_repeats_batch") { 0 } else { behind.next };
             let previous = |change: &Change<'_>| self.source.previous(shard, &change.record);
             if !watching.tell(unit, from, &mut self.items, previous)? {
-                // The reader has already passed this batch.
+                // The reader has already passed the refused batch, so drop the reader. The next attempt creates a new
+                // one.
                 behind.reader = None;
                 return Ok(Caught::Refused(behind));
             }
@@ -134,7 +136,8 @@ impl<S: Source> Hub<S> {
         Ok(if behind.next >= live { Caught::Up } else { Caught::Behind(behind) })
     }
 
-    /// Ends a watch whose next records were removed from the log. Its last event has the oldest readable position.
+    /// Ends a watch whose next records were removed from the log. The watch's last event carries the oldest readable
+    /// position.
     fn compact(&mut self, id: u32, lost: Behind<S::Reader>) {
         let Some(watching) = &self.watchers[id as usize] else { return };
         let place = |shard: u8| {

@@ -81,13 +81,13 @@ impl<'a> Change<'a> {
         Ok(Self { record, table, what, key, value, told })
     }
 
-    /// True if the record names the one key that it changes.
+    /// True if the record changes a single key and contains that key.
     pub(crate) const fn names_key(&self) -> bool {
         matches!(self.what, What::Put { .. } | What::Delete | What::Expire)
     }
 
-    /// Returns the shared event of a single-key change, without the previous value, or `None` if `filter` excludes it.
-    /// The first call builds the event with `told`; later watchers reuse it.
+    /// Returns the shared event of a single-key change, without the previous value, or `None` if `filter` excludes this
+    /// kind of change. The first call builds the event with `told`; later watchers reuse it.
     pub(crate) fn shared_for(
         &self,
         filter: &Filter,

@@ -12,7 +12,7 @@ pub enum WatchError {
         /// The limit.
         max: usize,
     },
-    /// The changes after the position have left the log and its kept history.
+    /// The changes after the position are no longer in the log or its kept history.
     #[error(
         "the changes after this position are no longer kept; read the state again, or watch from the oldest position"
     )]
@@ -20,8 +20,8 @@ pub enum WatchError {
         /// Oldest position from which a watch can start.
         oldest: Position,
     },
-    /// The position is not part of the store's history: a follower that had not reached it was promoted, or the store
-    /// was restored from a backup.
+    /// The position is not part of the store's history: either a follower was promoted before it had reached the
+    /// position, or the store was restored from a backup.
     #[error(
         "the store lost changes from before this position; read the state again, or watch from the last common position"
     )]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
-    /// Position after this event. A watch that starts there continues with the next event.
+    /// Position after this event. A watch that starts from this position continues with the next event.
     pub position: Position,
     /// Time at which the change became durable, in milliseconds since 1970 by the clock of the watched node; 0 for
     /// events that are not changes.
@@ -25,7 +25,7 @@ pub struct Event {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EventKind {
-    /// The watch has begun and reports all later writes. First event of each watch.
+    /// The watch has begun and reports all later writes. This is the first event of every watch.
     Created,
     /// A key has a new value.
     Put {
@@ -74,7 +74,7 @@ pub enum EventKind {
     Clear,
     /// All changes up to this position have been reported.
     Progress,
-    /// The watch has ended: it was behind, and the next changes have left the log and its kept history.
+    /// The watch has ended because it fell behind: its next changes are no longer in the log or its kept history.
     Compacted {
         /// Oldest position from which a watch can start. Earlier changes are lost to this watch.
         oldest: Position,
@@ -94,7 +94,7 @@ pub enum CancelReason {
     #[error("the table was dropped")]
     TableDropped,
     /// The store was closed. A new watch can continue from the last position, on the reopened store or on another copy
-    /// of it.
+    /// of the store.
     #[error("the store was closed; watch from the last position when it is open again")]
     StoreClosed,
     /// The history of the store no longer contains the position of the watch.

@@ -1,5 +1,5 @@
-//! The hub reads each shard's log once for all watchers that are up to date (the shared read of the live watchers), and
-//! separately for each watcher that is behind.
+//! The hub delivers log records to watchers. Watchers that are up to date are called *live*, and are served by one
+//! *shared read* of each shard's log. For each watcher that is behind, the hub reads the log separately.
 //!
 //! Invariants
 //!  - a live watcher of a shard has received every event before [`Live::next`];
@@ -41,7 +41,7 @@ pub struct Hub<S: Source> {
     pub(crate) live: Vec<Live<S::Reader>>,
     /// Watchers that are behind and have room in their queues.
     pub(crate) ready: BTreeSet<u32>,
-    /// Watchers with periodic progress events, by the time of the next one.
+    /// Watchers with periodic progress events, sorted by the time of their next progress event.
     pub(crate) due: BTreeSet<(Duration, u32)>,
     /// Watchers that requested a progress event.
     pub(crate) asked: BTreeSet<u32>,
@@ -98,7 +98,7 @@ impl<S: Source> Hub<S> {
         self.watchers.len() - self.free.len()
     }
 
-    /// True without watchers.
+    /// True if there are no watchers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -124,8 +124,8 @@ impl<S: Source> Hub<S> {
         done
     }
 
-    /// Takes the wakers of tasks with new events. The caller must release the hub before it wakes them, because a woken
-    /// task may call the hub.
+    /// Takes the wakers of tasks with new events. The caller must release the hub before it calls the wakers, because a
+    /// woken task may call the hub.
     pub fn take_wakers(&mut self) -> Vec<Waker> {
         self.mailbox.take_wakers()
     }
@@ -201,7 +201,7 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Starts the shared read at the current end of each shard, for the first watcher.
+    /// Starts the shared read at the current end of each shard. Called when the first watcher registers.
     pub(crate) fn begin(&mut self) {
         for (shard, live) in self.live.iter_mut().enumerate() {
             let sequence = self.source.durable(shard as u8);
@@ -406,8 +406,8 @@ impl<S: Source> Hub<S> {
         }
     }
 
-    /// Sends a progress event to a watcher that is up to date; returns false if it is not. Periodic progress events are
-    /// skipped while other events wait.
+    /// Sends a progress event to a watcher that is up to date; returns false if the watcher is behind. Periodic
+    /// progress events are skipped while other events wait.
     fn progress(&self, id: u32, is_asked: bool) -> bool {
         let Some(watching) = self.watching(id) else { return true };
         if !watching.behind.is_empty() && !mutants::active("watch_progress_of_those_behind") {

@@ -21,7 +21,7 @@ type End = Option<Arc<[u8]>>;
 struct Node {
     range: KeyRange,
     id: u32,
-    /// Heap order: higher than the priorities below.
+    /// Heap priority. It is higher than the priorities of the node's children.
     priority: u64,
     /// Furthest end in this subtree.
     reach: End,

@@ -2,7 +2,8 @@
 //!
 //! A [`Hub`] reads the logs of a store's shards through a [`Source`] and puts events into the bounded queues of its
 //! watchers. It starts no thread and reads no clock: its owner calls [`Hub::advance`]. Writers are not involved. A
-//! watcher with a full queue needs no further memory: the hub reads the log again for it once the queue has room.
+//! watcher with a full queue needs no further memory: the hub reads the log again for that watcher once the queue has
+//! room.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! Position of a watch: the last record seen of each shard. Its text form is a token that is valid in other processes
-//! and for all copies of the store.
+//! Position of a watch: the last record that the watch has seen on each shard. Its text form is a token that is valid
+//! in other processes and for all copies of the store.
 
 use slotcask_format::StoreId;
 use slotcask_format::checksum::Seed;
@@ -28,7 +28,7 @@ pub struct Place {
     pub sequence: u64,
 }
 
-/// Position in the changes of a store: all changes before it have been seen, none after it.
+/// Position in the changes of a store. A watch at this position has seen all earlier changes and no later change.
 ///
 /// Its text form (`to_string`, `parse`) is an opaque token. The token stays valid for every copy of the store, and
 /// after restarts and promotions.
@@ -79,7 +79,7 @@ impl Position {
         }
     }
 
-    /// Copies the position with another place for one shard.
+    /// Returns a copy of the position in which the place of `shard` is replaced.
     #[must_use]
     pub fn with(&self, shard: u8, place: Place) -> Self {
         let is_same = self.moved.is_none_or(|(moved, _)| moved == shard);

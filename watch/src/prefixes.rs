@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Limit of distinct lengths. Prefixes of further lengths are kept as ranges.
+/// Maximum number of distinct prefix lengths. Beyond this, prefixes of a new length are indexed as ranges.
 const LENGTHS_MAX: usize = 8;
 
 /// Watchers by prefix, grouped by the length of the prefix.
@@ -13,7 +13,7 @@ pub(crate) struct Prefixes(Vec<(usize, OfLength)>);
 type OfLength = HashMap<Arc<[u8]>, Vec<u32>>;
 
 impl Prefixes {
-    /// Adds a watcher; returns false at the limit of distinct lengths.
+    /// Adds a watcher; returns false if the prefix would exceed the limit of distinct lengths.
     pub(crate) fn insert(&mut self, prefix: &Arc<[u8]>, id: u32) -> bool {
         let at = match self.0.iter().position(|(len, _)| *len == prefix.len()) {
             Some(at) => at,

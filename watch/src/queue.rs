@@ -1,4 +1,5 @@
-//! Bounded queue of events from the hub to one watcher. It refuses events that do not fit and never drops one.
+//! Bounded queue of events from the hub to one watcher. It refuses events that do not fit and never drops a queued
+//! change.
 
 use crate::event::EventKind;
 use crate::position::{Place, Position};
@@ -59,7 +60,7 @@ impl fmt::Debug for Mailbox {
     }
 }
 
-/// A queued event. Its watchers share the content, so that a queue holds two words for each event.
+/// A queued event. All watchers of the event share its content, so each queue needs only two machine words per event.
 #[derive(Debug, Clone)]
 pub(crate) struct Item {
     pub told: Arc<Told>,
@@ -154,7 +155,7 @@ impl Queue {
         true
     }
 
-    /// Appends an event that is not a change, if the queue is empty.
+    /// If the queue is empty, appends an event that is not a change. Otherwise does nothing.
     pub(crate) fn offer(&self, item: Item) {
         let mut state = self.state.lock();
         if state.items.is_empty() {
@@ -163,7 +164,8 @@ impl Queue {
         }
     }
 
-    /// Appends a progress event. Successive ones replace each other, so they need no limit.
+    /// Appends a progress event. It replaces a progress event at the end of the queue, so progress events need no
+    /// limit.
     pub(crate) fn sign(&self, item: Item) {
         let mut state = self.state.lock();
         if state.items.back().is_some_and(|last| matches!(last.told.kind, EventKind::Progress)) {
@@ -190,7 +192,7 @@ impl Queue {
         self.mailbox.wakers.lock().extend(waker);
     }
 
-    /// Takes the next event. If the queue is empty, registers `waker` for the next one.
+    /// Takes the next event. If the queue is empty, registers `waker` to be woken by the next event.
     pub(crate) fn take(&self, waker: Option<&Waker>) -> Taken {
         let mut state = self.state.lock();
         let taken = self.pop(&mut state);
@@ -201,7 +203,7 @@ impl Queue {
         taken
     }
 
-    /// Waits for the next event, for `timeout` at most.
+    /// Waits up to `timeout` for the next event.
     pub(crate) fn wait(&self, timeout: Option<Duration>) -> Taken {
         let mut state = self.state.lock();
         let is_empty = |state: &mut State| state.items.is_empty() && !state.ended;

@@ -28,7 +28,7 @@ pub struct Ask {
     pub table: u32,
     /// Watched keys.
     pub scope: Scope,
-    /// Shard that holds all watched keys, if it is a single one.
+    /// The shard of the watched keys, if they all lie on one shard.
     pub only: Option<u8>,
     /// Starts after this position instead of now.
     pub from: Option<Position>,
@@ -134,7 +134,7 @@ impl<S: Source> Hub<S> {
         Ok(watcher)
     }
 
-    /// Start position of a watch, and the shards on which it differs from the position of the shared read.
+    /// Returns the start position of a watch, and the shards on which that position differs from the shared read.
     fn starts(&self, ask: &Ask) -> (Position, Vec<Behind<S::Reader>>) {
         let (mut places, mut behind) = (Vec::new(), Vec::new());
         for shard in 0..self.live.len() as u8 {

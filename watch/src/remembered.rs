@@ -1,4 +1,5 @@
-//! Previous values for a watcher that reads past changes: it remembers the newest value of each key that it has seen.
+//! Previous values for a watcher that reads past changes. The watcher remembers the newest value of each key that it
+//! has seen.
 
 use crate::change::{Change, What};
 use crate::event::Previous;

@@ -8,7 +8,8 @@ use slotcask_format::mutants;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// The watchers of one table. The cost of a lookup grows with the number of matching watchers, not with all of them.
+/// The watchers of one table. The cost of a lookup grows with the number of matching watchers, not with the total
+/// number of watchers.
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
     /// Watched keys by hash, because expiry records may contain hashes only.
@@ -16,7 +17,7 @@ pub(crate) struct Routes {
     /// The same keys in key order, for range deletes.
     ordered: BTreeSet<(Arc<[u8]>, KeyHash)>,
     prefixes: Prefixes,
-    /// The ranges of those prefixes, for range deletes.
+    /// The ranges of the entries of `prefixes`, for range deletes.
     of_prefixes: Intervals,
     /// All other ranges.
     ranges: Intervals,

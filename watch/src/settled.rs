@@ -13,8 +13,8 @@ pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 const RUN_SIZE: usize = 256 << 10;
 
 /// Brings `pairs` to the state at `to`, by applying the logged changes between `from` and `to`. Each pair must have
-/// existed at some moment after `from`. Both positions have one sequence per shard. Values that expire by `now_ms` are
-/// left out.
+/// existed at some moment after `from`. `from` and `to` each have one sequence per shard. Values that expire by
+/// `now_ms` are left out.
 ///
 /// # Errors
 /// [`ReadError`].

@@ -25,7 +25,7 @@ pub struct Run {
     pub last: u64,
     /// Epoch of the records.
     pub epoch: u32,
-    /// Time at which they became durable, in milliseconds since 1970.
+    /// Time at which the records became durable, in milliseconds since 1970.
     pub time_ms: u64,
 }
 
@@ -45,7 +45,7 @@ pub enum Standing {
     Kept,
     /// The following records were removed from the log.
     Gone,
-    /// The position belongs to a history that diverges from the shard's after this sequence.
+    /// The position belongs to another history, which diverges from the shard's history after this sequence.
     Parted(u64),
 }
 
@@ -78,7 +78,8 @@ pub trait Source {
     /// [`ReadError::Gone`].
     fn reader(&self, shard: u8, from: u64) -> Result<Self::Reader, ReadError>;
 
-    /// Appends the next run to `out`: at most `max` bytes, or one larger batch. Returns `None` at the durable end.
+    /// Appends the next run to `out`: at most `max` bytes, or a single batch if that batch is larger. Returns `None` at
+    /// the durable end.
     ///
     /// # Errors
     /// [`ReadError`].

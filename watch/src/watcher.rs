@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// A watch, which ends when it is dropped. It does not keep the store open.
 ///
-/// The methods of [`Receiver`] take events; `for event in watcher` waits for each. Pending events use bounded memory:
-/// when the queue is full, further events are read from the log later.
+/// The methods of [`Receiver`] take events; `for event in watcher` blocks until each event arrives. Pending events use
+/// bounded memory: when the queue is full, further events are read from the log later.
 #[derive(Debug)]
 pub struct Watcher {
     receiver: Receiver,
@@ -49,7 +49,7 @@ impl Watcher {
         }
     }
 
-    /// Converts to the receiver alone. The watch lives as long as the receiver.
+    /// Converts the watcher into its receiver. The watch lives as long as the receiver.
     #[must_use]
     pub fn into_receiver(self) -> Receiver {
         self.receiver
@@ -77,8 +77,8 @@ impl Receiver {
         self.take(|queue| queue.wait(None))
     }
 
-    /// Waits for the next event, for `timeout` at most. [`Receiver::has_ended`] distinguishes a timeout from the end of
-    /// the watch.
+    /// Waits up to `timeout` for the next event. [`Receiver::has_ended`] distinguishes a timeout from the end of the
+    /// watch.
     pub fn recv_timeout(&mut self, timeout: Duration) -> Option<Event> {
         self.take(|queue| queue.wait(Some(timeout)))
     }
@@ -173,7 +173,7 @@ impl IntoIterator for Receiver {
     type Item = Event;
     type IntoIter = Events;
 
-    /// Iterates over the events, waiting for each, and ends after the last one.
+    /// Returns a blocking iterator over the events, which ends after the last event.
     fn into_iter(self) -> Events {
         Events(self)
     }

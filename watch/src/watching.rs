@@ -19,7 +19,7 @@ pub(crate) struct Watching<R> {
     /// Shards on which the watcher is not served by the shared read.
     pub behind: Vec<Behind<R>>,
     pub table: u32,
-    /// Shard that holds all watched keys, if it is a single one.
+    /// The shard of the watched keys, if they all lie on one shard.
     pub only: Option<u8>,
     pub previous: bool,
     pub filter: Filter,
@@ -29,8 +29,8 @@ pub(crate) struct Watching<R> {
     pub remembered: Remembered,
 }
 
-/// Position of a watcher that is not served by the shared read: it is catching up, or waits for the shared read to
-/// reach its start.
+/// Position of a watcher that is not served by the shared read: the watcher is either catching up, or waiting for the
+/// shared read to reach its start position.
 #[derive(Debug)]
 pub(crate) struct Behind<R> {
     pub shard: u8,
@@ -86,8 +86,8 @@ impl<R> Watching<R> {
         Ok(items.is_empty() || self.queue.push(items) || mutants::active("watch_drops_when_full"))
     }
 
-    /// Delivers the changes of a unit from sequence `from` on. Returns false, and delivers none, if they do not fit
-    /// into the queue.
+    /// Delivers the changes of a unit from sequence `from` on. If they do not all fit into the queue, delivers nothing
+    /// and returns false.
     pub(crate) fn tell(
         &mut self,
         unit: Unit<'_>,

@@ -14,8 +14,8 @@ use std::marker::PhantomData;
 /// `put("a", &session)`.
 ///
 /// Fields may be reordered. An added field needs `#[serde(default)]`; a removed field is ignored. `Some(None)` and
-/// `Some(())` are refused, because MessagePack writes them as `None`, and so are values with more than 1023 levels of
-/// lists, maps and structs inside each other.
+/// `Some(())` are refused, because MessagePack writes them as `None`. Values with more than 1023 nested levels of
+/// lists, maps and structs are refused too.
 #[derive(Debug)]
 pub struct Serde<T>(PhantomData<fn() -> T>);
 
