@@ -1,7 +1,7 @@
-//! Barriers: points in the logs that a follower's shard passes only after all its shards have reached them.
+//! Barriers: points in the logs that each shard of a follower may pass only after all shards have reached them.
 //!
 //! With barriers, a follower can be reopened and promoted at any time: no shard lacks records from before the store's
-//! newest epoch, and each table exists on all shards, unless it was missing on some of the leader's shards too.
+//! newest epoch, and each table exists on all shards, unless the table was also missing on some of the leader's shards.
 
 use slotcask_format::history::Epoch;
 use slotcask_format::mutants;
@@ -59,7 +59,8 @@ impl Barriers {
         Self { waiting: vec![None; reached.len()], reached, epoch, released: 0, moves: 0 }
     }
 
-    /// Reports that `shard` waits at `barrier`. Everything before `to` is durable, in its log or in a finished image.
+    /// Reports that `shard` waits at `barrier`. All of the shard's records before `to` are durable, in its log or in a
+    /// finished image.
     ///
     /// # Panics
     /// When the store has no such shard.
@@ -94,8 +95,8 @@ impl Barriers {
         self.moves
     }
 
-    /// Reports that the session of `shard` has ended, so it no longer waits. Its progress remains, in its log or in a
-    /// finished image.
+    /// Reports that the session of `shard` has ended, so the shard no longer waits. The shard keeps its progress, in
+    /// its log or in a finished image.
     pub fn leave(&mut self, shard: u8) {
         if let Some(waiting) = self.waiting.get_mut(usize::from(shard)) {
             *waiting = None;
@@ -121,10 +122,10 @@ impl Barriers {
         }
     }
 
-    /// Avoids a deadlock. If the leader stopped during a change of the catalogue, that change comes before an epoch on
-    /// some shards and after it on others, so they would wait for each other forever. When all shards are blocked, the
-    /// change with the lowest number is allowed to pass, as it did on the leader. The next opening completes it on the
-    /// other shards.
+    /// Avoids a deadlock. If the leader stopped during a change of the catalogue, that change precedes an epoch on some
+    /// shards and follows the epoch on others. These shards would wait for each other forever. So when all shards are
+    /// blocked, the change with the lowest number is allowed to pass, as it did on the leader. The next opening
+    /// completes the change on the other shards.
     fn release(&mut self) {
         if mutants::active("change_never_gives_way") {
             return;

@@ -94,7 +94,7 @@ impl Channel {
         Ok(Self { wire, sealed: None, stall })
     }
 
-    /// Calls `on_bytes` whenever bytes have arrived, also within a frame.
+    /// Calls `on_bytes` whenever bytes have arrived, even in the middle of a frame.
     pub(crate) fn on_bytes(&mut self, on_bytes: impl Fn() + Send + 'static) {
         self.wire.on_bytes = Some(Box::new(on_bytes));
     }
@@ -126,7 +126,8 @@ impl Channel {
         }
     }
 
-    /// Receives a frame that begins within `within`. It may have at most `payload_len_max` bytes of payload.
+    /// Receives a frame whose first byte must arrive before `within` has passed. The payload may have at most
+    /// `payload_len_max` bytes.
     pub(crate) fn receive(
         &mut self,
         payload_len_max: usize,
@@ -148,7 +149,8 @@ impl Channel {
         self.read(&mut header[..1])?;
         self.wire.begin(self.stall);
         self.read(&mut header[1..4])?;
-        // Four bytes identify another protocol. Its peer may never send the full header.
+        // The first four bytes are enough to recognize another protocol. Check them now, because a peer with another
+        // protocol may never send a full header.
         FrameHeader::begins(&header[..4])?;
         self.read(&mut header[4..])?;
         let header = FrameHeader::read_from_bytes(&header).expect("as long as a header");
@@ -207,15 +209,15 @@ fn disconnected(error: std::io::Error) -> SessionEnd {
 }
 
 impl Wire {
-    /// Sets the timeouts of the following calls: each pause may last `within`, and all calls together `within` plus the
-    /// transfer time of their bytes.
+    /// Sets the timeouts of the following calls: each pause may last `within`, and all calls together may last `within`
+    /// plus the transfer time of their bytes.
     fn begin(&mut self, within: Duration) {
         self.stall = within;
         self.deadline = self.clock.monotonic().saturating_add(within);
     }
 
     /// Sets `TCP_USER_TIMEOUT` for a frame of `len` bytes: the kernel closes the connection if the peer acknowledges
-    /// nothing for that long. This timeout also overrides that of the keepalive probes; see tcp(7).
+    /// nothing for that long. This timeout also overrides the timeout of the keepalive probes; see tcp(7).
     #[cfg(target_os = "linux")]
     fn limit_confirmation(&mut self, len: usize, stall: Duration) -> Result<(), SessionEnd> {
         let within = match len {
@@ -238,7 +240,7 @@ impl Wire {
     fn left(&self) -> Result<Option<Duration>, SessionEnd> {
         match self.deadline.saturating_sub(self.clock.monotonic()) {
             Duration::ZERO => Err(SessionEnd::Silent),
-            // The system treats a timeout below a microsecond as none.
+            // The system treats a timeout below a microsecond as no timeout.
             left => Ok(Some(left.min(self.stall).max(Duration::from_micros(1)))),
         }
     }
@@ -277,7 +279,8 @@ impl Wire {
     }
 }
 
-/// Ignores an interruption by a signal, so that the caller retries.
+/// Converts an I/O error to the end of the session. An interruption by a signal returns `Ok`, so that the caller
+/// retries.
 fn ended(error: std::io::Error) -> Result<(), SessionEnd> {
     match error.kind() {
         ErrorKind::Interrupted => Ok(()),

@@ -58,11 +58,11 @@ pub struct ShardStatus {
     pub is_end_known: bool,
     /// When the leader last reported its last sequence, on the follower's monotonic clock.
     pub heard: Option<Duration>,
-    /// An answer with records is being received, so the leader has more than it last reported.
+    /// An answer with records is being received, so the leader has more records than it last reported.
     pub is_receiving: bool,
-    /// Last durable sequence of the leader, according to the header of that answer.
+    /// Last durable sequence of the leader, according to the header of the answer that is being received.
     pub coming_end: u64,
-    /// When the pending request was sent, or the last bytes of its answer came, on the same clock.
+    /// When the pending request was sent, or the last bytes of its answer arrived, on the follower's monotonic clock.
     pub asked: Option<Duration>,
     /// The leader closed the last session after it had answered, so it was running until then.
     pub is_closed_by_leader: bool,
@@ -76,7 +76,7 @@ pub struct ShardStatus {
     pub ended: u64,
     /// Reason for the end of the last session.
     pub last_end: Option<SessionEnd>,
-    /// The store failed, and has accepted no records since, although the leader has more.
+    /// The follower's store failed and has accepted no records since, although the leader has more.
     pub is_stuck: bool,
     /// The shard has stopped reconnecting. `last_end` has the reason and the remedy.
     pub stopped: bool,
@@ -90,7 +90,7 @@ impl ShardStatus {
         self.following && !self.asked.is_some_and(is_silent)
     }
 
-    /// True when the leader has handed over to this follower, which has everything.
+    /// True when the leader has handed over to this follower, and this follower has all records.
     #[must_use]
     pub fn is_to_lead(&self) -> bool {
         let Some(SessionEnd::Told(error)) = &self.last_end else { return false };
@@ -150,10 +150,11 @@ impl std::fmt::Debug for Shared {
 }
 
 impl ReplicationClient {
-    /// Starts to follow. An empty store first requests a single shard, and learns the number of shards from the answer.
+    /// Starts following the leader. An empty store first requests a single shard, and learns the number of shards from
+    /// the answer.
     ///
     /// # Errors
-    /// [`StartError::Thread`]. Nothing was started then.
+    /// [`StartError::Thread`]. In that case no thread keeps running.
     pub fn start(
         env: Env,
         store: Arc<dyn FollowerStore>,
@@ -258,7 +259,7 @@ impl Shared {
         state.linked = Some(linked);
     }
 
-    /// Bytes of an answer have arrived, so the leader is not silent.
+    /// Records that bytes of an answer have arrived, so that the leader does not count as silent.
     fn progressed(&self, shard: u8) {
         let now = self.env.clock.monotonic();
         let asked = &mut self.state.lock().shards[usize::from(shard)].asked;

@@ -19,8 +19,8 @@ pub struct Facts {
     pub kept: Kept,
     /// The leader's time in milliseconds since 1970.
     pub time_ms: u64,
-    /// The servers above this leader in the chain, nearest first. Empty if it is not a follower itself, or has not
-    /// reached its own leader.
+    /// The servers above this leader in the chain, nearest first. Empty if this leader is not itself a follower, or has
+    /// not reached its own leader.
     pub leaders: Vec<[u8; 16]>,
     /// The follower that this leader has handed over to, until that follower leads.
     pub heir: Option<FollowerId>,
@@ -40,7 +40,7 @@ pub enum Decision {
 pub struct Case {
     /// Description of the follower's position.
     pub name: &'static str,
-    /// Whether the case matches. Earlier cases did not.
+    /// Returns whether the case matches. Called only if no earlier case matched.
     pub applies: fn(&SyncRequest, &Facts) -> bool,
     /// The decision.
     pub decision: Decision,
@@ -133,7 +133,7 @@ pub fn decide(asks: &SyncRequest, leader: &Facts) -> &'static Case {
     found.expect("the last case applies always")
 }
 
-/// True if `epoch` is in the leader's history, or is empty.
+/// True if `epoch` is in the leader's history, or is the default value, which means no epoch.
 fn knows(leader: &Facts, epoch: EpochId) -> bool {
     let mut epochs = leader.history.epochs.iter();
     epoch == EpochId::default() || epochs.any(|own| EpochId::of(own) == epoch)
@@ -154,7 +154,7 @@ fn fate(asks: &SyncRequest, leader: &Facts) -> Fate {
     fate_of(asks.position, asks.shard, leader)
 }
 
-/// True if this leader sent the image of `mark`, and still has all of its records.
+/// True if this leader sent the image of `mark`, and still has all records of that image.
 #[must_use]
 pub fn holds(mark: &ImageMark, shard: u8, leader: &Facts) -> bool {
     let position = Position { epoch: mark.epoch, sequence: mark.sequence };

@@ -20,7 +20,7 @@ pub(crate) struct Divergence {
 
 impl Divergence {
     /// Creates the error frame. Its text describes both remedies; its numbers are the leader's last sequence and the
-    /// last common one.
+    /// last sequence that both sides have.
     pub(crate) fn error(&self, code: ErrorCode) -> ErrorFrame {
         ErrorFrame::new(code, self.to_string()).about(self.leader, self.common)
     }

@@ -4,8 +4,8 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The durable end of a shard and the newest epoch of its store. The store advances it; sessions wait for it. Advancing
-/// costs an uncontended lock while no session waits.
+/// The durable end of a shard and the newest epoch of its store. The store advances the cursor, and sessions wait on
+/// it. If no session is waiting, advancing costs only an uncontended lock.
 #[derive(Debug, Default)]
 pub struct DurableCursor {
     end: Mutex<DurableEnd>,
@@ -33,7 +33,7 @@ impl DurableCursor {
         }
     }
 
-    /// Sets the cursor to any value. Needed when an image that ends earlier replaces the shard.
+    /// Sets the cursor to any value. Needed when the shard is replaced by an image with a lower last sequence.
     pub fn reset(&self, to: DurableEnd) {
         *self.end.lock() = to;
         self.moved.notify_all();
@@ -45,8 +45,8 @@ impl DurableCursor {
         *self.end.lock()
     }
 
-    /// Waits until either number exceeds that in `seen`, until the timeout, or until `stop` is set and
-    /// [`DurableCursor::wake`] was called. Returns the current value.
+    /// Waits until the sequence or the epoch exceeds its value in `seen`. Also returns at the timeout, or when `stop`
+    /// is set and [`DurableCursor::wake`] is called. Returns the current value.
     pub fn wait(&self, seen: DurableEnd, timeout: Duration, stop: &AtomicBool) -> DurableEnd {
         let mut end = self.end.lock();
         self.moved.wait_while_for(

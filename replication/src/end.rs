@@ -5,7 +5,7 @@ use crate::wire::{ErrorCode, ErrorFrame, FrameError, FrameKind};
 use slotcask_format::{Reason, StoreId};
 use std::net::SocketAddr;
 
-/// Value of `is` in [`SessionEnd::WrongPort`] for a port that speaks the Redis protocol.
+/// Value of the field `is` of [`SessionEnd::WrongPort`] for a port that speaks the Redis protocol.
 pub const FOR_CLIENTS: &str = "for clients (--listen)";
 
 /// The reason for the end of a session.
@@ -99,7 +99,7 @@ impl SessionEnd {
         }
     }
 
-    /// True if the peer is absent, or does not lead yet, and may be available soon.
+    /// True if the peer is unreachable or not yet a leader, but may become available soon.
     #[must_use]
     pub const fn is_away(&self) -> bool {
         if let Self::Told(error) | Self::Refused(error) = self

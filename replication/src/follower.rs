@@ -103,7 +103,7 @@ pub struct FollowerSession {
     first: Option<SlotBatch>,
     /// The leader has more records.
     more: bool,
-    /// `None` until the leader reports it.
+    /// Last durable sequence of the leader; `None` until the leader reports it.
     leader_end: Option<u64>,
     healthy: bool,
     /// Port on which this server accepts clients; `None` after it was sent.
@@ -112,7 +112,7 @@ pub struct FollowerSession {
     /// Node id of this copy, and the ids of all servers above it in the chain.
     node: [u8; 16],
     leaders: Vec<[u8; 16]>,
-    /// State of a leader that is a copy itself.
+    /// State of the leader at the top of the chain, if the direct leader is itself a follower.
     upstream: Option<Upstream>,
     /// How long the leader may delay its answer to the last request.
     wait: Duration,
@@ -155,7 +155,8 @@ impl FollowerSession {
         (session, FollowerEffect::Look)
     }
 
-    /// Reports the port on which this server accepts clients, 0 for none, and asks for the leader's.
+    /// Sets the port on which this server accepts clients; 0 for none. The first request reports this port and asks for
+    /// the leader's client port.
     pub const fn introduce(&mut self, client_port: u16) {
         self.client_port = Some(client_port);
     }
@@ -179,7 +180,7 @@ impl FollowerSession {
         self.upstream
     }
 
-    /// Takes the state of the leader, if the last frame had it.
+    /// Takes the state of the leader, if the last frame reported that state.
     pub const fn take_report(&mut self) -> Option<LeaderReport> {
         self.report.take()
     }

@@ -50,7 +50,7 @@ pub struct LeaderSession {
     sent: u64,
     /// Bytes of records in the last answer.
     sent_len: usize,
-    /// `Some` while an image is being sent; the value tells whether it was opened.
+    /// `Some` while an image is being sent; the value tells whether the image has been opened.
     image: Option<bool>,
     /// The next part is the first one of a resumed image.
     resumed: bool,
@@ -81,7 +81,7 @@ impl LeaderSession {
         (session, LeaderEffect::Receive(limits.greeting))
     }
 
-    /// Sets the port to report to followers, on which this server accepts clients.
+    /// Sets the port on which this server accepts clients. The port is reported to followers.
     pub const fn introduce(&mut self, client_port: u16) {
         self.client_port = client_port;
     }

@@ -7,8 +7,8 @@
 //!   event produces one effect. [`decision`] is the table by which a leader answers a follower; [`barrier`]
 //!   synchronizes the shards of a follower.
 //! - [`work`]: the store operations of a session.
-//! - [`server`] and [`client`]: network and threads, with one blocking connection and one thread for each shard and
-//!   follower.
+//! - [`server`] and [`client`]: network and threads, with one blocking connection and one thread for each pair of shard
+//!   and follower.
 //!
 //! Stores implement [`store::LeaderStore`] and [`store::FollowerStore`]. For tests, [`memory::MemoryStore`] implements
 //! both:

@@ -1,7 +1,7 @@
 //! An in-memory store that can lead and follow, for tests and as an example of the store traits.
 //!
-//! It writes real records (puts, deletes, batches and changes of the catalogue), distinguishes durable from other data,
-//! and can crash at any time. It has no files, slots, range deletes or expiry times.
+//! It writes real records (puts, deletes, batches and changes of the catalogue), tracks which records are durable, and
+//! can crash at any time. It has no files, slots, range deletes or expiry times.
 
 mod follower;
 mod leader;
@@ -80,8 +80,8 @@ impl MemoryStore {
         new
     }
 
-    /// Appends an atomic batch to `shard` and returns its last sequence. It is not durable until [`MemoryStore::flush`]
-    /// is called.
+    /// Appends an atomic batch to `shard` and returns its last sequence. The batch is not durable until
+    /// [`MemoryStore::flush`] is called.
     ///
     /// # Panics
     /// When the store has no such shard, or there are no changes.
@@ -189,14 +189,15 @@ impl MemoryStore {
         seed.checksum_of_parts(inner.state(shard).live.values().map(Vec::as_slice))
     }
 
-    /// Number of former contents of `shard` that were set aside.
+    /// Number of times that the contents of `shard` were set aside.
     #[must_use]
     pub fn kept_aside(&self, shard: u8) -> usize {
         self.inner.lock().shards.get(usize::from(shard)).map_or(0, |shard| shard.aside.len())
     }
 
-    /// From now on, the store undoes records that its leader has discarded, if its log reaches back far enough. After
-    /// such an undo, counted by [`MemoryStore::undone`], all its sessions must start again, as after a restart.
+    /// Enables undoing: from now on, the store undoes records that its leader has discarded, if its log reaches back
+    /// far enough. [`MemoryStore::undone`] counts the undos. After each undo, all sessions of the store must start
+    /// again, as after a restart.
     pub fn undo_ends(&self) {
         self.inner.lock().undoes = true;
     }

@@ -4,7 +4,7 @@ use slotcask_format::StoreId;
 use slotcask_format::history::{Epoch, History};
 use std::fmt;
 
-/// Identifies an epoch. Ids are random, so two histories with the same id are identical up to that epoch.
+/// Identifies an epoch. Ids are random, so two histories that contain the same epoch id are identical up to that epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct EpochId {
     /// Its number; 0 for none.
@@ -44,12 +44,12 @@ pub struct Position {
     pub sequence: u64,
 }
 
-/// Identifies a follower. A copied directory keeps its node id, so each directory also has a random number.
+/// Identifies a follower. A copied directory keeps its node id, so each directory also has a nonce.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FollowerId {
     /// Node id of the follower.
     pub node: [u8; 16],
-    /// Random number of its directory.
+    /// Nonce that distinguishes the follower's directory from copies of that directory.
     pub nonce: u64,
 }
 

@@ -40,7 +40,7 @@ pub struct NotEnoughReplicas {
     pub shard: u8,
     /// The sequence.
     pub sequence: u64,
-    /// Number of followers that have it.
+    /// Number of followers on which the sequence is durable.
     pub have: usize,
     /// Number of required followers.
     pub wanted: usize,
@@ -134,8 +134,8 @@ impl Progress {
         Err(NotEnoughReplicas { shard, sequence, have, wanted })
     }
 
-    /// Records an acknowledgement of session `number`. Returns false if a later session of the same follower exists, so
-    /// that this one may be outdated.
+    /// Records an acknowledgement of session `number`. If a later session of the same follower exists, ignores the
+    /// acknowledgement, which may be outdated, and returns false.
     pub(crate) fn note(
         &self,
         who: (FollowerId, u8),

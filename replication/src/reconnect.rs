@@ -20,9 +20,9 @@ impl Default for Reconnect {
 }
 
 impl Reconnect {
-    /// Returns the delay after a session. Set `healthy` to reset the delay, if the leader has answered, or is down and
-    /// may return at any time. `random` shortens the delay by up to a half, so that the followers of a restarted leader
-    /// do not all connect at once.
+    /// Returns the delay after a session. `healthy` resets the delay. Set it if the leader has answered, or if the
+    /// leader is down and may return at any time. `random` shortens the delay by up to a half, so that the followers of
+    /// a restarted leader do not all connect at once.
     pub fn wait(&mut self, healthy: bool, random: u32) -> Duration {
         if healthy {
             self.next = RECONNECT_MIN;

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 /// Records that are applied together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Piece {
-    /// Number of the catalogue change in its first batch, 0 for none.
+    /// Number of the catalogue change in the piece's first batch, 0 for none.
     pub catalogue: u64,
     /// The records.
     pub run: Run,
@@ -38,7 +38,7 @@ pub fn split(seed: Seed, run: Run, after: u64) -> Result<VecDeque<Piece>, Reason
     Ok(pieces)
 }
 
-/// Verifies that `run` continues the log after the sequence `after`. Returns the places where it can be split.
+/// Verifies that `run` continues the log after the sequence `after`. Returns the places where the run can be split.
 ///
 /// # Errors
 /// The first violated rule.

@@ -1,8 +1,8 @@
 //! The shared secret of a leader and its followers, and the encryption based on it.
 //!
 //! Uses Noise with the pattern `NNpsk0`: both sides prove that they know the secret, and each session has its own keys,
-//! which the secret does not reveal. An attacker can replay a first message, but cannot use the answer. Therefore the
-//! leader does no work for a follower before it has received a frame encrypted with the new keys.
+//! which cannot be recovered from the secret. An attacker can replay a first message, but cannot use the answer.
+//! Therefore the leader does no work for a follower before it has received a frame encrypted with the new keys.
 
 use crate::wire::{HANDSHAKE_LEN_MAX, OPENING_VERSION};
 use slotcask_io::Entropy;
@@ -59,7 +59,7 @@ impl Secret {
         Ok(Self(Arc::new(key)))
     }
 
-    /// Begins a key exchange. `follower` selects the side.
+    /// Begins a key exchange. `follower` is true on the follower's side, which writes first.
     pub(crate) fn exchange(
         &self,
         entropy: &Arc<dyn Entropy>,
@@ -70,8 +70,8 @@ impl Secret {
         self.exchange_for(&protocol, entropy, follower)
     }
 
-    /// Begins a key exchange for another protocol, for which both sides must pass the same `protocol`. `initiator`
-    /// selects the side that writes first.
+    /// Begins a key exchange for another protocol. Both sides must pass the same `protocol`. `initiator` is true on the
+    /// side that writes first.
     #[doc(hidden)]
     pub fn exchange_for(
         &self,
@@ -102,7 +102,7 @@ impl Exchange {
         Ok(message)
     }
 
-    /// Processes a message of the other side. Fails if its secret, version or protocol differs.
+    /// Processes a message of the other side. Fails if that side's secret, version or protocol differs.
     pub fn read(&mut self, message: &[u8]) -> Result<(), snow::Error> {
         self.0.read_message(message, &mut [0; HANDSHAKE_LEN_MAX]).map(drop)
     }

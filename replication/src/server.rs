@@ -121,10 +121,10 @@ impl std::fmt::Debug for Shared {
 }
 
 impl ReplicationServer {
-    /// Starts to listen for followers of `store`.
+    /// Starts listening for followers of `store`.
     ///
     /// # Errors
-    /// [`StartError`]. Nothing was started then.
+    /// [`StartError`]. In that case nothing was started.
     pub fn start(
         env: Env,
         store: Arc<dyn LeaderStore>,
@@ -187,7 +187,7 @@ impl ReplicationServer {
         self.shared.endings.lock().iter().cloned().collect()
     }
 
-    /// Waits until a session has ended for a reason that `is` accepts, or until the timeout.
+    /// Waits until a session has ended with a reason for which the predicate `is` returns true, or until the timeout.
     pub fn wait_for_ending(
         &self,
         timeout: Duration,
@@ -226,7 +226,8 @@ impl Drop for ReplicationServer {
 
 /// Wakes the listening thread, so that it checks `stop`.
 fn wake(listener: TcpListener, address: SocketAddr) {
-    // On Linux, shutting down the listening socket wakes the thread. Elsewhere a connection does.
+    // On Linux, shutting down the listening socket wakes the thread. On other systems, a connection to the socket wakes
+    // it.
     let socket = TcpStream::from(std::os::fd::OwnedFd::from(listener));
     if socket.shutdown(std::net::Shutdown::Both).is_err() {
         let ip = if address.is_ipv6() { "::1" } else { "127.0.0.1" };

@@ -106,7 +106,7 @@ impl ShardBarrier {
         Ok(false)
     }
 
-    /// Wakes all waiting shards. None waits from now on.
+    /// Wakes all waiting shards. No shard waits after this call.
     pub(crate) fn stop(&self) {
         self.state.lock().stop = true;
         self.moved.notify_all();

@@ -117,8 +117,8 @@ pub trait LogReader: Send {
     fn read(&mut self, after: u64, max: usize) -> Result<Read>;
 }
 
-/// A store that can lead. Each shard of each follower has a thread, and these call the methods concurrently. `shard` is
-/// always below [`StoreIdentity::shard_count`].
+/// A store that can lead. Each shard of each follower has a thread, and these threads call the methods concurrently.
+/// `shard` is always below [`StoreIdentity::shard_count`].
 pub trait LeaderStore: Send + Sync {
     /// Identity of the store and of this copy.
     fn identity(&self) -> StoreIdentity;
@@ -135,14 +135,14 @@ pub trait LeaderStore: Send + Sync {
     /// Errors of the store.
     fn reader(&self, shard: u8) -> Result<Box<dyn LogReader>>;
 
-    /// The durable end of `shard`. Must return the same cursor while the store is open. The store advances it after
-    /// each flush. When an epoch begins, it advances the cursors of all shards before any record of that epoch can be
-    /// read.
+    /// The durable end of `shard`. Must return the same cursor while the store is open. The store advances the cursor
+    /// after each flush. When an epoch begins, the store advances the cursors of all shards before any record of that
+    /// epoch can be read.
     fn durable(&self, shard: u8) -> Arc<DurableCursor>;
 
     /// Begins an image of `shard` for `follower`, or resumes one that was interrupted at `mark`, a position in this
     /// store's history. The store keeps the log after the start of the image while the image is read, and for some time
-    /// longer.
+    /// afterwards.
     ///
     /// # Errors
     /// Errors of the store.
@@ -158,7 +158,7 @@ pub trait LeaderStore: Send + Sync {
         let _ = (follower, shard, ack);
     }
 
-    /// The time that decides about expiry, in milliseconds since 1970.
+    /// The time that determines which values have expired, in milliseconds since 1970.
     fn time_ms(&self) -> u64;
 
     /// If this store is a follower: the last known state of the leader at the top of the chain, and the time up to
@@ -197,8 +197,8 @@ pub struct ImageEnd {
     pub sequence: u64,
     /// Newest catalogue change in the image, 0 for none.
     pub catalogue: u64,
-    /// Epochs that began at or before `sequence`, oldest first. Lists only those that the follower's history lacked
-    /// when the image was finished.
+    /// Epochs that began at or before `sequence`, oldest first. Lists only the epochs that the follower's history
+    /// lacked when the image was finished.
     pub epochs: Vec<Epoch>,
 }
 
@@ -210,15 +210,16 @@ pub struct LeaderReport {
     pub held_for: Duration,
     /// Time of the leader at the top of the chain, in milliseconds since 1970; `None` if the answer does not have it.
     pub time_ms: Option<u64>,
-    /// Set if the answer brings the shard up to date: the last sequence, and the leader's own lag if it is itself a
-    /// follower.
+    /// Set if the answer brings the shard up to date. Contains the leader's last sequence and the leader's own lag,
+    /// which is zero unless the leader is itself a follower.
     pub complete: Option<(u64, Duration)>,
 }
 
-/// A store that can follow. Each shard has a thread, and these call the methods concurrently. Calls for the same shard
-/// never overlap, nor do calls of [`FollowerStore::create`] and [`FollowerStore::begin_epoch`].
+/// A store that can follow. Each shard has a thread, and these threads call the methods concurrently. Calls for the
+/// same shard never overlap. Calls of [`FollowerStore::create`] and [`FollowerStore::begin_epoch`] never overlap each
+/// other.
 ///
-/// A failed call may or may not have taken effect. The session then ends, and the next one continues from
+/// A failed call may or may not have taken effect. The session then ends, and the next session continues from
 /// [`FollowerStore::held`].
 pub trait FollowerStore: Send + Sync {
     /// Identifies this copy.
@@ -249,13 +250,13 @@ pub trait FollowerStore: Send + Sync {
     /// Progress of `shard`.
     fn held(&self, shard: u8) -> Held;
 
-    /// True if `shard` has been a complete copy at some time, even an empty one, so that it needs only newer records.
-    /// If false, a shard without an epoch needs an image.
+    /// True if `shard` has been a complete copy at some time, even of an empty shard. Such a shard needs only newer
+    /// records. If false, a shard without an epoch needs an image.
     fn is_whole(&self, shard: u8) -> bool {
         self.held(shard) != Held::default()
     }
 
-    /// Appends records to the log of `shard`, and applies them to the slots that they name. The records are verified:
+    /// Appends records to the log of `shard`, and applies them to the tables. The caller has verified the records:
     /// checksums, consecutive sequences after `held().applied`, a single epoch, and whole batches. Values with an
     /// expiry up to `run.time_ms` have expired.
     ///
@@ -267,10 +268,10 @@ pub trait FollowerStore: Send + Sync {
     /// or later, by the follower's monotonic clock.
     fn reported(&self, _shard: u8, _since: Duration, _report: &LeaderReport) {}
 
-    /// Reports the leader's time when `shard` has all of the leader's records: values with an expiry up to `time_ms`
-    /// have expired. If the leader is itself a follower, `time_ms` is the time up to which it has all records. A
-    /// follower must not expire values earlier, or by its own clock, because a record in transit may extend their
-    /// lifetime.
+    /// Reports the leader's time once `shard` has all of the leader's records: values with an expiry up to `time_ms`
+    /// have expired. If the leader is itself a follower, `time_ms` is the time up to which that leader has all records.
+    /// A follower must not remove expired values earlier, or by its own clock, because a record in transit may extend
+    /// their lifetime.
     fn heard(&self, shard: u8, time_ms: u64);
 
     /// Makes all applied records durable. Returns the last durable sequence.
@@ -280,15 +281,15 @@ pub trait FollowerStore: Send + Sync {
     fn sync(&self, shard: u8) -> Result<u64>;
 
     /// Begins to receive an image of `shard`. The current contents stay readable. An unfinished older image is deleted.
-    /// A finished one is kept until the new one is finished, because other shards may have relied on it to pass a
-    /// barrier.
+    /// A finished older image is kept until the new image is finished, because other shards may have relied on it to
+    /// pass a barrier.
     ///
     /// `parted` is the epoch at which the leader's history diverged, if it did. [`FollowerStore::install_image`] then
     /// keeps the current contents under another name. If only the end of the log is affected, the store may instead
     /// undo that end and return an error; the next session then needs no image.
     ///
-    /// If an unfinished image from `leader` exists, resumes it and returns its mark. Without `leader`, the image starts
-    /// from the beginning.
+    /// If an unfinished image from `leader` exists, this call resumes that image and returns its mark. Without
+    /// `leader`, the image starts from the beginning.
     ///
     /// # Errors
     /// Errors of the store.

@@ -217,8 +217,8 @@ impl FollowerWork {
         }
     }
 
-    /// Passes a report of the leader to the store. It describes the state at `since` or later, by the follower's
-    /// monotonic clock.
+    /// Passes a report of the leader to the store. The report describes the state at `since` or later, by the
+    /// follower's monotonic clock.
     pub fn reported(&self, shard: u8, since: Duration, report: &LeaderReport) {
         self.store.reported(shard, since, report);
     }

@@ -15,7 +15,7 @@ pub(super) struct Sealed {
     keys: TransportState,
     /// Plain bytes, collected until a message is full.
     outgoing: Vec<u8>,
-    /// Decrypted bytes. Those from `read` on are not consumed yet.
+    /// Decrypted bytes. The bytes from offset `read` on are not consumed yet.
     incoming: Vec<u8>,
     read: usize,
     message: Vec<u8>,

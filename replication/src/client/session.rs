@@ -50,7 +50,7 @@ pub fn ask(
     answer().map_err(|end| named(end, &options.leader))
 }
 
-/// Turns an error about a foreign protocol into one that says which port the address belongs to.
+/// Converts an error about a foreign protocol into `WrongPort`, which says what kind of port `address` is.
 fn named(end: SessionEnd, address: &str) -> SessionEnd {
     let is = match end {
         SessionEnd::Frame(FrameError::Redis) => FOR_CLIENTS,

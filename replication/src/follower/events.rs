@@ -28,8 +28,8 @@ impl Default for FollowerLimits {
 }
 
 impl FollowerLimits {
-    /// Returns the duration of silence that ends a session. It is long because a leader can be busy for some time when
-    /// it begins an image.
+    /// Returns the duration of silence that ends a session. The duration is long because a leader can be busy for some
+    /// time when it begins an image.
     #[must_use]
     pub const fn silence(&self) -> Duration {
         self.heartbeat.saturating_mul(15)
@@ -121,6 +121,6 @@ pub enum FollowerEffect {
     FinishImage(ImageEnd),
     /// Replace the shard by the image.
     InstallImage,
-    /// Send the reason to the leader, if there is any to send, and close the connection.
+    /// Close the connection. First send the reason to the leader, if [`SessionEnd::frame`] returns a frame.
     End(SessionEnd),
 }

@@ -5,12 +5,13 @@ use crate::position::beyond;
 use crate::wire::{ErrorCode, ErrorFrame};
 use slotcask_format::history::{Epoch, EpochKind, History};
 
-/// Checks that the leader's history is the valid one. That is the case if its first epoch after the fork is a
+/// Checks that the leader's history is the valid one. That is the case if the leader's first epoch after the fork is a
 /// promotion: the follower's extra records then come from a former leader. `ends` has the last sequences of `shard` on
 /// the follower and on the leader.
 ///
 /// # Errors
-/// If the follower may have the better copy. The error says how many records only one side has, and lists the remedies.
+/// Fails if the follower may have the better copy. The error says how many records only one side has, and lists the
+/// remedies.
 pub(super) fn judge(
     own: &History,
     leader: &History,

@@ -1,4 +1,4 @@
-//! Receives an image: a new one or the rest of an interrupted one, followed by the log after it.
+//! Receives an image, followed by the log after it. The image is either new or the rest of an interrupted image.
 
 use super::steps::invalid;
 use super::*;
@@ -44,7 +44,8 @@ impl FollowerSession {
         }
         let part = if batch.flags & BATCH_IMAGE_LOG != 0 {
             let run = Run { epoch, first, last, time_ms, records };
-            // Changes of the catalogue need no barrier here: all shards reach them before the image replaces the shard.
+            // Changes of the catalogue need no barrier here: all shards reach these changes before the image replaces
+            // the shard.
             check_run(self.seed, &run, log).map_err(invalid)?;
             self.image = Image::Receiving { log: last };
             ImagePart::Log(run)

@@ -31,8 +31,8 @@ impl FollowerSession {
         (self.epoch, self.epoch_id) = (history.number, history);
         let mut position = Position { epoch: history, sequence: own.held.applied };
         if let Some(ImageEnd { sequence, catalogue, epochs }) = &own.image {
-            // Continue from the end of the image. It replaces the shard when the other shards have reached the same
-            // point.
+            // Continue from the end of the image. The image replaces the shard when the other shards have reached the
+            // same point.
             let held = Held { applied: *sequence, durable: *sequence, catalogue: *catalogue };
             self.image = Image::Finished(held);
             let later = epochs.last().filter(|epoch| epoch.number > history.number);
@@ -82,8 +82,8 @@ impl FollowerSession {
         self.expect(Expects::Joined, FollowerEffect::Join(info))
     }
 
-    /// Adds epochs that the leader announces. The follower trusts their content, and only checks that they belong to
-    /// the same store.
+    /// Adds epochs that the leader announces. The follower trusts their content, and only checks that the announcement
+    /// is for the same store.
     pub(super) fn learn(&mut self, info: &ShardInfo) -> Result<(), SessionEnd> {
         self.check(info)?;
         self.report = Some(LeaderReport { time_ms: Some(info.time_ms), ..LeaderReport::default() });
@@ -177,7 +177,8 @@ impl FollowerSession {
 
     /// Extracts the leader's state from an answer that is not part of an image.
     fn report(&self, batch: &SlotBatch) -> LeaderReport {
-        // A heartbeat has a time if the follower has all records. The leader sends it after the whole wait.
+        // A heartbeat carries a time only if the follower has all records. The leader sends such a heartbeat after
+        // waiting for the full requested time.
         let is_idle = batch.records.is_empty() && batch.time_ms > 0;
         let (time_ms, age_ms) = match batch.upstream {
             // The intermediate follower had all records up to `time_ms`.
@@ -258,7 +259,7 @@ impl FollowerSession {
     }
 
     /// The shard's progress at `barrier`. An image may have passed several epochs and catalogue changes at once. The
-    /// shard reports them all at the first barrier, so that no other shard waits for it at the later ones.
+    /// shard reports them all at the first barrier, so that no other shard waits for it at the later barriers.
     fn reached(&self, at: Held, barrier: &Barrier) -> Reached {
         let catalogue = match barrier {
             Barrier::Epoch(_) => at.catalogue,

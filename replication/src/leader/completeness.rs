@@ -1,7 +1,8 @@
 //! Tracks how up to date each part of a follower's log is, when that follower serves followers of its own.
 //!
-//! A follower's flushes carry the time at which it received the records. After an hour offline, it receives that hour's
-//! records within seconds. Passing these times on would make its own followers look more up to date than they are.
+//! A follower's flushes carry the time at which the follower received the records. After an hour offline, a follower
+//! receives that hour's records within seconds. Passing these times on would make its own followers look more up to
+//! date than they are.
 
 use std::collections::VecDeque;
 
@@ -33,7 +34,7 @@ impl Completeness {
         self.ends.push_back((end, time_ms));
     }
 
-    /// Returns the time up to which a follower has all writes once it has `sequence`; 0 if unknown.
+    /// Returns the time up to which a follower has all writes once it has reached `sequence`; 0 if unknown.
     pub(super) fn time_of(&mut self, sequence: u64) -> u64 {
         while let Some((_, time_ms)) = self.ends.front().filter(|(end, _)| *end <= sequence) {
             self.sent_ms = *time_ms;

@@ -14,8 +14,9 @@ use std::time::Duration;
 pub struct LeaderLimits {
     /// Maximum time from the connection to the first request.
     pub greeting: Duration,
-    /// Maximum time between an answer and the follower's next request, in which it applies and syncs the records. A
-    /// long answer, which may still be in transit, adds its maximum transfer time.
+    /// Maximum time between an answer and the follower's next request. During this time the follower applies and syncs
+    /// the records. The limit is extended by the answer's maximum transfer time, because a long answer may still be in
+    /// transit.
     pub patience: Duration,
     /// Maximum pause within a frame. A frame may take an additional second per KiB.
     pub stall: Duration,
@@ -42,8 +43,8 @@ impl Default for LeaderLimits {
 pub struct LeaderNow {
     /// The durable end of the shard, and the newest epoch.
     pub end: DurableEnd,
-    /// The leader's time in milliseconds since 1970. If it is itself a follower: the time up to which the shard has all
-    /// writes, by the clock of the top leader.
+    /// The leader's time in milliseconds since 1970. If the leader is itself a follower, this is the time up to which
+    /// the shard has all writes, by the clock of the top leader.
     pub time_ms: u64,
     /// State of the leader at the top of the chain; `None` if this store is that leader.
     pub upstream: Option<Upstream>,
@@ -103,6 +104,6 @@ pub enum LeaderEffect {
     OpenImage(FollowerId, Option<ImageMark>),
     /// Read the next part of the image, with approximately this many bytes.
     ReadImage(usize),
-    /// Send the reason to the follower, if there is any to send, and close the connection.
+    /// Close the connection. First send the reason to the follower, if [`SessionEnd::frame`] returns a frame.
     End(SessionEnd),
 }

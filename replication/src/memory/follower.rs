@@ -78,7 +78,8 @@ impl FollowerStore for MemoryStore {
             return Err(StoreError::Unavailable("the end of the log was undone".into()));
         }
         let own = &mut inner.shards[usize::from(shard)];
-        // If an earlier image was to set the current contents aside, this image must do so instead.
+        // If this image replaces a finished image that would have set the current contents aside, this image must set
+        // them aside instead.
         let keep_aside =
             parted.is_some() || own.finished.as_ref().is_some_and(|image| image.keep_aside);
         if let Some(image) = &mut own.incoming

@@ -43,7 +43,7 @@ impl State {
                     }
                 }
             }
-            // The in-memory store never writes these.
+            // The in-memory store never writes the other kinds of records.
             _ => {}
         }
     }
@@ -172,7 +172,7 @@ pub(super) struct MemoryShard {
     pub(super) finished: Option<Incoming>,
     /// Former contents that were kept aside.
     pub(super) aside: Vec<Content>,
-    /// Number of images that are being read. The log is kept for them.
+    /// Number of images that are being read. The log is not truncated while any image is open.
     pub(super) images: usize,
 }
 

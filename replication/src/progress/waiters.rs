@@ -8,7 +8,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// Ordered so that the completed waiters are at the start of a range.
+/// Key of a waiter. Keys sort by shard, number of wanted followers, and sequence, so the completed waiters of each
+/// group come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     shard: u8,
@@ -73,7 +74,7 @@ impl Future for Replicated {
             return Poll::Ready(());
         }
         let former = state.waiters.wakers.insert(self.key, context.waker().clone());
-        // Drop the old waker after the lock, because dropping it may run code that calls back here.
+        // Drop the old waker after releasing the lock, because dropping a waker may run code that calls back here.
         drop(state);
         drop(former);
         Poll::Pending

@@ -41,7 +41,7 @@ pub(super) fn serve(shared: &Shared, number: u64, stream: TcpStream, peer: Socke
     shared.end(peer, end);
 }
 
-/// Returns the reason for the end, and the error to send to the follower.
+/// Runs the session. Returns the reason for its end, and the error to send to the follower.
 fn run(shared: &Shared, number: u64, channel: &mut Channel) -> (SessionEnd, Option<ErrorFrame>) {
     let limits = shared.options.limits;
     if let Some(secret) = &shared.options.secret {

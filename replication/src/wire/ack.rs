@@ -32,8 +32,8 @@ pub struct Ack {
 const PORT_MARK: u32 = 1 << 31;
 
 impl Ack {
-    /// Reports the port on which the follower accepts clients, and asks for that of the leader. A leader without this
-    /// feature answers with a heartbeat.
+    /// Reports the port on which the follower accepts clients, and asks for the leader's client port. A leader without
+    /// this feature answers with a heartbeat.
     #[must_use]
     pub fn introduction(applied: u64, durable: u64, client_port: u16) -> Self {
         Self { applied, durable, room: 0, wait_ms: PORT_MARK | u32::from(client_port) }

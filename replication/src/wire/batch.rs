@@ -52,8 +52,8 @@ pub struct SlotBatch {
     /// The leader's time when it flushed the last record. Without records, its current time, or 0 if the follower does
     /// not have all records. In milliseconds since 1970.
     ///
-    /// A leader that is itself a follower sends the time up to which the receiver then has all writes, by the top
-    /// leader's clock, or 0 if that is unknown.
+    /// A leader that is itself a follower sends the time up to which the receiver has all writes after this batch, by
+    /// the top leader's clock, or 0 if that is unknown.
     pub time_ms: u64,
     /// Newest catalogue change in a complete image.
     pub catalogue: u64,

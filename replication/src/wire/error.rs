@@ -1,4 +1,4 @@
-//! The last frame of a session, which tells the other side why it ends.
+//! The last frame of a session, which tells the other side why the session ends.
 
 use crate::wire::frame::front;
 use slotcask_format::{Reason, layout};

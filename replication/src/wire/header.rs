@@ -11,8 +11,8 @@ use zerocopy::little_endian::{U16, U32};
 pub const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"SCRP");
 /// Highest protocol version that this build supports.
 pub const PROTOCOL_VERSION: u16 = 4;
-/// Version of the frames that open and refuse a session. Their format never changes, so that sides without a common
-/// version can report that.
+/// Version of the frames that open and refuse a session. Their format never changes, so that two sides without a common
+/// version can still report the mismatch.
 pub const OPENING_VERSION: u16 = 1;
 
 layout! {
@@ -104,7 +104,8 @@ pub enum FrameError {
 }
 
 impl FrameHeader {
-    /// Creates the header for a payload in two parts. `version` is the lowest protocol version that supports it.
+    /// Creates the header for a payload in two parts. `version` is the lowest protocol version that supports the
+    /// payload.
     #[must_use]
     pub(super) fn of(kind: FrameKind, version: u16, parts: [&[u8]; 2]) -> Self {
         let length = parts[0].len() + parts[1].len();
@@ -124,7 +125,7 @@ impl FrameHeader {
     /// Checks the first four bytes of a possible frame.
     ///
     /// # Errors
-    /// The protocol that the peer seems to use instead.
+    /// An error that names the protocol that the peer seems to speak instead.
     pub fn begins(bytes: &[u8]) -> Result<(), FrameError> {
         let found = bytes.first_chunk::<4>().copied().unwrap_or_default();
         if u32::from_le_bytes(found) == FRAME_MAGIC { Ok(()) } else { Err(frame::foreign(found)) }

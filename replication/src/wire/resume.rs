@@ -6,7 +6,8 @@ use slotcask_format::{Reason, layout};
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U32, U64};
 
-/// The leader's position in the live records of an image. Only the leader that created it can interpret it.
+/// The leader's position in the live records of an image. The position is opaque to everyone except the leader that
+/// created it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ImagePlace(pub [u8; ImagePlace::SIZE]);
 
@@ -30,7 +31,7 @@ layout! {
 /// Progress of an unfinished image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ImageMark {
-    /// Node id of the leader that has sent it.
+    /// Node id of the leader that sent the image.
     pub leader: [u8; 16],
     /// Newest epoch at `sequence`.
     pub epoch: EpochId,

@@ -37,10 +37,10 @@ pub struct SyncRequest {
     pub store: Option<(StoreId, u8)>,
     /// Identity of the follower.
     pub follower: FollowerId,
-    /// Newest epoch of its history.
+    /// Newest epoch of the follower's history.
     pub history: EpochId,
-    /// The end of its log. If a finished image waits for other shards, the end of that image, which may belong to a
-    /// later epoch.
+    /// The end of the follower's log. If a finished image is waiting for other shards, this is the end of that image,
+    /// which may belong to a later epoch.
     pub position: Position,
 }
 
