@@ -7,8 +7,8 @@
 //! callgrind_annotate --inclusive=yes callgrind.out | grep instructions::count_
 //! ```
 //!
-//! Each function makes 20,000 calls; divide its count by that to get the cost of one call. Writes are `Buffered` and
-//! the store has no threads, so a count includes the flushes that the writes cause.
+//! Each function makes 20,000 calls; divide its instruction count by 20,000 to get the cost of one call. Writes are
+//! `Buffered` and the store has no threads, so a count includes the flushes that the writes cause.
 
 use slotcask::{
     CaskOptions, CaskTable, Durability, Options, Result, Table, TableOptions, WriteOptions,
@@ -30,7 +30,7 @@ fn run(path: &std::path::Path) -> Result<()> {
     let store = options.open(path)?;
     let fixed = store.create_table("fixed", TableOptions::fixed(16, 64))?;
     let cask = store.create_cask("cask", &CaskOptions::new())?;
-    // Inserts go first, so that the puts that are counted all replace a value.
+    // Insert all keys first, so that every counted put replaces a value.
     for number in 0..CALLS {
         fixed.put(key(number), [1; 64])?;
         cask.put(key(number), [1; 64])?;

@@ -1,4 +1,4 @@
-//! A rate limiter: allows each client 5 requests per second, by counting a range of timestamps.
+//! A rate limiter: allows each client 5 requests per second, by counting the timestamps in a key range.
 //!
 //! `cargo run --release --example limiter -- DIRECTORY`
 

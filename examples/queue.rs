@@ -27,7 +27,7 @@ fn work(store: &Store, jobs: &Map<u64, String>, results: &Map<u64, (u64, u32)>) 
     Ok(())
 }
 
-/// Creates the jobs on the first run, then processes the remaining ones with 8 workers.
+/// Creates the jobs on the first run, then processes the remaining jobs with 8 workers.
 pub fn run(path: &str) -> Result<String> {
     let store = Store::open(path)?;
     let jobs = store.map::<u64, String>("jobs")?;

@@ -2,8 +2,9 @@
 //!
 //! `cargo run --release --example typed_cost`
 //!
-//! Each row compares two ways to do the same work on the same table, run alternately. It reports the 10th percentile of
-//! the rounds, which other programs disturb least. Writes are `Buffered`, so that disk time hides no difference.
+//! Each row compares two ways to do the same work on the same table, run alternately. The row reports the 10th
+//! percentile of the rounds, because the fastest rounds are the least disturbed by other programs. Writes are
+//! `Buffered`, so that disk time hides no difference.
 #![expect(clippy::big_endian_bytes, reason = "the keys of maps are stored so")]
 #![expect(clippy::disallowed_methods, reason = "it measures real time")]
 

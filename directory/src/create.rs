@@ -17,11 +17,11 @@ use std::path::{Path, PathBuf};
 use zerocopy::FromZeros;
 use zerocopy::little_endian::{U32, U64};
 
-/// Removes the files of an interrupted creation, and no others.
+/// Removes the files of an interrupted creation. Other files are left alone.
 pub fn sweep(env: &Env, root: &Path) -> Result<()> {
     let mut entries = entries_of(env, root)?;
-    // Remove the history last. Without it and without a shard directory, `look` would take a temporary file for a
-    // foreign one.
+    // Remove the history last. If neither the history nor a shard directory exists, `look` mistakes a leftover
+    // temporary file for a foreign file.
     entries.sort_by_key(|entry| entry.name == HISTORY);
     for entry in entries {
         let path = root.join(&entry.name);
@@ -64,7 +64,7 @@ fn make_dir(env: &Env, dir: &Path) -> Result<()> {
     }
 }
 
-/// Creates a store in `root`. The directory must exist, and be locked and swept.
+/// Creates a store in `root`. The directory must exist, be locked, and have been cleaned by [`sweep`].
 pub fn create(env: &Env, root: &Path, creation: &Creation) -> Result<Superblock> {
     let shards = creation.shards.unwrap_or(1);
     let (segment_size, segment_count) = creation.log_geometry(shards, env.disk.free_bytes(root))?;

@@ -1,4 +1,5 @@
-//! The options that a store records at its creation: computed for a new store, compared when an existing one is opened.
+//! The options that a store records at its creation. They are computed for a new store, and compared when an existing
+//! store is opened.
 
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::history::History;
@@ -45,7 +46,8 @@ pub struct Creation {
 }
 
 impl Creation {
-    /// Segment size, and segments per shard. `free` is the free space of the disk in bytes, if known.
+    /// Returns the segment size and the number of segments per shard. `free` is the free space of the disk in bytes, if
+    /// known.
     pub fn log_geometry(&self, shards: u32, free: Option<u64>) -> Result<(u64, u32)> {
         let bad = |option, reason: String| Err(Error::Options { option, reason });
         let block = BLOCK_SIZE as u64;
@@ -81,7 +83,7 @@ impl Creation {
         }
     }
 
-    /// Refuses an existing store whose recorded options differ from the requested ones.
+    /// Returns an error if the recorded options of an existing store differ from the requested options.
     pub fn compare(&self, superblock: &Superblock) -> Result<()> {
         let mismatch = |option, asked: u64, has: u64| {
             let reason = format!(

@@ -1,4 +1,4 @@
-//! Distinguishes the directory in which a store was created from a copy of it.
+//! Distinguishes the directory in which a store was created from a copy of that directory.
 
 use crate::superblock::lock_identity;
 use slotcask_format::superblock::Superblock;
@@ -6,10 +6,11 @@ use slotcask_io::Env;
 use slotcask_shard::{Error, Result};
 use std::path::Path;
 
-/// Prepares `superblock` for writes in this directory: gives a backup a new identity, and sets the required `features`.
-/// Refuses a copied directory, or gives it a new identity too if `may_adopt` is set.
+/// Prepares `superblock` for writes in this directory, and sets the required `features`. A backup gets a new identity.
+/// A copied directory gets a new identity if `may_adopt` is set, and is refused otherwise.
 ///
-/// Returns true if the superblock changed. The caller writes it after it has found the rest of the store intact.
+/// Returns true if the superblock changed. The caller writes the superblock only after checking that the rest of the
+/// store is intact.
 pub fn adopt(
     env: &Env,
     root: &Path,
@@ -42,9 +43,9 @@ fn own_identity(env: &Env, root: &Path) -> Result<u64> {
     lock_identity(env, root)?.ok_or_else(missing)
 }
 
-/// Refuses a copied directory, and a directory without a lock file.
+/// Returns an error if the directory was copied or has no lock file.
 pub fn verify_identity(env: &Env, root: &Path, superblock: &Superblock) -> Result<()> {
-    // 0: a backup that was never opened.
+    // An identity of 0 marks a backup that was never opened.
     let own = superblock.lock_identity.get();
     if [0, own_identity(env, root)?].contains(&own) {
         return Ok(());

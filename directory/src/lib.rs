@@ -1,5 +1,5 @@
-//! The directory of a store as files: creates a store, locks it, replaces it by a copy. [`tools`] reads the files of
-//! closed stores.
+//! File-level operations on a store's directory: creating the store, locking it, and replacing it with a copy.
+//! [`tools`] reads the files of closed stores.
 
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,8 @@
 //! The lock of a store's directory. One process holds it to write, or several hold it to read.
 //!
 //! An opening retries for `Options::lock_timeout`, because the kernel keeps the lock of a killed process until the last
-//! write of that process ends. A creation makes `LOCK` before all other files, so a directory with this file is
-//! examined only under its lock.
+//! write of that process ends. When a store is created, `LOCK` is its first file. A directory that contains `LOCK` may
+//! be mid-creation, so it is examined only while the lock is held.
 
 use crate::look::look_before_lock;
 use crate::witness::undisturbed;
@@ -47,8 +47,8 @@ fn attempts(
     }
 }
 
-/// Takes the shared lock of a reader, with the retries of [`lock`]. `None` if the lock file is missing, or cannot be
-/// opened on a read-only file system or for lack of permission.
+/// Takes the shared lock of a reader, with the retries of [`lock`]. Returns `None` if the lock file is missing, or
+/// cannot be opened on a read-only file system or for lack of permission.
 pub fn lock_to_read(
     env: &Env,
     root: &Path,
@@ -64,8 +64,8 @@ pub fn lock_to_read(
     }
 }
 
-/// Runs `read` while the shared lock keeps writers out. A store that cannot be locked is compared before and after the
-/// read instead, because files that change during a read look damaged.
+/// Runs `read` while the shared lock keeps writers out. If the store cannot be locked, its fingerprint is compared
+/// before and after the read instead, because files that change during a read look damaged.
 ///
 /// # Errors
 /// [`Error::Locked`] at once if the store is open for writing, or after the read if the store changed.
@@ -77,7 +77,7 @@ pub fn kept_closed<T>(env: &Env, root: &Path, read: impl FnOnce() -> Result<T>) 
     answer.map_err(|error| error.refusing("a read"))
 }
 
-/// Takes the shared lock for a tool, without retries. `None` as in [`lock_to_read`].
+/// Takes the shared lock for a tool, without retries. Returns `None` in the same cases as [`lock_to_read`].
 ///
 /// # Errors
 /// [`Error::Locked`], and errors for a directory without a store.
@@ -112,8 +112,8 @@ pub fn guarded(env: Env, lock: &dyn FileLock) -> (Env, Arc<GuardedDisk>) {
     (Env { disk: disk.clone(), ..env }, disk)
 }
 
-/// Poisons the logs of all shards when the store loses its directory. Open files still belong to the store, but the
-/// next segment would be created in another store's directory.
+/// Poisons the logs of all shards when the store's directory is moved or replaced. Open files still belong to the
+/// store, but the next segment would be created in another store's directory.
 pub fn poison_when_lost(disk: &GuardedDisk, shards: &[Arc<Shard>]) {
     // Use weak references, because the shards own the disk. Do not hold the store: dropping its last handle here would
     // close it in the middle of a disk call.

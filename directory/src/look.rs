@@ -1,4 +1,4 @@
-//! Recognizes the content of a directory: a store, an interrupted creation, no files, or foreign ones.
+//! Recognizes the content of a directory: a store, an interrupted creation, no files, or foreign files.
 //!
 //! A creation renames the superblock into place last, so a directory without a superblock holds no store. An
 //! interrupted creation leaves only these files: a lock file, a history without epochs, and shard directories with a
@@ -91,7 +91,7 @@ pub fn look(env: &Env, root: &Path) -> Result<Found> {
     for entry in &entries {
         let name = entry.name.as_str();
         match (entry.stat.is_dir, name) {
-            // The first file of a creation. Looking for a store may create it too.
+            // The lock file is the first file of a creation. An attempt to open a missing store may create it too.
             (false, LOCK) => {}
             (false, HISTORY) => match read_epochs(env, &root.join(name))? {
                 Some(0) => is_begun = true,
@@ -150,11 +150,12 @@ fn read_epochs(env: &Env, path: &Path) -> Result<Option<u32>> {
     Ok(History::count_in(&bytes))
 }
 
-/// As [`look`], for a caller without the lock. `None` if a lock file exists: then only its holder can examine the
-/// directory safely.
+/// As [`look`], for a caller without the lock. Returns `None` if a lock file exists, because then only the lock's
+/// holder can examine the directory safely.
 pub fn look_before_lock(env: &Env, root: &Path) -> Result<Option<Found>> {
     let found = look(env, root);
-    // Check for the lock file after the look: any creation that began earlier has made its lock file by now.
+    // Check for the lock file after examining the directory: any creation that began earlier has made its lock file by
+    // now.
     if matches!(env.disk.stat(&root.join(LOCK)), Ok(Some(_))) {
         return Ok(None);
     }

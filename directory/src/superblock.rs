@@ -1,4 +1,4 @@
-//! Writes the superblock, and reads the identity of the lock file that ties it to its directory.
+//! Writes the superblock, and reads the identity of the lock file. That identity ties the superblock to its directory.
 
 use slotcask_format::file_name::{LOCK, SUPERBLOCK, TEMPORARY};
 use slotcask_format::superblock::Superblock;
@@ -35,7 +35,7 @@ pub fn place_superblock(env: &Env, root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Inode of the lock file, if it exists. A copied directory has a different one.
+/// Inode of the lock file, if it exists. In a copied directory, the lock file has a different inode.
 pub fn lock_identity(env: &Env, root: &Path) -> Result<Option<u64>> {
     Ok(env.disk.stat(&root.join(LOCK))?.map(|stat| stat.identity))
 }

@@ -1,7 +1,7 @@
 //! Replaces the store in a directory by a finished copy.
 //!
-//! The copy is built in `next`, below the directory. Renaming `next` to `install` commits the replacement. If the
-//! process ends before all files are moved, the next opening for writing completes it.
+//! The copy is built in the subdirectory `next`. Renaming `next` to `install` commits the replacement. If the process
+//! ends before all files are moved, the next opening for writing completes the replacement.
 
 use slotcask_format::file_name::{LOCK, SUPERBLOCK};
 use slotcask_io::{DirEntry, Env, OpenMode};
@@ -19,7 +19,7 @@ pub const MARK: &str = "copy-of-shard-";
 /// Prefix of directories that keep records which the leader does not have.
 pub const ASIDE: &str = "aside-";
 
-/// True if `root` holds no store. Files of an interrupted copy may be there.
+/// True if `root` holds no store. Files of an interrupted copy may still be present.
 pub fn is_vacant(env: &Env, root: &Path) -> Result<bool> {
     if env.disk.stat(root)?.is_none() {
         return Ok(true);
@@ -43,8 +43,8 @@ fn is_left(name: &str) -> bool {
 /// Removes the closed store in `root`, but keeps the entries for which the function `is_left` returns true. Moves the
 /// superblock first; without it, the directory holds no store.
 ///
-/// If `empties` is true, truncates the files before their removal. This frees their space even if closed handles keep
-/// them open. None of the files may be mapped.
+/// If `empties` is true, truncates the files before their removal. This frees their space even if handles to the closed
+/// store still hold the files open. None of the files may be mapped.
 pub fn remove_store(env: &Env, root: &Path, empties: bool) -> Result<()> {
     let old = root.join(OLD);
     if env.disk.stat(&old)?.is_none() {
@@ -64,7 +64,7 @@ pub fn remove_store(env: &Env, root: &Path, empties: bool) -> Result<()> {
     Ok(env.disk.remove_dir_all(&old)?)
 }
 
-/// Truncates all files, which frees their space while closed handles keep them open.
+/// Truncates all files, which frees their space even if handles to the closed store still hold the files open.
 fn empty_files(env: &Env, dir: &Path) -> Result<()> {
     for entry in env.disk.list(dir)? {
         let path = dir.join(&entry.name);
@@ -105,7 +105,7 @@ pub(super) fn is_pending(env: &Env, root: &Path) -> Result<bool> {
     Ok(env.disk.list(&install)?.iter().any(moves))
 }
 
-/// True for files of the copy that belong to the store; the others describe the replacement.
+/// True for files of the copy that belong to the store; the other entries describe the replacement.
 fn moves(entry: &DirEntry) -> bool {
     entry.name != LOCK && !entry.name.starts_with(ASIDE) && !entry.name.starts_with(MARK)
 }
@@ -139,8 +139,8 @@ pub fn finish(env: &Env, root: &Path) -> Result<()> {
             env.disk.remove(&from)?;
         }
     }
-    // Make the removals durable. A name that came back after a power loss would replace a current file with its first
-    // version.
+    // Make the removals durable. If a name in `install` came back after a power loss, the next opening would replace
+    // the current file with that outdated version.
     env.disk.sync_dir(&install)?;
     Ok(())
 }

@@ -95,13 +95,14 @@ impl CheckReport {
     }
 }
 
-/// Files of a store that belong to all shards.
+/// The store-wide files, which belong to no single shard.
 pub(crate) struct StoreHeader {
     pub superblock: Superblock,
     pub history: History,
 }
 
-/// Reads the superblock and the history. The text is set if one copy of the superblock is damaged.
+/// Reads the superblock and the history. Also returns a description of the damage if one copy of the superblock is
+/// damaged.
 pub(crate) fn read_header(env: &Env, root: &Path) -> Result<(StoreHeader, Option<String>)> {
     let (superblock, damage) = look(env, root)?.store(root)?;
     let damage = damage.map(|reason| reason.to_string());
@@ -115,14 +116,14 @@ pub(crate) fn read_header(env: &Env, root: &Path) -> Result<(StoreHeader, Option
 /// `progress` gets the bytes read and the total.
 ///
 /// # Errors
-/// [`Error::Locked`] at once if the store is open for writing, or at the end if it could not be locked and was written
-/// to. Other errors if the directory holds no store, or its superblock or history cannot be read: the other files
-/// cannot be checked without them.
+/// [`Error::Locked`] at once if the store is open for writing. If the store could not be locked and was written to
+/// during the check, the same error is returned at the end. Other errors if the directory holds no store, or if its
+/// superblock or history cannot be read, because the other files cannot be checked without these two.
 pub fn check(env: &Env, root: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<CheckReport> {
     kept_closed(env, root, || check_closed(env, root, progress))
 }
 
-/// As [`check`], for a store that the caller keeps closed.
+/// Like [`check`], but the caller must keep writers out of the store.
 pub fn check_closed(
     env: &Env,
     root: &Path,
@@ -165,7 +166,7 @@ pub fn check_closed(
     Ok(report)
 }
 
-/// Returns the time of the shard's last write in milliseconds since 1970, or 0 if it cannot be read.
+/// Returns the time of the shard's last write in milliseconds since 1970, or 0 if the shard cannot be read.
 fn check_shard(
     env: &Env,
     root: &Path,

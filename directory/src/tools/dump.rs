@@ -80,9 +80,9 @@ impl LogVisitor for Printer<'_> {
 /// Passes the valid part of the log to `out`: a line for each flush, followed by a line for each of its records.
 ///
 /// # Errors
-/// [`Error::Locked`] at once if the store is open for writing, or at the end if it could not be locked and was written
-/// to. Other errors if there is no store, or if the log is corrupt; `out` has then received the records before the
-/// damage.
+/// [`Error::Locked`] at once if the store is open for writing. If the store could not be locked and was written to
+/// during the dump, the same error is returned at the end. Other errors if there is no store, or if the log is corrupt;
+/// `out` has then received the records before the damage.
 pub fn dump_log(
     env: &Env,
     root: &Path,
@@ -117,7 +117,7 @@ impl LogVisitor for Ignore {
 /// last record known to be durable. For a store that was killed, the last flush may be missing.
 ///
 /// # Errors
-/// [`Error::Options`] if `from` is older than the oldest record. Otherwise as [`dump_log`].
+/// [`Error::Options`] if `from` is older than the oldest record. Also the errors of [`dump_log`].
 pub fn dump_changes(
     env: &Env,
     root: &Path,
@@ -188,12 +188,12 @@ pub fn dump_manifest(
     })
 }
 
-/// Passes the slots that a fixed table had at the last checkpoint to `out`, one per line. Skips slots that were never
-/// used. Changes since the last checkpoint are only in the log.
+/// Passes the slots of a fixed table to `out`, one per line, as they were at the last checkpoint. Skips slots that were
+/// never used. Changes since the last checkpoint are only in the log.
 ///
 /// # Errors
-/// [`Error::TableKind`] for a cask table, and [`Error::Locked`] as [`dump_log`]. Other errors if there is no store or
-/// no such table.
+/// [`Error::TableKind`] for a cask table. Returns [`Error::Locked`] in the same cases as [`dump_log`]. Other errors if
+/// there is no store or no such table.
 pub fn dump_slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Result<()> {
     kept_closed(env, root, || slots(env, root, table, out))
 }

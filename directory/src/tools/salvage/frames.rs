@@ -1,11 +1,11 @@
 //! Finds the intact records in a damaged log segment or data file.
 //!
-//! A valid flush header gives the offset of the next one, and each record has its own checksums. So damage costs only
-//! the records that it touches. After a damaged header, the search tries every offset up to the next valid header.
+//! A valid flush header gives the offset of the next header, and each record has its own checksums. So only the damaged
+//! records themselves are lost. After a damaged header, the search tries every offset up to the next valid header.
 //!
-//! A reused log segment has old records after its last flush. A record there is accepted only if its sequence and its
-//! epoch are newer than the records before it. The epoch excludes records that a later opening discarded, which may
-//! have high sequences.
+//! A reused log segment has old records after its last flush. A record in that area is accepted only if its sequence is
+//! higher than those of the preceding records, and its epoch is not older than theirs. The epoch excludes records that
+//! a later opening discarded, which may have high sequences.
 
 use slotcask_format::checksum::Seed;
 use slotcask_format::flush::{BATCH_LEN_MAX, FLUSH_RESTART, FlushHeader};
@@ -146,7 +146,7 @@ impl Frames<'_> {
         Ok(())
     }
 
-    /// Fills `buf` from the file. Returns false if blocks could not be read; these are zeros.
+    /// Fills `buf` from the file. Unreadable blocks are filled with zeros, and the result is then false.
     fn read(&self, offset: u64, size: u64, buf: &mut AlignedBuf) -> bool {
         buf.set_len(size as usize);
         if self.file.read_at(offset, buf).is_ok() {
@@ -180,7 +180,8 @@ impl Frames<'_> {
         None
     }
 
-    /// Searches for records between a damaged header and the next valid one, or the end of the file.
+    /// Searches for records between a damaged header and the next valid header. If there is no such header, searches
+    /// towards the end of the file.
     fn look(
         &self,
         from: u64,
@@ -259,8 +260,8 @@ impl Frames<'_> {
                     }
                     at += size;
                 }
-                // A damaged value may contain copies of other records. Skip it by the length in its header, if the
-                // header itself is intact.
+                // A damaged value may contain copies of other records. Skip the damaged record by the length in its
+                // header, if the header itself is intact.
                 Err(_) => match record::decode_vouched(self.records, &bytes[at..]) {
                     Ok((record, size)) if is_newer(&record) => at += size,
                     _ => at += 8,

@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Values of `Newest::file` for a record in a slot file, and for a deleted one.
+/// Special values of `Newest::file`: `SLOTS` for a row in a slot file, and `GONE` for a deleted row.
 const SLOTS: u32 = u32::MAX;
 const GONE: u32 = u32::MAX - 1;
 
@@ -160,7 +160,8 @@ impl Salvage {
                 (scan, Some(finding))
             }
         };
-        // Add segments that are newer than the last manifest record: a damaged manifest may have lost their records.
+        // Add segments that are newer than the last manifest record: a damaged manifest may have lost the records that
+        // list them.
         let known = scan.state.generation_last;
         segments.retain(|generation| *generation > known);
         segments.sort_unstable();
@@ -199,7 +200,8 @@ impl Salvage {
         }
     }
 
-    /// False if a promotion or restore removed the record. Records of epochs newer than the history are kept.
+    /// Returns false if a promotion or restore removed the record. Records whose epoch is newer than the history are
+    /// kept.
     fn holds(&self, epoch: u32, sequence: u64) -> bool {
         let history = &self.context.history;
         self.has_no_history || epoch > history.last() || history.holds(self.number, epoch, sequence)
@@ -209,7 +211,7 @@ impl Salvage {
         self.findings.push(Finding::damage(path, at, reason));
     }
 
-    /// Opens data files and log segments, in this order and each from old to new.
+    /// Opens the data files and then the log segments, each group from oldest to newest.
     fn open(&mut self) {
         let data = self.manifest.data.iter().map(|file| {
             let name = match file.origin {
@@ -265,7 +267,7 @@ impl Salvage {
     /// Reads the headers of the log: finds the end of each segment, the records that later segments invalidate, and
     /// missing records.
     fn read_heads(&mut self, manifest_path: &Path, manifest_sequence: u64) {
-        // Records before the floor have left the log, and data files need not have them any more.
+        // Records before the floor have left the log, and data files may no longer contain them.
         let mut end = End { last: self.manifest.floor_sequence.saturating_sub(1), epoch: 0 };
         let (mut durable, mut manifest) = (self.manifest.durable_sequence, 0);
         let (mut epoch, mut cut) = (self.manifest.epoch, None);
@@ -369,7 +371,7 @@ impl Salvage {
         }
     }
 
-    /// Stores the state of a key or slot, unless a newer one is known.
+    /// Stores the state of a key or slot, unless a newer state is known.
     fn note<K: std::hash::Hash + Eq>(states: &mut HashMap<K, Newest>, key: K, newest: Newest) {
         let known = states.entry(key).or_insert(newest);
         if newest.sequence > known.sequence {
