@@ -299,7 +299,7 @@ impl CaskIter {
     }
 }
 
-/// Maximum distance in bytes between the first and the last record of one read.
+/// Maximum distance in bytes between the start offsets of the first and the last record of one read.
 pub(crate) const NEAR_MAX: usize = WINDOW + GAP_MAX as usize;
 
 /// Returns whether the record at offset `next` can join a read that covers the offsets `begin` to `end`.

@@ -377,7 +377,8 @@ impl FollowerStore for ReplicaWriter {
         self.part(shard) == ShardProgress::Whole
     }
 
-    /// Ignores the leader's time. Values expire by this machine's clock, and are removed when the leader removes them.
+    /// Ignores the leader's time. Reads hide expired values by this machine's clock, but the values are removed only
+    /// when the leader removes them.
     fn heard(&self, shard: u8, _time_ms: u64) {
         self.goes_on(shard);
     }

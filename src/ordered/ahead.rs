@@ -38,7 +38,8 @@ const RUN_MAX: usize = NEAR_MAX + RECORD_MAX + 2 * BLOCK_SIZE;
 /// Maximum number of threads that read a batch, and minimum number of reads per thread.
 const THREADS_MAX: usize = 8;
 const READS_MIN: usize = 8;
-/// Number of misses after which a batch is replaced, even if the scan has not reached its end.
+/// Number of misses after which a batch is replaced, even if the scan has not reached the batch's end. A miss is a
+/// value that must be read by itself.
 const MISSED_MAX: usize = 16;
 /// Keydir entries and records are prefetched this many keys ahead.
 const PREFETCHED: usize = 6;
