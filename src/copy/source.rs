@@ -60,8 +60,9 @@ impl StoreInner {
 
     /// Durable positions of all shards. The first call creates them, and flushes advance them.
     fn durable_cursors(&self) -> Vec<Arc<DurableCursor>> {
-        // New cursors start at this epoch. Once they exist, `Role::epoch_began` announces later epochs to them.
-        let epoch = self.epoch.lock().history.last();
+        // Hold the lock until the cursors exist, because `Role::epoch_began` announces an epoch only to existing ones.
+        let state = self.epoch.lock();
+        let epoch = state.history.last();
         let mut cursors = self.role.durable.lock();
         if cursors.is_empty() {
             for shard in &self.shards {
