@@ -29,7 +29,7 @@ pub(crate) struct Bucket {
 #[cfg(not(loom))]
 const _: () = assert!(std::mem::size_of::<Bucket>() == 64);
 
-/// Returns the tag of a hash. It is never `TAG_EMPTY` or `TAG_LINK`.
+/// Returns the tag of a hash. The tag is never `TAG_EMPTY` or `TAG_LINK`.
 #[inline(always)]
 pub(crate) const fn tag_of(hash: u64) -> u8 {
     // Map 0..=255 to 1..=254 without a branch.
@@ -146,13 +146,12 @@ impl Front {
     #[inline(always)]
     fn load(bucket: &Bucket) -> Self {
         let loaded;
-        // SAFETY: the instruction reads the first 16 bytes of the bucket, which is borrowed and
-        // aligned to 64, into a declared output register. SSE2 is part of x86-64. The writer may
-        // store to these words concurrently. That is no data race in Rust, because an asm block is
-        // opaque to the language, and the CPU returns for each word a value that was stored there.
-        // The caller detects a mix of old and new words by checking the version again after its
-        // last load. No later load is reordered before this one: x86-64 does not reorder loads, and
-        // the compiler must assume that the block changes any memory.
+        // SAFETY: the instruction reads the first 16 bytes of the bucket, which is borrowed and aligned to 64, into a
+        // declared output register. SSE2 is part of x86-64. The writer may store to these words concurrently. The
+        // compiler treats the asm block as one opaque read, and the CPU returns for each word a value that was stored
+        // there. The caller detects a mix of old and new words by checking the version again after its last load. No
+        // later load is reordered before this one: x86-64 does not reorder loads, and the compiler must assume that the
+        // block changes any memory.
         unsafe {
             std::arch::asm!(
                 "movdqa {loaded}, xmmword ptr [{bucket}]",
@@ -262,8 +261,8 @@ impl Bucket {
         }
     }
 
-    /// Empties all places. Like the other mutators below, only the writer may call this, between
-    /// `begin` and `end`.
+    /// Empties all places. Only the writer may call this and the other mutators below, and only between `begin` and
+    /// `end`.
     pub(crate) fn clear(&self) {
         self.tags_low.store(0, Ordering::Relaxed);
         self.tags_high.store(0, Ordering::Relaxed);

@@ -97,12 +97,11 @@ fn load_word(word: &AtomicU64, bytes: &mut [MaybeUninit<u8>; 8]) {
 fn load_pair(words: &[AtomicU64; 2], bytes: &mut [MaybeUninit<u8>; 16]) {
     use std::arch::x86_64::{__m128i, _mm_storeu_si128};
     let loaded: __m128i;
-    // SAFETY: the instruction reads the 16 borrowed bytes of `words` into a declared output
-    // register. SSE2 is part of x86-64. The writer may store to these words concurrently. That is
-    // no data race in Rust, because an asm block is opaque to the language, and the CPU returns for
-    // each byte a value that was stored there. As with two separate loads, the two words may come
-    // from different writes; the caller's version checks detect that. x86-64 does not reorder
-    // loads, and neither does the compiler, because the block is volatile and may read any memory.
+    // SAFETY: the instruction reads the 16 borrowed bytes of `words` into a declared output register. SSE2 is part of
+    // x86-64. The writer may store to these words concurrently. The compiler treats the asm block as one opaque read,
+    // and the CPU returns for each byte a value that was stored there. As with two separate loads, the two words may
+    // come from different writes; the caller's version checks detect that. x86-64 does not reorder loads, and neither
+    // does the compiler, because the block is volatile and may read any memory.
     unsafe {
         std::arch::asm!(
             "movdqu {loaded}, xmmword ptr [{words}]",

@@ -4,13 +4,12 @@
 //! of threads can share. A slot has the same bytes in memory as on disk, except that its first word
 //! holds a *version word* instead of a checksum.
 //!
-//! The protocol between the [`reader`](crate::SlotReader) and the [`writer`](crate::SlotWriter):
+//! The protocol in short (see [`reader`](crate::SlotReader) and [`writer`](crate::SlotWriter) for the details):
 //!  1. There is one writer: the shard lock protects the `&mut SlotWriter`.
 //!  2. Readers access only atomic words, in memory that stays mapped until the last reader is gone.
 //!  3. The version of a bucket chain or slot is odd during a change, and never decreases.
-//!  4. A reader returns a result only if the bucket's version, and the bucket that the hash maps
-//!     to, were unchanged from before its first load until after its last. Otherwise it retries, so
-//!     it never reports a false miss.
+//!  4. A reader returns a result only if, during the whole attempt, the hash mapped to the same bucket and that
+//!     bucket's version did not change. Otherwise the reader retries, so it never reports a false miss.
 //!  5. Slots and buckets are never moved or freed. A slow reader may read outdated words, which its
 //!     checks reject, but never unrelated memory.
 

@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 /// Prefetch distance, in slots and entries.
 const AHEAD: u32 = 24;
-/// Number of slots that each thread hashes per round, before the entries go into the index. With
-/// several threads it is large, because they synchronise after each round. A single thread takes
-/// only as many as fit in the CPU cache.
+/// Number of slots that each thread hashes per round, before the entries go into the index. With several threads the
+/// number is large, because the threads synchronise after each round. A single thread takes only as many slots as fit
+/// in the CPU cache.
 const SHARE: u32 = 1 << 18;
 const SHARE_ALONE: u32 = 1 << 11;
 
@@ -42,9 +42,8 @@ impl SlotWriter {
         self.shared.open(slots)
     }
 
-    /// Returns the block-aligned memory of a range of pages, to read them into from a file. The
-    /// caller must verify the contents and call [`adopt_slot`] for each slot before
-    /// [`finish_load`](Self::finish_load).
+    /// Returns the block-aligned memory of a range of pages, as the destination of a file read. The caller must verify
+    /// the contents and call [`adopt_slot`] for each slot before [`finish_load`](Self::finish_load).
     ///
     /// # Panics
     /// Panics if there are readers, or the pages lie beyond the table or the range of

@@ -4,8 +4,8 @@
 //! the mask's top bit is dropped (W. Litwin, Linear Hashing, VLDB 1980). A new bucket takes its
 //! entries from exactly one existing bucket, so growth never needs a full rehash.
 //!
-//! The lowest 8 bits of a hash are not used: they may have selected the shard, and would then be
-//! equal for all of its keys. The highest 8 bits are the tag.
+//! The lowest 8 bits of a hash are not used: they may have selected the shard, and would then be equal for all keys of
+//! that shard. The highest 8 bits are the tag.
 
 /// Number of buckets in an empty table.
 #[cfg(not(loom))]

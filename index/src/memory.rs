@@ -108,8 +108,8 @@ impl Memory {
             - mapping.cast::<u8>().addr().get();
         let regions = lens.map(|len| {
             let len = len as usize;
-            // SAFETY: `at` is at most one step plus the regions before, and `total` counts all regions and one
-            // step: `at + len` is within the mapping, which is smaller than `isize::MAX`.
+            // SAFETY: `at` is at most one step plus the size of the preceding regions, and `total` counts all regions
+            // and one step: `at + len` is within the mapping, which is smaller than `isize::MAX`.
             let base = unsafe { mapping.cast::<u8>().add(at) };
             at += len.next_multiple_of(align);
             Region {
@@ -140,12 +140,11 @@ impl Memory {
     #[inline(always)]
     pub(crate) fn arena(&self) -> &[AtomicU64] {
         let region = &self.regions[ARENA];
-        // SAFETY: the region is mapped for as long as `self` lives, is `len` bytes long, and is
-        // aligned to more than 8. Every bit pattern is a valid `AtomicU64`. While `self` is shared,
-        // all access is atomic, because `arena_bytes` borrows exclusively. The region is readable
-        // and writable as far as `open` was called, and `extend` and `load_pages` call `open`
-        // before any slot there is accessed. The compiler adds no speculative reads of atomic
-        // words, so the inaccessible rest is never touched.
+        // SAFETY: the region is mapped for as long as `self` lives, is `len` bytes long, and is aligned to more than 8.
+        // Every bit pattern is a valid `AtomicU64`. While `self` is shared, all access is atomic, because `arena_bytes`
+        // borrows exclusively. The region is readable and writable up to the length passed to `open`, and `extend` and
+        // `load_pages` call `open` for each slot before that slot is accessed. The compiler adds no speculative reads
+        // of atomic words, so the inaccessible rest is never touched.
         unsafe { std::slice::from_raw_parts(region.base.cast().as_ptr(), region.len / 8) }
     }
 
@@ -184,8 +183,8 @@ impl Memory {
         unsafe { std::slice::from_raw_parts_mut(region.base.as_ptr(), len) }
     }
 
-    /// Returns whether it is time to request huge pages for a region: `used` has reached
-    /// [`HUGE_FROM`], and they have not been requested yet.
+    /// Returns whether it is time to request huge pages for a region: `used` has reached [`HUGE_FROM`], and huge pages
+    /// have not been requested yet.
     #[inline]
     pub(crate) fn is_advice_due(&self, region: usize, used: usize) -> bool {
         self.huge_pages

@@ -177,7 +177,7 @@ impl SlotReader {
         self.lookup_meta(hash, key, &mut []).map(|(_, meta)| meta)
     }
 
-    /// Returns the slot number of a key and its metadata. `value` is as in [`lookup`](Self::lookup).
+    /// Returns the slot number of a key and its metadata. `value` has the same meaning as in [`lookup`](Self::lookup).
     #[inline(always)]
     pub(crate) fn lookup_meta(
         &self,
@@ -206,9 +206,8 @@ impl SlotReader {
         }
     }
 
-    /// The fast path, which probes only the first matching tag. That is nearly always the right
-    /// one. Keeping this path short lets the CPU start the next lookup while this one waits for
-    /// memory.
+    /// The fast path, which probes only the first matching tag. That tag nearly always belongs to the key. Keeping this
+    /// path short lets the CPU start the next lookup while this one waits for memory.
     #[inline(always)]
     fn attempt_first<T>(
         &self,
@@ -431,8 +430,8 @@ impl SlotReader {
     }
 }
 
-/// Follows the link of `bucket` to its overflow bucket. Fails if the chain has changed, which
-/// guarantees that a walk along the links terminates.
+/// Follows the link of `bucket` to its overflow bucket, and fails if the chain has changed. An unchanged chain is
+/// finite, so a walk along the links terminates.
 #[cold]
 fn follow<'a>(
     space: &'a Space,

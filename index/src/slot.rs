@@ -30,7 +30,7 @@ pub struct SlotMeta {
 
 /// Result of probing a slot.
 pub(crate) enum Probe<T> {
-    /// The slot holds the key, and it is live. Contains the result of `read`.
+    /// The slot is live and holds the key. Contains the result of `read`.
     Hit(T),
     /// At some moment during the call, the slot did not hold the live key.
     Other,

@@ -1,13 +1,13 @@
-//! The two reservations of a table. Its slots start in a small one, and move to one with room for
-//! all slots when they outgrow it.
+//! The two reservations of a table. The table starts in a small reservation. When the table outgrows it, the slots move
+//! to a full-size reservation.
 //!
 //! A store may have thousands of tables with a few rows each. Full-size reservations for all of
 //! them could exhaust the address space.
 //!
 //! The writer copies the small reservation once, between two changes, and from then on changes only the copy. A reader
-//! uses one reservation for a whole attempt. If that is the small one, the attempt began before the copy was published,
-//! and its result was true at the moment of publication. A reader loads the bucket count before it picks the
-//! reservation, so it never uses the copy's count with the small reservation.
+//! uses one reservation for a whole attempt. If the reader uses the small reservation, the attempt began before the
+//! copy was published, and its result was true at the moment of publication. A reader loads the bucket count before it
+//! picks the reservation, so it never uses the copy's count with the small reservation.
 
 use crate::bucket::Bucket;
 use crate::error::IndexError;

@@ -145,8 +145,8 @@ impl SlotWriter {
         Ok(())
     }
 
-    /// Writes a whole slot. For a tombstone, `value` is ignored; for a free slot, both `key` and
-    /// `value` are. Ignored parts are written as zeros.
+    /// Writes a whole slot. A tombstone ignores `value`, and a free slot ignores both `key` and `value`. Ignored parts
+    /// are written as zeros.
     ///
     /// # Panics
     /// Panics if the slot is not allocated, if a length does not match the layout, or if `meta` has
