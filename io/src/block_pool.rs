@@ -1,7 +1,7 @@
 //! Blocks of 8 KiB on huge pages, for the pages of ordered tables.
 //!
-//! Blocks from the global allocator lie on small pages. Filling one costs two page faults, and
-//! reading a cold one costs a TLB miss on top of the cache miss.
+//! Blocks from the global allocator lie on small pages. Filling such a block costs two page faults, and reading a cold
+//! block costs a TLB miss on top of the cache miss.
 //!
 //! Invariant: each block of the mappings is in exactly one state: never allocated, in one of the
 //! free lists, or owned by one [`Block`].
@@ -144,7 +144,7 @@ impl Deref for Block {
 impl DerefMut for Block {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as in `deref`, and writable; `&mut self` is the only borrow.
+        // SAFETY: the argument in `deref` applies, the bytes are writable, and `&mut self` is the only borrow.
         unsafe { std::slice::from_raw_parts_mut(self.start.0.as_ptr(), Self::SIZE) }
     }
 }

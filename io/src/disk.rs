@@ -77,12 +77,13 @@ pub trait LockedName: Send + Sync + Debug {
     /// Checks that the path still refers to the file that was locked.
     ///
     /// # Errors
-    /// Fails with kind `Moved` if it does not, or with the operating system's error.
+    /// Fails with kind `Moved` if the path refers to another file or to none. Otherwise returns the operating system's
+    /// error.
     fn verify(&self) -> Result<()>;
 
-    /// Checks that `dir` is still the same directory as at the first call with this path. `dir` is
-    /// the lock's directory or one below it, and the check applies while the lock is held. No-op on
-    /// disks whose directories cannot be moved externally.
+    /// Checks that `dir` is still the same directory as at the first call with this path. `dir` is the lock's directory
+    /// or a subdirectory of it, and the check applies while the lock is held. No-op on disks whose directories cannot
+    /// be moved externally.
     ///
     /// # Errors
     /// Same as [`LockedName::verify`].
@@ -163,7 +164,7 @@ pub trait Disk: Send + Sync + Debug {
     /// without shared locks takes an exclusive one.
     ///
     /// # Errors
-    /// Same as [`Disk::lock`], and kind `NotFound` if the file does not exist.
+    /// Fails like [`Disk::lock`], or with kind `NotFound` if the file does not exist.
     fn lock_shared(&self, path: &Path) -> Result<Box<dyn FileLock>> {
         self.lock(path)
     }

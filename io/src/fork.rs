@@ -37,7 +37,7 @@ impl Process {
 
 /// Registers [`in_child`] with the C library. Children made by a direct system call are not detected.
 fn listen() {
-    // Not a `Once`: a child forked in the middle of one would wait for ever. Concurrent callers may
+    // This is not a `Once`, because a child forked during the initialisation would wait forever. Concurrent callers may
     // register twice, which is harmless.
     static LISTENS: AtomicBool = AtomicBool::new(false);
     if LISTENS.load(Ordering::Acquire) {
@@ -153,8 +153,8 @@ impl Using {
         self.of.state.compare_exchange(OPEN, ENDED, Ordering::AcqRel, Ordering::Acquire).is_err()
     }
 
-    /// Returns whether the caller is a forked child of the process that opened the resource, closed
-    /// or not. A child must neither use nor drop the resource.
+    /// Returns whether the caller is a forked child of the process that opened the resource. Closing the resource does
+    /// not change the result. A child must neither use nor drop the resource.
     #[must_use]
     pub fn is_of_parent(&self) -> bool {
         !self.process.is_this()

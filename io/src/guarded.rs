@@ -21,8 +21,7 @@ type Lost = Box<dyn Fn(&IoError) + Send + Sync>;
 /// A disk that opens files and changes directories only while the lock file and the directories are
 /// unchanged. Otherwise operations fail with kind `Moved`.
 ///
-/// A move between the check and the operation is detected when that operation fails, or else by the
-/// next one.
+/// A move between the check and the operation is detected when that operation fails, or else by the next operation.
 pub struct GuardedDisk {
     disk: Arc<dyn Disk>,
     name: Arc<dyn LockedName>,
@@ -37,8 +36,8 @@ impl GuardedDisk {
         Self { disk, name: lock.name(), lost: OnceLock::new() }
     }
 
-    /// Registers `lost` to be called whenever a move is detected. It runs on the detecting thread,
-    /// which may hold locks. Only the first registration has an effect.
+    /// Registers `lost` to be called whenever a move is detected. The callback runs on the detecting thread, which may
+    /// hold locks. Only the first registration has an effect.
     pub fn when_lost(&self, lost: impl Fn(&IoError) + Send + Sync + 'static) {
         let _ = self.lost.set(Box::new(lost));
     }

@@ -91,10 +91,9 @@ impl Pages {
 
     fn advise(&self, len: usize, advice: libc::c_int) -> bool {
         debug_assert!(len <= self.len.next_multiple_of(STEP));
-        // SAFETY: the range is within the mapping, which extends to the next multiple of `STEP`.
-        // HUGEPAGE and COLLAPSE preserve the contents. DONTNEED zeroes them, but only `give_back`
-        // uses it. The mapping is then borrowed only as atomic words, for which any value is valid
-        // at any time.
+        // SAFETY: the range is within the mapping, which extends to the next multiple of `STEP`. HUGEPAGE and COLLAPSE
+        // preserve the contents. DONTNEED zeroes the range, but only `give_back` passes that advice. During `give_back`
+        // the mapping is borrowed only as atomic words, for which any value is valid at any time.
         let result = unsafe { libc::madvise(self.base.as_ptr().cast(), len, advice) };
         result == 0
     }
@@ -143,7 +142,7 @@ impl Deref for PageBuf {
 impl DerefMut for PageBuf {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as in `deref`, and writable; `&mut self` is the only borrow.
+        // SAFETY: the argument in `deref` applies, the bytes are writable, and `&mut self` is the only borrow.
         unsafe { std::slice::from_raw_parts_mut(self.0.base.as_ptr(), self.0.len) }
     }
 }

@@ -11,8 +11,8 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// Number of words in one allocation step, which is one huge page. The first mapping holds one
-/// step, and each later one twice as many as the previous.
+/// Number of words in one allocation step, which is one huge page. The first mapping holds one step, and each later
+/// mapping is twice as large as the previous one.
 pub const STEP_WORDS: usize = STEP / size_of::<AtomicU64>();
 /// Maximum number of mappings, enough for 8 PiB.
 const BLOCKS: usize = 32;

@@ -32,8 +32,8 @@ const BCACHEFS: u32 = 0xca45_1a4e;
 /// checksums, but the engine has its own.
 const NO_COPY: libc::c_long = 0x0080_0000;
 
-/// Determines the behaviour for `fd`, which is open for writing. A new, empty file (`is_new`) is
-/// set to be overwritten in place.
+/// Determines the overwrite behaviour of `fd`, which is open for writing. On btrfs, a new, empty file (`is_new`) is
+/// marked to be overwritten in place.
 pub(super) fn overwrites(fd: BorrowedFd<'_>, is_new: bool) -> Overwrites {
     match file_system(fd) {
         Ok(XFS) => Overwrites::MayBeShared,
@@ -122,7 +122,7 @@ fn is_shared(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Copies the blocks in this range that another file shares.
+/// Gives the file its own copy of each block in this range that it shares with another file.
 ///
 /// # Errors
 /// Fails with ENOSPC if there is no room. The file's contents are unchanged.

@@ -46,7 +46,7 @@ struct State {
 }
 
 impl Dirs {
-    /// Keeps `root` and directories below it open after their first sync.
+    /// Marks `root` and its subdirectories to stay open after their first sync.
     pub(super) fn keep(&self, root: &Path) {
         self.state.lock().roots.push(root.to_owned());
     }

@@ -1,14 +1,13 @@
 //! Locks on files, between processes and within this one.
 //!
-//! A flock(2) lock belongs to an open file description, so two opens in one process exclude each
-//! other. That fails on file systems that emulate flock with POSIX locks (NFS). The table of held
-//! locks below provides the exclusion on all file systems.
+//! A flock(2) lock belongs to an open file description, so two opens in one process exclude each other. This exclusion
+//! fails on file systems that emulate flock with POSIX locks (NFS). The table of held locks below provides the
+//! exclusion on all file systems.
 //!
-//! The kernel releases a killed process's lock with the last reference to the lock file, but the
-//! process's io_uring writes may still be running then. Every ring therefore holds a reference to
-//! every held lock (see `ring.rs`), which the kernel drops only after the ring's last write.
-//! Because of these references, closing the file does not unlock it, so locks are released
-//! explicitly.
+//! The kernel releases a killed process's lock when the last reference to the open lock file is dropped. The process's
+//! io_uring writes may still be running at that point. Every ring therefore holds a reference to every held lock (see
+//! `ring.rs`), which the kernel drops only after the ring's last write. Because of these references, closing the file
+//! does not unlock it, so locks are released explicitly.
 //!
 //! A forked child holds none of its parent's locks: it releases the descriptors (see `fork.rs`),
 //! and dropping a lock in the child is a no-op.
@@ -126,8 +125,8 @@ pub(super) fn generation() -> u64 {
     GENERATION.load(Ordering::Acquire)
 }
 
-/// Calls `with` with the descriptors of all held locks and their generation. The descriptors stay
-/// open during the call.
+/// Passes the descriptors of all held locks and the current generation to the callback. The descriptors stay open
+/// during the call.
 pub(super) fn with_held<T>(with: impl FnOnce(&[RawFd], u64) -> T) -> T {
     let held = HELD.get().lock();
     let fds: Vec<RawFd> = held.values().map(|holding| holding.fd.as_raw_fd()).collect();

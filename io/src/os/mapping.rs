@@ -42,14 +42,14 @@ impl Mapping {
         Ok(Self { base, len })
     }
 
-    /// Copies the mapped bytes from `offset` on to `buf`; returns their number.
+    /// Copies the mapped bytes at `offset` into `buf`, and returns the number of bytes copied.
     pub(super) fn read(&self, offset: u64, buf: &mut [u8]) -> usize {
         let at = usize::try_from(offset).unwrap_or(usize::MAX).min(self.len);
         let count = buf.len().min(self.len - at);
-        // SAFETY: `at + count` is within the mapping, which is readable while `self` lives, and
-        // `buf` has room for `count` bytes. The two do not overlap, because no reference into the
-        // mapping is ever created. If another process changes the file concurrently, only the
-        // copied values are affected, and readers verify checksums.
+        // SAFETY: `at + count` is within the mapping, which is readable while `self` lives, and `buf` has room for
+        // `count` bytes. The two do not overlap, because no reference into the mapping is ever created. For the same
+        // reason, a concurrent change of the file by another process affects only the copied values, and readers verify
+        // checksums.
         unsafe {
             std::ptr::copy_nonoverlapping(
                 self.base.as_ptr().cast::<u8>().add(at),

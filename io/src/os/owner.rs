@@ -1,4 +1,4 @@
-//! Gives files that root creates the owner of their directory. Otherwise a single command run as
+//! When root creates a file, changes the file's owner to the owner of its directory. Otherwise a single command run as
 //! root would leave files that the store's user cannot open.
 
 use super::calls;

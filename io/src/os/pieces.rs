@@ -108,11 +108,11 @@ impl<'a> Pieces<'a> {
                 .offset(self.offset + from as u64)
                 .build()
                 .user_data(self.asked as u64);
-            // SAFETY: the kernel writes `len` bytes at `data` and uses the descriptor until this
-            // entry's completion is reaped. `self` borrows both, and its `drop` waits for all
-            // submitted requests or aborts the process. A `Pieces` never leaves `read_pieces`,
-            // which does not leak it. No other code touches these bytes before `wait` has seen the
-            // completion, because they lie beyond all earlier pieces.
+            // SAFETY: the kernel writes `len` bytes at `data` and uses the descriptor until this entry's completion is
+            // reaped. `self` borrows both for its whole life, and its `drop` waits for all submitted requests or aborts
+            // the process. A `Pieces` never leaves `read_pieces`, which does not leak it. No other code touches these
+            // bytes before `wait` has seen the completion, because they lie beyond all earlier pieces and `read`
+            // exposes a piece only after waiting for it.
             if unsafe { ring.ring.submission().push(&entry) }.is_err() {
                 break;
             }

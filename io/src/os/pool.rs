@@ -57,7 +57,7 @@ struct Clock {
 }
 
 impl Pool {
-    /// Counts a file that was opened, and closes others when there are too many.
+    /// Adds a newly opened file to the pool, and closes other files if the pool is too large.
     fn admit(&self, file: &Arc<PooledFd>) {
         let most = open_max();
         let mut closed = Vec::new();
@@ -80,7 +80,7 @@ impl Clock {
     /// Removes one file from the clock: a dropped or pinned file, or else one that was not read
     /// recently, whose descriptor moves to `closed`. Returns false if all files are being read.
     fn shorten(&mut self, closed: &mut Vec<OwnedFd>) -> bool {
-        // One round clears the marks of read files, the second finds one to close.
+        // The first round clears the `used` flags, and the second round finds a file to close.
         for _ in 0..2 * self.open.len() {
             self.hand = if self.hand < self.open.len() { self.hand } else { 0 };
             let leaves = match self.open[self.hand].upgrade() {
@@ -175,8 +175,8 @@ impl PooledFd {
             PINNED.fetch_sub(1, Ordering::Relaxed);
             return Err(io::Error::from_raw_os_error(libc::EMFILE));
         }
-        // Set the flag before borrowing. The pool reads it under the lock that `borrow` takes, so
-        // it cannot close the descriptor afterwards.
+        // Set the flag before borrowing. The pool reads the flag under the lock that `borrow` takes, so the pool cannot
+        // close the descriptor afterwards.
         self.pinned.store(true, Ordering::Release);
         if let Err(error) = self.borrow() {
             self.pinned.store(false, Ordering::Release);
@@ -240,8 +240,8 @@ impl Names {
         Ok((file, direct))
     }
 
-    /// Runs an operation that removes or replaces `paths`, after pinning their open files so that
-    /// those stay readable. Fails if too many files are pinned.
+    /// Runs an operation that removes or replaces `paths`, after pinning the open files at these paths so that they
+    /// stay readable. Fails if too many files are pinned.
     pub(super) fn take_away<T>(
         &self,
         paths: &[&Path],

@@ -26,8 +26,8 @@ const IDLE_MAX: usize = 64;
 /// Maximum size of one write request in bytes. A longer write completes short and is continued.
 const WRITE_LEN_MAX: usize = 1 << 30;
 
-/// A thread-safe pool of idle rings. A thread takes a ring for exclusive use, and may take only one
-/// that it created or that has no owner.
+/// A thread-safe pool of idle rings. A thread takes a ring for exclusive use. The ring must either have been created by
+/// that thread or have no owner.
 #[derive(Debug, Default)]
 pub(super) struct Rings {
     idle: Mutex<Vec<Ring>>,
@@ -66,8 +66,8 @@ impl Rings {
         Ok(())
     }
 
-    /// Takes a ring for reading, if one is available. It need not hold the file locks, because
-    /// reads that outlive a killed process are harmless.
+    /// Takes a ring for reading, if one is available. The ring need not hold the file locks, because reads that outlive
+    /// a killed process are harmless.
     pub(super) fn take(&self) -> Option<Ring> {
         self.take_idle().or_else(|| Ring::new().ok())
     }
@@ -207,12 +207,11 @@ impl Ring {
                     .offset(offset)
                     .build()
                     .user_data(next as u64);
-                // SAFETY: the kernel reads `len` bytes at `data` and uses `fd` until this entry's
-                // completion is reaped. This function borrows both and cannot return earlier. The
-                // loop ends at `open == 0`, and its only other exit is `drain`, which waits for all
-                // submitted entries or aborts the process. The only possible panic in between would
-                // come from a completion that matches no write (`results[index]`, `open - 1`), and
-                // `reap` aborts in that case.
+                // SAFETY: the kernel reads `len` bytes at `data` and uses `fd` until this entry's completion is reaped.
+                // This function borrows both and does not return before that completion. The loop ends at `open == 0`,
+                // and its only other exit is `drain`, which waits for all submitted entries or aborts the process. The
+                // only possible panic in between would come from a completion that matches no write (`results[index]`,
+                // `open - 1`), and `reap` aborts in that case.
                 if unsafe { self.ring.submission().push(&entry) }.is_err() {
                     break;
                 }
@@ -289,7 +288,7 @@ impl Ring {
         if let Err(error) = waited
             && !is_passing(&error)
         {
-            // Returning would free buffers that the kernel is still writing to disk.
+            // Returning would free buffers that the kernel still uses, and the kernel could write freed memory to disk.
             std::process::abort();
         }
     }

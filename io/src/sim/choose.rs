@@ -108,7 +108,7 @@ pub enum WritePlan {
     Only(usize),
     /// All writes except this one survive.
     Except(usize),
-    /// One write is torn: only its first `units` units survive, or with `suffix` only the rest.
+    /// One write is torn: only its first `units` units survive. If `suffix` is set, only the remaining units survive.
     Tear {
         /// Index of the write.
         index: usize,
@@ -214,8 +214,7 @@ impl CrashPlan {
         Self::new(writes, NamePlan::All, SizePlan::Current, 0)
     }
 
-    /// Write `index` survives except for its first `units` units, along with all earlier writes and
-    /// all directory changes.
+    /// Write `index` survives except for its first `units` units. All earlier writes and all directory changes survive.
     #[must_use]
     pub const fn tear_suffix(index: usize, units: usize) -> Self {
         let writes = WritePlan::Tear { index, units, suffix: true, others: Others::Before };

@@ -46,9 +46,9 @@ impl Profile {
 }
 
 impl SimDisk {
-    /// Returns a new disk in the state after a power loss now. `choice` decides which pending
-    /// changes survive. This disk is unchanged. The new disk has no pending changes, locks or
-    /// faults, and counts its events from 0.
+    /// Simulates a power loss at this moment, and returns the result as a new disk. `choice` decides which pending
+    /// changes survive. This disk is unchanged. The new disk has no pending changes, locks or faults, and counts its
+    /// events from 0.
     ///
     /// # Panics
     /// Panics if `choice` returns an impossible outcome: garbage in a profile that does not allow

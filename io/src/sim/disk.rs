@@ -28,7 +28,7 @@ struct Shared {
     state: Mutex<State>,
     /// Number of calls so far.
     calls: AtomicU64,
-    /// The call before which `pause` runs; `NO_CALL` without one.
+    /// The number of the call before which `pause` runs, or `NO_CALL` if no pause is set.
     pause_at: AtomicU64,
     pause: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
@@ -92,9 +92,8 @@ impl SimDisk {
         Self::of_state(self.state().fork())
     }
 
-    /// Returns the disk as the next process would find it if this one were killed at the point set
-    /// by [`SimDisk::stop_after`]. All writes are visible, but unsynced ones can still be lost in a
-    /// later power loss.
+    /// Returns the disk as the next process would find it if the current process were killed at the point set by
+    /// [`SimDisk::stop_after`]. All writes are visible, but unsynced ones can still be lost in a later power loss.
     #[must_use]
     pub fn after_kill(&self) -> Self {
         let mut state = self.state().fork();
@@ -161,7 +160,7 @@ impl SimDisk {
         self.shared.pause_at.store(call, Ordering::Relaxed);
     }
 
-    /// Cancels [`Self::pause_at`]; returns false if it has run.
+    /// Cancels [`Self::pause_at`]. Returns false if the callback has already run.
     pub fn unpause(&self) -> bool {
         self.shared.pause_at.store(NO_CALL, Ordering::Relaxed);
         self.shared.pause.lock().take().is_some()
@@ -224,7 +223,7 @@ impl SimDisk {
 
 fn stat_of(state: &State, node: Node) -> Stat {
     match node {
-        // Identities start at 1, as inodes do; directories share one that no file has.
+        // File identities start at 1, as inodes do. All directories share an identity that no file has.
         Node::File(file) => Stat {
             len: state.slot(file).state.live.len(),
             is_dir: false,

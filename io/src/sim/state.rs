@@ -23,7 +23,7 @@ pub enum Profile {
     /// 512-byte sectors, each old or new after a power loss.
     #[default]
     Sector512,
-    /// 4096-byte units, each old, new or garbage when it was in flight.
+    /// 4096-byte units. A unit that was in flight during a power loss is old, new or garbage.
     Block4k,
 }
 
@@ -369,7 +369,7 @@ impl State {
         }
         self.pending_names = rest;
         if self.pending_names.is_empty() {
-            // The two are equal now. Sharing them makes forks and crash images cheap.
+            // The durable and the live names are equal now. Sharing them makes forks and crash images cheap.
             self.durable = Arc::clone(&self.live);
         }
         for file in unlinked {
