@@ -1,15 +1,14 @@
 //! Group commit: the flush role, the waiting writers and the durable cursor.
 //!
-//! Each log has at most one flush in flight. The thread that writes it holds the *flush role*. A
-//! writer that waits for its record takes the role if it is free, and sleeps otherwise. Sleeping
-//! writers form two queues: one for records in the current flush, and one for later records. When a
-//! flush ends, the whole first queue is woken, plus one writer of the second, which takes the role.
-//! No writer is woken needlessly.
+//! Each log has at most one flush in flight. The thread that writes it holds the *flush role*. A writer that waits for
+//! its record takes the role if it is free, and sleeps otherwise. Sleeping writers form two queues: one for records in
+//! the current flush, and one for later records. When a flush ends, the whole first queue is woken, plus one writer of
+//! the second queue, which takes the role. No writer is woken needlessly.
 //!
 //! Invariants
 //!  1. `durable` only grows, and only after the sync of the flush that holds the sequence.
 //!  2. A waiter that finds the flush role free takes it, or passes the wake-up on to another waiter.
-//!  3. The role is released even if the flush panics, after the log was poisoned.
+//!  3. If a flush panics, the log is poisoned and the role is then released.
 //!  4. After a failure, waiting succeeds only for sequences that were already durable.
 
 use crate::error::Cause;
@@ -297,8 +296,7 @@ impl Commit {
         }
     }
 
-    /// Passes the wake-up on to another waiter. The leaving waiter may have been the one woken to
-    /// take the flush role.
+    /// Passes the wake-up on to another waiter, because the leaving waiter may have been woken to take the flush role.
     fn pass_on(&self, state: MutexGuard<'_, State>) {
         let next = state.next_row;
         let orphaned = !state.flushing && state.waiting[next] > 0;

@@ -54,12 +54,12 @@ pub struct LogConfig {
     pub gather_size: usize,
     /// Maximum bytes of unflushed records before writers are blocked.
     pub queue_size_max: usize,
-    /// Maximum bytes of kept history: segments that have left the log but stay readable. Rounded
-    /// down to whole segments; 0 keeps none. Segments that serve as data files are also readable,
-    /// and count against this limit only after they have been merged.
+    /// Maximum bytes of kept history: segments that have left the log but stay readable. Rounded down to whole
+    /// segments; 0 keeps none. Segments that serve as data files are also readable. They count against this limit only
+    /// after a merge has replaced them.
     pub history_size: u64,
-    /// Grace period after opening during which all existing history is kept, regardless of
-    /// `history_size`. It lets readers continue after a restart.
+    /// Grace period after opening during which all existing history is kept, regardless of `history_size`. The grace
+    /// period lets readers continue after a restart.
     pub history_time: Duration,
 }
 
@@ -90,7 +90,7 @@ impl LogConfig {
         segment.min(BATCH_LEN_MAX)
     }
 
-    /// Initial size of a prepared segment. It grows while it is written.
+    /// Initial size of a prepared segment. A segment grows while it is written.
     #[must_use]
     pub fn step_min(&self) -> u64 {
         let least = STEP_LEAST.min(self.segment_size);

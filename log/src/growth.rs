@@ -112,7 +112,8 @@ impl<S> ShardLog<S> {
         })
     }
 
-    /// Grows the active segment if it is running out of room. Returns true if writers can continue.
+    /// Grows the active segment if it is running out of room. Returns false if no growth was due. On a full disk, marks
+    /// the segment as unable to grow and returns true, so that writers move on to the next segment.
     pub(crate) fn grow_active(&self) -> Result<bool> {
         let Some(growth) = self.locked.lock().writer.growth() else { return Ok(false) };
         let grown = match self.grow_file(&growth) {
@@ -205,8 +206,8 @@ impl<S> ShardLog<S> {
         let (step, segment_size) = (self.config.step_min(), self.config.segment_size);
         let (active, mut prepared) = {
             let writer = &mut self.locked.lock().writer;
-            // Shrink only once another flush follows the last one with records. Until then, the
-            // next opening may need the space to rewrite that flush.
+            // Do not shrink until the last flush with records is followed by another flush. The next opening may
+            // otherwise need the space to rewrite those records.
             let is_settled = writer.queue.is_empty()
                 && !writer.is_writing
                 && writer.open_flush.as_ref().is_none_or(|open| open.count == 0)
@@ -218,7 +219,8 @@ impl<S> ShardLog<S> {
             (writer.step, writer.wanted) = (step, 0);
             let place = &mut writer.place;
             let end = (place.offset + step).min(place.len);
-            // No thread writes beyond `end` from now on, nor to the prepared segments, which were taken out above.
+            // No thread writes beyond `end` from now on, nor to the prepared segments, which this block takes out of
+            // the writer.
             place.filled = place.filled.min(end);
             let len = file_len_for(end, segment_size);
             let active = (end < place.len).then(|| (place.file.clone(), place.generation, len));
@@ -253,7 +255,7 @@ impl<S> ShardLog<S> {
         Ok(())
     }
 
-    /// Truncates a segment that has become a data file to its used length.
+    /// Truncates a segment to its used length after it has become a data file.
     pub fn cut_data(&self, file: &DataFileState) {
         cut_data(&self.env, &self.ident, file);
     }
@@ -269,7 +271,7 @@ impl<S> ShardLog<S> {
     }
 }
 
-/// Truncates a data file that was a segment to its used length. The manifest already lists it.
+/// Truncates a former segment to its used length. The manifest already lists it as a data file.
 pub(crate) fn cut_data(env: &Env, ident: &LogIdent, file: &DataFileState) {
     let end = file.end - if mutants::active("cut_last_block") { BLOCK_SIZE as u64 } else { 0 };
     let path = ident.dir.join(ShardFile::Segment(file.generation).name());

@@ -245,7 +245,7 @@ impl<S> Guard<'_, S> {
                 return false;
             }
             // Idle flushes must not use the last prepared segment, which is reserved for operations that free space. A
-            // closing flush may.
+            // closing flush may use it.
             if writer.prepared.len() <= usize::from(flag == FLUSH_IDLE) {
                 return false;
             }
@@ -263,8 +263,8 @@ impl<S> Guard<'_, S> {
         self.locked.writer.close_gather();
     }
 
-    /// Closes the open flush and the active segment, so that the next flush starts a new segment.
-    /// Returns false if no segment is available.
+    /// Closes the open flush and the active segment, so that the next flush starts a new segment. Returns false if
+    /// fewer than two segments are prepared.
     pub fn rotate(&mut self) -> bool {
         let writer = &mut self.locked.writer;
         if writer.prepared.len() < 2 {
@@ -278,8 +278,9 @@ impl<S> Guard<'_, S> {
         true
     }
 
-    /// Skips sequences: the next record gets sequence `next` and starts a new segment. This leaves a gap in the log, so
-    /// a checkpoint must remove the records before it before the log is read. Returns false if no segment is available.
+    /// Skips sequences: the next record gets sequence `next` and starts a new segment. This leaves a gap in the log.
+    /// Before the log is read, a checkpoint must remove the records that precede the gap. Returns false if fewer than
+    /// two segments are prepared.
     ///
     /// # Panics
     /// Panics if any record is not yet durable, or if `next` is below the next sequence.
@@ -351,7 +352,7 @@ impl Writer {
         self.place.offset += size as u64;
         self.position += size as u64;
         self.queued_bytes += size;
-        // The header of the next flush will carry a watermark that covers all records before this flush.
+        // The header of this flush will carry a watermark that covers all earlier records.
         self.proven = open.first_sequence - 1;
         self.queue.push_back(open);
     }

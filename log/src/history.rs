@@ -121,7 +121,7 @@ impl<S> ShardLog<S> {
         self.keep_from(0)
     }
 
-    /// Like [`ShardLog::keep_all`], from this sequence on.
+    /// Like [`ShardLog::keep_all`], but keeps only the records from sequence `from` on.
     #[must_use]
     pub fn keep_from(&self, from: u64) -> Keeping {
         self.keeps.keep(from)
@@ -142,7 +142,7 @@ impl<S> ShardLog<S> {
         let Some(generation) = self.give_up_one(&mut maintenance, even_held)? else {
             return Ok(false);
         };
-        // Deletes the file instead of making a spare of it: the caller needs the space.
+        // Delete the file instead of turning it into a spare: the caller needs the space.
         maintenance.shared.insert(generation);
         self.recycle(&mut maintenance, generation);
         Ok(true)
@@ -164,8 +164,8 @@ impl<S> ShardLog<S> {
     }
 
     /// Like [`ShardLog::commit_state`], for an `edit` that removes merged files from the list of data files. If
-    /// `as_history` is set, those that were segments stay as kept history, within its limit. The caller must call
-    /// [`ShardLog::take_back`] for each merged file once no keydir points to it.
+    /// `as_history` is set, merged files that were log segments stay as kept history, within the history limit. The
+    /// caller must call [`ShardLog::take_back`] for each merged file once no keydir points to it.
     ///
     /// # Errors
     /// Same as [`ShardLog::commit_state`].

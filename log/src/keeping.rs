@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A guard that keeps the log from a given sequence on, until the guard is dropped or expires. The
-/// oldest segments are still removed if the disk is too full for new ones.
+/// A guard that keeps the log from a given sequence on, until the guard is dropped or expires. The oldest segments are
+/// still removed if the disk has no room for new segments.
 #[derive(Debug)]
 pub struct Keeping {
     keeps: Arc<Keeps>,

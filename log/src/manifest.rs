@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use zerocopy::IntoBytes;
 
-/// File name of the previous manifest. Its space is reused for the next one, so that a shard can
-/// replace its manifest even on a full disk.
+/// File name of the previous manifest. Its space is reused for the next manifest, so that a shard can replace its
+/// manifest even on a full disk.
 pub(crate) const MANIFEST_SPARE: &str = "manifest-spare.tmp";
 
 /// The current manifest, open for appending.
@@ -168,7 +168,7 @@ impl ManifestScan {
                 stopped.map_or_else(|| "it is empty".to_owned(), |reason| reason.to_string());
             return Err(LogError::corrupt(&path, MANIFEST_DATA_OFFSET, reason));
         };
-        // At most one record is in flight, so a valid record further on proves that the damaged one had been durable.
+        // At most one record is in flight, so a later valid record proves that the damaged record had been durable.
         let mut beyond = offset + BLOCK_SIZE;
         while beyond < bytes.len() {
             if decode_record(seed, beyond as u64, &bytes[beyond..]).is_ok() {
@@ -284,7 +284,7 @@ impl Manifest {
             None => match written(size) {
                 Ok(file) => (file, &temporary),
                 Err(error) => {
-                    // No manifest refers to this file. If it cannot be removed now, the next opening does it.
+                    // No manifest refers to this file. If the removal fails, the next opening removes the file.
                     let _ = env.disk.remove(&temporary);
                     if !error.is_out_of_resources() {
                         return Err(harmless(error));
@@ -328,9 +328,8 @@ impl Manifest {
         self.offset + record_len(state) > self.size
     }
 
-    /// Replaces this manifest with a new file that begins with the current `state` and has room for
-    /// `next`. An error comes with `true` if it may have damaged the log, in which case the caller
-    /// must poison the shard.
+    /// Replaces this manifest with a new file that begins with the current `state` and has room for `next`. The `bool`
+    /// returned with an error is true if the failure may have damaged the log. The caller must then poison the shard.
     pub(crate) fn replace(
         &mut self,
         env: &Env,
@@ -342,7 +341,7 @@ impl Manifest {
         let old = ident.dir.join(ShardFile::Manifest(self.generation).name());
         let generation = self.generation + 1;
         *self = Self::create_named(env, ident, generation, self.sequence, state, sizes)?;
-        // The old manifest is already superseded. If it cannot be renamed now, the next opening does it. The directory
+        // The old manifest is already superseded. If the rename fails, the next opening renames the file. The directory
         // is synced, because the file must be overwritten only under its new name.
         if let Err(error) = env.disk.rename(&old, &ident.dir.join(MANIFEST_SPARE)) {
             tracing::warn!(%error, "could not recycle the previous manifest; the next opening retries");

@@ -62,7 +62,7 @@ pub(crate) struct Maintenance {
 pub enum Preparation {
     /// Enough segments were ready.
     Enough,
-    /// The call made room, by a new segment or by growing a file.
+    /// The call made room by creating a segment or growing a file.
     Made,
     /// The log has its maximum number of segments: a checkpoint has to free some.
     AtLimit,
@@ -74,9 +74,8 @@ impl Maintenance {
         (self.state.segments.len() + self.spares.len()) as u64
     }
 
-    /// Creates the next segment, of at least `step` bytes, and lists it in the manifest. An error
-    /// comes with `true` if it may have damaged the log, in which case the caller must poison the
-    /// shard.
+    /// Creates the next segment, of at least `step` bytes, and lists it in the manifest. The `bool` returned with an
+    /// error is true if the failure may have damaged the log. The caller must then poison the shard.
     pub(crate) fn make_segment(
         &mut self,
         env: &Env,
@@ -139,9 +138,8 @@ impl<S> ShardLog<S> {
     /// Makes room for writers: grows files, or prepares a segment if fewer than two are ready.
     ///
     /// # Errors
-    /// If space, quota or descriptors run out, no data is lost, and writes are refused until a
-    /// later call succeeds. Any other failure to write the manifest or create a segment poisons the
-    /// shard.
+    /// If space, quota or descriptors run out, no data is lost, and writes are refused until a later call succeeds. A
+    /// failure that may have damaged the log, such as a failed sync or manifest append, poisons the shard.
     pub fn prepare(&self) -> Result<Preparation> {
         let mut maintenance = self.maintenance.lock();
         if let Some(cause) = self.poison_cause() {
@@ -193,8 +191,8 @@ impl<S> ShardLog<S> {
         }
     }
 
-    /// Like [`ShardLog::prepare`], but only grows files, for writers that cannot wait for a new segment. Returns false
-    /// if nothing has to grow, there is no space, or another thread holds the maintenance lock.
+    /// Like [`ShardLog::prepare`], but only grows files. Meant for writers that cannot wait for a new segment. Returns
+    /// false if nothing has to grow, there is no space, or another thread holds the maintenance lock.
     ///
     /// # Errors
     /// Same as [`ShardLog::prepare`], except that a lack of space returns false.
@@ -232,7 +230,7 @@ impl<S> ShardLog<S> {
         self.grow_with_log(maintenance).map_err(|error| (error, false))?;
         let (size, step) = (self.config.segment_size, self.step());
         loop {
-            // Keep one more spare, so that the next opening has one even on a full disk.
+            // Keep one more spare, so that the next opening finds a spare even on a full disk.
             let made = maintenance
                 .stock(&self.env, &self.ident, step, SPARES_OF_OPENING + 1)
                 .map_err(|error| (error, false))
@@ -272,8 +270,8 @@ impl<S> ShardLog<S> {
     /// manifest state. Then recycles the segments that are no longer needed.
     ///
     /// # Errors
-    /// If there is no space for a new manifest file, nothing has changed. Any other manifest
-    /// failure poisons the shard.
+    /// If a new manifest file cannot be written, for example for lack of space, nothing has changed. A failed manifest
+    /// append or directory sync poisons the shard.
     pub fn commit_checkpoint(
         &self,
         redo_sequence: u64,

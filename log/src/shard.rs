@@ -50,10 +50,10 @@ pub struct ShardLog<S> {
     pub(crate) fill: AtomicU32,
     /// Backlog of other work, such as merges, in thousandths of its limit.
     pub(crate) behind: AtomicU32,
-    /// Tells the next writer to pause. Set after each flush-sized amount of log while the log is
-    /// nearly full or other work is behind.
+    /// Tells the next writer to pause. While the log is nearly full or background work lags, this flag is set each time
+    /// the log grows by the size of one flush.
     pub(crate) pace_due: AtomicBool,
-    /// True if `pace_due` was set for newly filled log, and not by [`ShardLog::owe_pace`].
+    /// True if `pace_due` was set because the log grew, and not by [`ShardLog::owe_pace`].
     pub(crate) pace_anew: AtomicBool,
     pub(crate) kick: OnceLock<Kick>,
     pub(crate) time: OnceLock<Time>,
@@ -102,8 +102,8 @@ pub(crate) struct Writer {
     pub turned_away: bool,
     /// Full size of a segment in bytes.
     pub segment_size: u64,
-    /// Minimum size of prepared segments and of the next opening's spare. Every flush must fit in
-    /// this size, because the next opening may have to rewrite the last one.
+    /// Minimum size of prepared segments and of the next opening's spare. Every flush must fit in this size, because
+    /// the next opening may have to rewrite the last flush.
     pub step: u64,
     /// Size of the largest refused flush that waits for a file to grow; 0 if there is none.
     pub wanted: usize,
@@ -258,7 +258,7 @@ impl<S> ShardLog<S> {
         pending
     }
 
-    /// Makes all records durable that have been appended so far.
+    /// Waits until all records appended so far are durable.
     ///
     /// # Errors
     /// [`LogError::Poisoned`] if the log has failed.
@@ -315,8 +315,8 @@ impl<S> ShardLog<S> {
         &self.files
     }
 
-    /// Appends up to `len` bytes from `offset` of a segment to `out`, if they are in a flush that is not on disk yet.
-    /// Returns false otherwise.
+    /// If `offset` of a segment lies in a flush that is not on disk yet, appends up to `len` bytes from that offset to
+    /// `out`. Returns false otherwise.
     pub fn read_unflushed(
         &self,
         generation: u64,
@@ -336,8 +336,8 @@ impl<S> ShardLog<S> {
         self.pace_due.load(Ordering::Relaxed) && self.pace_due.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns whether newly written log has triggered a pause since the last call, as opposed to
-    /// [`ShardLog::owe_pace`].
+    /// Returns whether the growth of the log has triggered a pause since the last call. A pause requested through
+    /// [`ShardLog::owe_pace`] does not count.
     pub fn take_pace_anew(&self) -> bool {
         self.pace_anew.swap(false, Ordering::Relaxed)
     }

@@ -1,7 +1,7 @@
 //! Spares: files with allocated space that can become segments.
 //!
-//! One spare is reserved for the next opening, which needs a segment and may find the disk full. It is large enough for
-//! any flush that the opening may have to write again.
+//! One spare is reserved for the next opening, which needs a segment and may find the disk full. That spare is large
+//! enough for any flush that the opening may have to write again.
 
 use crate::config::LogIdent;
 use crate::error::Result;
@@ -215,7 +215,7 @@ impl<S> ShardLog<S> {
         }
     }
 
-    /// Deletes spares until `keep` are left, but never the one for the next opening. Returns the number of deleted
+    /// Deletes spares until `keep` are left. The spare for the next opening always stays. Returns the number of deleted
     /// spares.
     ///
     /// # Errors

@@ -8,8 +8,8 @@
 //! | written, and less than half full | part of a shared image that packs several flushes without padding |
 //! | written by a merge | handled like a flush of the log |
 //!
-//! Written flushes stay in memory as long as the [`ImagePolicy`] has room for them. The oldest is
-//! evicted first, and the policy decides which of its records to cache elsewhere.
+//! Written flushes stay in memory as long as the [`ImagePolicy`] has room for them. The oldest flush is evicted first,
+//! and the policy decides which of its records to cache elsewhere.
 //!
 //! Invariants:
 //!  - Generations are never reused while a store is open, so a location never refers to two
@@ -17,7 +17,8 @@
 //!  - An image is listed before a keydir can point to it, and removed only after its flush was
 //!    written. A record without an image is therefore on disk.
 //!
-//! Lock order: shard lock, list, body of an image. `kept` is locked without the shard lock, which the policy may take.
+//! Lock order: shard lock, list, body of an image. A thread must not hold the shard lock when it locks `kept`, because
+//! the policy may take the shard lock.
 
 mod file;
 mod image;
@@ -169,8 +170,8 @@ impl Images {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Passes the record at a location to `f`, with the bytes after it, if it is in memory. `f` runs under a lock that
-    /// writers need, and must not use the store.
+    /// If the record at a location is in memory, passes it to `f` together with the bytes that follow it. `f` runs
+    /// under a lock that writers need, and must not use the store.
     #[inline]
     pub fn read<T>(&self, generation: u64, offset: u64, f: impl FnOnce(&[u8]) -> T) -> Option<T> {
         self.find(generation, offset, |image| image.read(generation, offset, f))?

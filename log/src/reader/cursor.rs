@@ -186,7 +186,7 @@ impl Cursor {
         Ok(step)
     }
 
-    /// Adds whole batches of a flush to the run, as many as belong to it.
+    /// Adds whole batches of a flush to the run, until the flush ends or a batch belongs to the next run.
     fn take(
         &mut self,
         source: &dyn Source,

@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 /// A guard that marks the log as needed from a given sequence on.
 ///
-/// A hold does not extend [`crate::LogConfig::history_size`]: history beyond that size is removed
-/// even if it is held, and its readers get [`crate::Gone`]. A hold matters only on a full disk.
-/// Unheld history is then removed first. Held history is removed only if a write or the next
-/// opening would otherwise have no segment.
+/// A hold does not extend [`crate::LogConfig::history_size`]: history beyond that size is removed even if it is held,
+/// and its readers get [`crate::Gone`]. A hold protects history only from the early removal on a full disk, which takes
+/// unheld history first. Held history is removed only if a write or the next opening would otherwise have no segment.
 #[derive(Debug)]
 pub struct Hold {
     holds: Arc<Holds>,

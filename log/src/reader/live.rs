@@ -45,8 +45,8 @@ impl<S> ShardLog<S> {
     /// Registers `hook` to be called with the highest durable sequence whenever that advances,
     /// until the log is closed. Registering does not wake the shard's thread.
     ///
-    /// The hook runs during a flush, before the waiting writers are woken. It must return soon and must not wait for a
-    /// flush itself ([`crate::is_waking`]).
+    /// The hook runs during a flush, before the waiting writers are woken. The hook must return soon and must not wait
+    /// for a flush itself ([`crate::is_waking`]).
     pub fn on_durable(&self, hook: impl Fn(u64) + Send + Sync + 'static) {
         self.hooks.add(Box::new(hook));
     }

@@ -7,7 +7,7 @@ use crate::reader::recent::Flush;
 use slotcask_io::File;
 use std::sync::Arc;
 
-/// A readable log: one that is being written, or the files of a closed one.
+/// A readable log, either open for writing or closed.
 pub(crate) trait Source {
     /// Store and shard of the log.
     fn ident(&self) -> &LogIdent;
@@ -15,7 +15,7 @@ pub(crate) trait Source {
     /// Full size of a segment in bytes.
     fn segment_size(&self) -> u64;
 
-    /// Highest durable sequence. All flushes up to it are in their segments.
+    /// Highest durable sequence. All flushes up to this sequence are in their segments.
     fn durable(&self) -> u64;
 
     /// The flush that holds `sequence`, if it is in memory.

@@ -41,8 +41,7 @@ impl Window {
         if window.as_ref().is_some_and(has) {
             return Ok(window.as_mut().expect("it was looked at"));
         }
-        // Load the durable sequence before reading, so that the bytes are sure to contain every
-        // flush up to it.
+        // Load the durable sequence before reading, so that the bytes contain every flush up to that sequence.
         let durable = source.durable();
         let file = source.open(generation)?;
         let mut old = window.take().map(|old| old.bytes);

@@ -44,7 +44,7 @@ pub struct Opening {
     pub(crate) uncut: Vec<DataFileState>,
     /// Unfinished files. They are safe to delete at once, because no manifest record lists them.
     pub(crate) leftovers: Vec<PathBuf>,
-    /// Files that an earlier manifest record lists, but the last one does not.
+    /// Files that are listed in an earlier manifest record but not in the last record.
     pub(crate) forgotten: Vec<PathBuf>,
     pub(crate) generation_highest: u64,
     /// Highest manifest record number in the headers of segments.
@@ -54,7 +54,7 @@ pub struct Opening {
     pub(crate) cuts: Vec<(u32, u64)>,
 }
 
-/// Generation of a new store's first manifest. Each opening for writing creates the next one.
+/// Generation of a new store's first manifest. Each opening for writing creates the next generation.
 pub const FIRST_MANIFEST: u64 = 1;
 
 impl Opening {

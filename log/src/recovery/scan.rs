@@ -1,9 +1,9 @@
 //! Walks the chain of flushes and finds the end of the log.
 //!
-//! The header of each flush contains the checksum of the previous one. Each opening for writing begins a segment with a
-//! *restart*: a flush that continues after the last durable one, and repeats the records of the flush that may not be
-//! durable. Flushes that a restart replaces are *void*. The *watermark* in a header is the last sequence that was known
-//! to be durable when the flush was written.
+//! The header of each flush contains the checksum of the previous flush. Each opening for writing begins a segment with
+//! a *restart*: a flush that continues after the last durable flush, and repeats any records that may not be durable.
+//! Flushes that a restart replaces are *void*. The *watermark* in a header is the last sequence that was known to be
+//! durable when the flush was written.
 
 use crate::error::LogError;
 use crate::recovery::opening::Opening;
@@ -68,7 +68,7 @@ pub trait LogVisitor {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ScanReport {
-    /// The row of the recovery table that decided.
+    /// The row of the recovery table that matched.
     pub row: &'static Row,
     /// The events that the scan encountered: `rotated`, `restart`, `void`, `empty-segment` or
     /// `cut-off`.
@@ -154,7 +154,7 @@ struct Limit {
 impl Limit {
     const NONE: Self = Self { last: u64::MAX, continued: Vec::new() };
 
-    /// Combines this limit with that of an opening whose first flush is `restart`.
+    /// Combines this limit with the limit of an opening whose first flush is `restart`.
     fn and(&self, restart: &FlushHeader) -> Self {
         let last = restart.first_sequence.get() - 1;
         let mut continued = if last < self.last { Vec::new() } else { self.continued.clone() };
@@ -624,7 +624,7 @@ impl<V: LogVisitor> Walk<'_, V> {
     }
 
     /// Searches the space after the end of the chain for valid flushes, which must not exist, and for parts of an
-    /// incomplete one.
+    /// incomplete flush.
     fn look_beyond(&mut self, at: usize, offset: u64) -> Result<(), V::Error> {
         let size = self.opening.segments[at].len;
         let mut buf = self.take_buf(at);

@@ -32,8 +32,8 @@ use std::sync::{Arc, OnceLock};
 pub type Moved<'a, S> = dyn FnMut(&mut S, &record::Record<'_>, u64, u64) + 'a;
 
 impl Opening {
-    /// Makes the first writes and returns the log, with `state` behind its lock. Afterwards all records that the scan
-    /// accepted are durable.
+    /// Makes the first writes and returns the log, with `state` protected by the shard lock. Afterwards all records
+    /// that the scan accepted are durable.
     ///
     /// # Errors
     /// Fails on I/O errors. The existing files are unchanged, so opening can be retried.
@@ -139,7 +139,7 @@ impl Opening {
     }
 
     /// Completes a manifest replacement that a crash interrupted: the previous manifest becomes the spare file for the
-    /// next one.
+    /// next manifest.
     fn complete_replacement(&mut self) -> Result<()> {
         let mut older = std::mem::take(&mut self.manifest.older);
         older.sort_unstable();
@@ -221,7 +221,7 @@ impl Opening {
         disk.rename(&old, &self.ident.dir.join(MANIFEST_SPARE))?;
         for (generation, len) in &self.stale {
             let path = self.ident.dir.join(ShardFile::Segment(*generation).name());
-            // Kept if there is no other spare: this opening needs the space.
+            // Keep the file if there is no other spare: this opening needs the space.
             if is_segment_len(*len, self.config.segment_size) && maintenance.spares.is_empty() {
                 self.reuse(maintenance, *generation, *len)?;
             } else {
