@@ -86,8 +86,7 @@ impl Catalogue {
                 tables.clear(ddl.table, sequence);
             }
         }
-        // The drop may be the only record of a table that a new follower sees. The id must still
-        // never be reused.
+        // A new follower may learn of a table only through its drop. The follower must still never reuse the id.
         self.table_last = self.table_last.max(ddl.table);
         self.ddl = Some(ddl.clone());
         Ok(())

@@ -90,7 +90,7 @@ pub enum Action {
 }
 
 impl Changes {
-    /// Creates a reader that begins with sequence `from`. If that is in the middle of a batch, the whole batch is
+    /// Creates a reader that begins with sequence `from`. If `from` is in the middle of a batch, the whole batch is
     /// returned.
     #[must_use]
     pub const fn new(shard: Arc<Shard>, from: u64) -> Self {
@@ -106,7 +106,7 @@ impl Changes {
     /// Reads the next changes.
     ///
     /// # Errors
-    /// [`Error::Closed`]; [`Error::Corrupt`] when the log is damaged.
+    /// [`Error::Closed`] if the store is closed, and [`Error::Corrupt`] if the log is damaged.
     pub fn read(&mut self) -> Result<Next> {
         if self.shard.closed.load(Ordering::Acquire) {
             return Err(Error::Closed);

@@ -27,10 +27,11 @@ const SMALL_MAX: usize = 16 << 20;
 type SmallTables = Vec<(u32, SmallSlots)>;
 
 impl Shard {
-    /// Takes a checkpoint. Calls `between` between batches, without the shard lock, to flush and to prepare segments.
+    /// Takes a checkpoint. After each batch of pages but the last, the callback `between` runs without the shard lock,
+    /// to flush and to prepare segments.
     ///
     /// # Errors
-    /// A failed write or sync of pages poisons the shard. Lack of space for a new manifest does not.
+    /// A failed write or sync of pages poisons the shard. Lack of space for a new manifest does not poison it.
     pub fn checkpoint(&self, upkeep: &mut Upkeep, between: &mut dyn FnMut()) -> Result<()> {
         if let Some(cause) = self.log.poison_cause() {
             return Err(self.poisoned(&cause));

@@ -30,7 +30,7 @@ pub const fn small_bytes(small: bool) -> usize {
     if small { SMALL_TABLE_OF_SMALL } else { SMALL_TABLE }
 }
 
-/// Maximum number of threads that load a shard. With more, memory and disk are the bottleneck.
+/// Maximum number of threads that load a shard. With more threads, memory and disk are the bottleneck.
 const LOAD_THREADS_MAX: usize = 16;
 
 /// Settings that all shards of a store share while they are opened.
@@ -164,9 +164,8 @@ impl ShardContext {
         Err(Error::corrupt(&self.root.join(HISTORY), 0, reason))
     }
 
-    /// Fails if the log's last epoch is newer than the epoch history, because the next epoch could
-    /// then reuse its number. This needs its own check: the scan does not pass empty flushes to its
-    /// visitor.
+    /// Fails if the log's last epoch is newer than the epoch history, because the next epoch could then reuse that
+    /// epoch number. This needs its own check: the scan does not pass empty flushes to its visitor.
     pub fn known_log(&self, shard: u8, scan: &ScanReport) -> Result<()> {
         self.known_epoch(scan.epoch, || format!("the log of shard {shard}"))
     }

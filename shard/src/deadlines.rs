@@ -15,9 +15,8 @@ const INTERVAL_MS: u64 = 1024;
 /// number of intervals small, and limits how late an expired value is removed.
 const PART: u64 = 256;
 
-/// References to values (`T`), grouped into intervals by expiry time. The entry of an overwritten
-/// value stays until its interval ends. It is then dropped, or added again under the new expiry
-/// time.
+/// References to values (`T`), grouped into intervals by expiry time. The entry of an overwritten value stays until its
+/// interval ends. The entry is then dropped, or added again under the new expiry time.
 #[derive(Debug)]
 pub struct Deadlines<T> {
     /// Entries by the end of their interval, in milliseconds since 1970.
@@ -114,8 +113,8 @@ impl<T> Deadlines<T> {
         sample
     }
 
-    /// Returns the `count` entries that expire first among those for which `stands` returns true.
-    /// Entries that fail `stands` are removed along the way.
+    /// Returns up to `count` valid entries, in order of their expiry intervals. The callback `stands` decides whether
+    /// an entry is valid. Invalid entries are removed along the way.
     pub(crate) fn soonest(&mut self, count: usize, stands: impl Fn(&T) -> bool) -> Vec<T>
     where
         T: Copy,

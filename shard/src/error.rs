@@ -147,7 +147,7 @@ pub enum Error {
         /// The expected type, and why the bytes do not match it.
         reason: String,
     },
-    /// The value was rejected because it could not be decoded again after being stored.
+    /// The value was not stored, because a later read would be unable to decode it.
     #[error(
         "the value cannot be stored in table {table:?}, because it could not be read again: {reason}"
     )]
@@ -232,7 +232,7 @@ pub enum Error {
         /// Path of the directory.
         path: PathBuf,
     },
-    /// The lock file of the store is missing. Without it, a second process could open the store.
+    /// The lock file of the store is missing. Without that file, a second process could open the store.
     #[error(
         "{}: the lock file of this store is missing: it was removed, or left out of a copy, so the store may still be open \
          elsewhere; make sure that no process has it open, then take it over (`adopt_copy`, on the command line `slotcask repair DIR --adopt --yes`)",
@@ -265,7 +265,7 @@ pub enum Error {
         /// The reason and the remedy.
         reason: String,
     },
-    /// The write is durable on the leader, but not yet on enough followers. They may still receive it.
+    /// The write is durable on the leader, but not yet on enough followers. The followers may still receive it.
     #[error(
         "the write is durable on this leader, but only {have} of {wanted} required followers have it (shard {shard}, sequence {sequence}); do not \
          repeat it: followers get it when they connect"
@@ -370,7 +370,7 @@ pub enum Error {
     BatchOverShards {
         /// Shard of the first key.
         first: u32,
-        /// Shard of a key that differs from the first.
+        /// Shard of another key in the batch.
         second: u32,
     },
     /// A batch does not fit in one flush.
@@ -403,9 +403,8 @@ pub enum Error {
         /// True when the write was accepted and is visible.
         accepted: bool,
     },
-    /// The store was called from a context that already holds one of its locks. Inside an `update`
-    /// closure, this applies to writes, waits and reads of cask tables. Inside a waker, which runs
-    /// during a flush, it applies to closing the store.
+    /// The store was called from a context that already holds one of its locks. An `update` closure must not write,
+    /// wait, or read a cask table. A waker runs during a flush, and must not close the store.
     #[error(
         "this call was attempted inside an update closure or a waker, which holds its shard; read before, write after, and return the new value"
     )]

@@ -1,11 +1,10 @@
 //! Removes rows of cask tables that serve as caches: see [`CacheLimits`](slotcask_cask::CacheLimits).
 //!
-//! A writer that pushes a table over a limit evicts rows after releasing the shard lock. It evicts
-//! a few more rows than necessary, so that most writers evict none. It stops after [`ROUNDS`] times
-//! [`AT_ONCE`] rows and leaves the rest to the shard's thread. Victims are chosen from a random
-//! sample, so the cost does not depend on the table's size. Evictions are logged like expiries:
-//! many keys in one record, without reading the rows. Followers only apply these records and never
-//! evict on their own.
+//! A writer that pushes a table over a limit evicts rows after releasing the shard lock. The writer evicts a few more
+//! rows than necessary, so that most writers need not evict. It stops after [`ROUNDS`] times [`AT_ONCE`] rows and
+//! leaves the rest to the shard's thread. Victims are chosen from a random sample, so the cost does not depend on the
+//! table's size. Evictions are logged like expiries: many keys in one record, without reading the rows. Followers only
+//! apply these records and never evict on their own.
 
 use crate::apply::{WaitPolicy, WriteBlocked};
 use crate::error::Result;
@@ -34,8 +33,7 @@ enum Fill {
     Within,
     /// The table exceeds its limits, and more rows can be evicted.
     Over,
-    /// The table exceeds its limits, but only rows with a time to live may be evicted and it has
-    /// none.
+    /// The table exceeds its limits, but has no evictable row: the policy evicts only rows with a time to live.
     Stuck,
 }
 

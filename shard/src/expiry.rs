@@ -67,8 +67,8 @@ impl Taken {
 }
 
 impl Shard {
-    /// Removes expired keys, each with a logged record. The cost is proportional to their number. The caller holds the
-    /// upkeep lock. Returns whether any were removed.
+    /// Removes expired keys and logs their removal. The cost is proportional to the number of expired keys. The caller
+    /// holds the upkeep lock. Returns whether any entries were due.
     pub(crate) fn expire_due(&self, upkeep: &mut Upkeep) -> Result<bool> {
         let now = self.timer.now_ms(&self.env);
         if self.follows.load(Ordering::Relaxed) && !mutants::active("copy_expires") {
@@ -231,7 +231,7 @@ impl Shard {
     }
 }
 
-/// Number of entries that triggers the next cleanup, if the last one kept `kept` entries.
+/// Number of entries that triggers the next cleanup, if the last cleanup left `kept` entries.
 fn stale_from(kept: usize) -> usize {
     kept.saturating_mul(2).max(STALE_MIN)
 }

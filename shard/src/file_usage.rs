@@ -162,13 +162,12 @@ impl FileUsage {
         }
     }
 
-    /// Returns the bytes of records in files deleted since this file's tombstones were last found
-    /// to be needed.
+    /// Returns how many bytes of records have left the disk since this file's tombstones were last found to be needed.
     pub(crate) fn gone_since(&self, generation: u64) -> u64 {
         self.gone_bytes - self.files.get(&generation).map_or(0, |file| file.judged)
     }
 
-    /// Excludes a file that a merge could not read from merges until the next opening.
+    /// Marks a file as unreadable, which excludes it from merges until the next opening.
     pub(crate) fn set_unreadable(&mut self, generation: u64) {
         self.files.entry(generation).or_default().unreadable = true;
     }
@@ -263,7 +262,7 @@ mod tests {
         // The space of an unreadable file cannot be freed.
         usage.set_unreadable(1);
         assert_eq!(usage.bytes(&[]), CaskBytes { files: 2, live: 256, dead: 0, pinned: 104 });
-        // The put that the delete refers to may have been in the removed file.
+        // The removed file may have held the put that the delete refers to.
         usage.forget(1);
         assert_eq!(usage.bytes(&[]), CaskBytes { files: 1, live: 64, dead: 40, pinned: 0 });
     }

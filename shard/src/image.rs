@@ -1,10 +1,10 @@
 //! Reads a shard's live records as of one sequence while writers continue. Backups and new
 //! followers copy such an image.
 //!
-//! An image begins with a checkpoint, which moves all current records out of the log: cask records
-//! to data files, and fixed rows to their slots. The image omits later records, and also the
-//! records that those replace. To get a consistent shard, the reader must also apply the log after
-//! [`Image::up_to`]. That part of the log is kept while the image exists.
+//! An image begins with a checkpoint, which moves all current records out of the log: cask records to data files, and
+//! fixed rows to their slots. The image omits records written after the checkpoint, and the older versions of their
+//! keys. To get a consistent shard, the reader must also apply the log after [`Image::up_to`]. That part of the log is
+//! kept while the image exists.
 
 use crate::error::{Error, Result};
 use crate::record_reader::RecordReader;
@@ -62,8 +62,8 @@ enum Reading {
     Live { places: Vec<Location>, offset: u64, error: Error },
 }
 
-/// A resume position in an image. A later image of the same shard can continue from it, because
-/// merges only move records to later positions.
+/// A resume position in an image. A later image of the same shard can continue from this position, because merges only
+/// move records to later positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// The next slot of a fixed table.
@@ -242,8 +242,8 @@ impl Image {
         Some(Place::Record { generation, offset: self.offset })
     }
 
-    /// Resumes an interrupted image at `place`. `up_to` and `epoch` are those of the interrupted
-    /// image; records with higher sequences are omitted.
+    /// Resumes an interrupted image at `place`. `up_to` and `epoch` come from the interrupted image; records with
+    /// higher sequences are omitted.
     pub fn go_on(&mut self, place: Place, up_to: u64, epoch: u32) {
         (self.up_to, self.epoch) = (up_to, epoch);
         self.ddls.clear();

@@ -1,10 +1,9 @@
 //! The leases of a running store, and the removal of their keys when they end.
 //!
-//! When a lease ends, each shard removes the attached keys and the lease's own row in one batch.
-//! The lease id can be reused once all of these batches are durable. A background thread ends
-//! expired leases. The thread starts at the first grant, or when the opened store already has
-//! leases. It begins the epoch if no writer has, so leases also expire in a store without writes.
-//! The lessor's lock is never held during I/O.
+//! When a lease ends, each shard removes the attached keys and the lease's own row in one batch. The lease id can be
+//! reused once all of these batches are durable. A background thread ends expired leases. The thread starts at the
+//! first grant, or when the opened store already has leases. The thread begins the epoch if no writer has done so.
+//! Therefore leases also expire in a store without writes. The lessor's lock is never held during I/O.
 
 use crate::error::{Error, Result};
 use crate::shard::Shard;
@@ -26,8 +25,8 @@ pub struct Leases {
     clock: Arc<dyn Clock>,
     background: bool,
     lessor: SharedLessor,
-    /// The error, if the leases could not be read when the store was opened. No lease can then be
-    /// used or expire.
+    /// The error, if the leases could not be read when the store was opened. Leases then cannot be used, and none
+    /// expires.
     unread: OnceLock<Error>,
 }
 
@@ -69,7 +68,7 @@ impl Leases {
         }
     }
 
-    /// Starts the thread that ends expired leases, if the store uses threads and it is not running yet.
+    /// Starts the thread that ends expired leases, unless the thread is already running or the store uses no threads.
     ///
     /// # Errors
     /// [`Error::NoThread`] if the thread cannot be started.
@@ -96,7 +95,7 @@ impl Leases {
     /// Ends up to `count` expired leases, and durably removes their keys. Returns the number of ended leases.
     ///
     /// # Errors
-    /// The error that prevented the removal. The next call tries again.
+    /// Returns the error that prevented the removal. The next call tries again.
     pub fn expire(&self, count: usize) -> Result<usize> {
         self.lessor.expire(count, || self.now(), |ended| self.remove(ended))
     }
@@ -104,7 +103,7 @@ impl Leases {
     /// Ends a lease now, and durably removes its keys. Returns false if there is no such lease.
     ///
     /// # Errors
-    /// The error that prevented the removal. It is retried later.
+    /// Returns the error that prevented the removal. The removal is retried later.
     pub fn revoke(&self, lease: LeaseId) -> Result<bool> {
         self.lessor()?.revoke(lease, || self.now(), |ended| self.remove(ended))
     }

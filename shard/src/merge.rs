@@ -15,9 +15,9 @@
 //!    one. A segment with readers is deleted instead of reused.
 //!  - A tombstone is needed while an older file may contain a put of its key. This is rechecked at
 //!    each opening, and after half of all data has been replaced.
-//!  - A segment's hint is built in memory while the segment is written (`file_usage`). It is built
-//!    by reading the segment instead if it would exceed 1/16 of the records, or if recovery has
-//!    rewritten records in the segment.
+//!  - A segment's hint is built in memory while the segment is written (`file_usage`). If the hint would exceed 1/16 of
+//!    the size of the records, or if recovery has rewritten records in the segment, the hint is built later by reading
+//!    the segment.
 //!  - Unreadable files are reported, and excluded from merges until the next opening.
 //!  - Writers are throttled in proportion to the merge backlog, which bounds disk usage.
 //!    `Options::merge_rate` turns this throttling off.
@@ -75,7 +75,7 @@ pub struct DepartingSegments {
     /// The new data files.
     data: Vec<DataFileState>,
     merged: Merged,
-    /// Segments that are no longer needed: they had no live records, or those were copied.
+    /// Segments that are no longer needed: they had no cask records, or their needed records were copied.
     gone: Vec<u64>,
 }
 
@@ -155,8 +155,8 @@ impl View for ShardView<'_> {
 }
 
 impl MergeView {
-    /// Like [`View::holds`], for all records of an in-memory hint at once. Returns false if the
-    /// hint's summary cannot prove it.
+    /// Like [`View::holds`], for all records of an in-memory hint at once. Returns false if the hint's summary cannot
+    /// prove that every record is valid.
     fn holds_all(&self, shard: u8, listing: &HintBuilder) -> bool {
         let state = listing.state();
         let known = |table: u32| {
@@ -544,7 +544,8 @@ impl Shard {
         Ok(Stage::Telling(Box::new(merged), MovesRead::default()))
     }
 
-    /// Deletes the inputs of a merge, to which no keydir points any more. Returns the number of bytes written.
+    /// Deletes the inputs of a merge, after all keydir entries have moved off them. Returns the number of bytes
+    /// written.
     fn end_merge(&self, running: &MergeJob, merged: Merged) -> u64 {
         self.tell_vanished(&merged);
         // The largest file first, because it may become the reserved space for the next merge.
@@ -603,7 +604,7 @@ impl Shard {
             if upkeep.ended {
                 return Err(Error::Closed);
             }
-            // The merge may have been cancelled for a more urgent one, or because the store is being closed.
+            // The merge may have been cancelled for a more urgent merge, or because the store is being closed.
             let Some(running) = upkeep.merge.as_mut().filter(|merge| merge.number == number) else {
                 return Ok(None);
             };
@@ -631,7 +632,7 @@ impl Shard {
         }
     }
 
-    /// Completes the running merge, or waits for the thread that runs it. Returns whether there was one.
+    /// Completes the running merge, or waits for the thread that runs it. Returns whether a merge was running.
     pub(crate) fn await_merge(&self, upkeep: &mut MutexGuard<'_, Upkeep>) -> Result<bool> {
         let mut waited = false;
         while let Some(running) = &upkeep.merge {

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-/// Opens all shards, in parallel if threads are allowed. All shards are read and validated before
-/// any is written, so a rejected store remains unchanged. `taken` is called between the two phases.
+/// Opens all shards, in parallel if threads are allowed. All shards are read and validated before any is written, so a
+/// rejected store remains unchanged. The callback `taken` runs between the two phases.
 pub fn open_shards(
     context: &ShardContext,
     count: u32,
@@ -125,9 +125,9 @@ pub fn serve_shard(
     Some(shard)
 }
 
-/// Prepares the log of an opened shard for writes: shortens it to its limit, and ensures a spare
-/// segment. The next opening needs that spare if this process is killed on a full disk. Returns
-/// warnings about steps that had no disk space.
+/// Prepares the log of an opened shard for writes: shortens the log to its limit, and ensures a spare segment. The next
+/// opening needs that spare if this process is killed on a full disk. Returns warnings about steps that had no disk
+/// space.
 pub fn settle_log(shard: &Shard, created: bool) -> Result<Vec<String>> {
     let number = shard.number;
     let mut warnings = Vec::new();

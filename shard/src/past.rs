@@ -1,8 +1,8 @@
 //! Replaced versions of rows, for snapshots that can still see them.
 //!
-//! A shard has one [`View`] per open snapshot, oldest first. Before a writer replaces a version of
-//! a row, it saves the version in the newest view that can see it. The writer skips this if that
-//! view or a newer one already has an older version of the row.
+//! A shard has one [`View`] per open snapshot, oldest first. Before a writer replaces a version of a row, it saves the
+//! version in the newest view that can see it. The writer saves nothing if that view or a newer view already has an
+//! older version of the row.
 //!
 //! A reader therefore searches from its own view to the newest, and takes the first version that it
 //! finds. If no view has the row, the row has not changed.
@@ -259,8 +259,8 @@ impl Past {
         }
     }
 
-    /// Moves a batch of versions from a closed snapshot to older snapshots that can see them.
-    /// Returns the closed view once it is empty, for the caller to drop, and whether work remains.
+    /// Moves a batch of versions from a closed snapshot to older snapshots that can see them. Returns the closed view
+    /// once it is empty, so that the caller can drop it. The `bool` tells whether work remains.
     fn release(&mut self, snapshots: &Snapshots) -> (Option<View>, bool) {
         let Some(closed) = self.views.iter().position(|view| !view.snapshot.is_open()) else {
             return (None, false);

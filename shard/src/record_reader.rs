@@ -103,8 +103,8 @@ impl RecordReader {
         self.files.images().pin(at.generation(), at.offset())
     }
 
-    /// Caches a record that was read from disk: in its page for an ordered table, otherwise in the
-    /// value cache. If `evicts` is false, no other value is evicted from a page to make room.
+    /// Caches a record that was read from disk. A small value of an ordered table returns to its page, and any other
+    /// record goes to the value cache. If `evicts` is false, no other value is evicted from a page to make room.
     pub fn keep(
         &self,
         (table, keydir): (u32, &Keydir),
@@ -192,8 +192,8 @@ impl RecordReader {
         is_it(record.key).then(|| record.key.to_vec())
     }
 
-    /// Passes the stored form of the record at `at` to `f`, with its size. If the record is
-    /// damaged, the error includes its key, provided that `is_it` confirms the key.
+    /// Passes the stored form of the record at `at` to `f`, with its size. If the record is damaged and `is_it`
+    /// confirms its key, the error includes the key.
     pub(crate) fn read_stored(
         &self,
         (at, file): (Location, &dyn File),

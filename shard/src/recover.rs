@@ -3,17 +3,16 @@
 //! 1. The manifest is read.
 //! 2. Slot files are read in pieces, directly into the memory of the tables; each piece is verified while the
 //!    next one is read.
-//! 3. The log is scanned, and its records are replayed on slots and keydirs. Opening fails on
-//!    damage that neither an interrupted checkpoint nor a log record explains.
+//! 3. The log is scanned, and its records are replayed on slots and keydirs. Opening fails on any damage that is not
+//!    explained by an interrupted checkpoint or a log record.
 //! 4. The indexes are built.
 //! 5. Once all shards have been read, recovery starts writing: pages from the double-write area,
 //!    files for replayed tables, a new manifest and a new segment. It never appends to an existing
 //!    file.
 //!
-//! A read-only opening stops before step 5. It reads cask records from their segments, and it
-//! restores torn pages and completes catalogue changes in memory only (`complete_ddl_in_memory`).
-//! Each writable opening adds a segment, which replaces the newest one if that has no records.
-//! Checkpoints then shorten a log that is at its limit.
+//! A read-only opening stops before step 5. It reads cask records from their segments, and it restores torn pages and
+//! completes catalogue changes in memory only (`complete_ddl_in_memory`). Each writable opening adds a segment, which
+//! replaces the newest segment if that segment has no records. Checkpoints then shorten a log that is at its limit.
 
 mod cask;
 mod complete;

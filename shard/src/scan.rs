@@ -8,8 +8,8 @@ use slotcask_ordered::{Chunk, CopiedRow, Direction, Order, Wanted, word_of};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Size of the first chunk of keys: with a single shard, and the minimum per shard with many. Most
-/// scans are short.
+/// Number of keys in the first chunk. A single shard uses `CHUNK_FIRST`; many shards use at least `CHUNK_FEWEST` each.
+/// Most scans are short.
 const CHUNK_FIRST: usize = 16;
 const CHUNK_FEWEST: usize = 4;
 /// Size of the second chunk of keys from a shard, and the maximum size. Copying a leaf costs little
@@ -18,8 +18,8 @@ const CHUNK_NEXT: usize = 64;
 const CHUNK_MAX: usize = 512;
 /// Maximum chunk size when values are copied as well.
 const CHUNK_WITH_VALUES_MAX: usize = 128;
-/// A scan that has passed this many keys counts as long. A long scan does not evict other values
-/// from memory to cache its own.
+/// A scan that has passed this many keys counts as long. A long scan does not evict cached values to make room for the
+/// values that it reads.
 const SHORT_MAX: usize = 200;
 /// Initial and maximum number of keys to merge at once.
 const MERGED_FIRST: usize = 16;
@@ -61,7 +61,7 @@ impl Source {
         }
     }
 
-    /// Copies keys to an empty chunk; see [`Order::read`]. `wanted` and the result concern cask tables only.
+    /// Copies keys to an empty chunk; see [`Order::read`]. `wanted` and the return value matter only for cask tables.
     pub fn read(
         &self,
         range: (Bound<&[u8]>, Bound<&[u8]>),
@@ -253,7 +253,7 @@ impl Cursor {
         if self.expected == CHUNK_FIRST && *end != Bound::Unbounded && !self.with_values {
             return CHUNK_NEXT;
         }
-        // The more shards there are, the fewer of the first keys each one has.
+        // With more shards, each shard contributes fewer of the first keys.
         self.expected.min((2 * CHUNK_FIRST / (self.streams.len() + 1)).max(CHUNK_FEWEST))
     }
 

@@ -72,7 +72,7 @@ pub struct Shard {
     pub awaits_leader: AtomicBool,
     /// The shard belongs to a follower. The leader decides which values expire.
     pub follows: AtomicBool,
-    /// The last round left expired values for the next one.
+    /// The last round of upkeep left expired values for the next round.
     pub expire_more: AtomicBool,
     /// The shard was closed. Its directory may belong to another process.
     pub closed: AtomicBool,
@@ -171,7 +171,7 @@ pub struct MergeRefused {
     pub position: Option<u64>,
     /// Time of the failure.
     pub at: Duration,
-    /// Delay before the next attempt. New records trigger an earlier one if `position` is set.
+    /// Delay before the next attempt. If `position` is set, new records trigger an earlier attempt.
     pub wait: Duration,
 }
 
@@ -236,7 +236,8 @@ impl Shard {
     /// Waits until `sequence` is durable, or until `deadline` on the monotonic clock.
     ///
     /// # Errors
-    /// [`Error::Poisoned`], [`Error::TimedOut`], [`Error::Forked`].
+    /// [`Error::Poisoned`] if the shard has failed, [`Error::TimedOut`] at the deadline, and [`Error::Forked`] in a
+    /// forked child.
     pub fn wait_durable(&self, sequence: u64, deadline: Option<Duration>) -> Result<()> {
         if !self.process.is_this() {
             return Err(Error::Forked);

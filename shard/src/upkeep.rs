@@ -61,10 +61,10 @@ impl Shard {
     /// Ends the active segment of the log.
     ///
     /// # Errors
-    /// [`Error::DiskFull`] when no segment can be created; [`Error::Poisoned`].
+    /// [`Error::DiskFull`] if no segment can be created, and [`Error::Poisoned`] if the shard has failed.
     pub fn rotate(&self) -> Result<()> {
         let active = self.log.segment();
-        // A concurrent writer may take the new segment, but that also ends the active one.
+        // A concurrent writer may take the new segment, but that also ends the active segment.
         while self.log.segment() == active {
             if let Some(cause) = self.log.poison_cause() {
                 return Err(self.poisoned(&cause));
@@ -108,10 +108,10 @@ impl Shard {
         self.checkpoint(&mut upkeep, &mut || self.between())
     }
 
-    /// Shortens the log to its limit. This is needed because each opening adds a segment, and a
-    /// store without writes takes no checkpoints. Normally the shard's thread does it in the
-    /// background. If interrupted openings have left the log over its limit, it is done at once, so
-    /// that repeated interruptions cannot grow the log without bound.
+    /// Shortens the log to its limit. This is needed because each opening adds a segment, and a store without writes
+    /// takes no checkpoints. Normally the shard's thread shortens the log in the background. If interrupted openings
+    /// have left the log over its limit, this call shortens it at once, so that repeated interruptions cannot grow the
+    /// log without bound.
     pub fn trim_log(&self) -> Result<()> {
         let mut upkeep = self.upkeep.lock();
         if self.options.background && !self.log.is_over_limit() {
@@ -288,9 +288,9 @@ impl Shard {
         Ok(UpkeepResult { done, failed })
     }
 
-    /// Takes a checkpoint, unless one has failed recently. A checkpoint writes all changed pages before it finds that
-    /// it cannot commit, so frequent retries would be expensive. Writers that need a checkpoint do not wait for the
-    /// delay.
+    /// Takes a checkpoint, unless the last checkpoint failed recently. A checkpoint writes all changed pages before it
+    /// finds that it cannot commit, so frequent retries would be expensive. Writers that need a checkpoint do not wait
+    /// for the delay.
     fn checkpoint_or_wait(&self, upkeep: &mut Upkeep, between: &mut dyn FnMut()) -> Result<bool> {
         let now = self.env.clock.monotonic();
         let mut wait = RETRY_MIN;
@@ -331,8 +331,8 @@ impl Shard {
     }
 
     /// Advances the running merge by a step, or begins one that is due. On a full disk, merges the files that free the
-    /// most space. A merge that had no space is retried after new writes, or after a growing delay; other failures only
-    /// after the delay.
+    /// most space. A merge that had no space is retried after new writes, or after a growing delay. Any other failed
+    /// merge is retried only after the delay.
     fn merge_or_reclaim(&self, upkeep: &mut MutexGuard<'_, Upkeep>) -> Result<bool> {
         let (now, position) = (self.env.clock.monotonic(), self.lock().position());
         self.merge_at_us.store(0, Ordering::Relaxed);
@@ -407,8 +407,8 @@ impl Shard {
         Ok(won)
     }
 
-    /// Flushes all accepted records. If another thread is flushing, waits for it, because its flush may not contain all
-    /// of them.
+    /// Flushes all accepted records. If another thread is flushing, waits until all records are durable, because that
+    /// thread's flush may not contain all of them.
     fn flush(&self) -> Result<()> {
         if self.log.flush_background() {
             return Ok(());
@@ -477,7 +477,7 @@ impl Shard {
     }
 
     fn close_held(&self, upkeep: &mut MutexGuard<'_, Upkeep>) -> Result<()> {
-        // A committed merge is completed, and any other is cancelled.
+        // Complete a committed merge, and cancel an uncommitted one.
         while let Some(Stage::Telling(..)) = upkeep.merge.as_ref().map(|merge| &merge.stage) {
             self.step_merge(upkeep)?;
         }

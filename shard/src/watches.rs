@@ -80,7 +80,7 @@ impl Watches {
     /// Begins a watch.
     ///
     /// # Errors
-    /// [`Error::TooManyWatchers`], [`Error::Compacted`], [`Error::Diverged`], [`Error::NoThread`].
+    /// Fails with [`Error::TooManyWatchers`], [`Error::Compacted`], [`Error::Diverged`] or [`Error::NoThread`].
     pub fn watch(&self, ask: Ask) -> Result<Watcher> {
         let shared = self.shared()?;
         // Set before the hub reads the positions of the shards, so that every later flush wakes the thread.
@@ -92,7 +92,7 @@ impl Watches {
     /// No change is missed or reported twice.
     ///
     /// # Errors
-    /// As for [`Watches::watch`], and the errors of `read`.
+    /// Fails like [`Watches::watch`], or with an error of `read`.
     pub fn scan(
         &self,
         ask: &Ask,

@@ -65,7 +65,7 @@ impl ShardGuard<'_> {
         Ok(self.apply_all(&planned))
     }
 
-    /// Finds or reserves the row of each change. Later changes see earlier ones.
+    /// Finds or reserves the row of each change. Each change sees the effect of the earlier changes in the batch.
     fn plan<'a>(
         &mut self,
         steps: &'a [Step<'a>],

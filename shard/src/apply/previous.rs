@@ -1,5 +1,5 @@
-//! Saves the versions that writes replace, for snapshots and for watchers that request previous
-//! values. If there are neither, this costs a write one pointer check.
+//! Saves the versions that writes replace, for snapshots and for watchers that request previous values. Without such
+//! snapshots or watchers, a write only checks one pointer.
 
 use crate::apply::{Row, ShardGuard};
 use crate::deadlines::SlotPlace;
@@ -20,7 +20,7 @@ const SIZE_MAX: usize = 1 << 20;
 pub struct PreviousValues {
     /// For each table, the first sequence whose previous value is known.
     pub(crate) since: BTreeMap<u32, u64>,
-    /// By ascending sequence. A change that is not listed replaced no value.
+    /// The previous values, by ascending sequence. If a change is not listed, its key had no previous value.
     changes: VecDeque<(u64, Old)>,
     size: usize,
 }

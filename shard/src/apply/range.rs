@@ -114,7 +114,7 @@ impl KeyRange {
         is_whole.then_some(chunk)
     }
 
-    /// Number of keys that fit into a record of `record_max` bytes.
+    /// Returns the number of keys that fit into a record of `record_max` bytes.
     fn count_max(&self, record_max: usize, is_cask: bool) -> usize {
         let end_len = self.end().map_or(0, <[u8]>::len);
         let empty = RangeDelete::size(end_len, 0, is_cask);
@@ -147,7 +147,7 @@ impl ShardGuard<'_> {
     /// Removes a range of keys from an ordered table.
     ///
     /// # Errors
-    /// [`Error::RangeTooLarge`] if the keys do not fit into one record; otherwise as [`ShardGuard::write`].
+    /// [`Error::RangeTooLarge`] if the keys do not fit into one record. Also fails like [`ShardGuard::write`].
     pub fn delete_range(
         &mut self,
         table: TableRef<'_>,
@@ -340,7 +340,7 @@ impl ShardGuard<'_> {
     /// Applies a replicated range delete under the leader's sequence. `table` is `None` if the table was dropped since.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the record does not fit the kind of the table; otherwise as [`ShardGuard::write`].
+    /// [`Error::Corrupt`] if the record does not match the kind of the table. Also fails like [`ShardGuard::write`].
     pub fn repeat_range_delete(
         &mut self,
         table: Option<TableRef<'_>>,

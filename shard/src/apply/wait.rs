@@ -67,8 +67,8 @@ impl Shard {
     /// write was blocked.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], [`Error::WouldBlock`], [`Error::DiskFull`], [`Error::Poisoned`], and the error of a refused
-    /// write.
+    /// Returns [`Error::TimedOut`] or [`Error::WouldBlock`] as `policy` requires, [`Error::DiskFull`] if no space can
+    /// be freed, and [`Error::Poisoned`] if the shard has failed. For a refused write, returns the error in `blocked`.
     #[cold]
     pub fn wait(&self, blocked: WriteBlocked, made: u64, policy: WaitPolicy) -> Result<()> {
         let deadline = if let WaitPolicy::Until(deadline) = policy { deadline } else { None };
@@ -126,8 +126,8 @@ impl Shard {
         }
     }
 
-    /// Prepares a log segment, taking checkpoints if necessary. No-op if the count of prepared
-    /// segments already exceeds `made_before`.
+    /// Prepares a log segment, taking checkpoints if necessary. No-op if the log has made room since `made_before` was
+    /// read.
     ///
     /// # Errors
     /// [`Error::DiskFull`] if no space can be freed, [`Error::TimedOut`] if another thread's upkeep takes too long.
@@ -196,7 +196,7 @@ impl Shard {
         }
     }
 
-    /// Locks the upkeep; `None` if another thread did the job first.
+    /// Takes the upkeep lock. Returns `None` if `is_done` shows that another thread did the job first.
     ///
     /// # Errors
     /// [`Error::TimedOut`] at the deadline. [`Error::Closed`] if the store was closed: its

@@ -70,8 +70,8 @@ impl Shard {
         Ok(Taken::All(taken))
     }
 
-    /// Logs and removes the keys in `due`, skipping any that were written again since they were
-    /// listed. Returns the number of removed keys.
+    /// Removes the keys in `due` and logs the removal. Skips keys that were written again since they were listed.
+    /// Returns the number of removed keys.
     pub(crate) fn remove_unread(
         &self,
         table: u32,
@@ -90,7 +90,7 @@ impl Shard {
         let stands = |place: &KeyPlace| {
             keydir.get(place.hash()).is_some_and(|at| place.is_at(at) || blindly)
         };
-        // Checked without the lock first, so that the data is in the CPU cache when it is checked again under the lock.
+        // Check without the lock first, so that the second check, under the lock, finds the data in the CPU cache.
         let mut places: Vec<KeyPlace> = due.iter().copied().filter(stands).collect();
         places.sort_unstable_by_key(|place| place.hash());
         places.dedup_by_key(|place| place.hash());
@@ -108,8 +108,8 @@ impl Shard {
         Ok(count + hashes.len())
     }
 
-    /// Removes stale keys from the pages of ordered tables that have accumulated many. A key
-    /// becomes stale when it is removed by hash only.
+    /// Removes stale keys from the pages of each ordered table that has many stale keys. A key becomes stale when it is
+    /// removed by hash only.
     pub(super) fn tidy_orders(&self) {
         let untidy: Vec<Arc<Keydir>> = {
             let guard = self.lock();

@@ -11,8 +11,8 @@ use std::sync::Arc;
 const KEYS_PER_HOLD: usize = 16;
 
 impl Shard {
-    /// Logs and removes each key. Returns the number of removed keys, and the entries whose rows
-    /// could not be read. The caller removes those by hash.
+    /// Removes each key and logs the removal. Returns the number of removed keys, and the entries whose rows could not
+    /// be read. The caller removes the unread entries by hash.
     pub(super) fn remove_named(
         &self,
         table: u32,

@@ -1,7 +1,7 @@
 //! The end of a lease on a shard: removes its attached keys and its own row in one batch.
 //!
-//! Records are read without the shard lock. Under the lock, a key is removed only if its record is still the one that
-//! was read. Otherwise all records are read again.
+//! Records are read without the shard lock. Under the lock, a key is removed only if the key has not been written since
+//! its record was read. Otherwise all records are read again.
 
 use crate::apply::{Row, ShardGuard, WaitPolicy, WriteBlocked};
 use crate::context::index_hash;
@@ -11,8 +11,8 @@ use crate::shard::Shard;
 use slotcask_format::record::{RecordKind, record_size};
 use slotcask_format::{LeaseId, mutants};
 
-/// Maximum number of attempts that concurrent writes can force. The last attempt skips the keys
-/// that changed and removes the rest.
+/// Number of attempts to remove all keys at once despite concurrent writes. From this attempt on, each attempt removes
+/// the unchanged keys and leaves the changed keys to the next attempt.
 const LOOKS: u32 = 8;
 
 /// Result of an attempt under the lock.
@@ -24,10 +24,9 @@ enum Removed {
 }
 
 impl Shard {
-    /// Removes a lease's attached keys and its own row in one batch. If they do not fit in one
-    /// flush, several batches are used and the last one removes the row. The caller must ensure
-    /// that no more keys are attached to the lease. Returns the sequence that must become durable,
-    /// if anything was removed.
+    /// Removes a lease's attached keys and its own row in one batch. If they do not fit in one flush, several batches
+    /// are used and the last one removes the row. The caller must already have stopped writers from attaching keys to
+    /// the lease. Returns the sequence that must become durable, if anything was removed.
     ///
     /// # Errors
     /// Fails if a record cannot be read or the log has no room. The call can be retried.

@@ -59,8 +59,8 @@ impl Worth {
 
     /// Returns the number of dead bytes that are tolerated before a merge is due.
     fn left(self, segment_size: u64) -> u64 {
-        // If most of the needed data is tombstones, lower the threshold: they can be dropped only
-        // after a merge has removed the puts that they delete.
+        // If most of the needed data is tombstones, lower the threshold: a tombstone can be dropped only after a merge
+        // has removed the puts that it deletes.
         self.needed.min(self.live * 8) * DUE_PERMILLE / 1000 + segment_size / 2
     }
 }

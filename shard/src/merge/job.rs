@@ -99,7 +99,7 @@ mod tests {
         let mut due = Due { at: second(10), kept: Duration::ZERO };
         due.note_done(second(10), 3 << 20, rate);
         assert_eq!(due.at, second(13));
-        // A delay of half a second is made up for.
+        // The merge makes up for a delay of half a second.
         let mut late = due;
         late.note_done(second(13) + Duration::from_millis(500), 1 << 20, rate);
         assert_eq!(late.at, second(14));

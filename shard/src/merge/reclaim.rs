@@ -150,8 +150,8 @@ impl Shard {
         }
     }
 
-    /// Releases some reserved space for an operation that the store cannot do without. Returns false if there is none.
-    /// If `waits` is false, also returns false when a merge may be using the reserve.
+    /// Releases some reserved space for an essential operation. Returns false if the reserve is empty. If `waits` is
+    /// false, also returns false when a merge may be using the reserve.
     pub fn lend_reserve(&self, bytes: u64, waits: bool) -> bool {
         let upkeep = if waits { Some(self.upkeep.lock()) } else { self.upkeep.try_lock() };
         let Some(mut upkeep) = upkeep else { return false };
@@ -162,7 +162,7 @@ impl Shard {
         lend(&*self.env.disk, &self.reserve_path(), bytes).unwrap_or(false)
     }
 
-    /// Makes sure that there is a segment for the next opening, by a checkpoint and merges if necessary.
+    /// Ensures a spare segment for the next opening. If necessary, frees space with a checkpoint and merges.
     pub fn keep_opening_spare(&self, upkeep: &mut MutexGuard<'_, Upkeep>) -> Result<()> {
         let kept = || self.log.keep_spare().map_err(|error| Error::of_log(error, self.id()));
         if kept()? {
@@ -173,14 +173,15 @@ impl Shard {
         Ok(())
     }
 
-    /// Frees space for a writer's segment by merges on a full disk. Returns false when nothing more can be freed.
+    /// Runs merges on a full disk to free space for a segment that a writer needs. Returns false when nothing more can
+    /// be freed.
     pub(crate) fn reclaim_segment(
         &self,
         upkeep: &mut MutexGuard<'_, Upkeep>,
         deadline: Option<Duration>,
     ) -> Result<bool> {
-        // Without any prepared segment, deletes are blocked too. On a follower they always are,
-        // because records are applied in order.
+        // Without any prepared segment, deletes are blocked too. On a follower, a blocked put always blocks the deletes
+        // after it, because records are applied in order.
         let urgent = self.lock().prepared() == 0 || self.follows.load(Ordering::Relaxed);
         while self.reclaim(upkeep, urgent)? {
             match self.log.prepare() {
@@ -192,8 +193,8 @@ impl Shard {
                 return Err(Error::TimedOut { accepted: false });
             }
         }
-        // A full segment stays active until a new one exists, and only then can it leave the log
-        // and free its space. Lend space from the reserve for the new segment.
+        // A full segment stays active until a new segment exists. Only then can the full segment leave the log and free
+        // its space. Lend space from the reserve for the new segment.
         let step = self.log.step();
         let more = urgent && self.reserve_bytes() >= self.reserve_wanted() + step;
         if more && lend(&*self.env.disk, &self.reserve_path(), step).unwrap_or(false) {
@@ -247,8 +248,7 @@ impl Shard {
         let certain = gain >= gain_min;
         let position = self.lock().position();
         if !certain {
-            // Only a merge can find out how many tombstones are unneeded. Try one, but only once
-            // per log position.
+            // Only a merge can find out how many tombstones are unneeded. Try a merge, but only once per log position.
             if upkeep.reclaimed_position == Some(position) {
                 return Ok(Some(false));
             }
@@ -268,7 +268,7 @@ impl Shard {
             let to = if self.reserve_bytes() > 0 { Room::Reserve } else { Room::None };
             let files = super::files_of(&manifest, &chosen);
             match self.merge_files(upkeep, &manifest, &chosen, to) {
-                // The other files may free enough space without this one.
+                // The other files may free enough space without the unreadable file.
                 Err(error) if self.leave_out(&files, &error) => {
                     upkeep.reclaimed_position = None;
                     return Ok(None);
@@ -339,9 +339,9 @@ impl Shard {
     }
 }
 
-/// Selects a leading file of `files`, plus further files that are sure to fit in the same output.
-/// Returns their generations and the bytes that merging them frees. `fits` holds the output limits
-/// for one input file and for several.
+/// Selects the first suitable file of `files`, plus further files that are sure to fit in the same output. Returns
+/// their generations and the bytes that merging them frees. `fits` holds the output limits for one input file and for
+/// several.
 fn pack(files: &[Candidate], fits: (u64, u64), certain: bool) -> (BTreeSet<u64>, u64) {
     let mut chosen = BTreeSet::new();
     let (mut written, mut size) = (OVERHEAD, 0);

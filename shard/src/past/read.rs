@@ -121,8 +121,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Returns the record of a key in a cask table at a snapshot, if the key has changed since, with its file. The
-    /// caller must check its sequence, because the record may be newer than the snapshot.
+    /// If a key of a cask table has changed since a snapshot, returns the location and the file of its saved record.
+    /// The caller must check the record's sequence, because the record may be newer than the snapshot.
     ///
     /// # Errors
     /// [`crate::Error::SnapshotOver`] if the snapshot has ended, or the table was cleared or

@@ -137,7 +137,7 @@ impl Snapshots {
         self.kept.fetch_sub(snapshot.bytes.swap(0, Ordering::AcqRel), Ordering::Relaxed);
     }
 
-    /// Adds `bytes` to the size of a snapshot. Ends the oldest one if the limit is exceeded.
+    /// Adds `bytes` to the size of a snapshot. Ends the oldest snapshot if the limit is exceeded.
     pub(super) fn charge(&self, snapshot: &OpenSnapshot, bytes: u64) {
         // Update the total first, so that `settle` never subtracts more than was added.
         self.kept.fetch_add(bytes, Ordering::Relaxed);

@@ -124,7 +124,8 @@ impl CaskRedo {
     }
 }
 
-/// Applies a record to a keydir and the file statistics. `vanishes` receives the expiry time, if there is one.
+/// Applies a record to a keydir and the file statistics. If the record has an expiry time, the callback `vanishes`
+/// receives it.
 pub fn apply(
     (keydir, cache): (&Keydir, &Cache),
     usage: &mut FileUsage,
@@ -156,7 +157,7 @@ pub fn apply(
     Ok(())
 }
 
-/// Removes the keys that the record names. Other keys of the range were put later.
+/// Removes the keys that the record lists. Other keys of the range were put later.
 fn apply_range_delete(
     keydir: &Keydir,
     usage: &mut FileUsage,

@@ -105,11 +105,10 @@ impl Watch {
     /// Begins the watch.
     ///
     /// # Errors
-    /// [`Error::Compacted`] and [`Error::Diverged`] when the watch cannot continue from the
-    /// position; [`Error::TooManyWatchers`]; [`Error::Options`] when the position belongs to
-    /// another store, or a buffer limit is zero; [`Error::KeyLength`], [`Error::KeyTooLong`],
-    /// [`Error::TableDropped`], [`Error::ReadOnly`], [`Error::NoThread`], [`Error::Closed`],
-    /// [`Error::Reentered`].
+    /// Returns [`Error::Compacted`] or [`Error::Diverged`] if the watch cannot continue from the position. Returns
+    /// [`Error::Options`] if the position belongs to another store, or a buffer limit is zero. Can also fail with
+    /// [`Error::TooManyWatchers`], [`Error::KeyLength`], [`Error::KeyTooLong`], [`Error::TableDropped`],
+    /// [`Error::ReadOnly`], [`Error::NoThread`], [`Error::Closed`] or [`Error::Reentered`].
     pub fn start(self) -> Result<Watcher> {
         let ask = self.checked()?;
         self.table.watches().watch(ask)
@@ -120,8 +119,8 @@ impl Watch {
     /// ignored.
     ///
     /// # Errors
-    /// As for [`Watch::start`], and the errors of reading the table. [`Error::Compacted`] when the disk is too full to
-    /// keep the changes made during the read.
+    /// Fails like [`Watch::start`], or if the table cannot be read. Returns [`Error::Compacted`] if the disk is too
+    /// full to keep the changes made during the read.
     pub fn scan(mut self) -> Result<(Pairs, Watcher)> {
         (self.ask.from, self.ask.from_oldest) = (None, false);
         let ask = self.checked()?;
