@@ -4,8 +4,8 @@
 //! knows the key before the record's location can prefetch both together; see
 //! `docs/decisions/0005-the-log-is-the-cache.md`.
 //!
-//! A record enters the cache when it is read from disk, or evicted from the log's memory and likely to be read
-//! ([`Cache::write_evicted`]). Small values of ordered tables lie in their pages instead.
+//! A record enters the cache when it is read from disk. It also enters when it is evicted from the log's memory and is
+//! likely to be read ([`Cache::write_evicted`]). Small values of ordered tables lie in their pages instead.
 //!
 //! A reader that loads an old record from disk never overwrites a newer cached record of the same
 //! key. Merges update the locations of cached records.
@@ -34,7 +34,7 @@ use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize, Ordering};
 /// this many bytes, unless the whole cache is smaller.
 const PART_MIN: u64 = 4 << 20;
 const PARTS_MAX: u64 = 64;
-/// Maximum number of page eviction steps to make room for one value.
+/// Maximum number of steps that evict values from pages to make room for one new value.
 const STEPS_MAX: usize = 8;
 /// The first share that pages claim is at least 1/`SHARE_PART_MIN` of the capacity.
 const SHARE_PART_MIN: usize = 32;
@@ -59,9 +59,9 @@ impl CacheKey {
     }
 }
 
-/// A cache of records by key. Each entry stores its record's location. Locations are never reused,
-/// so a lookup with the current location never returns stale data. The cache is thread-safe: each
-/// part has its own lock, held for tens of nanoseconds plus the time to copy a value.
+/// A cache of records by key. Each entry stores its record's location. Locations are never reused while the store is
+/// open, so a lookup with the current location never returns stale data. The cache is thread-safe: each part has its
+/// own lock, held for tens of nanoseconds plus the time to copy a value.
 #[derive(Default)]
 pub struct Cache {
     /// Limit of the cache, the values in pages and the log's memory together.
@@ -79,7 +79,7 @@ pub struct Cache {
     is_used: AtomicBool,
 }
 
-/// A part aligned to cache lines, so that locks of different parts do not share one.
+/// A part aligned to cache lines, so that the locks of different parts never share a cache line.
 #[repr(align(64))]
 struct OneLine {
     part: RwLock<Part>,
@@ -204,7 +204,7 @@ impl Cache {
         self.parts.get(at)
     }
 
-    /// The partition of the cache for `key`; `None` if the cache holds no records.
+    /// Returns the cache part that `key` maps to, or `None` if no record has ever been cached.
     #[inline]
     fn used_part(&self, key: CacheKey) -> Option<&OneLine> {
         if self.is_used.load(Ordering::Relaxed) { self.part(key) } else { None }
@@ -220,8 +220,8 @@ impl Cache {
         }
     }
 
-    /// Passes the cached record of a key to `f`, if its location is `at`. `f` runs under the lock
-    /// of a part and must not use the cache.
+    /// If the cache holds the record of `key` at location `at`, passes that record to `f`. `f` runs under the lock of a
+    /// part and must not use the cache.
     #[inline]
     pub fn get_with<T>(
         &self,
@@ -241,8 +241,8 @@ impl Cache {
         }
     }
 
-    /// Adds a record that was just written to `at`, with the uncompressed value, so that the first read finds it in
-    /// memory.
+    /// Adds a record that was just written to `at`, so that the first read finds it in memory. The value must be
+    /// uncompressed.
     #[inline]
     pub fn write(&self, key: CacheKey, at: Location, record: &Record<'_>) {
         if let Some(part) = self.part(key) {
@@ -251,9 +251,8 @@ impl Cache {
         }
     }
 
-    /// Offers a record that was evicted from the log's memory. It is cached if it was read there,
-    /// if the cache has an older record of its key, or if there is free space. The value must be
-    /// uncompressed.
+    /// Offers a record that was evicted from the log's memory. The record is cached if it was read while in the log's
+    /// memory, if the cache has an older record of its key, or if there is free space. The value must be uncompressed.
     pub fn write_evicted(&self, key: CacheKey, at: Location, record: &Record<'_>, was_read: bool) {
         if let Some(part) = self.part(key) {
             part.change(&self.memory, |part| part.write_evicted(key.hash, at, record, was_read));
@@ -288,7 +287,7 @@ impl Cache {
         }
     }
 
-    /// Bytes in use, with the values in pages.
+    /// Bytes in use, including the values in pages.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let records: u64 = self.parts.iter().map(|part| part.part.read().bytes()).sum();

@@ -1,7 +1,8 @@
 //! LZ4 compression of values. Without the feature `lz4`, nothing is compressed, and compressed values are refused.
 //!
-//! Writers compress a value before they take the shard lock, and keep the result only if it is shorter; a flag of the
-//! record marks it. Readers decompress it once, into the cache. Merges copy records without decompressing them.
+//! Writers compress a value before they take the shard lock, and keep the result only if it is shorter. A flag in the
+//! record marks a compressed value. Readers decompress a value once, into the cache. Merges copy records without
+//! decompressing them.
 
 use slotcask_format::Reason;
 use slotcask_format::compressed::split;
@@ -93,10 +94,10 @@ pub fn decompress(stored: &[u8], out: &mut Vec<u8>) -> Result<(), Reason> {
     }
 }
 
-/// Refuses all compressed values.
+/// Fails for every compressed value.
 ///
 /// # Errors
-/// Always: this build does not support LZ4.
+/// Always fails, because this build does not support LZ4.
 #[cfg(not(feature = "lz4"))]
 pub fn decompress(stored: &[u8], _out: &mut Vec<u8>) -> Result<(), Reason> {
     let (raw_len, _) = split(stored)?;

@@ -24,7 +24,7 @@ const SIZE_PLAUSIBLE: usize = 1 << 20;
 const WINDOW: usize = 16 << 20;
 /// Like [`WINDOW`], for reading while writers are active.
 const WINDOW_SMALL: usize = 1 << 20;
-/// Bytes to read at once. The next piece is read while this one is processed.
+/// Bytes to read at once. The next piece is read while the current piece is processed.
 const PIECE: usize = 512 << 10;
 /// Number of records by which `prepare` runs ahead of `visit`.
 const AHEAD: usize = 12;
@@ -137,9 +137,9 @@ impl Walk {
         self.offset
     }
 
-    /// Reads the next window into `buf`, with read-ahead, and visits its records. Returns false at
-    /// the end of the file. `prepare` sees each record several records before `visit` does, so that
-    /// it can prefetch memory. Its result is passed to `visit`.
+    /// Reads the next window into `buf`, with read-ahead, and visits its records. Returns false at the end of the file.
+    /// `prepare` sees each record several records before `visit` does, so that it can prefetch memory. The result of
+    /// `prepare` is passed to `visit`.
     ///
     /// # Errors
     /// Same as [`walk`].
@@ -275,7 +275,7 @@ impl FrameReader {
 /// `buf` is the working memory.
 ///
 /// # Errors
-/// [`CaskError::Corrupt`] at the first damaged byte; errors of the disk; errors of `visit`.
+/// [`CaskError::Corrupt`] at the first damaged byte. Also returns I/O errors and errors of `visit`.
 pub fn walk(
     ident: &CaskIdent,
     frames: Frames<'_>,

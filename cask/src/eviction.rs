@@ -112,8 +112,8 @@ impl CacheLimits {
         self
     }
 
-    /// Returns the limits of one shard, when they are split equally among `count` shards. Each
-    /// shard may keep at least one row. A limit of 0 is ignored, because it would evict every row.
+    /// Splits the limits equally among `count` shards, and returns the limits of one shard. Each shard may keep at
+    /// least one row. A limit of 0 is ignored, because it would evict every row.
     #[must_use]
     pub fn part(self, count: u64) -> Self {
         let part =

@@ -120,7 +120,7 @@ impl HintBuilder {
         }
     }
 
-    /// Size of the hint if this record were added.
+    /// Returns the size in bytes that the hint would have after adding `listed`.
     #[must_use]
     pub fn bytes_with(&self, listed: &Listed<'_>) -> usize {
         (self.entries + listed.hashes.len()) * HintEntry::SIZE

@@ -26,7 +26,8 @@ pub fn hint_of(ident: &CaskIdent, file: &DataFileState) -> HintIdent {
     }
 }
 
-/// Reads the hint of a data file. Logs a warning and returns `None` if it is damaged; returns `None` if it is missing.
+/// Reads the hint of a data file. Returns `None` if the hint is missing or damaged, and logs a warning for a damaged
+/// hint.
 ///
 /// # Errors
 /// Fails if there are no file descriptors left, or if permissions are missing.
@@ -153,7 +154,7 @@ fn remove(env: &Env, ident: &CaskIdent, file: ShardFile) -> Result<()> {
 /// Opens a data file.
 ///
 /// # Errors
-/// [`CaskError::Corrupt`](crate::CaskError::Corrupt) when the file is missing; errors of the disk.
+/// [`CaskError::Corrupt`](crate::CaskError::Corrupt) if the file is missing. Also returns I/O errors.
 pub fn open_data(
     env: &Env,
     ident: &CaskIdent,

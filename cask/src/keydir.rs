@@ -1,9 +1,8 @@
 //! The keydir: the location of the live record of each key, in about 16 bytes per key.
 //!
-//! An entry has 8 bytes for the location (generation, offset and size) and 8 bytes of the key's
-//! hash. The keydir is split into 1024 stripes, each with its own lock; their entries lie on huge
-//! pages. Stripes are allocated in groups, when a group gets its first key, because a store may
-//! have thousands of tables with only a few keys.
+//! An entry has 8 bytes for the location (generation, offset and size) and 8 bytes of the key's hash. The keydir is
+//! split into 1024 stripes, each with its own lock; their entries lie on huge pages. A group of stripes is allocated
+//! only when it gets its first key, because a store may have thousands of tables with only a few keys.
 
 use crate::cache::Cache;
 use crate::eviction::{CacheLimits, Eviction, Limited};
@@ -99,8 +98,8 @@ impl Keydir {
         self.changes.count.load(Ordering::Acquire)
     }
 
-    /// Returns the rows of an ordered table, or `None` for other tables. Puts and removals of an
-    /// ordered table must go through the result, not directly to the keydir.
+    /// Returns the rows of an ordered table, or `None` for other tables. Puts and removals of an ordered table must use
+    /// the returned [`Ordered`], not the keydir directly.
     #[must_use]
     #[inline]
     pub fn ordered(&self) -> Option<Ordered<'_>> {
@@ -190,8 +189,8 @@ impl Keydir {
         old
     }
 
-    /// Changes the location of a key from `from` to `to`. Returns false, without a change, if the
-    /// key has another location.
+    /// Changes the location of a key from `from` to `to`. Returns false and changes nothing if the key is not at
+    /// `from`.
     pub fn relocate(&self, hash: KeyHash, from: Location, to: Location) -> bool {
         let mut stripe = self.stripe(hash.stripe).write();
         if stripe.get(&self.room(hash.stripe), hash.stored) != Some(from)

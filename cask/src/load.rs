@@ -105,7 +105,8 @@ impl FileFigures {
 /// of through their hints. Values in the pages of ordered tables count against `cache`.
 ///
 /// # Errors
-/// [`crate::CaskError::Corrupt`] when a data file is missing, or is damaged and has no valid hint; errors of the disk.
+/// [`crate::CaskError::Corrupt`] when a data file is missing, or is damaged and has no valid hint. Also returns I/O
+/// errors.
 pub fn load(
     env: &Env,
     ident: &CaskIdent,

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 const BLOCK_MAX: usize = 1 << 30;
 /// Value length that marks a row whose value is not cached.
 const NO_VALUE: u16 = u16::MAX;
-/// Number of rows that are prefetched ahead of the one that is copied to its page.
+/// Prefetch distance, in rows, while rows are copied to their pages.
 const AHEAD: usize = 8;
 
 /// The rows of a table that were found in data files.

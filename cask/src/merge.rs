@@ -4,10 +4,9 @@
 //! Rules for the input records:
 //!  - A put is copied if the keydir points to it. If its value has expired, an expiry record is
 //!    written instead.
-//!  - Any other put is dropped. The caller must make the records that replaced it durable before
-//!    deleting the inputs.
-//!  - A delete or expiry is copied while a file outside the merge lists an older record with the
-//!    same hash, which would otherwise become live again.
+//!  - Any other put is dropped. Before deleting the inputs, the caller must make the newer records of that key durable.
+//!  - A delete or expiry is copied while a file outside the merge lists an older record with the same hash. Without the
+//!    tombstone, that record would become live again.
 //!  - A range delete counts as one delete per removed key. Its copy lists only the keys that still
 //!    need it.
 //!
@@ -205,8 +204,8 @@ impl Merge {
         }
     }
 
-    /// Takes the output frames written since the last call that should stay in memory, because
-    /// their source records were in memory.
+    /// Takes the output frames that should stay in memory because their source records were in memory. Each frame is
+    /// returned once.
     pub fn take_frames(&mut self) -> Vec<Frame> {
         let outputs = self.merged.outputs.iter_mut().map(|output| &mut output.frames);
         let writer = self.writer.as_mut().map(|writer| &mut writer.frames);
@@ -402,7 +401,7 @@ impl Merge {
         Ok(())
     }
 
-    /// Completes the last output file, and makes all of them durable.
+    /// Completes the last output file, and makes all output files durable.
     fn end(&mut self) -> Result<()> {
         if let Some(writer) = self.writer.take() {
             self.finish_output(writer)?;

@@ -1,4 +1,4 @@
-//! A compact list of moved records. A merge can move hundreds of thousands of them before the keydirs are updated.
+//! A compact list of moved records. A merge can move hundreds of thousands of records before the keydirs are updated.
 
 use crate::hash::KeyHash;
 use crate::location::Location;
@@ -80,7 +80,8 @@ impl Moves {
     }
 }
 
-/// Decodes the first entry of `bytes`. `fields` are those of the previous entry. Returns `None` if there is no entry.
+/// Decodes the first entry of `bytes`. `fields` holds the fields of the previous entry. Returns `None` if there is no
+/// entry.
 fn next(bytes: &mut &[u8], fields: &mut [u64; FIELDS]) -> Option<Move> {
     for field in fields.iter_mut() {
         let (mut number, mut shift) = (0_u64, 0);

@@ -5,8 +5,8 @@
 //! Invariants:
 //!  1. A put or delete updates the keydir under the lock of the row's page. A value in a page
 //!     therefore belongs to the record that the keydir points to.
-//!  2. Expiry, eviction and range deletes remove keys from the keydir by hash. They leave *stale*
-//!     rows in the pages. While any exist, readers check possibly stale rows against the keydir.
+//!  2. Expiry, eviction and range deletes remove keys from the keydir by hash. They leave *stale* rows in the pages.
+//!     While stale rows exist, readers check each row that may be stale against the keydir.
 //!  3. Each change is counted in a group chosen by its key's hash. A scan uses a copied row only if
 //!     no key in the row's group has changed since the copy.
 //!
@@ -175,8 +175,8 @@ impl Ordered<'_> {
                 || mutants::active("page_copy_ignores_changes"))
     }
 
-    /// Applies a put whose record is at `at`. The page keeps the value if it fits, and the cache has room. Returns the
-    /// previous location.
+    /// Applies a put whose record is at `at`. The page keeps the value if the value fits and the cache has room.
+    /// Returns the previous location.
     #[inline]
     pub fn put(self, cache: &Cache, hash: KeyHash, at: Location, row: Row<'_>) -> Option<Location> {
         let fits = |value: &Value<'_>| Row::fits(row.key.len(), value.bytes.len());

@@ -1,8 +1,8 @@
 //! Tracks how recently or how often the rows of a cache table were used.
 //!
-//! Each row maps to a 16-bit stamp by the hash of its key, so a read costs at most one memory write
-//! and takes no lock. An unused row survives longer if it shares its stamp with a used one. To keep
-//! such collisions rare, there are two to four stamps per row.
+//! Each row maps to a 16-bit stamp by the hash of its key, so a read costs at most one memory write and takes no lock.
+//! An unused row survives longer if it shares its stamp with a used row. To keep such collisions rare, there are two to
+//! four stamps per row.
 //!
 //! Time is measured in inserted rows: it advances by one tick each time 1/256 of the table has been
 //! replaced. The LFU counter follows Morris, "Counting large numbers of events in small
@@ -115,7 +115,7 @@ impl Recency {
         }
     }
 
-    /// Resets all rows to never used.
+    /// Resets all stamps, so that every row counts as never used.
     pub(crate) fn forget(&self) {
         let number = self.longest.load(Ordering::Acquire) as usize;
         let stamps = self.arrays.get(number).and_then(OnceLock::get);

@@ -10,11 +10,11 @@ pub(crate) struct Sorting {
 }
 
 impl Sorting {
-    /// Sorts `items` by `rank`. `bits` must be monotonic in `rank`. It should also be evenly
-    /// distributed; if not, the result is still correct, but no faster than a comparison sort.
+    /// Sorts `items` by `rank`. `bits` must be monotonic in `rank`. The bits should also be evenly distributed.
+    /// Otherwise the result is still correct, but sorting is no faster than a comparison sort.
     ///
     /// # Panics
-    /// With 2^32 items or more.
+    /// Panics if there are 2^32 items or more.
     pub(crate) fn sort<T: Copy, K: Ord>(
         &mut self,
         items: &mut [T],

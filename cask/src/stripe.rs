@@ -29,8 +29,8 @@ const FULL: usize = 14;
 const FULL_ALONE: usize = 15;
 /// The denominator of both load limits.
 const FULL_OF: usize = 16;
-/// A stripe grows by the factor 9/8. Larger steps would waste memory permanently; smaller ones only cost time when
-/// entries move.
+/// A stripe grows by the factor 9/8. Larger steps would waste memory permanently; smaller steps only cost the time to
+/// move entries more often.
 const GROWTH: (usize, usize) = (9, 8);
 const HOMES_MIN: usize = 8;
 /// Number of overflow positions after the last home.

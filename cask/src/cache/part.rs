@@ -1,11 +1,11 @@
 //! One part of the cache: a hash table of slots, two ring buffers of records, and the eviction
 //! policy.
 //!
-//! The policy is S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP
-//! 2023). New records enter a small ring. A record that reaches its end moves to the main ring if
-//! it was read. Otherwise it is evicted and leaves a *mark* (a ghost entry), which admits it
-//! directly to the main ring the next time. The main ring reinserts a record once for each read, up
-//! to three times. While the main ring has free space, all records move into it.
+//! The policy is S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023). New records enter
+//! a small ring. At the end of the small ring, a record that was read moves to the main ring. An unread record is
+//! evicted and leaves a *mark* (a ghost entry), which admits the record directly to the main ring the next time. The
+//! main ring reinserts a record once for each read, up to three times. While the main ring has free space, all records
+//! move into it.
 //!
 //! Invariants:
 //!  - Each slot lies at or after its home position, with no empty slot in between (linear probing).
@@ -196,7 +196,7 @@ impl Part {
         self.keep(hash, at, Image::Bytes(record.image().bytes()));
     }
 
-    /// Adds a record that was just written. Replaces the previous one of the same key.
+    /// Adds a record that was just written. Replaces the previous record of the same key.
     pub(super) fn write(&mut self, hash: u64, at: Location, record: &Record<'_>) {
         let image = Image::Written(record);
         if image.len() < LARGE || self.find(hash).is_some() {
@@ -224,8 +224,8 @@ impl Part {
         }
     }
 
-    /// Adds a record from the log's memory. Replaces an older record of the same key. Evicts others
-    /// only if the record was read.
+    /// Adds a record from the log's memory. Replaces an older record of the same key. Evicts other records only if this
+    /// record was read.
     pub(super) fn write_evicted(
         &mut self,
         hash: u64,
@@ -362,12 +362,12 @@ impl Part {
         }
     }
 
-    /// True if another record can have a slot.
+    /// True if the hash table has room for one more record.
     fn has_slot(&self) -> bool {
         (self.len + 1) * 5 <= self.slots.len() * FULL
     }
 
-    /// The next larger number of slots; `None` if they have reached their maximum size.
+    /// Returns the number of slots after the next growth, or `None` if the hash table has reached its maximum size.
     fn more_slots(&self) -> Option<usize> {
         let count = (self.slots.len() / 4 * 5).max(self.slots.len() + SLOTS_MIN);
         let bytes = count * (size_of::<Slot>() + size_of::<u32>());

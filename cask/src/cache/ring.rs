@@ -126,8 +126,8 @@ impl Ring {
         (header.kind == RECORD).then_some(header)
     }
 
-    /// Removes the oldest entry, and returns its offset and header. The entry stays readable until
-    /// the next one is added.
+    /// Removes the oldest entry, and returns its offset and header. The removed entry stays readable until the next
+    /// `push`.
     pub(super) fn pop(&mut self, buf: &[u8]) -> Option<(usize, Header)> {
         while self.tail < self.head {
             let rest = self.rest(self.tail);
