@@ -1,12 +1,12 @@
 //! A checkpoint of one table: writes dirty pages to the slot file and their checksums to the page map.
 //!
-//! Three rules determine the order of the steps. The caller is responsible for the first.
-//!  1. A page is written only after the log is durable through the highest sequence in it, and through the last clear.
-//!     [`Checkpoint::seal_batch`] returns that sequence. Otherwise a crash could leave a slot on disk whose record was
-//!     lost.
+//! Three rules determine the order of the steps. The caller is responsible for rule 1.
+//!  1. A page is written only after the log is durable through the highest sequence in the page, and through the last
+//!     clear. [`Checkpoint::seal_batch`] returns that sequence. Otherwise a crash could leave a slot on disk whose
+//!     record was lost.
 //!  2. The device reads a copy of the page, made under the shard lock, and never the memory that writers change.
 //!  3. The map is written after the pages are synced, and only to copies that are not committed. The manifest record
-//!     with the root of the map commits both.
+//!     with the root of the map commits both the pages and the map.
 
 use crate::double_write::Area;
 use crate::error::Result;
@@ -29,7 +29,8 @@ const WRITE_LEN_MAX: usize = 256 << 10;
 const BUF_KEPT_MIN: usize = 256 << 10;
 
 /// Maximum number of consecutive clean pages to write, so that the dirty pages on both sides go out in one write.
-/// Without this, a table with mostly dirty pages takes four times as many writes, whose completions interrupt writers.
+/// Without such bridging, a table with mostly dirty pages takes four times as many writes, whose completions interrupt
+/// writers.
 const BRIDGE_MAX: u32 = 4;
 
 /// A running checkpoint. Only `copy_batch` requires the shard lock. End the checkpoint with
@@ -52,7 +53,7 @@ pub struct Checkpoint {
     /// Pages in use when the checkpoint began.
     pages: u32,
     next: Option<u32>,
-    /// Pages before this one are written even if they are clean.
+    /// Pages below this page number are written even if they are clean.
     bridge_end: u32,
     /// Counts of the dirty and clean pages in the current run of consecutive pages.
     run_dirty: u32,
@@ -268,8 +269,8 @@ impl Checkpoint {
         self.next.is_some()
     }
 
-    /// Returns the page to write after `page`: the next dirty one, or a clean one before it. Writing a few clean pages
-    /// in between joins two writes into one, which costs less.
+    /// Returns the page to write after `page`: the next dirty page, or a clean page in the gap before it. Writing a few
+    /// clean pages in between joins two writes into one, which costs less.
     fn after(&mut self, page: u32) -> Option<u32> {
         self.run_dirty += u32::from(page >= self.bridge_end);
         if page + 1 < self.bridge_end {
@@ -328,8 +329,8 @@ impl Checkpoint {
     /// Allocates the disk space that [`Checkpoint::write_batch`] and the map need. Call it without the lock.
     ///
     /// # Errors
-    /// [`crate::FixedError::Io`] when there is no space. Nothing was written. End the checkpoint as failed; it can be
-    /// repeated.
+    /// [`crate::FixedError::Io`] when there is no space. Nothing was written. Pass the checkpoint to
+    /// [`FixedTable::checkpoint_failed`]; a later checkpoint can retry.
     ///
     /// # Panics
     /// Panics if the batch is not sealed.
@@ -363,8 +364,7 @@ impl Checkpoint {
         let bytes = self.batch.len() * page_size;
         let images = &self.parts.buf.as_ref().expect("the buffer is here until the end")[..bytes];
         if let Some(area) = self.area.as_ref().filter(|_| !mutants::active("skip_double_write")) {
-            // Sync the previous batch in place before overwriting its copy in the double-write
-            // area.
+            // Sync the previous batch in the slot file before overwriting its copy in the double-write area.
             if self.parts.unsynced {
                 self.files.slots.sync()?;
                 self.parts.unsynced = false;

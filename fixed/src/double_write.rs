@@ -6,7 +6,7 @@
 //! | time of the crash | double-write area | slot file | recovery |
 //! | --- | --- | --- | --- |
 //! | while the area was written | no complete batch | the previous batch is synced | does nothing |
-//! | after that, until the pages are synced | complete | old, new or torn pages | restores torn pages; redo updates old ones |
+//! | between the syncs of area and pages | complete | old, new or torn pages | restores torn pages; redo updates old ones |
 //! | after the pages were synced | complete | all pages are new | does nothing, as no slot is damaged |
 //! | later, after a page has decayed | complete | new, but damaged | restores the page's last version from the area |
 //! | while recovery restores pages | complete | as above, or torn by the restore | restores the pages again |
@@ -48,7 +48,7 @@ pub(crate) struct Area {
 
 impl Area {
     /// Creates or opens the area if the options request protection. Allocates space for one batch, so that a checkpoint
-    /// cannot fail for lack of it.
+    /// cannot run out of space for the area.
     pub(crate) fn prepare(
         env: &Env,
         dir: &Path,
@@ -105,14 +105,13 @@ pub struct Restored {
     pub pages_restored: u32,
 }
 
-/// Restores the torn pages of a shard from its double-write area, syncs them, and erases the area.
-/// Call this once per shard before its tables are written, even if protection is off: it may have
-/// been on before the crash. `tables` are the tables in the manifest. The call can be repeated
-/// after a crash at any point.
+/// Restores the torn pages of a shard from its double-write area, syncs them, and erases the area. Call this once per
+/// shard before its tables are written, even if protection is off, because protection may have been on before the
+/// crash. `tables` are the tables in the manifest. The call can be repeated after a crash at any point.
 ///
 /// # Errors
-/// [`FixedError::Io`]; [`FixedError::Newer`]; [`FixedError::Corrupt`] when the area is complete but does not match
-/// these tables.
+/// Fails with [`FixedError::Corrupt`] if the area is complete but does not match these tables. Can also fail with
+/// [`FixedError::Io`] or [`FixedError::Newer`].
 pub fn restore_double_write(
     env: &Env,
     dir: &Path,

@@ -147,7 +147,7 @@ impl Files {
     }
 }
 
-/// Checks both copies of the header; one valid copy is enough. Returns the number of damaged ones.
+/// Checks both copies of the header; one valid copy is enough. Returns the number of damaged copies.
 fn check_header(
     file: &dyn File,
     path: &Path,

@@ -16,10 +16,10 @@ const FINDINGS_MAX: usize = 1000;
 const LIVE_MIN: u64 = 100_000;
 
 impl Loading {
-    /// Checks the loaded slots, and builds the index and the allocator. `log_end` is the last
-    /// sequence of the log. `valid(epoch, sequence)` must return whether the epoch history contains
-    /// that record; if it does, it must also contain all lower sequences of the epoch. `hash` must
-    /// be the hash function that callers of the table use.
+    /// Checks the loaded slots, and builds the index and the allocator. `log_end` is the last sequence of the log.
+    /// `valid(epoch, sequence)` must return whether the epoch history contains that record; a history that contains a
+    /// record must also contain all lower sequences of that epoch. `hash` must be the hash function that callers of the
+    /// table use.
     ///
     /// # Errors
     /// [`FixedError::Corrupt`] with the first finding; [`FixedError::Io`] when disk space for the redone slots cannot
@@ -56,7 +56,7 @@ impl Loading {
         }
     }
 
-    /// Like [`Loading::finish`], but returns all findings, up to a thousand, and no table.
+    /// Like [`Loading::finish`], but returns up to 1000 findings instead of the table.
     #[must_use]
     pub fn check(
         mut self,
@@ -68,9 +68,9 @@ impl Loading {
         (self.findings, self.report)
     }
 
-    /// Like [`Loading::check`], for a log that cannot be read to its end. Reports only damage that
-    /// the lost records could not explain. If a checkpoint was writing pages when the store
-    /// stopped, they could explain any damaged slot or page.
+    /// Like [`Loading::check`], for a log that cannot be read to its end. Reports only damage that the lost records
+    /// could not explain. If a checkpoint was writing pages when the store stopped, the lost records could explain any
+    /// damaged slot or page.
     #[must_use]
     pub fn check_without_log(mut self) -> (Vec<Corruption>, LoadReport) {
         if self.at_rest {
@@ -144,7 +144,7 @@ impl Loading {
         }
     }
 
-    /// Checks each slot for sequences beyond the log and records that later epochs have cut off. This second pass is
+    /// Checks whether each slot's record lies beyond the log or was discarded by a later epoch. This second pass is
     /// rarely needed.
     fn judge_sequences(&mut self, log_end: u64, valid: &dyn Fn(u32, u64) -> bool) {
         let mut high_water = 0;

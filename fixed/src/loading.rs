@@ -41,7 +41,7 @@ pub struct LoadReport {
     pub slots_damaged: u64,
     /// Number of pages that differ from the last checkpoint, including those that were repaired.
     pub pages_unexpected: u64,
-    /// Number of pages that were taken from the double-write area in memory only.
+    /// Number of torn pages that were replaced in memory by their copy from the double-write area.
     pub pages_overlaid: u32,
     /// Number of records that redo wrote to their slots.
     pub records_redone: u64,
@@ -109,15 +109,15 @@ impl fmt::Debug for Loading {
 }
 
 impl Loading {
-    /// Opens the files of a table and reads its state as of checkpoint `number`. A small table is
-    /// loaded from the slots in `state` instead. Torn pages are read from the double-write area. If
-    /// the shard is opened for writing, [`crate::restore_double_write`] must run before its tables
-    /// are written. Damage does not stop loading, because redo may repair it; any that remains is
-    /// reported at the end.
+    /// Opens the files of a table and reads its state as of checkpoint `number`. A small table is loaded from the slots
+    /// in `state` instead. Torn pages are read from the double-write area. If the shard is opened for writing,
+    /// [`crate::restore_double_write`] must run before its tables are written. Damage does not stop loading, because
+    /// redo may repair it; any remaining damage is reported at the end.
     ///
     /// # Errors
-    /// [`crate::FixedError::Io`], [`crate::FixedError::Memory`], [`crate::FixedError::Foreign`],
-    /// [`crate::FixedError::Newer`]; [`crate::FixedError::Corrupt`] when a file is missing or has no valid header.
+    /// Fails with [`crate::FixedError::Corrupt`] if a file is missing or has no valid header. Can also fail with
+    /// [`crate::FixedError::Io`], [`crate::FixedError::Memory`], [`crate::FixedError::Foreign`] or
+    /// [`crate::FixedError::Newer`].
     #[expect(clippy::too_many_arguments, reason = "each is another thing, and there is one caller")]
     pub fn open(
         env: &Env,
@@ -162,9 +162,8 @@ impl Loading {
         self.epoch_last = epoch_last;
     }
 
-    /// Starts loading a table that has no checkpoint, because redo has just replayed its creation.
-    /// Any files with its name are leftovers of a crash;
-    /// [`FixedTable::begin_writing`](crate::FixedTable::begin_writing) replaces them.
+    /// Starts loading a table whose creation redo has just replayed. Such a table has no checkpoint. Any files with its
+    /// name are leftovers of a crash; [`FixedTable::begin_writing`](crate::FixedTable::begin_writing) replaces them.
     ///
     /// # Errors
     /// [`crate::FixedError::Memory`] if memory for the slots cannot be reserved.
@@ -242,8 +241,8 @@ impl Loading {
             self.findings.push(self.place.bad_slots("file", 0u64, reason));
         }
         let pages = claimed.min(possible) as u32;
-        // Destroyed pages are read from the double-write area. Nothing is written to disk before the whole store has
-        // been read.
+        // Torn pages are read from the double-write area. Nothing is written to disk before the whole store has been
+        // read.
         let overlay = if !self.options.torn_page_protection {
             Overlay::default()
         } else {

@@ -2,7 +2,7 @@
 //!
 //! Invariants
 //!  1. Each block of the map has at most one committed copy. A checkpoint writes the other copy, which becomes the
-//!     committed one when the checkpoint's manifest record is durable. So a crash never destroys the committed copy.
+//!     committed copy when the checkpoint's manifest record is durable. So a crash never destroys the committed copy.
 //!  2. A block without a committed copy is written to copy 0. The checkpoint that first covers a block always writes
 //!     it, so a copy 1 from before a clear is always older.
 //!  3. A copy with a number above the committed checkpoint belongs to a checkpoint that a crash interrupted. The next

@@ -14,7 +14,7 @@ pub struct ShardIdent {
 /// How slot files grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GrowthOptions {
-    /// Minimum growth in bytes.
+    /// Minimum growth step in bytes. The first steps of a new file may be smaller.
     pub min_bytes: u64,
     /// Each step also grows the file by at least 1/`fraction` of its allocated size.
     pub fraction: u64,
@@ -32,7 +32,7 @@ pub struct FixedOptions {
     /// Request huge pages from the system.
     pub huge_pages: bool,
     /// Write pages to the double-write area before writing them in place. All tables of a shard share this area, so
-    /// only one of them may run a checkpoint at a time.
+    /// only one table may run a checkpoint at a time.
     pub torn_page_protection: bool,
     /// How slot files grow.
     pub growth: GrowthOptions,

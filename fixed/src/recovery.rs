@@ -1,11 +1,10 @@
 //! The recovery rules of fixed tables: decides from the state of a slot or page whether a crash explains it. Loading,
 //! redo and the final checks use these tables, and a test covers each row.
 //!
-//! A crash during checkpoint N + 1 leaves each of its pages old, new, or torn between sectors,
-//! while the manifest still names checkpoint N. Every change between the two checkpoints has a
-//! record in the log: it comes after the redo point of N, and no page is written before its records
-//! are durable. A damaged slot, or a page that differs from the map, is therefore harmless if
-//! records after the redo point explain it. Otherwise it is corruption.
+//! A crash during checkpoint N + 1 leaves each of its pages old, new, or torn between sectors, while the manifest still
+//! names checkpoint N. Every change between the two checkpoints has a record in the log: the change comes after the
+//! redo point of N, and no page is written before its records are durable. A damaged slot, or a page that differs from
+//! the map, is therefore harmless if records after the redo point explain it. Otherwise it is corruption.
 //!
 //! One fault cannot be detected: a lost page write of checkpoint N, if redo has changed another slot of that page. The
 //! record then seems to explain why the page differs from the map.

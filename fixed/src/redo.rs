@@ -17,10 +17,11 @@ impl Loading {
     /// from the checkpoint, and the next checkpoint rewrites it.
     ///
     /// # Errors
-    /// [`FixedError::Corrupt`] when the record cannot belong to this table; [`FixedError::Memory`].
+    /// [`FixedError::Corrupt`] if the record cannot belong to this table, and [`FixedError::Memory`] if memory for its
+    /// slot cannot be allocated.
     ///
     /// # Panics
-    /// Panics if the record belongs to another table or has another kind.
+    /// Panics if the record belongs to another table or is not one of these four kinds.
     pub fn apply(&mut self, record: &Record<'_>) -> Result<()> {
         assert_eq!(record.table, self.place.table, "a record of another table");
         let kind = match record.kind {

@@ -49,8 +49,8 @@ impl PageReader {
 }
 
 impl FixedTable {
-    /// Returns a reader of the pages that the last checkpoint wrote. `None` while a checkpoint runs, and for tables
-    /// opened for reading. Requires the lock.
+    /// Returns a reader of the pages that the last checkpoint wrote. Returns `None` while a checkpoint runs, and for
+    /// small or read-only tables. Requires the lock.
     #[must_use]
     pub fn page_reader(&self) -> Option<PageReader> {
         let map = self.map.as_ref()?;

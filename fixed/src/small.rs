@@ -20,8 +20,8 @@ pub(crate) struct Small {
     pub(crate) is_full: bool,
 }
 
-/// A copy of a small table's slots for the manifest. Pass it to [`FixedTable::small_ended`] when
-/// the checkpoint ends.
+/// A copy of a small table's slots for the manifest. Pass the copy to [`FixedTable::small_ended`] when the checkpoint
+/// ends.
 #[derive(Debug)]
 #[must_use = "the table must know whether they were committed"]
 pub struct SmallSlots {

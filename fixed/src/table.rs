@@ -4,7 +4,7 @@
 //!  1. Each slot below `high_water` is live, in the free list, or reserved and not yet written.
 //!  2. Each page in use was written by the last checkpoint, is dirty, or belongs to the running checkpoint. A page
 //!     becomes dirty when its first slot is allocated, so checkpoints leave no holes.
-//!  3. Slots are allocated only on pages that have disk space, so no checkpoint fails for lack of it.
+//!  3. Slots are allocated only on pages that have disk space, so no checkpoint runs out of space for pages.
 //!  4. `reserve`, the append to the log and `put` happen without releasing the shard lock, so a new checkpoint sees
 //!     either all of a write or nothing.
 
@@ -254,13 +254,12 @@ impl FixedTable {
         &self.writer
     }
 
-    /// Reserves a slot for a new key: the oldest free slot, or else a new one. Before releasing the
-    /// shard lock, the caller must use it in [`FixedTable::put`] or return it with
-    /// [`FixedTable::unreserve`].
+    /// Reserves a slot for a new key: the oldest free slot, or else a new one. Before releasing the shard lock, the
+    /// caller must use the slot in [`FixedTable::put`] or return it with [`FixedTable::unreserve`].
     ///
     /// # Errors
-    /// [`FixedError::SlotsExhausted`]; [`FixedError::NoRoom`] when the files must grow first; [`FixedError::Memory`].
-    /// The table is then unchanged.
+    /// Fails with [`FixedError::NoRoom`] if the files must grow first, or with [`FixedError::SlotsExhausted`] or
+    /// [`FixedError::Memory`]. The table is then unchanged.
     pub fn reserve(&mut self) -> Result<u32> {
         if let Some(slot) = self.free.pop_front() {
             return Ok(slot);
@@ -348,8 +347,8 @@ impl FixedTable {
     }
 
     /// Removes all keys. Slots on disk up to `sequence` become void, and allocation starts over. A running checkpoint
-    /// notices the clear. The table then needs another checkpoint ([`FixedTable::has_dirty`]); until it is committed,
-    /// recovery must replay the clear.
+    /// notices the clear. The table then needs another checkpoint ([`FixedTable::has_dirty`]); until that checkpoint is
+    /// committed, recovery must replay the clear.
     pub fn clear(&mut self, sequence: u64) {
         self.writer.clear();
         if let Some(order) = &self.order {
@@ -382,9 +381,9 @@ impl FixedTable {
         }
     }
 
-    /// Returns a plan to grow the files once their free space is below half a growth step (or half
-    /// of their size, if that is less). Returns `None` if there is enough space or `slot_count_max`
-    /// is reached. Cheap enough to call after every new key.
+    /// Returns a plan to grow the files once their free space is below both half a growth step and half of their size.
+    /// Returns `None` if there is enough space or `slot_count_max` is reached. Cheap enough to call after every new
+    /// key.
     #[must_use]
     pub fn grow_plan(&self) -> Option<GrowPlan> {
         let source = match (&self.files, &self.small) {
