@@ -59,7 +59,7 @@ impl Leaf {
             || (count >= LEAF_KEYS_MIN && self.keys.bytes_len() + len > LEAF_BYTES_MAX)
     }
 
-    /// True if both leaves fit into one, with some room to spare.
+    /// True if the keys of both leaves fit into a single leaf, with some room to spare.
     pub(crate) fn is_to_join(&self, other: &Self) -> bool {
         self.len() + other.len() <= LEAF_KEYS_MAX * 3 / 4
             && self.keys.bytes_len() + other.keys.bytes_len() <= LEAF_BYTES_MAX * 3 / 4

@@ -123,7 +123,7 @@ impl Chunk {
         let mut all: Vec<(&[u8], Option<usize>)> =
             self.keys.iter().enumerate().map(|(at, key)| (key, Some(at))).collect();
         all.extend(keys.iter().map(|key| (&**key, None)));
-        // Among equal keys, the chunk's own sorts first and survives deduplication.
+        // Among equal keys, the key already in the chunk sorts first and survives deduplication.
         all.sort_by(|(a, at), (b, bt)| a.cmp(b).then(bt.cmp(at)));
         all.dedup_by_key(|(key, _)| *key);
         let count = all.len().min(max);

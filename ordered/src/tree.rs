@@ -15,7 +15,7 @@ pub(crate) const CHILDREN_MAX: usize = 64;
 /// An inner node.
 #[derive(Debug)]
 pub(crate) struct Inner {
-    /// The keys between the children. There is one fewer than there are children.
+    /// The keys between the children: n - 1 separators for n children.
     pub separators: Keys,
     /// Indexes of the child nodes, or of leaves on the lowest level.
     pub children: Vec<u32>,
@@ -107,8 +107,8 @@ impl Tree {
         }
     }
 
-    /// True if `key` belongs to `leaf`, which must be at the end of `path`. May return false for a key before the first
-    /// one.
+    /// True if `key` belongs to `leaf`, which must be at the end of `path`. May return false for a key below the leaf's
+    /// first key.
     #[inline]
     fn belongs(&self, key: &[u8], leaf: u32) -> bool {
         let leaf = &self.leaves[leaf as usize];
@@ -226,7 +226,7 @@ impl Tree {
         }
     }
 
-    /// Adds a child after the one at the end of `path`, and splits full nodes.
+    /// Adds a child after the node at the end of `path`, and splits full nodes.
     fn add_child(&mut self, mut between: Vec<u8>, mut child: u32) {
         while let Some((number, at)) = self.path.pop() {
             let inner = &mut self.inners[number as usize];
@@ -291,7 +291,7 @@ impl Tree {
         self.remove_leaf(right);
     }
 
-    /// Removes an empty leaf from the tree, unless it is the only one. `path` must lead to it.
+    /// Removes an empty leaf from the tree, unless it is the only leaf. `path` must lead to the leaf.
     fn remove_leaf(&mut self, number: u32) {
         if self.height == 0 {
             return;

@@ -1,4 +1,4 @@
-//! The memory budget for the values in all pages of a shard, and their eviction.
+//! The memory budget for the cached values in all pages of a shard, and the eviction of those values.
 //!
 //! The policy is CLOCK. The clock hand sweeps the pages, table by table. It drops the values that
 //! were not read since its last sweep, and packs pages that have become sparse.
@@ -27,8 +27,8 @@ struct Hand {
     key: Vec<u8>,
 }
 
-/// Returns the memory charged for `size` bytes of values, assuming that pages are two thirds full.
-/// Random inserts leave them 69 % full.
+/// Returns the memory charged for `size` bytes of values, assuming that pages are two thirds full. Random inserts leave
+/// pages 69 % full.
 pub(super) const fn charged(size: usize) -> usize {
     size + size / 2
 }

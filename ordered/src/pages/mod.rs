@@ -1,6 +1,5 @@
-//! The rows of an ordered cask table on one shard, as a B+tree. Its pages hold each row's key and
-//! expiry time. They also cache its sequence and value while the budget allows. See
-//! `docs/decisions/0009-ordered-pages.md`.
+//! The rows of an ordered cask table on one shard, as a B+tree. Its pages hold each row's key and expiry time. The
+//! pages also cache the row's sequence and value while the budget allows. See `docs/decisions/0009-ordered-pages.md`.
 //!
 //! | operation | tree lock | page lock |
 //! | --- | --- | --- |

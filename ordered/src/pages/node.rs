@@ -1,7 +1,7 @@
 //! The inner nodes above the pages. Each node owns its children, so there are no links to maintain.
 //!
 //! Invariants
-//!  1. A node has one separator less than children, and at least one child.
+//!  1. A node with n children has n - 1 separators, and n is at least 1.
 //!  2. Keys left of a separator are less than it; keys right of it are greater or equal.
 //!  3. All pages have the same depth. A page may be empty.
 
@@ -135,8 +135,8 @@ impl Node {
         true
     }
 
-    /// Finds the page for `key`, and calls `f` with its siblings and its index among them. `f` may
-    /// add one page and remove any number. Must be called on the root.
+    /// Finds the page for `key`, and calls `f` with all pages of the same parent and the index of that page. `f` may
+    /// add one page and remove any number of pages. Must be called on the root.
     pub(super) fn change<T>(&mut self, key: &[u8], f: impl FnOnce(Siblings<'_>, usize) -> T) -> T {
         let result = self.change_below(key, None, f);
         if self.len() > CHILDREN_MAX {
@@ -186,7 +186,7 @@ impl Node {
         result
     }
 
-    /// Moves the upper half of the children to a new node. Returns it with its separator.
+    /// Moves the upper half of the children to a new node. Returns the separator and the new node.
     fn split(&mut self) -> (Vec<u8>, Self) {
         fn upper<T>(children: &mut Vec<T>, at: usize) -> Vec<T> {
             let upper = children.split_off(at);

@@ -64,8 +64,8 @@ impl DerefMut for Bytes {
     }
 }
 
-/// The keys that are too long to be stored in the page, by number. An empty key marks a free
-/// number.
+/// The keys that are too long to be stored in the page. A row refers to its key by index, and an empty key marks a free
+/// index.
 #[derive(Debug, Default)]
 struct LongKeys(Vec<Box<[u8]>>);
 
@@ -257,7 +257,7 @@ impl Page {
         self.count -= 1;
     }
 
-    /// Adds or replaces a row. Returns false, without a change, if the page must be split.
+    /// Adds or replaces a row. Returns false and changes nothing if the page must be split.
     #[inline]
     pub(super) fn put(&mut self, found: Found, row: &Row<'_>) -> bool {
         let (size, prefix) = (row.size(), usize::from(self.prefix));
@@ -364,8 +364,8 @@ impl Page {
         separator(rows[cut - 1].0.key, rows[cut].0.key).to_vec()
     }
 
-    /// Moves rows from the page `right` into this one until it holds [`FILL`] bytes. This page must
-    /// not already exceed that. Returns the new separator, or `None` if all rows have moved.
+    /// Fills this page up to [`FILL`] bytes with rows from the page `right`. This page must not already exceed that
+    /// size. Returns the new separator, or `None` if all rows have moved.
     pub(super) fn pack(&mut self, right: &mut Self) -> Option<Vec<u8>> {
         let (old, old_right) = (self.detach(), right.detach());
         let rows: Vec<_> = old.rows().chain(old_right.rows()).collect();

@@ -5,7 +5,7 @@ use super::table::Pages;
 use crate::scan::{CHUNK_BYTES_MAX, Chunk, Direction};
 use std::ops::{Bound, Range};
 
-/// Number of rows that are prefetched ahead of the one that is copied.
+/// Prefetch distance, in rows.
 const AHEAD: usize = 8;
 /// Maximum number of rows for which a chunk reserves memory in advance.
 const RESERVED_MAX: usize = 512;
@@ -15,7 +15,7 @@ const RESERVED_MAX: usize = 512;
 pub enum Wanted {
     /// Keys, expiry times and sequences.
     Keys,
-    /// Like `Keys`, plus the values. They are marked as read.
+    /// Like `Keys`, but also copies the values and marks them as read.
     Values,
     /// Like `Values`, but the values are not marked as read, so that a long scan does not push
     /// other values out of the cache.
@@ -54,8 +54,8 @@ impl Pages {
             });
             return;
         }
-        // This cannot deadlock: all threads that hold several pages lock them in this order, and
-        // writers hold only one.
+        // This cannot deadlock: all threads that hold several pages lock them in this order, and writers hold only one
+        // page.
         let mut parts = Vec::new();
         root.visit(key_of(to), direction, &mut |page| {
             let page = page.read();
@@ -72,7 +72,7 @@ impl Pages {
     }
 }
 
-/// Appends rows of a page. `expected` is the number of rows that an empty chunk will probably get.
+/// Appends rows of a page to `chunk`. If the chunk is empty, memory is reserved for `expected` rows.
 #[inline]
 fn copy(page: &Page, rows: Range<usize>, wanted: Wanted, expected: usize, chunk: &mut Chunk) {
     if rows.is_empty() {

@@ -15,11 +15,11 @@ pub(super) const OFFSET: u16 = IS_LONG - 1;
 
 /// Size of an entry: four bytes of the key, and the offset of the row with its flags.
 pub(super) const ENTRY: usize = 6;
-/// Maximum length of a key in a page. Longer keys are stored outside it.
+/// Maximum length of a key in a page. Longer keys are stored outside the page.
 const KEY_MAX: usize = 1024;
 /// Maximum combined length of a key and its cached value. Four such rows fit in a page.
 const PAIR_MAX: usize = 1880;
-/// Size of the value's length and sequence, which precede it.
+/// Size of the length and the sequence that precede a value.
 const VALUE_HEAD: usize = 10;
 
 /// A row of an ordered cask table.

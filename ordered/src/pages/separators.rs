@@ -3,7 +3,7 @@
 use crate::keys::{Keys, common_len, prefetch_all, word_of};
 use std::cmp::Ordering;
 
-/// Minimum length of a common prefix. A shorter one is not worth the extra comparison.
+/// Minimum length of a common prefix. A shorter prefix is not worth the extra comparison.
 const PREFIX_MIN: usize = 4;
 
 /// Ascending separator keys. A search compares integers (`heads`), made from the eight bytes after
@@ -20,8 +20,7 @@ impl Separators {
         (at < self.heads.len()).then(|| self.keys.get(at))
     }
 
-    /// Returns the index of the child for `key`, which is the number of separators less than or
-    /// equal to it.
+    /// Returns the index of the child for `key`, which is the number of separators less than or equal to `key`.
     #[inline]
     pub(super) fn child_of(&self, key: &[u8]) -> usize {
         let (heads, prefix) = (&self.heads, self.prefix);

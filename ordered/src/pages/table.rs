@@ -85,15 +85,15 @@ impl Pages {
         }))
     }
 
-    /// Adds or replaces a row, whose value must [fit](Row::fits). `then` runs before any reader
-    /// sees the change, and receives whether a row was replaced.
+    /// Adds or replaces a row, whose value must [fit](Row::fits). The callback `then` runs before any reader sees the
+    /// change. Its argument is true if a row was replaced.
     #[inline]
     pub fn put<T>(&self, row: &Row<'_>, then: impl FnOnce(bool) -> T) -> T {
         self.put_if(row, |_| true, then).expect("the put has no condition")
     }
 
-    /// Puts an evicted value back: replaces the row with `row` if it currently has no value and
-    /// `stands` returns true. `stands` runs under the page's lock.
+    /// Puts an evicted value back. If the stored row has no value and the callback `stands` returns true, `row`
+    /// replaces the stored row. The callback runs under the page's lock.
     pub fn restore(&self, row: &Row<'_>, stands: impl Fn() -> bool) {
         self.put_if(row, |old| old.is_some_and(|old| old.value.is_none()) && stands(), |_| ());
     }
@@ -136,8 +136,8 @@ impl Pages {
         Some(then(found.is_ok()))
     }
 
-    /// Removes the row of `key`. `then` runs before any reader sees the change, and receives
-    /// whether the row existed.
+    /// Removes the row of `key`. The callback `then` runs before any reader sees the change. Its argument is true if
+    /// the row existed.
     #[inline]
     pub fn remove<T>(&self, key: &[u8], then: impl FnOnce(bool) -> T) -> T {
         let (result, has_shrunk) = {
@@ -156,7 +156,7 @@ impl Pages {
         result
     }
 
-    /// Removes all rows. `then` runs before any reader sees the change.
+    /// Removes all rows. The callback `then` runs before any reader sees the change.
     pub fn clear(&self, then: impl FnOnce()) {
         self.replace(Node::default(), (0, 0), then);
     }
@@ -223,15 +223,15 @@ impl Pages {
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         let (all, values) = (self.shared().memory_bytes(), self.values.load(Relaxed));
-        // If pages are fuller than the budget assumes, the first estimate undercounts the keys.
+        // Subtracting the charged size undercounts the keys if pages are fuller than the budget assumes, so apply a
+        // lower bound.
         let keys = all.saturating_sub(charged(values)).max(all.saturating_sub(values) / 2);
         (keys + self.long.load(Relaxed)) as u64
     }
 }
 
-/// Returns whether page `left` should take rows from its right neighbour. Well-filled pages are
-/// packed only if all their rows fit in one page; otherwise each pack would leave a sparse page
-/// that triggers the next.
+/// Returns whether page `left` should take rows from its right neighbour. Well-filled pages are packed only if all
+/// their rows fit in one page; otherwise each pack would leave a sparse page that triggers another pack.
 fn is_to_pack(siblings: &mut Siblings<'_>, left: usize) -> bool {
     let (a, b) = (siblings.page(left).used(), siblings.page(left + 1).used());
     a + b <= FILL || a.min(b) < PAGE_SIZE / 8 * 3 && a.max(b) < PAGE_SIZE / 16 * 13
