@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
         self.raw(len)
     }
 
-    /// Reads a `u32` count of items of at least `item_size` bytes each, checked against the remaining bytes.
+    /// Reads a `u32` count, and checks that the remaining bytes can hold that many items of at least `item_size` bytes.
     ///
     /// # Errors
     /// [`Reason::Range`] when the items could not fit.

@@ -115,8 +115,8 @@ pub fn route_hash(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
 
-/// Returns the routing hash of the first `bits` bits of a key. Uses the whole key if `bits` is 0 or
-/// the key is no longer than that. The unused bits of the last byte count as zero.
+/// Returns the routing hash of the first `bits` bits of a key. Uses the whole key if `bits` is 0 or the key has at most
+/// `bits` bits. The unused bits of the last byte count as zero.
 #[must_use]
 #[inline]
 pub fn route_hash_prefix(key: &[u8], bits: u32) -> u64 {

@@ -1,7 +1,7 @@
-//! A compressed value: its original length, then one LZ4 block. A flag of the record marks it.
+//! A compressed value: its original length, then one LZ4 block. A flag in the record marks the value as compressed.
 //!
-//! The record's checksum covers these bytes. A length is accepted only if the block could produce
-//! it: LZ4 expands each byte to at most 255, and no value is longer than [`VALUE_LEN_MAX`].
+//! The record's checksum covers these bytes. A length is accepted only if the block could produce it: LZ4 expands each
+//! byte to at most 255 bytes, and no value is longer than [`VALUE_LEN_MAX`].
 
 use crate::layout::layout;
 use crate::reason::Reason;

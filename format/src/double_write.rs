@@ -1,5 +1,5 @@
-//! The double-write area: pages are written here and synced before they are written in place
-//! (`torn_page_protection`, for devices that may destroy a block that was in flight at power loss).
+//! The double-write area: pages are written here and synced before they are written in place (`torn_page_protection`,
+//! for devices on which a power loss may destroy a block that is being written).
 //!
 //! The area starts with the header and the page numbers, padded to whole blocks. The page images
 //! follow.

@@ -99,8 +99,8 @@ fn seed(ident: &HintIdent) -> Seed {
         .narrow(HINT_MAGIC, ident.generation)
 }
 
-/// An encoded hint, padded to whole blocks. It borrows the entries, so that writing the hint needs
-/// no second copy of them.
+/// An encoded hint, padded to whole blocks. It borrows the entries, so that writing the hint needs no second copy of
+/// the entries.
 #[derive(Debug)]
 pub struct HintBytes<'a> {
     /// Header and list of tables.

@@ -1,6 +1,6 @@
-//! The epoch history of a store: its epochs, and the sequence at which each began (its *cut*). The
-//! history is one small file, and replacing it by rename commits a new epoch. A record or slot is
-//! valid only if its sequence is at most the cut of every later epoch.
+//! The epoch history of a store: its epochs, each with the last sequence before the epoch on every shard (its *cut*).
+//! The history is one small file, and replacing it by rename commits a new epoch. A record or slot is valid only if its
+//! sequence is at most the cut of every later epoch.
 
 use crate::block::round_up;
 use crate::bytes::{Reader, Writer};

@@ -1,9 +1,8 @@
 //! Optional fields of a manifest's state, after the fields of the first version. Each has a tag, a
 //! length and bytes; they are sorted by tag.
 //!
-//! A build skips fields with unknown tags, and omits them from the states that it writes. A field
-//! may therefore hold only dispensable data, unless a required feature in the superblock announces
-//! it.
+//! A build skips fields with unknown tags, and omits them from the states that it writes. A field that holds essential
+//! data must therefore be announced by a required feature in the superblock.
 
 use crate::bytes::{Reader, Writer};
 use crate::manifest::TableState;
@@ -22,7 +21,7 @@ const TAG_SLOTS: u16 = 2;
 pub struct KeptSegment {
     /// Generation of the segment, which determines its file name.
     pub generation: u64,
-    /// First sequence in the segment. Its range ends where the next segment's begins.
+    /// First sequence in the segment. The segment's range ends at the first sequence of the next segment.
     pub first_sequence: u64,
 }
 

@@ -65,8 +65,8 @@ impl fmt::Display for LeaseId {
     }
 }
 
-/// Converts a time to a value's expiry time. A time that would be mistaken for a lease is postponed
-/// to the first one that would not, 584 million years from now.
+/// Converts a time to a value's expiry time. A time in the range of lease ids is postponed to the first time after that
+/// range, 584 million years from now.
 #[must_use]
 #[inline]
 pub const fn time_as_deadline(deadline_ms: u64) -> u64 {

@@ -1,5 +1,5 @@
-//! The manifest of a shard: an append-only list of records. Each holds the shard's whole state, and
-//! the last valid one applies.
+//! The manifest of a shard: an append-only list of records. Each record holds the shard's whole state, and the last
+//! valid record applies.
 //!
 //! One record commits a checkpoint. Records start at block boundaries, are never overwritten, and
 //! contain the checksum of the previous record. Flush headers carry the number of the newest
@@ -27,7 +27,7 @@ pub const MANIFEST_DATA_OFFSET: u64 = BLOCK_SIZE as u64;
 pub const NUMBER_MAX: u64 = u64::MAX >> 1;
 /// Maximum size of an encoded state in bytes.
 pub const MANIFEST_STATE_LEN_MAX: usize = 64 << 20;
-/// Maximum size of a manifest file in bytes: four times its header plus the largest record.
+/// Maximum size of a manifest file in bytes: four times the combined size of its header and the largest record.
 pub const MANIFEST_FILE_SIZE_MAX: u64 =
     4 * (BLOCK_SIZE + round_up(ManifestRecordHeader::SIZE + MANIFEST_STATE_LEN_MAX)) as u64;
 
@@ -80,8 +80,8 @@ pub struct TableState {
     pub clear_sequence: u64,
     /// Result of the table's last checkpoint.
     pub checkpoint: TableCheckpoint,
-    /// The slots of a small table in slot file format, up to the last one ever used. `None` for a
-    /// table with files, and for cask tables.
+    /// The slots of a small table in slot file format, up to the last slot ever used. `None` for a table with files,
+    /// and for cask tables.
     pub slots: Option<Arc<[u8]>>,
 }
 
@@ -174,13 +174,14 @@ pub struct ManifestState {
     pub floor_previous: u64,
     /// Number of the newest checkpoint.
     pub checkpoint: u64,
-    /// Number of the newest checkpoint that has begun to write pages; above `checkpoint` when it was not committed.
+    /// Number of the newest checkpoint that has begun to write pages; it exceeds `checkpoint` until that checkpoint is
+    /// committed.
     pub checkpoint_begun: u64,
     /// First sequence that recovery redoes.
     pub redo_sequence: u64,
     /// Highest sequence known to be durable when this state was written.
     pub durable_sequence: u64,
-    /// Highest generation ever given to a segment.
+    /// Highest generation ever given to a segment or a data file.
     pub generation_last: u64,
     /// Latest recorded time of the expiry clock, in milliseconds since 1970. It never decreases.
     pub time_floor_ms: u64,
@@ -188,8 +189,8 @@ pub struct ManifestState {
     pub epoch: u32,
     /// The end of the log, if the shard was closed cleanly.
     pub clean: Option<CleanEnd>,
-    /// The newest catalogue change that this shard has applied. Recovery applies it to any shard
-    /// that lacks it.
+    /// The newest catalogue change that this shard has applied. Recovery completes the change on any shard that lacks
+    /// it.
     pub ddl: Option<Ddl>,
     /// Highest table id ever assigned.
     pub table_last: u32,
@@ -197,8 +198,8 @@ pub struct ManifestState {
     pub tables: Vec<TableState>,
     /// Data files of cask tables: ascending by generation, none above `generation_last`, none of them in `segments`.
     pub data: Vec<DataFileState>,
-    /// Segments that have left the log and can still be read, oldest first; some of them may be
-    /// data files as well. No sequence is missing between the first of them and the log.
+    /// Segments that have left the log and can still be read, oldest first; some of them may be data files as well. No
+    /// sequence is missing between the oldest kept segment and the log.
     pub history: Vec<KeptSegment>,
 }
 

@@ -1,6 +1,6 @@
-//! Planted bugs, for checking that the tests catch real ones. A build with `--cfg slotcask_mutants`
-//! contains all of them, and a test activates one by name at run time. In every other build,
-//! [`active`] is `false` at compile time.
+//! Planted bugs, for checking that the tests would catch real bugs. A build with `--cfg slotcask_mutants` contains all
+//! planted bugs, and a test activates one by name at run time. In every other build, [`active`] is `false` at compile
+//! time.
 
 /// Planted bugs of the durable core, the fixed tables and the order of keys, each with its effect.
 pub const CORE: &[(&str, &str)] = &[

@@ -1,8 +1,8 @@
 //! The page map: the checksum of each page of a slot file, as of the last checkpoint.
 //!
-//! A lost or misdirected page write leaves an old but valid page behind. Only a checksum stored
-//! outside the page can detect that. Each map block has two copies. A checkpoint overwrites the one
-//! that is not the newest committed copy, so that a crash never destroys the committed checksums.
+//! A lost or misdirected page write leaves an old but valid page behind. Only a checksum stored outside the page can
+//! detect that. Each map block has two copies. A checkpoint leaves the newest committed copy intact and overwrites the
+//! other copy, so that a crash never destroys the committed checksums.
 //!
 //! Block `i`, copy `c` (0 or 1) lies at `SLOT_FILE_DATA_OFFSET + (2 * i + c) * BLOCK_SIZE`.
 

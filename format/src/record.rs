@@ -236,8 +236,8 @@ fn header_of(bytes: &[u8]) -> Result<(&RecordHeader, &[u8]), Reason> {
     })
 }
 
-/// Splits `rest`, the bytes after `header`, into the parts of the record. `available` is the
-/// combined length of both.
+/// Splits `rest`, the bytes after `header`, into the parts of the record. `available` is the combined length of
+/// `header` and `rest`.
 #[inline]
 fn parts<'a>(
     header: &RecordHeader,

@@ -68,8 +68,8 @@ pub struct TableSchema {
     pub deadlines: bool,
     /// Maximum number of slots on all shards together; [`CASK_SLOT_COUNT`] in a cask table.
     pub slot_count_max: u32,
-    /// Name of the compression of a cask table's values. An unknown name is preserved, but opening
-    /// the table fails with an error that quotes it.
+    /// Name of the compression of a cask table's values. An unknown name is preserved, but opening the table fails with
+    /// an error that quotes the name.
     pub compression: Option<String>,
     /// Whether the table keeps its keys sorted.
     pub ordered: bool,

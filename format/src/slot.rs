@@ -72,7 +72,7 @@ pub struct SlotLayout {
     pub value_offset: usize,
     /// Size of a slot; a multiple of 8.
     pub slot_size: usize,
-    /// Size of a page, the unit of writing. It is one block, or more if a slot is larger than that.
+    /// Size of a page, the unit of writing. A page is one block, or several blocks if a slot is larger than a block.
     pub page_size: usize,
     /// Slots in a page.
     pub slots_per_page: usize,

@@ -1,5 +1,5 @@
-//! The superblock of a store, in the file `store`. Creating a store ends by renaming this file into
-//! place. It holds two copies, in blocks 0 and 1.
+//! The superblock of a store, in the file `store`. Creating a store ends by renaming this file into place. The file
+//! holds two copies, in blocks 0 and 1.
 
 use crate::block::BLOCK_SIZE;
 use crate::checksum::{Seed, StoreId};
@@ -82,8 +82,7 @@ impl Superblock {
     /// reason.
     ///
     /// # Errors
-    /// Fails if neither copy is valid, if the two valid copies differ, or if either comes from a
-    /// newer build.
+    /// Fails if neither copy is valid, if the two valid copies differ, or if either copy comes from a newer build.
     pub fn decode_file(bytes: &[u8]) -> Result<(Self, Option<Reason>), Reason> {
         let second = bytes.get(BLOCK_SIZE..).unwrap_or_default();
         let newer =
