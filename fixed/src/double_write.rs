@@ -6,7 +6,7 @@
 //! | time of the crash | double-write area | slot file | recovery |
 //! | --- | --- | --- | --- |
 //! | while the area was written | no complete batch | the previous batch is synced | does nothing |
-//! | between the syncs of area and pages | complete | old, new or torn pages | restores torn pages; redo updates old ones |
+//! | after only the area was synced | complete | old, new or torn pages | restores torn pages; redo updates old ones |
 //! | after the pages were synced | complete | all pages are new | does nothing, as no slot is damaged |
 //! | later, after a page has decayed | complete | new, but damaged | restores the page's last version from the area |
 //! | while recovery restores pages | complete | as above, or torn by the restore | restores the pages again |

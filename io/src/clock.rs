@@ -67,8 +67,8 @@ fn time_by(clock: libc::clockid_t, ahead: Option<Duration>) -> Duration {
 #[cfg(target_os = "linux")]
 fn time_of(clock: libc::clockid_t) -> Option<Duration> {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is exclusively borrowed for the call, which writes a whole timespec or nothing; an unknown clock
-    // is an error.
+    // SAFETY: `time` is exclusively borrowed for the call, which writes a whole timespec or
+    // nothing; an unknown clock is an error.
     let answer = unsafe { libc::clock_gettime(clock, &raw mut time) };
     (answer == 0)
         .then(|| Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32))
