@@ -42,7 +42,7 @@ fn listen_on(address: &str) -> std::io::Result<TcpListener> {
     Err(last)
 }
 
-/// Connects to a member, from `source` if that address can reach it.
+/// Connects to a member, binding to the local address `source` if the member is reachable from that address.
 pub(crate) async fn connect(address: &str, source: Option<IpAddr>) -> std::io::Result<TcpStream> {
     let mut last = std::io::Error::from(ErrorKind::AddrNotAvailable);
     for found in lookup_host(address).await? {

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 /// Timeout for a leadership transfer.
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
-/// Timeout for a member to show that it runs, before another one is removed.
+/// Timeout for each remaining voter to answer the check that precedes the removal of a voter.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// A membership change. Members are named by their peer addresses. Every change is idempotent.
@@ -136,7 +136,8 @@ impl Member {
         }
     }
 
-    /// Refuses new voters of which no majority runs. The change could not be committed, and would stop all writes.
+    /// Fails unless a majority of `voters` answers. Without that majority, the change could not be committed, and would
+    /// stop all writes.
     async fn check_majority(&self, state: &NodeState, voters: &BTreeSet<u64>) -> Result<()> {
         let hello = Message::Hello(self.hello());
         let silent = join_all(voters.iter().map(async |id| {
@@ -196,7 +197,8 @@ impl Member {
         });
     }
 
-    /// Resumes replacements that failed, or that an earlier leader began: a learner has the address of a voter.
+    /// Resumes replacements that failed, or that an earlier leader began. A replacement is unfinished while a learner
+    /// has the same address as a voter.
     pub(crate) fn resume_replacing(self: &Arc<Self>, state: &NodeState) {
         let is_voter = |(id, _): &(&u64, &String)| state.voters.contains(*id);
         for (id, address) in state.members.iter().filter(|member| !is_voter(member)) {
@@ -254,7 +256,8 @@ impl Member {
         // Refuse requests during the transfer. Other members retry refused requests, but would abandon queued ones when
         // they learn of the election.
         let _refusing = self.evaluator.queue.pause();
-        // An entry in flight would have an unknown outcome, and the other member would lose the election without it.
+        // Wait for the running batch. Otherwise its entry would have an unknown outcome, and the target would lose the
+        // election for lack of that entry.
         let turn = timeout(HAND_OVER_TIME, self.evaluator.turn.lock()).await;
         let _turn = turn.map_err(|_| refused("a majority does not answer"))?;
         has_all().await?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// Maximum offset from cluster time, in milliseconds, at which a clock still counts as correct.
 const TOLERANCE_MS: u64 = 2000;
 
-/// The clocks of all members, as one of them knows them.
+/// The clocks of all members, as last reported to this member.
 #[derive(Debug)]
 pub(crate) struct Clocks {
     id: u64,

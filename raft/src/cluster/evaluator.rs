@@ -39,15 +39,15 @@ const REMOVALS_SIZE: usize = 512 << 10;
 /// Bytes reserved for the header of an entry.
 const ROOM_FOR_HEAD: usize = 64;
 
-/// Runs the requests of a cluster's clients. Every member has one, but only that of the leader runs.
+/// Runs the requests of a cluster's clients. Every member has an application, but only the leader calls it.
 pub trait Application: Send + Sync + 'static {
     /// Runs requests in order. Each request sees the writes of the earlier ones. Do not write to `store`: put all
     /// changes into [`Evaluated::writes`], whose size must not exceed `room`. On the calling thread, the store's clock
     /// shows the time of the batch.
     ///
-    /// The method may answer only the first requests; the rest are passed again once the writes are applied. If it
-    /// answers none, all are retried after a short pause. The same requests may also be passed again if the result
-    /// could not be used.
+    /// The method may answer only the first requests; the rest are passed again once the writes are applied. If the
+    /// method answers no request, all requests are retried after a short pause. The same requests may also be passed
+    /// again if the result could not be used.
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated;
 }
 
@@ -79,7 +79,7 @@ enum Fate {
     Unknown,
 }
 
-/// Runs the requests that one member gets while it leads.
+/// Runs client requests while this member is the leader.
 pub struct Evaluator {
     node: Arc<Node<TableMachine>>,
     application: Arc<dyn Application>,
@@ -145,7 +145,7 @@ impl Evaluator {
         }
     }
 
-    /// Runs requests until the future is dropped. It blocks while requests read the disk.
+    /// Runs requests until the future is dropped. The future blocks its thread while requests read the disk.
     pub async fn serve(&self) {
         let (mut leading, mut number, mut last) = (None::<Leading>, 0, Kind::Own);
         let (mut space, mut looked) = (self.measure_space(), Instant::now());
@@ -173,7 +173,8 @@ impl Evaluator {
             let is_others_turn =
                 self.queue.has(Kind::Application) && (last == Kind::Own || !has_own);
             last = if is_others_turn { Kind::Application } else { Kind::Own };
-            // On a low disk, run one request per batch, so that reads do not fail together with refused writes.
+            // When disk space is low, run one request per batch, so that reads do not fail together with refused
+            // writes.
             let batch =
                 self.queue.take(last, if space == Space::Enough { REQUESTS_MAX } else { 1 });
             number += 1;

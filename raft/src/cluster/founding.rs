@@ -60,7 +60,7 @@ impl Member {
                     }
                 }
             }
-            // Ask the founder with the existing store first: only it knows that this member will be added.
+            // Ask the founder with the existing store first: only that founder knows that this member will be added.
             hellos.sort_by_key(|(_, hello)| !hello.has_store);
             if let Some((address, _)) = hellos.iter().find(|(_, hello)| hello.cluster.is_some()) {
                 if identity.has_store {

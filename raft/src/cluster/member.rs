@@ -60,7 +60,7 @@ pub(crate) struct Member {
     pub labels: BTreeMap<String, String>,
     /// Interval of heartbeats, which is also their timeout.
     pub heartbeat: Duration,
-    /// Ids of the empty members that are being put in the place of others.
+    /// Ids of empty members that are currently replacing an old member.
     pub replacing: Mutex<BTreeSet<u64>>,
     pub identity: Mutex<Identity>,
     pub log: RaftLog,
@@ -79,7 +79,7 @@ pub(crate) struct Member {
     pub outboxes: Mutex<BTreeMap<String, Outbox>>,
     /// The member is being stopped.
     pub is_stopping: AtomicBool,
-    /// Number of messages that wait for their answers.
+    /// Number of received messages that this member has not answered yet.
     pub answering: AtomicUsize,
     /// Time of the last log line about a refused member.
     pub refused_at: Mutex<Option<Instant>>,
@@ -158,7 +158,8 @@ impl Member {
         }
     }
 
-    /// Rate-limits log lines about refusals, because a refused member retries at once. Returns whether to log this one.
+    /// Rate-limits log lines about refusals, because a refused member retries at once. Returns whether to log the
+    /// current refusal.
     pub(crate) fn may_tell_refusal(&self) -> bool {
         let mut last = self.refused_at.lock();
         let may = last.is_none_or(|last| last.elapsed() >= REFUSED_EVERY);
@@ -168,7 +169,7 @@ impl Member {
         may
     }
 
-    /// Refuses further requests, and waits until the others have their answers and know the new leader.
+    /// Refuses further requests, and waits until the other members have received their answers and know the new leader.
     pub(crate) async fn answer_last(&self) {
         self.evaluator.queue.close();
         let start = Instant::now();

@@ -74,7 +74,7 @@ pub(crate) enum Answer {
 /// Outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The answer, and the index of an entry that has the effects of the request.
+    /// The answer, and the index of an entry that includes the effects of the request.
     Done(Bytes, u64),
     /// The request had no effect, because the leader's disk is nearly full.
     DiskLow,

@@ -120,8 +120,8 @@ impl Cluster {
     /// Starts a member with the files in `dir`, which is created if it is missing. Returns before the member belongs to a
     /// cluster: see [`Cluster::wait_ready`].
     ///
-    /// The directory of one founding member may hold a plain store. A copy of it becomes the first state of the cluster,
-    /// and the store itself moves to `before-cluster` in that directory.
+    /// The directory of one founding member may hold a plain store. A copy of that store becomes the first state of the
+    /// cluster, and the store itself moves to `before-cluster` in that directory.
     ///
     /// # Errors
     /// If the directory belongs to something else, or is in use; if no address can be used; errors of the store.
@@ -145,7 +145,7 @@ impl Cluster {
         Ok(Self { link, silence_max, threads: Mutex::new(Some(threads)) })
     }
 
-    /// Runs a request on the leader, wherever it is, and returns the answer of its [`Application`]. The request is then
+    /// Sends a request to the leader, and returns the answer of the leader's [`Application`]. The request is then
     /// durable on a majority.
     ///
     /// # Errors
@@ -208,7 +208,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Error::Founding`] if it cannot take part, for example if the members were started with different lists.
-    /// [`Error::NotReady`] after `within`, with the members that it waits for.
+    /// [`Error::NotReady`] once `within` has passed; that error names the missing members.
     pub fn wait_ready(&self, within: Duration) -> Result<()> {
         let (member, until) = (&self.link.member, self.link.now().saturating_add(within));
         loop {
@@ -251,7 +251,7 @@ impl Cluster {
         self.link.member.node.handler().wait_applied(index, within).ok().map(|last| last.index)
     }
 
-    /// Stops the member. A leader first hands over to another member. No-op if it has stopped.
+    /// Stops the member. A leader first hands over to another member. No-op if this member has already stopped.
     ///
     /// # Errors
     /// If the store or the log cannot be closed.

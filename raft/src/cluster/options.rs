@@ -50,13 +50,14 @@ impl ClusterOptions {
             secrets: vec![secret],
             store: Options::new().flush_interval(Duration::from_secs(1)),
             log: RaftLogConfig::default().size_max(2 << 30),
-            // openraft's own snapshots could purge entries that are about to be applied. `upkeep` triggers them.
+            // openraft's own snapshots could purge entries that are about to be applied. The `purging` module triggers
+            // snapshots instead.
             node: NodeConfig { sync_time: SYNC_TIME, ..NodeConfig::default() }
                 .snapshots(u64::MAX, u64::MAX)
                 .timing(HEARTBEAT, 4 * HEARTBEAT)
                 .pre_vote(true),
             labels: BTreeMap::new(),
-            // Two of the largest entries, in the log and in the store.
+            // Room for two entries of the maximum size, both in the log and in the store.
             disk_reserve: 128 << 20,
             clock: None,
             listener: Listener(Arc::new(|_| {})),
@@ -114,15 +115,16 @@ impl ClusterOptions {
         self.label(format!("{SHARED}{name}"), value)
     }
 
-    /// Calls `hear` with each message of [`Cluster::broadcast`](crate::Cluster::broadcast) from another member. It must not
-    /// block.
+    /// Calls `hear` with each message of [`Cluster::broadcast`](crate::Cluster::broadcast) from another member. `hear`
+    /// must not block.
     #[must_use]
     pub fn on_broadcast(mut self, hear: impl Fn(&[u8]) + Send + Sync + 'static) -> Self {
         self.listener = Listener(Arc::new(hear));
         self
     }
 
-    /// Sets the minimum free disk space in bytes. Below it, this member refuses writes while it leads. Default: 128
+    /// Sets the minimum free disk space in bytes. A leader with less free space transfers leadership if another voter
+    /// has room. Until then, it accepts only deletes, and below a quarter of the reserve no writes at all. Default: 128
     /// MiB.
     #[must_use]
     pub const fn disk_reserve(mut self, bytes: u64) -> Self {

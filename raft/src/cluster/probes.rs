@@ -27,7 +27,8 @@ const CLOCK: &str = "clock";
 /// Milliseconds by which the time of the log may be ahead of the clocks without a warning.
 const AHEAD_MS: u64 = 5000;
 
-/// Labels that an answer adds to those of the application: the disk is nearly full, and the index of the log's last entry.
+/// Internal labels in the answer to a probe. `DISK_LOW` is present if the disk is nearly full. `LAST_INDEX` holds the
+/// index of the log's last entry.
 const DISK_LOW: &str = "raft-disk-low";
 const LAST_INDEX: &str = "raft-last-index";
 
@@ -37,10 +38,10 @@ pub(crate) struct Heard {
     pub labels: BTreeMap<String, String>,
     /// True if the member answered the last probe.
     pub is_reachable: bool,
-    /// Its free disk space is below the reserve.
+    /// True if the member's free disk space is below the reserve.
     pub is_disk_low: bool,
     verdicts: u32,
-    /// Number of consecutive answers that took longer than a heartbeat may.
+    /// Number of consecutive answers that took longer than the heartbeat timeout.
     late_answers: u32,
 }
 
@@ -50,7 +51,8 @@ impl Member {
         let mut asked: BTreeMap<u64, (Instant, JoinHandle<()>)> = BTreeMap::new();
         while !self.is_stopping.load(Ordering::Relaxed) {
             let state = self.node.state();
-            // Without voters there is no time, and no request runs.
+            // While the founders are being added, leave the voters unset. Cluster time is then unknown, so no request
+            // runs.
             if !self.is_gathering() {
                 self.clocks.set_voters(state.voters);
             }
@@ -193,7 +195,7 @@ impl Member {
         if self.evaluator.is_disk_low() {
             labels.insert(DISK_LOW.to_owned(), String::new());
         }
-        // After an installed copy of the store, the log may be empty.
+        // The log may be empty after a snapshot was installed.
         let last = self.node.log().state().last.max(self.node.handler().last_applied());
         labels.extend(last.map(|last| (LAST_INDEX.to_owned(), last.index.to_string())));
         Probed { id: self.node.id(), wall_ms, labels, is_stranger }

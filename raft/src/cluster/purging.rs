@@ -4,10 +4,10 @@
 //! | --- | --- |
 //! | below half | none |
 //! | from half on | all except the newest quarter of the log, and except those that a running member still needs |
-//! | from [`FILL_URGENT`] on | also those that a member needs, and then also the newest quarter |
+//! | from [`FILL_URGENT`] on | all except the newest quarter; if that frees nothing, all applied entries |
 //!
-//! The quarter is for members that return after a pause, and for watches. All limits count bytes, because a few large
-//! entries can fill the log.
+//! The newest quarter is kept for members that return after a pause, and for watches. All limits count bytes, because a
+//! few large entries can fill the log.
 
 use crate::cluster::member::Member;
 use crate::consensus::NodeState;
@@ -22,12 +22,12 @@ use tokio::time::sleep;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Timeout for the sync of the store.
 const SYNC_TIME: Duration = Duration::from_secs(600);
-/// Fill in thousandths at which purging begins.
+/// Log usage in thousandths at which purging begins.
 const FILL_DUE: u32 = 500;
-/// Fill in thousandths beyond which no entry is kept for others. It is below the fill at which a follower refuses the
-/// largest entry.
+/// Log usage in thousandths from which entries are purged even if other members need them. This is below the usage at
+/// which a follower refuses the largest entry.
 const FILL_URGENT: u32 = 680;
-/// Maximum number of marks for one size of the log.
+/// A [`Mark`] is recorded each time the log advances by its size limit divided by this number.
 const MARKS: u64 = 256;
 
 /// An applied entry, and the position of the log's end at that time.
@@ -56,7 +56,8 @@ impl Member {
         if marks.back().is_none_or(|last| last.position + size_max / MARKS <= position) {
             marks.push_back(Mark { index: applied, position });
         }
-        // The first mark is the newest one that is a quarter of the log old, or else the start of this process.
+        // Drop old marks, but keep the newest mark that lies at least a quarter of the size limit behind the log's end.
+        // Until such a mark exists, the first mark dates from the start of this process.
         while marks.get(1).is_some_and(|mark| mark.position + size_max / 4 <= position) {
             marks.pop_front();
         }
@@ -80,7 +81,8 @@ impl Member {
         self.node.purge(upto).await
     }
 
-    /// Index of the last entry that no running member needs. A member that gets a copy of the store needs all later ones.
+    /// Index of the last entry that no running member needs. Returns 0 while a snapshot is being transferred, because
+    /// its receiver needs all entries after the snapshot.
     fn last_unneeded(&self, state: &NodeState) -> u64 {
         if self.node.handler().is_copying() {
             return 0;

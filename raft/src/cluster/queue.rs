@@ -69,7 +69,7 @@ impl Queue {
         !self.waiting.lock().requests[kind as usize].is_empty()
     }
 
-    /// Waits for a request. Returns false if none has come `within` this time.
+    /// Waits for a request. Returns false if the timeout `within` passes first.
     pub(crate) async fn wait(&self, within: Duration) -> bool {
         while !self.has(Kind::Application) && !self.has(Kind::Own) {
             if timeout(within, self.bell.notified()).await.is_err() {
@@ -85,13 +85,13 @@ impl Queue {
         requests.into_iter().flatten().for_each(|mut request| request.answer(Outcome::NotDone));
     }
 
-    /// Refuses all waiting requests, and later ones.
+    /// Refuses all waiting and future requests.
     pub(crate) fn close(&self) {
         self.waiting.lock().refusals += 1;
         self.refuse_all();
     }
 
-    /// As [`Queue::close`], until the returned guard is dropped.
+    /// Refuses all requests until the returned guard is dropped.
     pub(crate) fn pause(&self) -> Refusing<'_> {
         self.close();
         Refusing(self)

@@ -42,7 +42,8 @@ pub(crate) fn failed(action: &'static str, reason: impl fmt::Display) -> Error {
     Error::Consensus { action, reason: reason.to_string() }
 }
 
-/// Locks the directory, and listens at the address of its member. A plain store in it becomes the state of a new member.
+/// Locks the directory, and listens at the address of its member. A plain store in the directory becomes the state of a
+/// new member.
 fn open(
     env: &Env,
     dir: &Path,
@@ -180,7 +181,7 @@ pub(crate) fn start(
     drop(inside);
     let (ends, ended) = oneshot::channel();
     let handle = runtime.handle().clone();
-    // A thread of its own, because requests may read the disk.
+    // The evaluator gets its own thread, because requests may read the disk.
     let evaluator =
         std::thread::Builder::new().name("cluster-leader".to_owned()).spawn(move || {
             handle.block_on(async {

@@ -28,7 +28,7 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
     /// Reason why this member does not take part.
     pub trouble: Option<String>,
-    /// Problems that do not stop this member: unreachable members and a wrong clock.
+    /// Problems that do not stop this member, such as unreachable members, a nearly full disk or a wrong clock.
     pub warnings: Vec<String>,
     /// Milliseconds by which this member's clock is ahead of the majority of voters; 0 if the difference is at most 2
     /// seconds.
@@ -55,7 +55,7 @@ pub struct MemberStatus {
     pub matched: Option<u64>,
     /// True if the member has answered within the last few seconds.
     pub is_reachable: bool,
-    /// Its free disk space is below the [reserve](crate::ClusterOptions::disk_reserve).
+    /// True if the member's free disk space is below the [reserve](crate::ClusterOptions::disk_reserve).
     pub is_disk_low: bool,
     /// The member's [labels](crate::ClusterOptions::label), as of its last answer.
     pub labels: BTreeMap<String, String>,

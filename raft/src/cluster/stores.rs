@@ -71,7 +71,7 @@ fn copy_whole(env: &Env, from: &Path, to: &Path) -> Result<()> {
     log.close()
 }
 
-/// Opens a store, in which no value expires meanwhile.
+/// Opens a store with expiry suspended.
 fn open(env: &Env, dir: &Path) -> Result<Store> {
     driven::options(Options::new().create(false)).open_in(env.clone(), dir).map_err(|error| {
         match error {
@@ -186,7 +186,8 @@ pub(crate) fn convert(env: &Env, dir: &Path, address: &str, config: &RaftLogConf
     Ok(env.disk.sync_dir(dir)?)
 }
 
-/// Moves the files of a converted store aside, and those of its member into their place. No-op for other directories.
+/// Moves the files of a converted store to [`ORIGINAL`], and then moves the member's staged files into `dir`. No-op for
+/// other directories.
 pub(crate) fn finish_conversion(env: &Env, dir: &Path) -> Result<()> {
     let (original, staged) = (dir.join(ORIGINAL), dir.join(STAGED));
     if env.disk.stat(&staged.join(identity::FILE))?.is_none() {

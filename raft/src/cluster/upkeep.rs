@@ -64,7 +64,7 @@ impl Member {
         Error::Consensus { action: "take part in the cluster", reason }
     }
 
-    /// Hands the lead to a voter with free space, if this member leads and has none.
+    /// If this member leads and its disk is nearly full, transfers leadership to a voter with free space.
     async fn leave_full_disk(&self, state: &NodeState) -> Result<()> {
         if state.leader != Some(self.node.id()) || !self.evaluator.is_disk_low() {
             return Ok(());

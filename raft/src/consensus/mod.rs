@@ -1,4 +1,5 @@
-//! Nodes that elect a leader and replicate entries, by openraft. Its types appear only in [`adapter`], for its test suite and for programs that use openraft directly.
+//! Nodes that elect a leader and replicate entries, built on openraft. Only [`adapter`] exposes openraft's types, for
+//! openraft's test suite and for programs that use openraft directly.
 
 pub mod adapter;
 mod network;

@@ -28,7 +28,8 @@ const IMAGE_PAUSE: Duration = Duration::from_secs(3);
 /// Future response to a request.
 pub type Call = Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send>>;
 
-/// Sends requests to nodes and returns their answers. The receiver passes a request to [`super::Node::handle`]. Encrypt and authenticate both on networks that others can reach.
+/// Sends requests to nodes and returns their answers. The receiver passes a request to [`super::Node::handle`]. Encrypt
+/// and authenticate requests and answers on networks that others can reach.
 pub trait Transport: Send + Sync + 'static {
     /// Sends a request to the node `target` at its `address`.
     fn call(&self, target: u64, address: &str, request: Bytes) -> Call;
@@ -208,8 +209,8 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Peer<T> {
         let request = Request::Append(rpc);
         let mut answer = self.ask(&request, &option).await;
         if let Ok(Response::Append(AppendEntriesResponse::Conflict)) = answer {
-            // A conflict may mean that the target has lost its log since the last request. Exchange rosters, so that it
-            // then refuses the retry.
+            // A conflict may mean that the target has lost its log since the last request. Exchange rosters, so that
+            // such a target refuses the retry.
             self.introduce(&option).await?;
             answer = self.ask(&request, &option).await;
         }

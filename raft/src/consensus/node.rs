@@ -303,8 +303,9 @@ impl<M: StateMachine> Node<M> {
         if size > max { Err(Error::TooLarge { what, size, max }) } else { Ok(()) }
     }
 
-    /// The most that an entry of `len` bytes adds to the fill: it may leave the rest of a segment unused. The result is
-    /// capped, so that a log of few segments still takes its largest entry.
+    /// Maximum log usage, in thousandths, that an entry of `len` bytes adds. The length counts twice, because the entry
+    /// may leave the rest of a segment unused. The result is capped, so that a log of few segments still takes its
+    /// largest entry.
     fn fill_of(&self, len: usize) -> u32 {
         let capacity = self.log.log().core.log.config().capacity_of_writes();
         (2000 * len as u64 / capacity).min(250) as u32

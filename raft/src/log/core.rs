@@ -165,9 +165,9 @@ impl RaftLog {
     }
 
     /// Waits until all earlier writes are durable. The calling thread flushes, unless another thread is already
-    /// flushing; with a single writer, this is faster than [`RaftLog::flush`]. An empty flush that marks this one as
-    /// complete for recovery follows within two [`RaftLogConfig::flush_interval`]s, or in [`RaftLog::poll`] if the log
-    /// has no threads.
+    /// flushing; with a single writer, this is faster than [`RaftLog::flush`]. An empty flush then shows recovery that
+    /// the data was written completely. The empty flush follows within two [`RaftLogConfig::flush_interval`]s, or in
+    /// [`RaftLog::poll`] if the log has no threads.
     ///
     /// # Errors
     /// [`Error::Poisoned`], [`Error::InCallback`].

@@ -26,8 +26,8 @@ pub struct LogState {
 pub(crate) struct GroupState {
     pub state: LogState,
     pub entries: Index,
-    /// Segment of the newest state record. The group needs no segment that is older than both this one and the one with
-    /// its oldest entry.
+    /// Segment of the newest state record. The group needs no segment that is older than both this segment and the
+    /// segment of its oldest entry.
     pub stated: u64,
 }
 

@@ -57,7 +57,8 @@ impl Bell {
                 return Call::Stop;
             }
             if state.now {
-                // Wake again after the interval, to append the empty flush that marks this one as complete (`prove`).
+                // Wake again after the interval, to append the empty flush that marks the requested flush as complete
+                // (`prove`).
                 *state = Rung { soon: true, ..Rung::default() };
                 return Call::Now;
             }

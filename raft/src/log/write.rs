@@ -427,7 +427,7 @@ fn nothing(guard: &Guard<'_, Logs>) -> Written {
 }
 
 impl Logs {
-    /// Returns an existing group.
+    /// Returns the state of a group, creating an empty state if there is none.
     pub(crate) fn of(&mut self, id: GroupId) -> &mut GroupState {
         self.groups.entry(id).or_default()
     }

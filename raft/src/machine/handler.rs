@@ -219,7 +219,7 @@ impl<M: StateMachine> Handler<M> {
         self.write_snapshot()
     }
 
-    /// As [`Handler::create_snapshot`], for the holder of `making`.
+    /// Does the work of [`Handler::create_snapshot`]. The caller must hold the `making` lock.
     pub(super) fn write_snapshot(&self) -> Result<SnapshotMeta> {
         let before = self.progress.lock().since;
         let slot = self.snapshots.begin()?;
@@ -304,7 +304,7 @@ impl<M: StateMachine> Handler<M> {
         Ok(ack)
     }
 
-    /// Takes a chunk of the offered snapshot. The answer names the next one.
+    /// Takes a chunk of the offered snapshot. The answer names the next chunk to send.
     ///
     /// # Errors
     /// [`Error::StaleTerm`], [`Error::UnknownSnapshot`], and errors of the disk. The snapshot must then be offered

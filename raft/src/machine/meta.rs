@@ -8,7 +8,7 @@ use slotcask_format::{Reason, Seed, StoreId};
 
 /// Magic of the file and the message that describe a snapshot.
 const MAGIC: u32 = u32::from_le_bytes(*b"SCSN");
-/// Version of their format.
+/// Format version of a snapshot's description.
 const VERSION: u16 = 1;
 /// Maximum length of a file name in a snapshot, in bytes.
 const NAME_LEN_MAX: usize = 512;

@@ -71,7 +71,7 @@ pub trait StateMachine: Send + Sync + 'static {
     fn read(&self, query: &[u8]) -> Result<Option<Bytes>>;
 
     /// Makes all applied entries durable in the machine's own files, and returns true. A node then purges its log without
-    /// an image, and creates one only for a node that lacks purged entries.
+    /// an image, and creates an image only for a follower that lacks purged entries.
     ///
     /// The default returns false: each purge needs an image.
     ///

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The images of a [`Handler`], without the type of its machine. The methods block.
 pub(crate) trait Images: Send + Sync {
-    /// Opens a snapshot that has the entry `last`, and creates it if necessary.
+    /// Opens a snapshot that includes the entry `last`, creating the snapshot if necessary.
     fn image_with(&self, last: Option<LogId>) -> Result<SnapshotReader>;
 
     /// Removes the images that are neither in use nor ahead of the machine. No-op if the machine needs snapshots.
@@ -39,7 +39,8 @@ impl<M: StateMachine> Handler<M> {
         self.durable.lock().is_some()
     }
 
-    /// The snapshot that covers the purged entries. On demand, it only names the durable position and has no files.
+    /// The snapshot that covers the purged entries. If images are created on demand, this snapshot only names the
+    /// durable position and has no files.
     pub(crate) fn current_snapshot(&self) -> Result<Option<SnapshotReader>> {
         let image = self.load_snapshot(0)?;
         // After a crash during an installation, the image is ahead of the machine.
@@ -71,7 +72,7 @@ impl<M: StateMachine> Images for Handler<M> {
     }
 
     fn remove_spent_images(&self) {
-        // The holder of `making` has an image that it has not opened yet.
+        // Skip the removal while `making` is locked: its holder may have created an image and not opened it yet.
         let (true, Some(_one)) = (self.is_on_demand(), self.making.try_lock()) else { return };
         let last = self.last_applied();
         let removed = self.snapshots.list().and_then(|mut found| {

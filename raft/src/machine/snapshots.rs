@@ -1,7 +1,7 @@
 //! The snapshots of a node. Each is a directory `image-0`, `image-1`, ... with the files of an image in `data`, and a
 //! file `snapshot` that describes the image once it is complete.
 //!
-//! Directories are reused. One without a description is free, even if it has files.
+//! Directories are reused. A directory without a description is free, even if it has files.
 
 use crate::error::{Error, Result};
 use crate::log::directory::create_dir;

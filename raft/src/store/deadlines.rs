@@ -18,7 +18,7 @@ struct Table {
 }
 
 impl Deadlines {
-    /// Lists the keys of a store. Reads all its rows if any of them expires.
+    /// Collects the expiring keys of a store. If any row has an expiry time, this reads all rows.
     pub(crate) fn of(store: &Store) -> Result<Self> {
         let mut deadlines = Self::default();
         if store.stats()?.shards.iter().all(|shard| shard.cask_deadlines == 0) {

@@ -8,7 +8,8 @@ use slotcask::{Batch, CaskOptions, CaskTable, Store};
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 
-/// Table of the state row. It also has an empty row for each entry that had no effect, keyed by the entry's index.
+/// Table of the state row. The table also has an empty row for each entry that had no effect, keyed by the entry's
+/// index.
 pub(crate) const TABLE: &str = "raft-state";
 const KEY: &[u8] = b"applied";
 

@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Bytes reserved in a batch for the state row, including the membership.
 const ROW_ROOM: usize = 64 << 10;
 
-/// Time in milliseconds for which a state is kept for its digest.
+/// Time in milliseconds for which a member keeps a snapshot, so that its digest can be computed.
 const FROZEN_MS: u64 = 60_000;
 
 /// Bytes of entries that a replay reads at once.
@@ -35,7 +35,7 @@ const REPLAY_LEN: usize = 1 << 20;
 type Row = row::Row<3>;
 
 /// A replicated store with native tables. Its commands are [`crate::store::WriteSet`]s, its queries [`Query`]s. A reply is
-/// [`TableMachine::APPLIED`], or [`TableMachine::VOID`] if another batch came before.
+/// [`TableMachine::APPLIED`], or [`TableMachine::VOID`] if another batch was applied since the commands ran.
 ///
 /// The store's time is that of the last applied batch, so expiry never depends on a member's own clock.
 ///
@@ -70,7 +70,7 @@ struct Effects {
     is_void: bool,
     is_batch: bool,
     expired: u64,
-    /// The value before each change, if a watcher asks for them.
+    /// The value before each change, if a watcher asks for previous values.
     previous: Vec<Previous>,
 }
 
@@ -195,8 +195,8 @@ impl TableMachine {
         Ok(last)
     }
 
-    /// Applies to the closed store in `dir` all entries of `log` that follow its last one, whether committed or not. A
-    /// killed member's store lacks its latest entries.
+    /// Brings the closed store in `dir` up to date: applies all entries of `log` after the store's last entry, whether
+    /// committed or not. This is needed because the store of a killed member lacks its latest entries.
     #[cfg(feature = "cluster")]
     pub(crate) fn replay(env: &Env, dir: &Path, log: &crate::log::Group) -> Result<()> {
         let options = Options::new().create(false).durability(slotcask::Durability::Buffered);
@@ -204,7 +204,8 @@ impl TableMachine {
         let end = log.state().last.map_or(0, |last| last.index + 1);
         let purged_end = log.state().purged.map_or(0, |last| last.index + 1);
         let mut next = end_of(&tables.applied());
-        // Entries are missing in between if the member was killed while it installed a copy.
+        // Skip the replay if the log starts after `next`. Such a gap remains if the member was killed while installing
+        // a snapshot.
         while (purged_end..end).contains(&next) {
             let entries = log.read_up_to(next..end, REPLAY_LEN)?;
             let Some(last) = entries.last() else { break };

@@ -166,7 +166,7 @@ impl WriteSet {
     }
 
     /// Declares that the puts so far only serve to remove data, like tombstones. A leader whose disk is nearly full accepts
-    /// such a set, as it accepts one without puts.
+    /// such a set, just as it accepts a set without puts.
     pub const fn mark_as_cleanup(&mut self) {
         self.takes_space = false;
     }

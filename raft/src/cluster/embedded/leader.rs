@@ -1,4 +1,4 @@
-//! Runs the requests of programs on the leader, and ends leases whose time has passed.
+//! Runs transactions, lease requests and lock requests on the leader, and revokes expired leases.
 
 use crate::cluster::embedded::lessor::Lessor;
 use crate::cluster::embedded::overlay::{OWN, Overlay};
@@ -22,7 +22,7 @@ const CREATED_MAX: usize = 100;
 /// A batch stops revoking expired leases once it reaches this size in bytes.
 const ENDED_SIZE: usize = 1 << 20;
 
-/// A batch in evaluation.
+/// A batch of requests that the leader is running.
 pub(crate) struct Batch<'a> {
     rows: Overlay<'a>,
     lessor: &'a mut Lessor,
@@ -71,7 +71,7 @@ impl<'a> Batch<'a> {
             if let Err(refusal) = self.revoke(id) {
                 self.rows.undo(mark);
                 if mark == 0 {
-                    // The next term tries again.
+                    // The leader of the next term retries the revocation.
                     tracing::error!(lease = id.get(), ?refusal, "a lease could not be ended");
                     self.lessor.forget(id);
                 }

@@ -1,4 +1,4 @@
-//! Leases and locks of a cluster, as programs use them.
+//! The public API for a cluster's leases and locks.
 
 use crate::cluster::embedded::link::{Link, malformed};
 use crate::cluster::embedded::request::{Refusal, Request, lease};
@@ -19,8 +19,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The leases of a cluster; see [`Cluster::leases`](crate::Cluster::leases).
 ///
 /// A lease ends unless it is renewed within its time to live, through any member. The values that
-/// [`WriteOptions::lease`](slotcask::WriteOptions::lease) attached to it are then removed together. A new leader gives each
-/// lease its whole time again.
+/// [`WriteOptions::lease`](slotcask::WriteOptions::lease) attached to it are then removed together. A new leader resets
+/// each lease to its full time to live.
 ///
 /// All methods may return the errors of [`Cluster::transact`](crate::Cluster::transact).
 #[derive(Debug, Clone)]
@@ -79,8 +79,8 @@ impl Leases {
         self.0.body(&Request::Grant { lease: id, ttl_ms: self.0.ttl_ms(ttl)? }).map(drop)
     }
 
-    /// Renews a lease for its whole time to live, and returns that time. Count it from before the call. A majority confirms
-    /// the leader for it; nothing is written.
+    /// Renews a lease for its whole time to live, and returns that time. Measure the time from the start of the call. A
+    /// renewal writes nothing, but a majority must confirm the leader.
     ///
     /// # Errors
     /// [`slotcask::Error::NoSuchLease`] once the lease has ended.
@@ -124,9 +124,9 @@ impl Leases {
     }
 }
 
-/// A lock of a cluster, represented by a key that is attached to a lease. As with [`slotcask::Lock`], a holder may lose it
-/// without noticing, and sends its [`FencingToken`] with each access to the protected resource. Lock and order of the tokens
-/// survive a change of the leader.
+/// A lock of a cluster, represented by a key that is attached to a lease. As with [`slotcask::Lock`], a holder may lose
+/// the lock without noticing, so the holder must send its [`FencingToken`] with each access to the protected resource.
+/// The lock survives a change of leader, and tokens keep increasing.
 #[derive(Debug, Clone)]
 pub struct Lock {
     table: ClusterTable,
@@ -135,8 +135,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Returns the lock that `key` represents in a map of [`Cluster::cask`](crate::Cluster::cask). Does not acquire it. Its
-    /// holder must renew it within `ttl`.
+    /// Returns the lock that `key` represents in a map of [`Cluster::cask`](crate::Cluster::cask). The lock is not
+    /// acquired yet. A holder must renew the lock within `ttl`.
     #[must_use]
     pub fn new<Q>(map: &Map<Vec<u8>, Vec<u8>>, key: &Q, ttl: Duration) -> Self
     where
@@ -148,7 +148,8 @@ impl Lock {
     /// Acquires the lock if it is free; otherwise returns `None`. `holder` becomes the value of the key, for others to read.
     ///
     /// # Errors
-    /// As [`Leases::grant`]. After [`Error::Consensus`], the lock may be taken until its time to live has passed.
+    /// As [`Leases::grant`]. After [`Error::Consensus`], the attempt may have succeeded; the lock then stays held until
+    /// its time to live has passed.
     pub fn try_acquire(&self, holder: impl AsRef<[u8]>) -> Result<Option<Held>> {
         let link = &self.table.link;
         let (lease, ttl_ms) = (link.new_lease(), link.ttl_ms(self.ttl)?);
@@ -164,8 +165,8 @@ impl Lock {
         Ok(Some(Held { leases: Leases(link.clone()), lease, token, is_released: false }))
     }
 
-    /// Acquires the lock, and waits up to `timeout` for it, also while there is no leader. Waiting callers get it in no
-    /// particular order.
+    /// Acquires the lock, waiting up to `timeout` for it to be free and for the cluster to have a leader. Waiting
+    /// callers get the lock in no particular order.
     ///
     /// # Errors
     /// [`slotcask::Error::TimedOut`]; otherwise as [`Lock::try_acquire`].

@@ -131,7 +131,7 @@ impl Overlay<'_> {
         Ok(row.map(|row| lease(&mut Reader::new(&row))).transpose()?)
     }
 
-    /// Attaches a key to another lease, or to none.
+    /// Attaches a key to the lease `to`, or detaches the key if `to` is `None`.
     pub(crate) fn attach(&mut self, table: &str, key: &[u8], to: Option<LeaseId>) -> Result<()> {
         let from = self.lease_of(table, key)?;
         if from == to {

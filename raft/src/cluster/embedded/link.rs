@@ -27,7 +27,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Runs a request on the leader. Returns its answer, and the index of an entry that has its effects.
+    /// Runs a request on the leader. Returns its answer, and the index of an entry that includes the request's effects.
     pub(crate) fn ask(&self, request: &Request) -> Result<(Answer, u64)> {
         let frame = Bytes::from(request.encode());
         if frame.len() > ENTRY_LEN_MAX {
@@ -63,7 +63,7 @@ impl Link {
         }
     }
 
-    /// As [`Link::ask`], with a refusal as an error.
+    /// Calls [`Link::ask`], and converts a refusal into an error.
     pub(crate) fn body(&self, request: &Request) -> Result<Vec<u8>> {
         Ok(self.ask(request)?.0?)
     }
@@ -73,7 +73,7 @@ impl Link {
         self.member.node.handler().wait_applied(index, PATIENCE).map(drop)
     }
 
-    /// Waits until this member has all writes that were answered before the call.
+    /// Waits until this member has applied all writes that were acknowledged before the call.
     pub(crate) fn catch_up(&self) -> Result<()> {
         self.wait_for(self.ask(&Request::Barrier)?.1)
     }

@@ -1,4 +1,4 @@
-//! The store of the leader with the writes of the batch that it is evaluating.
+//! A view of the leader's store that includes the uncommitted writes of the running batch.
 
 use crate::store::WriteSet;
 use slotcask::{CaskTable, Error, Result, Store};

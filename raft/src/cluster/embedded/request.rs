@@ -1,4 +1,4 @@
-//! Requests of programs to the leader, and its refusals.
+//! Requests that the embedded API sends to the leader, and the leader's refusals.
 
 use crate::cluster::message::text;
 use crate::error::Error;
@@ -15,7 +15,7 @@ pub(crate) enum Request {
     Barrier,
     /// Makes each member retain its state at this entry, for a comparison.
     Digest,
-    /// Creates a table if it is missing. `types` are those of a map, or empty.
+    /// Creates a table if it is missing. `types` names the key and value types of a map, and is empty for a byte table.
     Open {
         table: String,
         types: String,

@@ -1,4 +1,4 @@
-//! The methods that a [`Cluster`] shares with a plain store. They block their thread.
+//! The methods that a [`Cluster`] shares with a plain store. They block the calling thread.
 
 use crate::cluster::Cluster;
 use crate::cluster::embedded::request::{Refusal, Request};
@@ -55,8 +55,8 @@ impl Cluster {
     /// # Errors
     /// Errors of `f`. After [`Error::Consensus`], the writes may have been applied, or may still be. After any other
     /// error nothing was written: [`Error::NotLeader`] after 5 seconds without a leader, [`Error::TimedOut`] if this
-    /// member lags for 5 seconds, [`Error::TooLarge`], [`Error::DiskLow`], [`Error::Stopped`], and in [`Error::Store`]
-    /// those of a plain store, such as [`slotcask::Error::TimedOut`] after 30 seconds of conflicts.
+    /// member lags for 5 seconds, [`Error::TooLarge`], [`Error::DiskLow`], [`Error::Stopped`], or [`Error::Store`]. The
+    /// last wraps an error of a plain store, such as [`slotcask::Error::TimedOut`] after 30 seconds of conflicts.
     pub fn transact<T>(&self, f: impl FnMut(&Transaction) -> Result<T>) -> Result<T> {
         self.link.transact(&WriteOptions::new(), f)
     }
@@ -73,8 +73,9 @@ impl Cluster {
     }
 
     /// As [`Cluster::transact`], with options. A time to live, an expiry time or a lease applies to all values that
-    /// were put without options of their own. The timeout limits retries after conflicts. The durability option is
-    /// ignored.
+    /// were put without options of their own. The timeout limits both the retries after conflicts and the wait for the
+    /// leader. If it ends the call with `accepted: true` in [`slotcask::Error::TimedOut`], the writes may have been
+    /// applied, or may still be. The durability option is ignored.
     ///
     /// # Errors
     /// As [`Cluster::transact`].

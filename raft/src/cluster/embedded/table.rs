@@ -15,7 +15,7 @@ use std::time::Duration;
 ///
 /// | method | on a cluster |
 /// | --- | --- |
-/// | reads | linearizable. An iterator shows the moment of its first pair |
+/// | reads | linearizable. An iterator reads a snapshot taken at its first pair |
 /// | `len`, `is_empty` | without a leader, they count the rows of this member |
 /// | `update`, `modify` | the closure holds no lock, and runs again after a conflict |
 /// | `write` | waits like `put` |

@@ -49,7 +49,7 @@ thread_local! {
     static CLOSURES: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Counts a running closure until it is dropped.
+/// Guard that counts one running closure in `CLOSURES`.
 struct InClosure;
 
 impl InClosure {
@@ -135,7 +135,7 @@ impl Backend {
         if writes.is_empty() && !self.must_compare {
             return Ok(true);
         }
-        // Such a write would be repeated with the outer closure.
+        // Refuse a write inside another transaction's closure: each retry of that closure would repeat the write.
         if !writes.is_empty() && CLOSURES.get() > 0 {
             return Err(slotcask::Error::InTransaction.into());
         }

@@ -46,7 +46,7 @@ pub struct Event {
     pub position: Position,
     /// Time of the cluster at the change, in milliseconds since 1970; 0 for events that are not changes.
     pub time_ms: u64,
-    /// More events of the same entry follow. An entry has whole transactions.
+    /// More events of the same entry follow. A transaction never spans entries.
     pub more: bool,
     /// Kind of event.
     pub kind: EventKind,
@@ -85,7 +85,7 @@ pub enum EventKind {
     },
     /// The table was cleared.
     Clear,
-    /// The watch has ended: the next changes have left the log of this member. Another member may still have them.
+    /// The watch has ended: this member has purged the next changes from its log. Another member may still have them.
     Compacted {
         /// Oldest position from which a watch can start on this member.
         oldest: Position,

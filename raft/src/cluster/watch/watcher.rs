@@ -158,7 +158,7 @@ impl Watcher {
         }
     }
 
-    /// Takes the next event of the entries that are applied now, without waiting for others.
+    /// Takes the next event from the entries applied so far, without waiting.
     pub fn try_next(&mut self) -> Option<Event> {
         let end = self.watch.machine().progress.0.lock().end;
         while self.events.is_empty() && !self.has_ended && self.read.index < end {
@@ -190,7 +190,7 @@ impl Watcher {
                 false => self.read_more(end),
             }
             if self.events.is_empty() {
-                // Other tasks get a turn between entries without events.
+                // These entries produced no events. Yield to other tasks before reading more.
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }

@@ -37,7 +37,7 @@ impl LogStore {
         Self(group, None)
     }
 
-    /// As [`LogStore::new`], and measures the syncs.
+    /// Creates a log store that records the number and duration of its syncs in `syncs`.
     pub(crate) const fn timed(group: Group, syncs: Syncs) -> Self {
         Self(group, Some(syncs))
     }
@@ -116,7 +116,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         match self.0.commit(id_from(&committed)) {
-            // The committed id is only a hint for the next start. One that the log refuses can be ignored.
+            // The committed id is only a hint for the next start. A refusal by the log can therefore be ignored.
             Ok(_) | Err(Error::CommitBeyondLast { .. } | Error::LogIdReversal { .. }) => {
                 self.0.log().flush(false, drop);
                 Ok(())
