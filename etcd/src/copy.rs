@@ -159,7 +159,7 @@ impl<R: Read> SnapshotReader<R> {
     }
 }
 
-/// Writes items to a store. The state comes last, so an incomplete copy has no revision.
+/// Writes items to a store. The state row is written last, so an incomplete copy has no revision.
 struct Target<'a> {
     tables: &'a Stored,
     loader: Loader<'a>,

@@ -55,7 +55,7 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Inbox {
     watchers: HashMap<i64, Span>,
-    /// For each watcher with pending events, the revision of its first one.
+    /// For each watcher with pending events, the revision of its first pending event.
     marks: HashMap<i64, i64>,
     bell: Arc<Notify>,
 }

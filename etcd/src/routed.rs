@@ -26,7 +26,7 @@ pub(crate) fn encode(command: Command) -> Bytes {
     bytes.into()
 }
 
-/// Returns whether an operator needs the command to free space.
+/// Returns whether the command helps to free space, and so must be accepted on a nearly full disk.
 const fn is_cleanup(command: &Command) -> bool {
     use Command::{Alarm, Compact, Delete, Revoke, Tick};
     matches!(command, Alarm(_) | Compact(_) | Delete(_) | Revoke(_) | Tick(_))

@@ -133,7 +133,8 @@ impl Etcd {
         drop(served.await);
     }
 
-    /// Serves a connection for a second while there is no store yet. `/livez` succeeds, and calls fail with `no leader`.
+    /// Serves a connection that arrived before the store was open, and closes it after one second. `/livez` succeeds,
+    /// and calls fail with `no leader`.
     pub async fn refuse(connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
         let answer = service_fn(|request: hyper::Request<_>| async move {
             Ok::<_, Infallible>(pages::starting(&request.into_parts().0))

@@ -122,7 +122,7 @@ impl Service {
         Some(ResponseHeader { cluster_id: cluster, member_id: member, revision, raft_term: term })
     }
 
-    /// The alarms of a state, and `NOSPACE` while a full disk makes this member or its leader refuse writes.
+    /// Returns the stored alarms. Adds `NOSPACE` while a full disk makes this member or its leader refuse writes.
     pub fn alarms(&self, published: &Published) -> Vec<AlarmMember> {
         let mut alarms = published.state.alarms.clone();
         alarms.extend(self.disk_alarm(published).filter(|alarm| !alarms.contains(alarm)));
@@ -151,7 +151,7 @@ impl Service {
         ((self.next_lease.fetch_add(1, Ordering::Relaxed) << 1) >> 1).max(1).cast_signed()
     }
 
-    /// Waits until the server stops, or with `needs_leader` until it has no leader.
+    /// Waits until the server stops. If `needs_leader` is set, also returns when the member has lost its leader.
     pub async fn ended(&self, needs_leader: bool) -> Status {
         let ends = |health: &Health| health.is_stopping || needs_leader && health.is_leaderless;
         let health = self.health.subscribe().wait_for(ends).await.map(|health| *health);

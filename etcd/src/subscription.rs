@@ -120,7 +120,7 @@ impl Subscription {
             let spans = self.watchers.lagging_spans();
             let read = move || {
                 published.read(|view| {
-                    // The search is only a shortcut, and may fail beside a compaction.
+                    // Ignore errors: the search is only a shortcut, and a concurrent compaction can make it fail.
                     let next = view.next_change(spans.iter(), from).unwrap_or(from);
                     view.history(next, ROUND_SIZE)
                 })

@@ -16,7 +16,7 @@ const TICK_EVERY: Duration = Duration::from_millis(200);
 const FOLLOWER_TICK_EVERY: Duration = Duration::from_millis(800);
 /// Interval at which the cluster's status and store are polled.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Requests that need a leader fail after this time without one.
+/// Once the member has had no leader for this long, requests that require a leader fail.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(2);
 
 impl Identity {

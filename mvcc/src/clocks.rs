@@ -1,4 +1,4 @@
-//! Deadlines of leases. Only the leader has them, so a renewal writes nothing.
+//! Deadlines of leases. They exist only in the leader's memory, so a renewal writes nothing.
 //!
 //! A batch may lose its writes after evaluation. A deadline is therefore kept until a later batch finds that the lease
 //! no longer exists.
@@ -8,10 +8,11 @@ use crate::view::View;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-/// A longer gap between batches counts as a stall, in which holders may have been unable to renew. The tick interval is
-/// shorter.
+/// A gap between batches that exceeds this time counts as a stall, during which holders may have been unable to renew.
+/// Ticks keep normal gaps below this limit.
 const PAUSE_MAX: Duration = Duration::from_millis(1800);
-/// Extra time for each lease after a change of the leader, so that its holder can find the new one.
+/// Extra time for each lease after a change of the leader, so that its holder can find the new leader. After a stall,
+/// each lease also has at least this time left.
 const GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -25,8 +26,8 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// Begins a batch. A new leader resets every lease to its full time to live. A stall extends every lease by its
-    /// duration.
+    /// Begins a batch. A new leader resets every lease to its full time to live. A stall extends every lease by the
+    /// length of the stall.
     pub fn begin(&mut self, view: &View<'_>, term: u64, now: Duration) -> Result<()> {
         let is_same_leader = self.last.is_some_and(|(last, _)| last == term);
         if is_same_leader {

@@ -24,8 +24,8 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Removes some compacted rows, or announces the next sweep by raising `removable`. A batch does only one of the
-    /// two, once, so that readers see the announcement before any row disappears.
+    /// Removes some compacted rows, or announces the next sweep by raising `removable`. Each batch performs at most one
+    /// such step, so that readers see the announcement before any row disappears.
     pub(crate) fn sweep(&mut self) -> Result<()> {
         let upto = self.state.removable;
         if self.state.sweep.is_empty() {

@@ -8,7 +8,7 @@ use crate::view::View;
 use crate::wire::LeaseGrantRequest;
 use bytes::{Buf, BufMut, Bytes};
 
-/// Minimum time to live in seconds. Shorter ones are raised to it, as in etcd with default settings.
+/// Minimum time to live in seconds. Shorter times are raised to this minimum, as in etcd with default settings.
 pub(crate) const TTL_MIN: i64 = 2;
 const TTL_MAX: i64 = 9_000_000_000;
 

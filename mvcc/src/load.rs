@@ -10,7 +10,8 @@ use crate::wire::{KeyValue, LeaseGrantRequest};
 use bytes::Bytes;
 use prost::Message;
 
-/// Turns leases, and then keys, into writes. Keys keep their revisions, versions and leases. There is no earlier history.
+/// Converts leases and keys into writes. Add all leases before the keys. Keys keep their revisions, versions and
+/// leases. There is no earlier history.
 #[derive(Debug)]
 pub struct Loader<'a> {
     view: View<'a>,

@@ -165,7 +165,7 @@ pub struct State {
     /// The oldest revision that can be read; -1 before the first compaction.
     #[prost(int64, tag = 4)]
     pub compacted: i64,
-    /// Rows that are needed only by revisions below this one may be removed by later batches.
+    /// Later batches may remove rows that only revisions below `removable` need.
     #[prost(int64, tag = 5)]
     pub removable: i64,
     /// Position at which the removal of compacted rows continues; empty if it is complete.

@@ -20,7 +20,7 @@ use slotcask_mvcc::wire::{
 use std::sync::Arc;
 use tonic::{Code, Status};
 
-/// Time to live in seconds of the lease granted to a candidate that brings none.
+/// Time to live in seconds of the lease that is granted to a candidate whose request names no lease.
 const SESSION_TTL: i64 = 60;
 
 fn not_leader() -> Status {
@@ -44,7 +44,8 @@ fn oldest(name: &[u8]) -> RangeRequest {
     RangeRequest { key, range_end, limit: 1, sort_order, sort_target, ..RangeRequest::default() }
 }
 
-/// Runs `then` if `key` was created at `revision`, and `or` otherwise. Revision 0 matches a missing key.
+/// Runs the operation `then` if `key` was created at `revision`; otherwise runs the operation `or`. Revision 0 matches
+/// a missing key.
 async fn if_created(
     service: &Arc<Service>,
     (key, revision): (&Bytes, i64),
@@ -68,7 +69,7 @@ async fn withdraw(service: &Arc<Service>, candidate: &LeaderKey) -> Result<TxnRe
     if_created(service, (&candidate.key, candidate.rev), Op::Delete(delete), None).await
 }
 
-/// Withdraws a candidate whose client has stopped waiting.
+/// Guard that withdraws a candidate if its client stops waiting.
 struct Waiting(Option<(Arc<Service>, LeaderKey)>);
 
 impl Drop for Waiting {

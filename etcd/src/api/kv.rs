@@ -1,4 +1,4 @@
-//! The service KV.
+//! The KV service.
 
 use crate::service::{Service, mismatch, status};
 use slotcask_mvcc::wire::AlarmMember;

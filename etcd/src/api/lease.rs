@@ -1,4 +1,4 @@
-//! The service Lease.
+//! The Lease service.
 
 use crate::grpc::{Requests, Responses};
 use crate::service::{Service, mismatch, stopped};

@@ -1,4 +1,4 @@
-//! The service Maintenance.
+//! The Maintenance service.
 
 use crate::VERSION;
 use crate::copy::{Item, SnapshotWriter};
@@ -78,7 +78,8 @@ struct Pages<'a> {
     from: Bytes,
 }
 
-/// Returns a state that no compaction can overtake. It is at least as new as `published`, and durable.
+/// Returns a snapshot of the tables that later compactions do not affect. Its state is durable, and at least as new as
+/// `published`.
 async fn freeze(service: &Service, published: &Published) -> Result<Arc<Published>, Status> {
     let tables = published.tables.frozen().map_err(status)?;
     let state = State::read(&tables).map_err(status)?;

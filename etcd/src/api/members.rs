@@ -1,4 +1,4 @@
-//! The service Cluster, and the change of the leader.
+//! The Cluster service, and the `MoveLeader` call.
 
 use crate::service::{Service, status};
 use slotcask_mvcc::wire::{

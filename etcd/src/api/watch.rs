@@ -1,4 +1,4 @@
-//! The service Watch.
+//! The Watch service.
 
 use crate::grpc::{Requests, Responses};
 use crate::service::Service;

@@ -62,8 +62,9 @@ impl Change {
 }
 
 impl View<'_> {
-    /// Returns a revision from `from` on before which no key of `spans` has changed, so that watchers of quiet keys need
-    /// not read the whole history. Returns `from` if the search would read more than a thousand rows.
+    /// Returns the first revision at or after `from` that changed a key of `spans`, or the next revision if there is
+    /// none. Watchers of rarely changed keys can skip the history before that revision. Returns `from` if the search
+    /// would read more than a thousand rows.
     ///
     /// # Errors
     /// Errors of the tables.

@@ -121,7 +121,8 @@ impl Watchers {
     }
 
     /// Distributes the events of `revisions` to the watchers. `revisions` are consecutive, and end at or before
-    /// `current`. They start at `from`, or later if no lagging watcher has an event in between. Watchers that need older revisions are unaffected. May stop before the last revision.
+    /// `current`. They start at `from`; they may start later if the skipped revisions have no event for a lagging
+    /// watcher. Watchers that need older revisions are unaffected. May stop before the last revision.
     pub fn deliver(
         &mut self,
         from: i64,
