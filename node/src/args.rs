@@ -58,7 +58,7 @@ pub fn definition() -> clap::Command {
     Cli::command().mut_args(unset).mut_subcommands(|verb| verb.mut_args(unset))
 }
 
-/// Parses arguments. The first one is the name of the program.
+/// Parses arguments. The first argument is the name of the program.
 ///
 /// # Errors
 /// Errors of clap. Requests for help or the version are errors, too.

@@ -10,7 +10,7 @@ use slotcask_raft::cluster::watch as cluster;
 pub struct Told {
     /// Kind of the event.
     pub what: String,
-    /// The key, or the first one of a range.
+    /// The key, or the first key of a range.
     pub key: Option<Vec<u8>>,
     /// The new value, or the end of a range.
     pub value: Option<Vec<u8>>,

@@ -55,8 +55,8 @@ impl FormatArgs {
     /// Refuses options that the format does not support.
     ///
     /// # Errors
-    /// A usage error for a header in NDJSON, or for `escapes`, the name of the option that selects them, outside of
-    /// TSV.
+    /// A usage error if NDJSON is given a header, or if `escapes` is set for a format other than TSV. `escapes` names
+    /// the option that selects escapes.
     pub fn check(&self, format: Format, escapes: Option<&str>) -> Result<(), Failure> {
         if self.header && format == Format::Ndjson {
             return Err(Failure::usage(

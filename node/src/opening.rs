@@ -121,7 +121,7 @@ impl AnyTable {
         }
     }
 
-    /// Creates an empty table with the lengths and options of this one.
+    /// Creates an empty table with the same lengths and options as this table.
     ///
     /// # Errors
     /// Errors of the store.

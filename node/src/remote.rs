@@ -29,7 +29,7 @@ const ANSWER_MAX: usize = 64 << 20;
 /// Advice against a promotion that would lose records.
 pub const ACCEPT_HELP: &str = "while the leader runs, end it with SHUTDOWN, which first sends all records. If it is lost, take the records of the other followers (--from), or give up those that only the leader has (--accept-loss)";
 
-/// Advice for a refusal that has no other.
+/// Advice for a refusal that has no more specific advice.
 pub const SEE_THE_LOG: &str = "see the log of the server";
 
 /// Location of a store.
@@ -96,7 +96,7 @@ impl Absence {
 /// its connections when it becomes a follower. `within` is the timeout for an answer.
 ///
 /// # Errors
-/// As [`Remote::connect`] and `question`.
+/// The errors of [`Remote::connect`] and of `question`.
 pub fn ask_again<T>(
     address: &str,
     secret: &SecretArgs,

@@ -26,7 +26,7 @@ pub struct ClearArgs {
     yes: bool,
 }
 
-/// Removes the rows, or counts them without `--yes`.
+/// With `--yes`, removes the rows. Otherwise only counts them.
 pub fn run(args: &ClearArgs, output: &mut Output) -> Result<Exit, Failure> {
     let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
     let rows = AnyTable::open(&store, &args.at.table)?.len();

@@ -150,7 +150,7 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Makes a server the leader of its cluster. Returns false if it belongs to none.
+/// Makes a server the leader of its cluster. Returns false if the server is not a cluster member, or does not answer.
 pub fn lead(address: &str, secret: &SecretArgs, output: &mut Output) -> Result<bool, Failure> {
     if status(address, secret).is_err() {
         return Ok(false);

@@ -1,4 +1,4 @@
-//! `copy`: copies a table within its store, or to another one.
+//! `copy`: copies a table within its store, or to another store.
 
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};

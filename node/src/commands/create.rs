@@ -165,7 +165,7 @@ impl ShapeArgs {
         Ok(())
     }
 
-    /// Refuses an existing table of another kind.
+    /// Refuses an existing table whose kind differs from `--kind`.
     ///
     /// # Errors
     /// A usage error.

@@ -56,7 +56,8 @@ enum Action {
     Restore {
         /// The snapshot file
         file: PathBuf,
-        /// Continue this many revisions after the snapshot, so that clients which have seen later ones read all keys again
+        /// Continue this many revisions after the snapshot, so that clients which have seen later revisions read all
+        /// keys again
         #[arg(long, value_name = "N", default_value = "0")]
         bump_revision: u32,
         /// New or empty directory for the store
@@ -168,7 +169,8 @@ pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
 }
 
-/// Creates a store in `dir` with a copy of `source`. It has one shard, so that it can become a member of a cluster.
+/// Creates a store in `dir` with a copy of `source`. The store has one shard, so that it can become a member of a
+/// cluster.
 fn fill(
     dir: &Path,
     source: &str,

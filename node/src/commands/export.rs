@@ -83,7 +83,7 @@ pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Format of the rows. With `--json` and no other format, it is one array.
+/// Format of the rows. If `--json` is given and no other format is selected, the output is one JSON array.
 fn format(args: &ExportArgs, output: &Output) -> Result<RowFormat, Failure> {
     let path = args.output.as_deref();
     let layout = match args.format.format.or_else(|| path.and_then(Format::of)) {
@@ -196,7 +196,7 @@ fn to_file(
         _ => Path::new("."),
     };
     let interrupt = Interrupt::install();
-    // Write to a temporary file, so that an incomplete one cannot be mistaken for a complete one.
+    // Write to a temporary file, so that an incomplete export cannot be mistaken for a complete export.
     let unfinished = tempfile::Builder::new()
         .prefix(".slotcask-export-")
         .permissions(Permissions::from_mode(0o666))

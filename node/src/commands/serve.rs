@@ -75,8 +75,8 @@ pub struct ServeArgs {
     /// Follow the leader at this address (the leader's --replicate). The store is then a read-only copy
     #[arg(long, env = "SLOTCASK_LEADER_ADDR", value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub leader_addr: Option<String>,
-    /// Remove an outdated copy before the leader sends a new one, so that the disk needs room for only one. Until the
-    /// new copy is complete, there is none to read or promote
+    /// Remove an outdated copy before the leader sends a new copy, so that the disk never holds both. Until the new
+    /// copy is complete, the follower cannot be read or promoted
     #[arg(long, env = "SLOTCASK_REPLACE_COPY")]
     pub replace_copy: bool,
     /// Number of followers on which a write must be durable before it is answered
@@ -90,7 +90,7 @@ pub struct ServeArgs {
     /// files. One founding member may start with an existing store, which becomes the cluster's initial data
     #[arg(long, env = "SLOTCASK_CLUSTER", value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = parse_host_port)]
     pub cluster: Vec<String>,
-    /// Address of this member in the list; default: the first one that belongs to this machine and is free
+    /// Address of this member in the list; default: the first address that belongs to this machine and is free
     #[arg(long, env = "SLOTCASK_ADVERTISE", value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub advertise: Option<String>,
     /// Local address and port to listen on for other members, if a NAT or a proxy forwards the address of --advertise
@@ -140,7 +140,8 @@ pub struct ServeArgs {
     /// Maximum size of an answer
     #[arg(long, env = "SLOTCASK_ANSWER_MAX", value_name = "SIZE", default_value = "64M", value_parser = parse_limit)]
     pub answer_max: usize,
-    /// Maximum size of a client's unread answers. At this limit, its further commands wait until it reads some
+    /// Maximum size of a client's unread answers. At this limit, its further commands wait until the client reads
+    /// answers
     #[arg(long, env = "SLOTCASK_ANSWERS_MAX", value_name = "SIZE", default_value = "1G", value_parser = parse_limit)]
     pub answers_max: usize,
     /// Maximum memory for commands and answers of all clients, in addition to 64 KiB for each
@@ -194,7 +195,7 @@ impl ServeArgs {
     }
 }
 
-/// As [`parse_address`], or `none`.
+/// Parses the word `none`, or an address as [`parse_address`] does.
 fn parse_listen(text: &str) -> Result<Option<SocketAddr>, String> {
     if text == "none" { Ok(None) } else { parse_address(text).map(Some) }
 }

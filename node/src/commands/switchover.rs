@@ -27,7 +27,8 @@ Examples:
 /// Timeout for the old leader to close its connections and open its store again.
 const TURN_WITHIN: Duration = Duration::from_secs(60);
 
-/// Timeout for the new leader to take over once the old one follows it. An older version must be promoted explicitly.
+/// Timeout for the new leader to take over once the old leader follows it. A server of an older version must be
+/// promoted explicitly.
 const LEADS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Timeout for followers to reconnect after an interruption of their leader.
@@ -113,8 +114,8 @@ impl SwitchoverArgs {
         addresses.find(|address| self.status(address).is_ok_and(|status| status.has_led))
     }
 
-    /// Returns the other followers that the server at `former` had when it led; `None` if it has a copy, but follows no
-    /// server.
+    /// Returns the other followers that the server at `former` had when it led; `None` if that server has a copy but
+    /// follows no leader.
     fn others(&self, former: &str) -> Result<Option<Vec<Replica>>, Failure> {
         let status = self.settled(former)?;
         if status.role == Role::Leader {
@@ -241,12 +242,13 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
         Failure { help, ..failure }
     })?;
     let others = if others.is_empty() { args.others(&leader)? } else { Some(others) };
-    // The former leader lists the new one under the id that it had as a follower.
+    // The former leader still lists the new leader under its follower id.
     let promoted = Status { id: new.id, ..promoted };
     finish(args, &promoted, Some(&leader), others.as_deref(), output)
 }
 
-/// True if `address`, as configured on a follower, has the port of `listens`, and its host unless that is unspecified.
+/// True if `address`, as configured on a follower, refers to `listens`. The hosts are compared only if `listens` is not
+/// a wildcard address.
 fn is_at(address: Option<&str>, listens: SocketAddr) -> bool {
     address.is_some_and(|address| {
         address.ends_with(&format!(":{}", listens.port()))
@@ -283,7 +285,8 @@ fn replica_of(address: &str) -> String {
     format!("send it `REPLICAOF {} {port}`", host(address))
 }
 
-/// Makes the old leader follow the new one, which at this point still follows the old one.
+/// Makes the old leader follow the future leader. At this point the future leader is still a follower of the old
+/// leader.
 fn hand_over(
     args: &SwitchoverArgs,
     leader: &str,
@@ -347,7 +350,7 @@ fn hand_over(
     }
 }
 
-/// Address at which the old leader can reach the new one. If the new leader listens on all interfaces, the source
+/// Address at which the old leader can reach the new leader. If the new leader listens on all interfaces, the source
 /// address of its replication connection is used.
 fn reachable(listens: SocketAddr, follower: &Replica, name: &str) -> Result<SocketAddr, Failure> {
     let Some(from) = follower.address.map(|address| address.ip().to_canonical()) else {
@@ -366,8 +369,8 @@ fn reachable(listens: SocketAddr, follower: &Replica, name: &str) -> Result<Sock
     Ok(listens)
 }
 
-/// Checks that the new leader has all records. The old one has stopped writing, so the result is final. If records are
-/// missing, the old leader resumes.
+/// Checks that the new leader has all records. The old leader has stopped writing, so the result is final. If records
+/// are missing, the old leader resumes.
 fn check_nothing_is_missing(args: &SwitchoverArgs, leader: &str) -> Result<(), Failure> {
     let (new, old) = (args.settled(&args.to)?, args.settled(leader)?);
     let missing: u64 = differences(&new, &old).iter().map(|shard| shard.missing).sum();

@@ -18,7 +18,7 @@ pub enum KeyFrom {
 }
 
 impl KeyFrom {
-    /// The column, if the key is one.
+    /// The key column, if the key comes from a column.
     pub const fn column(self) -> Option<usize> {
         match self {
             Self::Column(column) => Some(column),

@@ -18,7 +18,7 @@ pub enum Next {
 /// Kind of line ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LineEnds {
-    /// Newlines. A carriage return before one is part of the line.
+    /// Newlines. A carriage return before a newline is part of the line.
     Newline,
     /// Newlines, with or without a carriage return before them.
     Windows,

@@ -1,4 +1,4 @@
-//! Converts arbitrary JSON objects to rows: one field is the key, and another one or the whole object the value.
+//! Converts arbitrary JSON objects to rows: one field is the key, and the value is another field or the whole object.
 
 use super::names::Names;
 use super::object::reason;

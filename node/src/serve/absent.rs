@@ -31,7 +31,7 @@ pub struct AbsentKey {
 }
 
 impl AbsentKeys {
-    /// Begins to count the puts of a key. Commits in progress may miss it.
+    /// Begins to count the puts of a key. Puts of commits that are already in progress may go uncounted.
     pub fn watch(self: &Arc<Self>, key: &[u8]) -> AbsentKey {
         let mut keys = self.keys.lock();
         let puts = keys.entry(key.to_vec()).or_default();

@@ -49,8 +49,8 @@ impl Backups {
         Self { dir, began_s: now.as_secs(), last: Arc::default() }
     }
 
-    /// Begins a backup on its own thread, and returns its directory. Without `name`, the directory is named after the
-    /// time.
+    /// Begins a backup on its own thread, and returns its directory. If `name` is `None`, the directory is named after
+    /// the time.
     ///
     /// # Errors
     /// The error to send to the client.

@@ -1,7 +1,7 @@
 //! Clients that wait for an item of a list, with `BLPOP` or `BRPOP`.
 //!
 //! The command stays at the front of the connection's input, and runs again after each wake-up. A push wakes the oldest
-//! waiter of its key, and a waiter that leaves wakes the next one. The connection joins the queues before its first
+//! waiter of its key, and a waiter that leaves wakes the next waiter. The connection joins the queues before its first
 //! attempt, so it misses no push.
 
 use parking_lot::Mutex;
@@ -15,7 +15,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// Interval of attempts without a wake-up. A cluster may lose one, and an older waiter may be too slow to pass it on.
+/// Interval at which a waiter retries even without a wake-up. In a cluster a wake-up can be lost, and an older waiter
+/// may be slow to pass a wake-up on.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 /// The waiters of one key, by their order of arrival.
@@ -37,7 +38,7 @@ impl Waiters {
     }
 }
 
-/// A command that waits. Dropping it leaves the queues.
+/// A waiting blocking pop. Dropping it removes the waiter from all queues.
 pub struct Blocked {
     /// Bytes of the command in the input.
     pub len: usize,
@@ -51,7 +52,7 @@ pub struct Blocked {
 }
 
 impl Blocked {
-    /// Joins the queues of `keys`. Without a `timeout`, the command waits for ever.
+    /// Joins the queues of `keys`. If `timeout` is `None`, the command waits for ever.
     pub fn new(
         waiters: &Arc<Waiters>,
         keys: Vec<Vec<u8>>,

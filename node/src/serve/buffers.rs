@@ -10,7 +10,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 /// Bytes of buffers that each connection may use without being counted.
 pub const KEPT: usize = 64 << 10;
 
-/// Memory in use, and connections that wait for some.
+/// The memory in use, and the connections that wait for memory.
 #[derive(Debug, Clone)]
 pub struct Buffers {
     size: Arc<AtomicUsize>,

@@ -1,4 +1,4 @@
-//! The changes of a table, from the log of a store or from that of a cluster.
+//! The changes of a table, read from a store's log or from a cluster's Raft log.
 
 use crate::events::Told;
 use crate::serve::server::Server;
@@ -31,7 +31,7 @@ pub struct Wanted<'a> {
     pub prefix: &'a [u8],
     /// A position, or `oldest`.
     pub from: Option<String>,
-    /// Events have the previous value.
+    /// Include the previous value in each event.
     pub previous: bool,
 }
 

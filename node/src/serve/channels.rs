@@ -50,7 +50,7 @@ impl Channels {
         Self { names: RwLock::default(), unread: Arc::default(), unread_max }
     }
 
-    /// Adds a subscriber. No-op if it has this subscription.
+    /// Adds a subscriber. No-op if the client already has this subscription.
     pub fn subscribe(&self, kind: Kind, name: &[u8], mailbox: &Arc<Mailbox>) {
         let mut names = self.names.write();
         let new = || Subscribers {

@@ -30,7 +30,7 @@ pub enum Phase {
     Working = 2,
     /// The connection is sending answers.
     Sending = 3,
-    /// The connection waits for followers, or for a thread.
+    /// The connection waits for followers, a thread, a cluster's leader or an item of a list.
     Blocked = 4,
     /// The connection was idle when the server stopped. Its task never runs again, and the process exit closes it.
     Parked = 5,
@@ -92,7 +92,7 @@ impl Patience {
     }
 }
 
-/// Bytes of a connection's buffers, updated whenever it waits.
+/// Sizes of a connection's buffers in bytes, updated whenever the connection waits.
 #[derive(Debug, Default)]
 pub struct Memory {
     /// Received commands that have not run.

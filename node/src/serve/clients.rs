@@ -187,7 +187,8 @@ impl Clients {
         }
     }
 
-    /// Uses the spare descriptor to accept and refuse the next connection. Returns false if there is no spare one.
+    /// Uses the spare descriptor to accept and refuse the next connection. Returns false if there is no spare
+    /// descriptor, or no connection arrives.
     async fn refuse_next(&self, listener: &Accepting) -> bool {
         if self.spare.lock().take().is_none() {
             return false;
@@ -246,7 +247,7 @@ impl Clients {
         }
     }
 
-    /// Rate-limits log lines about refused clients. Returns whether to log this one.
+    /// Rate-limits log lines about refused clients. Returns whether to log the current refusal.
     pub fn may_log(&self) -> bool {
         let (now, mut logged) = (self.now_ms() / 1000, self.logged.lock());
         if logged.0 != now {
@@ -278,7 +279,7 @@ impl Clients {
         self.all.lock().len()
     }
 
-    /// Number of connections that wait for followers, or for a thread.
+    /// Number of connections in [`Phase::Blocked`].
     pub fn blocked(&self) -> usize {
         self.all.lock().iter().filter(|client| client.phase().0 == Phase::Blocked).count()
     }
@@ -288,7 +289,8 @@ impl Clients {
         self.all.lock().iter().filter(|client| client.has_tls).count()
     }
 
-    /// Closes connections that have exceeded a timeout. Returns at once if the last check was just before.
+    /// Closes connections that have exceeded a timeout. No-op if the previous check was less than half of
+    /// [`LOOK_EVERY`] ago.
     pub fn look(&self) {
         let now_ms = self.began.elapsed().as_millis() as u64;
         if now_ms < self.now_ms() + LOOK_EVERY.as_millis() as u64 / 2 {

@@ -1,7 +1,7 @@
 //! A connection: reads commands, runs them, and sends their answers in order.
 //!
 //! One task does all three concurrently. It reads and runs further commands while earlier answers wait for a sync, for
-//! followers or for the client. `has_room` and `may_read` in `running` limit this.
+//! followers or for the client. `has_room` and `may_read` in `running` limit how far the task runs ahead.
 //!
 //! Answers wait in `outbox`. Commands that can block run on the threads of `lanes`. For a client with TLS, `handshake`
 //! completes the handshake before this task begins, and `stream` encrypts.

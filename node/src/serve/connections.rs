@@ -15,7 +15,7 @@ pub enum Ending {
     /// The server becomes a follower. Each connection is passed on once its answers are ready, and closes after sending
     /// them.
     Demote = 2,
-    /// As `Demote`, but the connections stay open in the next role.
+    /// The server changes its role. Connections are passed on as for `Demote`, but stay open.
     Renew = 3,
 }
 

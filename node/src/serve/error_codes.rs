@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// Maximum number of codes, and maximum length of one: scripts can invent any.
+/// Limit for both the number of codes and the length of a code, because scripts can return arbitrary codes.
 const MAX: usize = 128;
 
 /// Number of answers with each code.

@@ -58,7 +58,7 @@ pub struct EtcdArgs {
     /// PEM file with the private key of that certificate
     #[arg(long, env = "SLOTCASK_ETCD_KEY_FILE", value_name = "FILE")]
     etcd_key_file: Option<PathBuf>,
-    /// PEM file with the authorities that sign the certificates of clients. Clients without one are refused
+    /// PEM file with the authorities that sign the certificates of clients. Clients without a certificate are refused
     #[arg(long, env = "SLOTCASK_ETCD_TRUSTED_CA_FILE", value_name = "FILE")]
     etcd_trusted_ca_file: Option<PathBuf>,
     /// Accept clients without a certificate from other machines. They can read and write all keys, and change the members
@@ -199,10 +199,10 @@ impl<'a> Port<'a> {
         Ok(Some(Self { address, runtime, has_tls, etcd, acceptor, slots, drain }))
     }
 
-    /// Starts serving the cluster member, or without one the store of `role`. No-op if already serving.
+    /// Starts serving `member`, or the store of `role` if `member` is `None`. No-op if already serving.
     ///
     /// # Errors
-    /// If the store is a copy, and errors of the store.
+    /// If the store is a follower's copy, or the store fails.
     pub fn serve(
         &self,
         args: &ServeArgs,
@@ -260,7 +260,7 @@ impl Drop for Port<'_> {
     }
 }
 
-/// Accepts connections. Those beyond the limit wait.
+/// Accepts connections. Connections beyond the limit wait.
 async fn accept(
     listener: tokio::net::TcpListener,
     etcd: watch::Receiver<Option<Etcd>>,

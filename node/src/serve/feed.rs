@@ -167,7 +167,7 @@ impl Subscriptions {
         }
     }
 
-    /// Completes when it has written messages or notifications.
+    /// Completes once messages or notifications were written to `replies`.
     fn poll(
         &mut self,
         context: &mut Context<'_>,

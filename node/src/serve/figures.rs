@@ -134,7 +134,7 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// Beginning of the current command: the end of the last one.
+    /// Beginning of the current command: the end of the previous command.
     pub const fn began(&self) -> Instant {
         self.ended
     }

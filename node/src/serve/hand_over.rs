@@ -24,8 +24,8 @@ impl Role {
         matches!(self, Self::Leads { leader: Some(_), .. })
     }
 
-    /// Waits until the follower `id` has all records, or without `id` all followers. Gives up after `within`, or when
-    /// `is_over` returns true.
+    /// Waits until the follower `id` has all records. If `id` is `None`, waits for all followers. Gives up after
+    /// `within`, or when `is_over` returns true.
     ///
     /// # Errors
     /// A message for the operator with the missing records.

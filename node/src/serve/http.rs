@@ -137,7 +137,7 @@ impl Page {
                 if let Some(part) = &*self.part.read() {
                     replication::gather(part, &self.counters);
                 }
-                // Last, because it overrides figures of a single server.
+                // Gather the cluster's metrics last, because they override those of a single server.
                 self.member.iter().for_each(|member| member.gather());
                 (StatusCode::OK, self.handle.render() + &latencies)
             }

@@ -1,7 +1,7 @@
 //! The served keys: a cask table.
 //!
-//! Writes are buffered, so calls return once a write is accepted. [`Touched`] has the shards that must be synced before
-//! the answer is sent.
+//! Writes are buffered, so calls return once a write is accepted. [`Touched`] lists the shards that must be synced
+//! before the answer is sent.
 //!
 //! Writers run optimistically: a commit validates the keys that its command has read. A command locks out all other
 //! writers only if it conflicts repeatedly or reads all keys.

@@ -39,7 +39,7 @@ pub fn may_block() -> bool {
     MAY_BLOCK.get()
 }
 
-/// Runs commands on a thread that may block. Other tasks of this thread move to another one.
+/// Runs commands on a thread that may block. The runtime moves this thread's other tasks to another thread.
 pub fn run<T>(commands: impl FnOnce() -> T) -> T {
     struct Leave;
     impl Drop for Leave {

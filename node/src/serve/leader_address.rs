@@ -43,8 +43,8 @@ pub fn check(
     Ok(())
 }
 
-/// As [`check`], and also refuses a cycle: asks the server at `address` whether it follows the store in `dir`, directly
-/// or indirectly. Returns that server's replication address, even if `address` is its client address.
+/// Runs [`check`], and also refuses a cycle: asks the server at `address` whether it follows the store in `dir`,
+/// directly or indirectly. Returns that server's replication address, even if `address` is its client address.
 ///
 /// # Errors
 /// A message for the operator.
@@ -99,7 +99,7 @@ pub fn refusal(error: &ProtocolError, replicate: Option<u16>) -> String {
 }
 
 /// Returns whether `host` refers to this machine, as far as that is known without name resolution. For other names, the
-/// first replication session detects it.
+/// first replication session detects that the server follows itself.
 fn is_own(host: &str, own: IpAddr) -> bool {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let is_local = |ip: IpAddr| ip == own || ip.is_loopback() && own.is_unspecified();

@@ -80,7 +80,7 @@ pub fn accepting(listeners: &Listeners) -> Result<Accepting, Failure> {
 }
 
 impl Accepting {
-    /// Accepts the next connection. Returns its settings if it begins with a TLS handshake.
+    /// Accepts the next connection. Also returns the TLS settings if the connection arrived on the TLS port.
     ///
     /// # Errors
     /// Errors of the system.

@@ -1,5 +1,6 @@
-//! Serves clients while there is no store: it is being opened, or a follower has no copy yet. Like Redis while it
-//! loads, the server reports its status, accepts some commands, and answers all others with a `LOADING` error.
+//! Serves clients while there is no store to serve, because the store is being opened or a follower has no copy yet.
+//! Like Redis while it loads, the server reports its status, accepts some commands, and answers all others with a
+//! `LOADING` error.
 
 mod connection;
 
@@ -23,7 +24,7 @@ use tokio::sync::{Notify, Semaphore};
 /// Maximum number of threads that wait for the store's statistics.
 const FIGURES: usize = 8;
 
-/// State that these connections share.
+/// State shared by the connections while there is no store.
 #[derive(Debug, Clone)]
 pub struct Loading {
     /// The current role; `None` while the store is being opened.

@@ -119,7 +119,7 @@ impl Mailbox {
         }
     }
 
-    /// Completes when it has written messages, up to about `enough` bytes.
+    /// Waits for messages, and writes about `enough` bytes of them at most.
     pub fn poll(&self, context: &Context<'_>, replies: &mut Replies, enough: usize) -> Poll<()> {
         let mut queue = self.queue.lock();
         if queue.letters.is_empty() {

@@ -92,7 +92,7 @@ impl MaxMemory {
         self.apply(table, None);
     }
 
-    /// Changes the policy. Without `maxmemory`, a table that was created as a cache keeps its own maximum size.
+    /// Changes the policy. If `maxmemory` is not set, a table that was created as a cache keeps its own maximum size.
     pub fn set_policy(&self, policy: Policy, table: &CaskTable) {
         *self.policy.lock() = policy;
         self.apply(table, table.limits().size_max);

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Classes of events; `A` means all of them. Some never occur here: those of other data types and of modules.
+/// Classes of events; `A` means all of them. The classes for modules and for data types other than strings never occur
+/// on this server.
 const CLASSES: &[u8] = b"g$lshzxetd";
 
 /// Types of channels: for keys, and for events.

@@ -28,8 +28,8 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// Begins a pause. If one is active, the two are merged: the later end wins, and a pause of all commands wins over
-    /// one of writes.
+    /// Begins a pause. If a pause is already active, the two are merged: the later end wins, and a pause of all
+    /// commands overrides a pause of writes only.
     pub fn begin(&self, end: Instant, is_for_writes: bool) {
         let new = Current { end, is_for_writes };
         self.current.send_modify(|current| {

@@ -1,4 +1,5 @@
-//! Answers that wait for followers: with `--sync-replicas`, and to `WAIT`. They occupy no thread.
+//! Answers that wait for followers: the answers to writes under `--sync-replicas`, and the answer to `WAIT`. They
+//! occupy no thread.
 
 use crate::serve::drain::Drain;
 use crate::serve::keyspace::Touched;

@@ -247,7 +247,7 @@ impl Replies {
         *counted += std::mem::take(&mut self.counted);
     }
 
-    /// Takes all written answers. Further ones are written to `buffer`.
+    /// Takes all written answers. Later answers are written to `buffer`.
     pub fn take(&mut self, buffer: BytesMut) -> BytesMut {
         self.begin = 0;
         std::mem::replace(&mut self.bytes, buffer)

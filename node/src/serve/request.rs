@@ -140,7 +140,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Parses the next command. `bytes` begin after the last one.
+    /// Parses the next command. `bytes` must start right after the previous command.
     ///
     /// # Errors
     /// [`ProtocolError`]. The connection must then be closed.

@@ -131,7 +131,7 @@ impl Role {
     }
 
     /// Returns the store and the table of keys. A leader creates the table. Returns `None` while a follower has no copy
-    /// of it.
+    /// of the table.
     ///
     /// # Errors
     /// Errors of the store.

@@ -95,7 +95,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     Box::leak(Box::new(Arc::clone(&clients)));
     let loading = Loading::new(secret.clone(), Arc::clone(&clients), member.clone());
     let mut door = Door { runtime, listener: &listeners, loading, signals: &mut signals };
-    // A starting member knows no leader yet. Report an unknown one, so that clients do not take this member for the
+    // A starting member knows no leader yet. Report an unknown leader, so that clients do not take this member for the
     // leader.
     let unknown = member.as_ref().map(|_| "?:0");
     door.loading.will_follow(args.leader_addr.as_deref().or(unknown));

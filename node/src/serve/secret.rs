@@ -34,7 +34,7 @@ impl Secret {
         Ok(Self { bytes, len: secret.len() })
     }
 
-    /// Reads the secret from the file, or without one from the environment. Returns `None` if there is no secret.
+    /// Reads the secret from `file`, or from the environment if `file` is `None`. Returns `None` if there is no secret.
     ///
     /// # Errors
     /// If the file cannot be read, or the secret is invalid.

@@ -117,7 +117,7 @@ impl Server {
         self.end_with(NextRole::End);
     }
 
-    /// Ends the current role after the commands that it has read, and begins the next one.
+    /// Ends the current role after the commands already read have run, and begins the next role.
     pub fn end_with(&self, turn: NextRole) {
         *self.turn.lock() = turn;
         self.ending.notify_one();
@@ -185,7 +185,8 @@ impl Server {
             if let Some(member) = &self.cluster {
                 let is_cut_off = member.is_cut_off();
                 if is_cut_off && !was_cut_off {
-                    // Subscribers would wait in vain, while other members may have a leader.
+                    // Disconnect subscribers: this member receives no messages now, but another member may still have a
+                    // leader.
                     let clients = self.clients.all().into_iter();
                     clients
                         .filter(|client| client.is_subscriber())

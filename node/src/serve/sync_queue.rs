@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 use tokio::task::yield_now;
 
 /// Number of times to yield to other tasks before a sync begins. In the first turn, connections run the commands that
-/// they have received; in the second, those that arrived during the first. Only a few tasks run per turn, so a busy
-/// server does not delay syncs.
+/// they have received; in the second turn, they run the commands that arrived during the first. Only a few tasks run
+/// per turn, so a busy server does not delay syncs.
 const TURNS: usize = 2;
 
 /// The threads that sync, and the connections that wait for them.

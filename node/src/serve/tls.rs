@@ -90,7 +90,7 @@ impl Tls {
         Ok(Some(Arc::new(Self { files, current })))
     }
 
-    /// Reads the files of another port. With `ca`, every client needs a certificate.
+    /// Reads the TLS files for a port other than `--tls-listen`. If `ca` is given, every client needs a certificate.
     ///
     /// # Errors
     /// If a file is unsuitable.

@@ -6,15 +6,15 @@
 //! | string that begins with [`MARK`] | the mark, 0, the string |
 //! | list | the mark, 1, then each item as its length (`u32`, little endian) and its bytes |
 //!
-//! A list is one value, so commands for keys, replication and eviction need not know the type. In return, each change
-//! writes the whole list, and [`LIST_MAX`] limits that cost.
+//! A list is stored as one value, so generic key commands, replication and eviction need not know the type. In return,
+//! each change writes the whole list, and [`LIST_MAX`] limits that cost.
 
 use std::borrow::Cow;
 
-/// Maximum bytes of a list's items, with 4 more for each.
+/// Maximum size of a list in bytes, counting each item and its 4-byte length.
 pub const LIST_MAX: usize = 64 << 10;
 
-/// Random bytes, which no text begins with: they are not UTF-8.
+/// Prefix of typed values. These random bytes are not valid UTF-8, so no text begins with them.
 const MARK: &[u8; 16] = b"\xff\x00\x9c\x4e\xb1\x27\xd8\x63\x05\xea\x7b\xc2\x36\x91\x58\xaf";
 const STRING: u8 = 0;
 const LIST: u8 = 1;
@@ -31,7 +31,7 @@ pub enum Value<'a> {
 pub struct Items<'a>(&'a [u8]);
 
 impl<'a> Value<'a> {
-    /// Interprets bytes of the table.
+    /// Decodes a stored value.
     pub fn decode(stored: &'a [u8]) -> Self {
         match stored.strip_prefix(MARK) {
             Some([STRING, string @ ..]) => Self::String(string),
@@ -60,7 +60,7 @@ impl<'a> Iterator for Items<'a> {
     }
 }
 
-/// Returns the bytes of a string for the table.
+/// Encodes a string for storage.
 pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
     match string.starts_with(MARK) {
         true => [&MARK[..], &[STRING], string].concat().into(),
@@ -68,7 +68,7 @@ pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// Returns the bytes of a list for the table, or `None` if it exceeds [`LIST_MAX`].
+/// Encodes a list for storage. Returns `None` if the list exceeds [`LIST_MAX`].
 pub fn encode_list<'a>(items: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
     let mut stored = [&MARK[..], &[LIST]].concat();
     let end = stored.len() + LIST_MAX;

@@ -110,7 +110,8 @@ impl<'a> View<'a> {
         self.evaluation.after_commit.push(Box::new(effect));
     }
 
-    /// Reads without a comparison at the commit, if the command stands alone. It must not write.
+    /// Skips the validation of later reads at the commit. No-op inside a transaction or script. The command must not
+    /// write.
     pub fn skip_comparison(&mut self) {
         if self.evaluation.scope == Scope::Command {
             self.evaluation.scope = Scope::Read;
@@ -236,7 +237,7 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// Changes the expiry time of a key that has a value. If the new one has passed, the key is deleted.
+    /// Changes the expiry time of a key that has a value. If the new time has passed, the key is deleted.
     ///
     /// # Errors
     /// Errors of the table.

@@ -22,7 +22,8 @@ pub struct TlsArgs {
     /// Connect with TLS, to the address of --tls-listen. The next options imply it
     #[arg(long, env = "SLOTCASK_TLS")]
     tls: bool,
-    /// PEM file with the authority that signed the server's certificate [default: those that this machine trusts]
+    /// PEM file with the authority that signed the server's certificate [default: the authorities that this machine
+    /// trusts]
     #[arg(long, env = "SLOTCASK_CA_CERT", value_name = "FILE")]
     ca_cert: Option<PathBuf>,
     /// PEM file with the certificate of this client, for servers that ask for one
@@ -171,7 +172,7 @@ impl Write for Wire {
     }
 }
 
-/// Returns the advice for an error of TLS. Servers report some only after the handshake.
+/// Returns the advice for an error of TLS. Servers report some of these errors only after the handshake.
 pub fn advice(error: &io::Error) -> Option<&'static str> {
     use CertificateError as Certificate;
     Some(match error.get_ref()?.downcast_ref::<Error>()? {

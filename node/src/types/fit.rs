@@ -19,7 +19,7 @@ fn is_message(mut bytes: &[u8]) -> bool {
         && bytes.is_empty()
 }
 
-/// Removes a value from the front of `bytes`. Returns false if there is no valid one.
+/// Removes a value from the front of `bytes`. Returns false if `bytes` do not start with a valid value.
 fn take(name: &str, bytes: &mut &[u8], place: Place) -> Option<bool> {
     macro_rules! known {
         ($($type:ty),*) => {

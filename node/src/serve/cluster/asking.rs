@@ -231,10 +231,10 @@ impl Asked {
         !self.ends.is_empty() || self.change.is_some() || matches!(self.kind, Kind::Exec(_))
     }
 
-    /// Keeps a message of a script or transaction until its writes are committed. See [`add_message`].
+    /// Buffers a message that a script or transaction publishes, until the writes are committed. See [`add_message`].
     ///
     /// # Errors
-    /// If its messages get too long.
+    /// If the buffered messages exceed 20 MiB.
     pub fn publish(
         &mut self,
         kind: Option<channels::Kind>,
@@ -255,7 +255,7 @@ impl Asked {
         self.ends.push(self.commands.len());
     }
 
-    /// Completes when the leader has answered. Stays pending if it was not asked.
+    /// Completes when the leader has answered. Stays pending if no request is in flight.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Replied> {
         let Some(asking) = &mut self.asking else { return Poll::Pending };
         asking.as_mut().poll(context).map(|mut replied| {

@@ -91,7 +91,8 @@ pub fn add_command(request: &mut Vec<u8>, arguments: Arguments<'_>) {
     request.extend_from_slice(&out.finish());
 }
 
-/// Appends a published message to `messages`. Without a `kind`, the channel is the key of a list that has new items.
+/// Appends a published message to `messages`. If `kind` is `None`, the message is a wake-up for blocking pops, and
+/// `channel` is the key of the list that has new items.
 pub fn add_message(
     messages: &mut Vec<u8>,
     kind: Option<channels::Kind>,

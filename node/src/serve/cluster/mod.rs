@@ -1,7 +1,7 @@
 //! A server as a member of a cluster.
 //!
 //! Commands for keys run on the leader, whichever member a client has connected to: `asking` collects them on the client's
-//! member, and `running` evaluates them on the leader. All other commands run here.
+//! member, and `running` evaluates them on the leader. All other commands run on the client's member.
 
 mod asking;
 mod format;
@@ -129,15 +129,15 @@ impl Member {
         Ok(Some(Arc::new(Self { options, commands, cluster })))
     }
 
-    /// Starts the member unless it is running, and waits until it belongs to a cluster with a leader. Returns a role
-    /// that serves the member's store.
+    /// Starts the member unless it is running, and waits until it belongs to a cluster. Then waits for a leader, but at
+    /// most for [`LEADER_WITHIN`]. Returns a role that serves the member's store.
     ///
     /// # Errors
     /// If the member cannot take part.
     pub fn begin(&self, args: &ServeArgs, wait: Duration) -> Result<Role, Failure> {
         let cluster = match self.cluster.get() {
             Some(cluster) => cluster,
-            // Only one thread starts it.
+            // Only one thread starts the member.
             None => {
                 let started = self.start(args, wait).map_err(|error| failure(&error))?;
                 self.cluster.get_or_init(|| started)
@@ -205,7 +205,7 @@ impl Member {
         self.cluster.get().map(|cluster| cluster.status())
     }
 
-    /// Returns whether the member has lost its leader, and has not found another one in time.
+    /// Returns whether the member has lost its leader, and has not found a new leader within [`LEADER_WITHIN`].
     pub fn is_cut_off(&self) -> bool {
         let status = self.status().filter(|status| status.leader.is_none());
         status.and_then(|status| status.led_for).is_some_and(|time| time >= LEADER_WITHIN)

@@ -43,7 +43,7 @@ impl Commands {
         *self.0.lock() = Some(Running { server: Arc::downgrade(server), client });
     }
 
-    /// Passes published messages to the subscribers of this member.
+    /// Passes published messages to the subscribers of this member, and wakes its blocking pops.
     pub fn hear(&self, messages: &[u8]) {
         let server = self.0.lock().as_ref().and_then(|running| running.server.upgrade());
         let Some(server) = server else { return };

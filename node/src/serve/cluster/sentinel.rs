@@ -197,7 +197,8 @@ impl Session {
         }
     }
 
-    /// Checks a secret that a client sends. The port requires none, but reporting a wrong one here helps the user.
+    /// Checks a secret that a client sends. This port requires no secret, but an early error about a wrong secret helps
+    /// the user.
     fn accepts(&mut self, given: &[u8]) -> bool {
         let is_right = self.sentinel.secret.as_ref().is_none_or(|secret| secret.is(given));
         if !is_right {

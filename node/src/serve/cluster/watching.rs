@@ -2,8 +2,8 @@
 //!
 //! The client's member keeps the versions of the watched keys, and sends them with `EXEC`. A key without a value has no
 //! version, but it may be created and deleted again. So the leader counts the writes of such a key, and returns a ticket in
-//! place of the version. The leader does not learn of `UNWATCH`, so it drops the oldest tickets beyond a limit; their
-//! `EXEC` then fails as after a conflict.
+//! place of the version. The leader does not learn of `UNWATCH`, so it drops the oldest tickets beyond a limit; an
+//! `EXEC` with a dropped ticket fails as if the key had changed.
 
 use crate::serve::absent::AbsentKey;
 use crate::serve::cluster::format::Watched;
@@ -11,7 +11,7 @@ use crate::serve::server::Server;
 use slotcask::Error;
 use std::collections::BTreeMap;
 
-/// Set in tickets, and in no version.
+/// The bit that marks a number as a ticket. No version has this bit set.
 const TICKET: u64 = 1 << 63;
 
 /// Maximum bytes of all tickets.
@@ -29,7 +29,8 @@ pub struct AbsentWatches {
     size: usize,
 }
 
-/// Names the process and its term. Another leader may have written in between two terms.
+/// Identifies this process and its current term. The term is included because another leader may have written between
+/// two terms of this process.
 fn leadership(server: &Server) -> String {
     let status = server.cluster.as_ref().and_then(|member| member.status());
     format!("{}-{}", server.run_id, status.map_or(0, |status| status.term))

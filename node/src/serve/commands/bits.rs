@@ -1,4 +1,4 @@
-//! Commands for the bits of a value. Bit 0 is the highest one of the first byte.
+//! Commands for the bits of a value. Bit 0 is the most significant bit of the first byte.
 
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
@@ -126,7 +126,7 @@ pub fn bitcount(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Counts the ones of a range.
+/// Counts the set bits in a range.
 fn count(value: &[u8], (start, end): (usize, usize)) -> u64 {
     let (first, last) = (start.next_multiple_of(8).min(end), (end / 8 * 8).max(start));
     let ones = |from: usize, to: usize| (from..to).filter(|at| bit(value, *at)).count() as u64;

@@ -1,5 +1,5 @@
 //! Runs commands. A standalone command is evaluated and committed at once. Commands after `MULTI` are queued, and
-//! [`call`] later runs them in one transaction, as it does the commands of a script.
+//! [`call`] later runs them in one transaction, just like the commands of a script.
 
 use crate::serve::answer_memory;
 use crate::serve::commands::modes::Muted;
@@ -25,8 +25,8 @@ const CONFLICTS_MAX: usize = 4;
 pub enum Ran {
     /// The answer was written. It must wait until these shards are synced.
     Done(Touched),
-    /// The command must read the disk or wait for another command, but this thread must not block. It had no effect,
-    /// and must be rerun in this lane.
+    /// The command must read the disk or wait for another command, but this thread must not block. The command had no
+    /// effect, and must be rerun in this lane.
     MustBlock(Lane),
     /// There is no memory for the answer, which needs this number of bytes. The command had no effect.
     NeedsMemory(usize),
@@ -34,7 +34,7 @@ pub enum Ran {
     Blocked,
 }
 
-/// Runs a command and writes its answer. With `has_memory`, it may exceed the memory limit for buffers.
+/// Runs a command and writes its answer. If `has_memory` is set, the command may exceed the memory limit for buffers.
 pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>, has_memory: bool) -> Ran {
     context.replies.begin();
     let command = table::find(arguments.get(0));

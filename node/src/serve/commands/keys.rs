@@ -125,8 +125,9 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// Returns the keys at a cursor, and the next cursor.
 ///
-/// Each member of a cluster orders its keys differently. So a cursor has the term in the bits that a single server uses for
-/// the shard, and a scan begins again under a new leader: clients expect repeated keys, but no missing ones.
+/// Each member of a cluster orders its keys differently. A cluster's cursor therefore stores the term, in the bits
+/// where a single server stores the shard. If the term has changed, the scan restarts. Clients tolerate repeated keys,
+/// but not missing keys.
 fn page(
     context: &Context<'_>,
     cursor: u64,

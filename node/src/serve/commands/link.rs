@@ -1,4 +1,4 @@
-//! `INFO replication` and `ROLE`, for tools for Redis. Both also work while a follower has no copy.
+//! `INFO replication` and `ROLE`, as Redis tools expect them. Both also work while a follower has no copy.
 
 use crate::serve::reply::Replies;
 use crate::serve::role::Role;

@@ -1,4 +1,5 @@
-//! Commands for lists. A list is one value with a [small limit](LIST_MAX), and an empty list is no value.
+//! Commands for lists. Each list is stored as a single value of at most [`LIST_MAX`] bytes. A list that becomes empty
+//! is deleted.
 
 use crate::serve::blocked::{Blocked, Waiters};
 use crate::serve::commands::options::{integer, is};
@@ -170,7 +171,8 @@ fn timeout(arguments: Arguments<'_>) -> Result<Option<Duration>, CommandError> {
     Err(CommandError::text(reason))
 }
 
-/// Joins the waiters if the command, which has `len` bytes, is a valid blocking pop.
+/// If the command is a valid blocking pop, registers it as a waiter for its keys. `len` is the size of the command in
+/// the input.
 pub fn block(waiters: &Arc<Waiters>, arguments: Arguments<'_>, len: usize) -> Option<Blocked> {
     if arguments.len() < 3 || !(is(arguments.get(0), "BLPOP") || is(arguments.get(0), "BRPOP")) {
         return None;
@@ -193,7 +195,7 @@ fn position(index: i64, len: usize) -> Option<usize> {
     usize::try_from(index).ok().filter(|index| *index < len)
 }
 
-/// Converts two inclusive indexes to the positions of a list that lie between them.
+/// Converts inclusive start and stop indexes to a range of positions in a list of `len` items.
 fn positions((start, stop): (i64, i64), len: usize) -> Range<usize> {
     let from_head = |index: i64| if index < 0 { index + len as i64 } else { index };
     let within = |index: i64| index.clamp(0, len as i64) as usize;
@@ -246,7 +248,8 @@ pub fn lset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// `LREM key count item`: removes `count` equal items from the head on, from the tail on if it is negative, or all for 0.
+/// `LREM key count item`: removes up to `count` items that equal `item`, starting at the head. A negative `count`
+/// starts at the tail, and 0 removes all equal items.
 pub fn lrem(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (key, count, unwanted) = (arguments.get(1), integer(arguments.get(2))?, arguments.get(3));
     let stored = context.view.stored(key)?;

@@ -14,7 +14,7 @@ const EMBEDDED_MAX: usize = 44;
 /// Number of references that Redis reports for small integers, which all keys share.
 const SHARED: i64 = 2_147_483_647;
 
-/// Integers below this one are shared.
+/// Redis shares the integers below this limit.
 const SHARED_MAX: i64 = 10_000;
 
 /// Memory for a key whose value is on disk.
@@ -23,7 +23,7 @@ const KEY_SIZE: usize = 16;
 /// Subcommands of `OBJECT`.
 pub const OBJECT: &[Subcommand] = subcommands! {
     "ENCODING" 3 "ENCODING <key>", "The encoding that Redis would choose for the value: int, embstr, raw or listpack.";
-    "FREQ" 3 "FREQ <key>", "How often the key is used, if maxmemory-policy is one of LFU.";
+    "FREQ" 3 "FREQ <key>", "How often the key is used, if maxmemory-policy is an LFU policy.";
     "IDLETIME" 3 "IDLETIME <key>", "Always 0: the server does not record access times.";
     "REFCOUNT" 3 "REFCOUNT <key>", "Number of references to the value.";
 };
@@ -64,7 +64,7 @@ pub fn object(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// Subcommands of `MEMORY`.
 pub const MEMORY: &[Subcommand] = subcommands! {
-    "USAGE" -3 "USAGE <key> [SAMPLES <count>]", "Bytes of the key and its value, of which the cache keeps some in memory.";
+    "USAGE" -3 "USAGE <key> [SAMPLES <count>]", "Size of the key and its value in bytes. The value may be on disk.";
 };
 
 /// `MEMORY USAGE key [SAMPLES count]`, `MEMORY HELP`.

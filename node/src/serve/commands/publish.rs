@@ -40,9 +40,9 @@ fn send(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind) -> Done
 }
 
 const PUBSUB: &[Subcommand] = subcommands! {
-    "CHANNELS" -2 "CHANNELS [<pattern>]", "Channels that have subscribers; of all by default.";
+    "CHANNELS" -2 "CHANNELS [<pattern>]", "Lists the channels that have subscribers, optionally filtered by a pattern.";
     "NUMPAT" 2 "NUMPAT", "Number of patterns that have subscribers.";
-    "NUMSUB" -2 "NUMSUB [<channel> ...]", "Number of subscribers of each channel, without those of patterns.";
+    "NUMSUB" -2 "NUMSUB [<channel> ...]", "Number of subscribers of each channel, excluding pattern subscribers.";
     "SHARDCHANNELS" -2 "SHARDCHANNELS [<pattern>]", "Shard channels that have subscribers.";
     "SHARDNUMSUB" -2 "SHARDNUMSUB [<shardchannel> ...]", "Number of subscribers of each shard channel.";
 };

@@ -113,7 +113,8 @@ fn lead(context: &mut Context<'_>, siblings: Vec<String>, accept_loss: bool) -> 
         Role::Follows { follower, .. } => follower.promotion_loss(),
     };
     match loss {
-        // Refuse only without siblings. With them, missing records are either fetched or lost on every copy.
+        // Refuse only if no other followers were named. Otherwise missing records are either fetched or lost on every
+        // copy.
         Some(loss) if !accept_loss && siblings.is_empty() => {
             return Err(CommandError::Text(format!("{LOSS} not promoted: {loss}")));
         }
@@ -147,8 +148,8 @@ pub fn lastsave(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// `SLOTCASK HANDOVER id address ms`: hands over to the follower `id` at `address` once it has all records. After `ms`,
-/// the server continues to lead.
+/// `SLOTCASK HANDOVER id address ms`: hands over to the follower `id` at `address` once it has all records. If the
+/// follower has not caught up after `ms` milliseconds, the server remains the leader.
 fn hand_over(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (follower, to) = (text(arguments.get(2)), text(arguments.get(3)));
     let within = Duration::from_millis(u64::try_from(integer(arguments.get(4))?).unwrap_or(0));

@@ -168,9 +168,9 @@ fn call(
 
 const SCRIPT: &[Subcommand] = subcommands! {
     "EXISTS" -3 "EXISTS <sha1> [<sha1> ...]", "Whether the server knows these scripts.";
-    "FLUSH" -2 "FLUSH [ASYNC|SYNC]", "Forgets all scripts.";
+    "FLUSH" -2 "FLUSH [ASYNC|SYNC]", "Empties the script cache.";
     "KILL" 2 "KILL", "Aborts long-running scripts. They write nothing.";
-    "LOAD" 3 "LOAD <script>", "Keeps a script for EVALSHA.";
+    "LOAD" 3 "LOAD <script>", "Caches a script for EVALSHA.";
 };
 
 /// `SCRIPT` and one of its subcommands.

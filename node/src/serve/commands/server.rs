@@ -15,9 +15,9 @@ type Done = Result<(), CommandError>;
 pub const COMMAND: &[Subcommand] = subcommands! {
     "COUNT" 2 "COUNT", "Number of commands.";
     "LIST" 2 "LIST", "Names of all commands.";
-    "INFO" -2 "INFO [<command-name> ...]", "Arguments and flags of commands; of all by default.";
+    "INFO" -2 "INFO [<command-name> ...]", "Arguments and flags of the named commands, or of all commands.";
     "GETKEYS" -3 "GETKEYS <full-command>", "The keys among the arguments of a command.";
-    "DOCS" -2 "DOCS [<command-name> ...]", "Summaries of commands; of all by default.";
+    "DOCS" -2 "DOCS [<command-name> ...]", "Summaries of the named commands, or of all commands.";
 };
 
 /// `COMMAND [COUNT | LIST | INFO name ... | GETKEYS command ... | DOCS name ... | HELP]`.
@@ -148,8 +148,8 @@ pub fn shuts_down_now(arguments: Arguments<'_>) -> Result<bool, CommandError> {
     Ok(has("NOW"))
 }
 
-/// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE]` stops the server like a signal does. All writes are durable. Without `NOW`,
-/// it waits for followers that lack records. The connection closes without an answer.
+/// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE]` stops the server like a signal does. All writes are durable. Unless `NOW`
+/// is given, the server waits for followers that lack records. The connection closes without an answer.
 pub fn shutdown(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let is_now = shuts_down_now(arguments)?;
     context.session.closing = true;

@@ -173,14 +173,14 @@ pub fn client_name(name: &[u8]) -> Result<String, CommandError> {
 /// Subcommands of `CLIENT`.
 pub const CLIENT: &[Subcommand] = subcommands! {
     "GETNAME" 2 "GETNAME", "The name of this connection.";
-    "ID" 2 "ID", "The number of this connection.";
+    "ID" 2 "ID", "The id of this connection.";
     "INFO" 2 "INFO", "Information about this connection.";
     "KILL" -3 "KILL <ip:port> | <option> <value> ...", "Closes connections. Options: ID, TYPE, ADDR, LADDR, USER, SKIPME (yes).";
     "LIST" -2 "LIST [TYPE <type> | ID <client-id> ...]", "Information about all connections, or selected ones. Types: NORMAL, PUBSUB, MASTER, REPLICA.";
     "NO-EVICT" 3 "NO-EVICT (ON|OFF)", "Keeps this connection open when others wait for the memory of its answers.";
     "NO-TOUCH" 3 "NO-TOUCH (ON|OFF)", "Asks that reads of this connection do not keep values in memory.";
     "PAUSE" -3 "PAUSE <timeout> [WRITE|ALL]", "Pauses the commands of clients for some milliseconds; ALL by default.";
-    "REPLY" 3 "REPLY (ON|OFF|SKIP)", "Whether this connection gets answers. SKIP: none to the next command.";
+    "REPLY" 3 "REPLY (ON|OFF|SKIP)", "Turns answers on or off. SKIP suppresses only the next command's answer.";
     "SETINFO" 4 "SETINFO <option> <value>", "Name (LIB-NAME) or version (LIB-VER) of the client's library, for LIST.";
     "SETNAME" 3 "SETNAME <name>", "Gives this connection a name.";
     "UNPAUSE" 2 "UNPAUSE", "Ends a pause.";

@@ -9,7 +9,7 @@ use crate::serve::request::Arguments;
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "GET" -2 "GET [<count>]", "The last slow commands, 10 by default, -1 for all: number, time, microseconds, arguments, client, its name.";
     "LEN" 2 "LEN", "Number of slow commands.";
-    "RESET" 2 "RESET", "Forgets the slow commands.";
+    "RESET" 2 "RESET", "Clears the log of slow commands.";
 };
 
 /// Number of entries that `GET` returns by default.

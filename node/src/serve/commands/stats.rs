@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Calls, their nanoseconds, failed calls and rejected ones.
+/// Number of calls, total time in nanoseconds, number of failed calls, and number of rejected calls.
 type Counts = [u64; 4];
 
 /// Counters of a command since the process started. Aligned to its own cache line.
@@ -75,7 +75,8 @@ impl CommandStats {
     }
 }
 
-/// Calls made inside a transaction or script. They are counted only at its end, because it may be retried.
+/// Calls made inside a transaction or script. They are counted only when the transaction or script ends, because it may
+/// be retried.
 #[derive(Debug, Default)]
 pub struct InnerCalls {
     counts: Vec<(&'static CommandStats, Counts)>,

@@ -55,7 +55,7 @@ enum Time<'a> {
 }
 
 impl<'a> Time<'a> {
-    /// Parses an option and its number. An option may be repeated, and the last one counts. Different ones cannot be
+    /// Parses an option and its number. If an option is repeated, its last value counts. Different options cannot be
     /// combined.
     fn add(
         time: &mut Option<Self>,

@@ -49,7 +49,7 @@ pub fn queue(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
                 CommandError::BuffersFull
             });
         }
-        // After a refused command none will run.
+        // Once a command was refused, the transaction will not run, so later commands need not be stored.
         if !queue.is_aborted {
             queue.push(arguments);
         }

@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 impl Connection {
-    /// Runs commands on a thread that may block. Other tasks of this thread move to another one.
+    /// Runs commands on a thread that may block. The runtime moves this thread's other tasks to another thread.
     pub(super) fn enter(&mut self, lane: Lane, permit: Permit) {
         self.flow = lanes::run(|| self.answer(Some(lane)));
         drop(permit);
@@ -106,7 +106,8 @@ impl Connection {
                     if let Some(member) = self.server.cluster.as_ref().filter(|_| limits.trusted) {
                         let begin = self.replies.len();
                         match member.take(&mut self.session, &mut self.replies, arguments) {
-                            // The command stays in the input until the leader has an item.
+                            // A blocking pop stays in the input, to be retried until the leader returns an item or the
+                            // timeout passes.
                             Taken::Yes if self.session.blocked.is_some() => break Flow::Run,
                             Taken::Yes => {
                                 // The member may have answered locally, without the leader.
@@ -123,8 +124,8 @@ impl Connection {
                     match commands::lane(arguments, len, &self.server) {
                         needed if needed == lane => {}
                         Some(needed) => break Flow::Enter(needed),
-                        // The command needs no lane, but keep it in this one: the log may have regained room, or the
-                        // read may not need the disk.
+                        // The command needs no lane, but keep it in the current lane: the log may have regained room,
+                        // or the read may not need the disk.
                         None if matches!(
                             lane,
                             Some(Lane::Writes | Lane::Reads | Lane::Scripts)

@@ -81,7 +81,8 @@ impl Connection {
             // Give up the place in the queue for memory.
             self.room = None;
             if self.may_run() && self.may_queue() {
-                // Other connections have released memory. If one takes it first, this one waits again.
+                // Other connections have released memory. If another connection takes the memory first, this connection
+                // waits again.
                 return Poll::Ready(Ok(Event::Answered));
             }
         }
@@ -129,7 +130,7 @@ impl Connection {
         Poll::Ready(Some(replied))
     }
 
-    /// Completes when the feed has written events, or with false when it has ended. Reads no events while earlier
+    /// Returns true once the feed has written events, and false once the feed has ended. Reads no events while earlier
     /// answers wait.
     fn poll_feed(&mut self, context: &mut task::Context<'_>) -> Poll<bool> {
         match (self.flow, &mut self.session.feed) {

@@ -134,7 +134,7 @@ fn set_repl(_: &Lua, values: Variadic<Value>) -> mlua::Result<()> {
     Ok(())
 }
 
-/// `redis.acl_check_cmd(command, argument, ..)`. The one user may run all commands.
+/// `redis.acl_check_cmd(command, argument, ..)`. There is only one user, which may run all commands.
 fn acl_check_cmd(lua: &Lua, words: Variadic<Value>) -> mlua::Result<bool> {
     let name = words.first().cloned().unwrap_or(Value::Nil);
     let name = lua.coerce_string(name)?;

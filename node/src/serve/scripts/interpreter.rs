@@ -1,7 +1,7 @@
 //! An interpreter, which runs one script after another.
 //!
-//! A script is aborted when it times out, when a client sends `SCRIPT KILL`, or when it needs too much memory. It
-//! cannot recover from these errors: after the first one, every further instruction fails.
+//! A script is aborted when it times out, when a client sends `SCRIPT KILL`, or when it needs too much memory. The
+//! script cannot recover from these errors: after the first error, every further instruction fails.
 
 use crate::serve::commands::CommandError;
 use crate::serve::reply::Replies;
@@ -410,7 +410,7 @@ impl mlua::IntoLua for Bytes<'_> {
 /// Aborts the script: returns an error, and makes every further instruction fail. Catching the error therefore does not
 /// help the script.
 pub fn end(lua: &Lua) -> mlua::Error {
-    // This sets the hook of the current coroutine only. The hooks of the others abort them in the same way.
+    // This sets the hook of the current coroutine only. The hooks of other coroutines abort them in the same way.
     let triggers = HookTriggers::new().every_nth_instruction(1);
     let again = lua.set_global_hook(triggers, |lua, _| Err(end(lua)));
     again.err().unwrap_or_else(|| mlua::Error::runtime("the script was ended"))

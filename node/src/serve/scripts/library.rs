@@ -60,7 +60,7 @@ impl Library {
     /// many newer ones have been evaluated.
     ///
     /// # Errors
-    /// The error for the client, if it cannot be compiled.
+    /// The error for the client, if the script cannot be compiled.
     pub fn add(&self, text: &[u8], is_evaluated: bool) -> Result<Arc<Script>, String> {
         let sha = Sha::of(text);
         let script = match self.find(sha) {

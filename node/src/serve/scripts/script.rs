@@ -41,7 +41,7 @@ pub struct Script {
     pub text: Vec<u8>,
     /// The first line has the flag `no-writes`.
     pub is_read_only: bool,
-    /// The first line has the flag `allow-oom`. `None` without a line for flags.
+    /// The first line has the flag `allow-oom`. `None` if the script has no `#!` line.
     pub allows_oom: Option<bool>,
 }
 

@@ -1,4 +1,4 @@
-//! Reads and writes of strings. A key that holds a list fails the reads with `WRONGTYPE`.
+//! Reads and writes of strings. Reading a key that holds a list fails with `WRONGTYPE`.
 
 use super::View;
 use crate::serve::commands::CommandError;
@@ -36,7 +36,7 @@ impl View<'_> {
         Ok(Some(stored))
     }
 
-    /// [`View::put_stored`] for a string.
+    /// Encodes a string and stores it with [`View::put_stored`].
     ///
     /// # Errors
     /// Errors of the table.
@@ -44,7 +44,7 @@ impl View<'_> {
         self.put_stored(key, &encode_string(string), until)
     }
 
-    /// [`View::replace_stored`] for a string.
+    /// Encodes a string and stores it with [`View::replace_stored`].
     ///
     /// # Errors
     /// Errors of the table.
