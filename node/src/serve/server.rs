@@ -117,7 +117,7 @@ impl Server {
         self.end_with(NextRole::End);
     }
 
-    /// Ends the current role after the commands that it has read, and begins the next one.
+    /// Ends the current role after the commands already read have run, and begins the next role.
     pub fn end_with(&self, turn: NextRole) {
         *self.turn.lock() = turn;
         self.ending.notify_one();

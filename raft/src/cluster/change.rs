@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 /// Timeout for a leadership transfer.
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
-/// Timeout for a member to show that it runs, before another one is removed.
+/// Timeout for each remaining voter to answer the check that precedes the removal of a voter.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Timeout for a new member to get its copy of the store.
 const CATCH_UP_TIME: Duration = Duration::from_secs(24 * 3600);
@@ -215,7 +215,8 @@ impl Member {
         });
     }
 
-    /// Resumes replacements that failed, or that an earlier leader began: a learner has the address of a voter.
+    /// Resumes replacements that failed, or that an earlier leader began. A replacement is unfinished while a learner
+    /// has the same address as a voter.
     pub(crate) fn resume_replacing(self: &Arc<Self>, state: &NodeState) {
         let is_voter = |(id, _): &(&u64, &String)| state.voters.contains(*id);
         for (id, address) in state.members.iter().filter(|member| !is_voter(member)) {
@@ -273,7 +274,8 @@ impl Member {
         // Refuse requests during the transfer. Other members retry refused requests, but would abandon queued ones when
         // they learn of the election.
         let _refusing = self.evaluator.queue.pause();
-        // An entry in flight would have an unknown outcome, and the other member would lose the election without it.
+        // Wait for the running batch. Otherwise its entry would have an unknown outcome, and the target would lose the
+        // election for lack of that entry.
         let turn = timeout(HAND_OVER_TIME, self.evaluator.turn.lock()).await;
         let _turn = turn.map_err(|_| refused("a majority does not answer"))?;
         has_all().await?;
