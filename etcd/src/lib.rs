@@ -7,6 +7,7 @@
 
 mod api;
 mod client;
+mod codec;
 pub mod copy;
 mod grpc;
 mod hub;

@@ -28,8 +28,8 @@ pub(crate) fn encode(command: Command) -> Bytes {
 
 /// Returns whether the command helps to free space, and so must be accepted on a nearly full disk.
 const fn is_cleanup(command: &Command) -> bool {
-    use Command::{Alarm, Compact, Delete, Revoke, Tick};
-    matches!(command, Alarm(_) | Compact(_) | Delete(_) | Revoke(_) | Tick(_))
+    use Command::{Alarm, Barrier, Compact, Delete, Revoke, Tick};
+    matches!(command, Alarm(_) | Barrier(_) | Compact(_) | Delete(_) | Revoke(_) | Tick(_))
 }
 
 fn is_command(request: &Bytes) -> bool {

@@ -206,7 +206,9 @@ impl Service {
                 Ok(answer) => break answer,
                 Err(slotcask_raft::Error::NotLeader { .. }) => return Err(no_leader()),
                 Err(slotcask_raft::Error::DiskLow) => return Err(status(Error::NoSpace)),
-                Err(slotcask_raft::Error::Closed) => return Err(stopped()),
+                Err(slotcask_raft::Error::Closed | slotcask_raft::Error::Stopped) => {
+                    return Err(stopped());
+                }
                 Err(_) if may_repeat && start.elapsed() < PATIENCE => Self::pause().await,
                 Err(_) => {
                     let text =

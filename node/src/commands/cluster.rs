@@ -5,6 +5,7 @@ use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::remote::{ANSWER_WITHIN, Remote, SEE_THE_LOG, SecretArgs, ask_again};
+use crate::serve::StoredValue;
 use crate::signals::Interrupt;
 use crate::text::{count, printable};
 use clap::Subcommand;
@@ -218,11 +219,23 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
     for row in table.rows() {
         let row = row?;
         let (ttl, StoredRow { key, value, .. }) = (row.ttl_ms(), &row);
-        match ttl.map(|ttl| ttl.to_string()) {
-            Some(ttl) => remote.send(&[b"SET", key, value, b"PX", ttl.as_bytes()])?,
-            None => remote.send(&[b"SET", key, value])?,
+        let ttl = ttl.map(|ttl| ttl.to_string());
+        let mut send = |command: &[&[u8]]| {
+            waiting += 1;
+            remote.send(command)
+        };
+        match (StoredValue::decode(value), &ttl) {
+            (StoredValue::String(text), None) => send(&[b"SET", key, text])?,
+            (StoredValue::String(text), Some(ttl)) => {
+                send(&[b"SET", key, text, b"PX", ttl.as_bytes()])?
+            }
+            (StoredValue::List(items), ttl) => {
+                send(&[b"DEL", key])?;
+                send(&[&b"RPUSH"[..], key].into_iter().chain(items).collect::<Vec<_>>())?;
+                ttl.iter().try_for_each(|ttl| send(&[b"PEXPIRE", key, ttl.as_bytes()]))?;
+            }
         }
-        (rows, waiting, size) = (rows + 1, waiting + 1, size + key.len() + value.len());
+        (rows, size) = (rows + 1, size + key.len() + value.len());
         if waiting >= ROWS_MAX || size >= ROWS_SIZE {
             receive(remote, &mut waiting)?;
             size = 0;

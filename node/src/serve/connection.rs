@@ -166,6 +166,8 @@ impl Connection {
         let unsent = std::mem::take(&mut outbox.sending);
         if is_there && server.connections.ending() != Ending::Not {
             session.closing = flow != Flow::Leave;
+            // A blocking pop is still in the input, and begins again.
+            session.blocked = None;
             let input = self.input;
             server.clients.transfer(Transfer { client, stream, input, unsent, session });
         } else {

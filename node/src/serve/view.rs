@@ -326,6 +326,11 @@ impl<'a> View<'a> {
         server: &Arc<Server>,
         is_write: bool,
     ) -> Result<Option<Touched>, Error> {
+        let Evaluation { parts, cleared, absent, after_commit, written, .. } = &*self.evaluation;
+        // A plain `SET` has already written its value.
+        if parts.is_empty() && cleared.is_none() && absent.is_empty() && after_commit.is_empty() {
+            return Ok(Some(*written));
+        }
         let evaluation = std::mem::take(&mut *self.evaluation);
         let mut shards = evaluation.written;
         // Even a write command that changed nothing has an answer that depends on its reads, so sync their shards too.

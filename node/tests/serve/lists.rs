@@ -1,7 +1,7 @@
 //! Lists: their limit, their type, and clients that wait for items. `random_commands` compares the answers with Redis.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Place, Server, run, wait_for};
 
 /// Sends a blocking pop, and returns when the server has run the commands before it.
 fn begin_pop(client: &mut Client, command: &str) {
@@ -92,4 +92,15 @@ fn a_push_on_one_member_reaches_a_waiter_on_another() {
     begin_pop(&mut waiter, "BRPOP l 0\r\nLRANGE l 0 -1");
     assert_eq!(pusher.ask("RPUSH l a b"), ":2");
     assert_eq!([waiter.receive().unwrap(), waiter.receive().unwrap()], ["['l' 'b']", "['a']"]);
+}
+
+#[test]
+fn an_import_into_a_cluster_keeps_lists() {
+    let (place, trio) = (Place::new(), Trio::new());
+    let mut server = Server::start(&place.db(), &[]);
+    assert_eq!(server.client().ask("RPUSH l a b"), ":2");
+    server.signal("TERM");
+    server.ended();
+    run(&["cluster", "import", &trio.servers[0].address.to_string(), &place.db(), "keys"], 0);
+    assert_eq!(trio.client(1).ask("LRANGE l 0 -1"), "['a' 'b']");
 }
