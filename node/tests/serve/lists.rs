@@ -104,3 +104,15 @@ fn an_import_into_a_cluster_keeps_lists() {
     run(&["cluster", "import", &trio.servers[0].address.to_string(), &place.db(), "keys"], 0);
     assert_eq!(trio.client(1).ask("LRANGE l 0 -1"), "['a' 'b']");
 }
+
+#[test]
+fn a_blocking_pop_continues_under_a_new_leader() {
+    let trio = Trio::new();
+    let leader = trio.leader(0);
+    let (other, heir) = ((leader + 1) % 3, (leader + 2) % 3);
+    let mut waiter = trio.client(other);
+    begin_pop(&mut waiter, "BLPOP l 0");
+    run(&["switchover", &trio.servers[heir].address.to_string()], 0);
+    assert_eq!(trio.client(heir).ask("RPUSH l a"), ":1");
+    assert_eq!(waiter.receive().unwrap(), "['l' 'a']");
+}
