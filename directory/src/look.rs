@@ -133,10 +133,10 @@ pub(super) fn entries_of(env: &Env, root: &Path) -> Result<Vec<DirEntry>> {
 /// Directory in which the repair tools of ext4 and xfs put orphaned files. It exists at the root of a new file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Names under which a creation writes files before it renames them.
+/// Names of the temporary files that are written and then renamed while a store is created.
 pub(super) const TEMPORARIES: [&str; 2] = ["store.tmp", "history.tmp"];
 
-/// True for a file that a creation writes to the directory of a shard.
+/// True for a file that is written to a shard's directory while the store is created.
 pub(super) fn is_of_creation(file: &DirEntry) -> bool {
     let manifest = ShardFile::Manifest(FIRST_MANIFEST).name();
     !file.stat.is_dir

@@ -34,7 +34,7 @@ pub struct SlotCase {
     pub cleared: bool,
     /// The slot's sequence is not beyond the end of the log.
     pub in_log: bool,
-    /// The slot's epoch is not newer than the history.
+    /// The slot's epoch is not newer than the last epoch in the history.
     pub in_epochs: bool,
     /// The slot's record belongs to the history, and was not cut off by a later epoch.
     pub in_history: bool,

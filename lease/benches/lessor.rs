@@ -67,8 +67,8 @@ fn main() {
         assert_eq!(due.count(), 0);
     });
     println!("{:<42}{:>14.0} times", "a tick is faster by", scan / tick);
-    // Worst case: the first lease due has just been renewed, so the tick scans all queues for the next one. No other
-    // lease expires in that second.
+    // Worst case: the lease with the earliest deadline has just been renewed, so the tick scans all queues for the next
+    // deadline. No other lease expires during this measurement.
     let (probe, moment) = (LeaseId::new(LeaseId::MAX).expect("an id"), Duration::from_micros(100));
     time("renewal of the first due, and a tick", TICKS, |step| {
         let now = now + moment * step as u32;

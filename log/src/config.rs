@@ -13,7 +13,7 @@ use std::time::Duration;
 const STEP_PART: u64 = 8;
 const STEP_LEAST: u64 = 3 * BLOCK_SIZE as u64;
 const STEP_MIN_MAX: u64 = 128 << 10;
-/// As the log grows, new segments start at 1/`STEP_PART_OF_LOG` of the log's size, but at most at
+/// As the log grows, the initial size of a new segment is 1/`STEP_PART_OF_LOG` of the log's size, capped at
 /// 1/`STEP_MAX_PART` of a full segment.
 const STEP_PART_OF_LOG: u64 = 16;
 const STEP_MAX_PART: u64 = 4;

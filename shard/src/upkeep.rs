@@ -416,8 +416,8 @@ impl Shard {
         self.log.sync().map_err(|error| Error::of_log(error, self.id()))
     }
 
-    /// Called between the steps of a checkpoint: prepares segments and flushes, so that writers do not wait longer than
-    /// usual.
+    /// Prepares segments, and flushes the log if a flush is due. Called between the steps of a checkpoint, so that
+    /// writers do not wait longer than usual.
     pub fn between(&self) {
         let _ = self.prepare();
         self.flush_between();

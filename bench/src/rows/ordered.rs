@@ -1,4 +1,4 @@
-//! Rows of ordered tables: ranges compared with those of peers, and puts and gets compared with unordered tables.
+//! Benchmarks of ordered tables. They compare range reads with other engines, and puts and gets with unordered tables.
 
 use super::cask::warm;
 use super::{Place, in_turns};

@@ -28,7 +28,7 @@ pub fn target(data: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
-/// Repairs the first copy, and replaces the second one by it if that still has a valid magic.
+/// Repairs the checksum of the first copy. If the second copy still has a valid magic, overwrites it with the first.
 pub fn reseal(data: &mut [u8]) {
     seal_front(kind_seed(STORE_MAGIC), data, Superblock::SIZE);
     if data.len() >= BLOCK_SIZE + Superblock::SIZE {

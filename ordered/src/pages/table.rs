@@ -223,8 +223,8 @@ impl Pages {
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         let (all, values) = (self.shared().memory_bytes(), self.values.load(Relaxed));
-        // Subtracting the charged size undercounts the keys if pages are fuller than the budget assumes, so apply a
-        // lower bound.
+        // The keys' memory is the total minus the memory charged for values. That estimate is too low if pages are
+        // fuller than the budget assumes, so apply a lower bound.
         let keys = all.saturating_sub(charged(values)).max(all.saturating_sub(values) / 2);
         (keys + self.long.load(Relaxed)) as u64
     }

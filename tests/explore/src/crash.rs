@@ -91,8 +91,8 @@ pub(crate) fn plans(disk: &SimDisk, random: &mut Random, profile: Profile) -> Ve
     plans
 }
 
-/// Runs all sequences of up to three operations, and the directed ones, to their end. Then cuts the power and checks
-/// the remaining data. Returns the first violation.
+/// Runs the directed sequences and all sequences of up to three operations. After each sequence has finished, cuts the
+/// power and checks the remaining data. Returns the first violation.
 #[must_use]
 pub fn ends(budget: &Budget) -> Option<String> {
     let strings = (0..EXHAUSTIVE).map(|number| script(number, budget.cask));

@@ -15,7 +15,8 @@ pub struct First<'a> {
     pub found: &'a mut Salvage,
     pub at: u32,
     pub path: PathBuf,
-    /// A later opening rewrote or dropped the records of this file from this sequence on.
+    /// First sequence to ignore in this file. Records from there on were rewritten or dropped when the store was
+    /// reopened.
     pub limit: u64,
 }
 
