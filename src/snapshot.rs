@@ -253,7 +253,8 @@ impl Snapshot {
         sources.into_iter().map(past).collect()
     }
 
-    /// A snapshot of the same moment, for records that were already listed. The shards keep no rows for it.
+    /// Returns a snapshot of the same moment, for which the shards keep no old rows. An iterator switches to it once it
+    /// has listed all records that it will read.
     pub(crate) fn released(&self) -> Self {
         let SnapshotInner { store, last, now_ms, .. } = &*self.inner;
         let (store, last, open) = (Arc::clone(store), last.clone(), None);

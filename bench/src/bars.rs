@@ -20,7 +20,7 @@ pub enum Against {
     BestPeer,
     /// The best of these peers, which resemble slotcask most.
     BestOf(&'static [&'static str]),
-    /// This engine or raw loop in the same row.
+    /// The engine or raw loop with this name, in the same row.
     Column(&'static str),
     /// slotcask in another row with the same unit.
     Row(&'static str),
@@ -55,7 +55,7 @@ pub const OURS: &str = "slotcask";
 /// Name of the column for the baseline without an engine. Only some benchmarks have this baseline.
 pub const RAW: &str = "raw";
 
-/// Bytes of a page per slot of the workload.
+/// Bytes that one slot of the workload takes, including its share of the page's overhead.
 pub const SLOT_PACKED: f64 = LAYOUT.page_size as f64 / LAYOUT.slots_per_page as f64;
 
 /// Disk space allowed for a table of `keys` keys: its slots plus ten percent, and the configured log.

@@ -70,8 +70,8 @@ fn bytes_hash(env: &Env, path: &Path, size_max: u64) -> Result<u64> {
     Ok(xxh3_64(&read_whole(file.as_ref(), path, size_max)?))
 }
 
-/// Ends of a shard's manifest and log. Skips the log of a cleanly closed shard, because a write to it changes the
-/// manifest first.
+/// Describes where a shard's manifest and log end. If the shard was closed cleanly, the log is not scanned: a writer
+/// must change the manifest before it can append to that log.
 fn log_end(context: &ShardContext, number: u8) -> Result<String> {
     let of_log = |error| Error::of_log(error, u32::from(number));
     let mut opening =

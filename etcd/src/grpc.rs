@@ -1,4 +1,5 @@
-//! Connects functions to tonic's framing. On the wire, a call with one request or one response is a stream of length 1.
+//! Serves gRPC calls with handler functions, and uses tonic to frame the messages. On the wire, a single request or
+//! response is a stream of length 1.
 
 use crate::codec::Small;
 use crate::service::{Service, no_leader};

@@ -81,8 +81,8 @@ pub struct RangeDelete<'a> {
 }
 
 impl<'a> RangeDelete<'a> {
-    /// Creates the value for expired keys of a cask table: their hashes, with an empty range (from
-    /// the empty key to itself).
+    /// Creates a range delete that removes expired keys from a cask table. It lists the hashes of the keys, and its
+    /// range is empty: both its start and its end are the empty key.
     #[must_use]
     pub const fn expiry(marks: &'a [KeyMark]) -> Self {
         Self { end: Some(&[]), removed: Removed::Keys(marks) }

@@ -129,7 +129,7 @@ fn log(data: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
-/// Canary for a payload and its header under one checksum.
+/// Canary for a frame, in which one checksum covers both the header and the payload.
 fn frame(data: &[u8]) -> Outcome {
     let Ok((frame, _)) = Frame::decode(data) else { return Outcome::Rejected };
     assert!(!matches!(frame, Frame::Ack(ack) if ack.room == u32::MAX), "canary");

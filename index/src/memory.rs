@@ -270,8 +270,8 @@ impl Region {
     /// The slow path of [`Memory::open`]: extends the accessible range.
     #[cold]
     fn open_to(&self, used: usize) -> Result<(), (u64, std::io::Error)> {
-        // Open an eighth more than needed. If memory runs out, the failure then also leaves that
-        // much for the rest of the process.
+        // Request an eighth more than needed. If memory is short, this call then fails early, while about that much is
+        // still free for the rest of the process.
         let to = (used + used / 8).next_multiple_of(STEP).min(self.len);
         let access = libc::PROT_READ | libc::PROT_WRITE;
         // SAFETY: the range is the start of the region, which `reserve` mapped page-aligned for as

@@ -180,7 +180,7 @@ impl Lessor {
         }
     }
 
-    /// Returns a taken lease to the queue, so that it is taken again.
+    /// Puts a taken lease back into the queue of ended leases, so that `take` returns it again.
     pub fn put_back(&mut self, id: LeaseId) {
         let Some(at) = self.places.get(&id).copied() else { return };
         if let State::Taken(cause) = self.entries[at as usize].state {

@@ -1,8 +1,8 @@
 //! Typed maps: the encoding of keys and values, and a map over any table of bytes.
 //!
-//! Encoded [`Key`]s sort in the order of their values, so a range of an ordered table is a range of values. This crate
-//! does not depend on a store: a [`Map`] works on any table of bytes that implements [`Rows`], and a [`Transaction`]
-//! works on any [`TransactionBackend`].
+//! Encoding a [`Key`] preserves its order, so a range of typed keys is a range of byte keys in an ordered table. This
+//! crate does not depend on a store: a [`Map`] works on any table of bytes that implements [`Rows`], and a
+//! [`Transaction`] works on any [`TransactionBackend`].
 
 #![forbid(unsafe_code)]
 

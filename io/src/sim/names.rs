@@ -127,7 +127,8 @@ impl Names {
         true
     }
 
-    /// Renames a directory with its contents. If its old name was not durable, it stays unnamed.
+    /// Renames a directory with its contents. If the parent has no entry for the old name, because that entry was not
+    /// durable, no entry is created for the new name.
     fn rename_dir(&mut self, from: &str, to: &str) {
         let is_named = self.get(from) == Some(Node::Dir);
         let (parent, name) = split(from);

@@ -87,7 +87,7 @@ pub struct Clients {
     bell: Notify,
     /// Setting for keyspace notifications.
     pub notifications: Notifications,
-    /// Settings for the size of the keys.
+    /// The `maxmemory` settings: the size limit and the eviction policy.
     pub maxmemory: MaxMemory,
     /// Scripts that clients have sent.
     pub scripts: Library,

@@ -155,7 +155,7 @@ pub fn reproduce(number: u64, stop: Option<u64>, budget: &Budget) -> Tally {
     explorer.tally
 }
 
-/// One in `SECOND` crashes is followed by crashes during its recovery.
+/// After a crash, the recovery is crashed too, with a probability of 1 / `SECOND`.
 const SECOND: u64 = 16;
 /// At one in `KILL` crash points, the process is killed before the power fails.
 const KILL: u64 = 8;

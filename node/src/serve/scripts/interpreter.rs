@@ -26,7 +26,7 @@ const INSTRUCTIONS: u32 = 200;
 /// Number of instructions between two clock checks, once an interval has taken longer than [`LATE`].
 const INSTRUCTIONS_LATE: u32 = 5;
 
-/// A longer time between two clock checks makes the checks more frequent.
+/// If the time between two clock checks exceeds this limit, the clock is checked more often from then on.
 const LATE: Duration = Duration::from_millis(1);
 
 /// Number of values that a library function processes between two clock checks.

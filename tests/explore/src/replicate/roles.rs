@@ -154,8 +154,9 @@ impl World {
         self.begin_to_lead()
     }
 
-    /// Prepares a promotion when no follower has all acknowledged writes: one of them fetches the missing records from
-    /// the others. Returns `None` if these have left the logs, so that the leader must come back.
+    /// Prepares a promotion when no follower has all acknowledged writes: one follower fetches the missing records from
+    /// the others. Returns that follower, or `None` if it cannot get them all, for example because the logs no longer
+    /// hold them. In that case the old leader must come back.
     fn join(&mut self) -> Result<Option<usize>, String> {
         let can_lead = |machine: &Machine| match &machine.process {
             Process::Follows(follows) => {
