@@ -59,13 +59,14 @@ fn a_change_of_what_was_read_runs_the_closure_again() {
     let map = member.map::<u32, u32>("map").unwrap();
     map.put_many(&[(10, 0), (20, 0), (30, 0)]).unwrap();
     type Read<'a> = &'a dyn Fn(&slotcask_raft::cluster::Transaction) -> slotcask_raft::Result<()>;
-    let runs = |read: Read<'_>, change: &dyn Fn()| {
+    let runs = |read: Read<'_>, change: &(dyn Fn() + Sync)| {
         let mut runs = 0;
         let done = member.transact(|tx| {
             read(tx)?;
             runs += 1;
             if runs == 1 {
-                change();
+                // The thread of a closure cannot write beside its transaction.
+                std::thread::scope(|scope| scope.spawn(change).join().unwrap());
             }
             tx.put(&map, &0, &runs)
         });
