@@ -136,10 +136,15 @@ impl Client {
         } else {
             Operation::Put { table, key: name, value, expires_ms: None }
         };
-        let (returned, action) = match self.ask(node, operation).await {
-            Err(()) => return,
-            Ok(None) if compares => (u64::MAX, Action::MaybeSwap(expected, new)),
-            Ok(None) => (u64::MAX, Action::Write(new)),
+        // The outcome is unknown until the reply, because the client may be aborted while it waits.
+        let unknown = if compares { Action::MaybeSwap(expected, new) } else { Action::Write(new) };
+        self.note(key, called, u64::MAX, unknown);
+        let reply = self.ask(node, operation).await;
+        if !matches!(reply, Ok(None)) {
+            self.seen.events.lock().unwrap()[key].retain(|event| event.called != called);
+        }
+        let (returned, action) = match reply {
+            Err(()) | Ok(None) => return,
             Ok(Some(Reply::Done { .. })) => {
                 known[key] = Some(new);
                 let action =
