@@ -1,6 +1,5 @@
 //! A small client for imports, benchmarks and tests. Applications use one of etcd's own clients.
 
-use crate::codec::Small;
 use crate::grpc::{Boxed, Wire};
 use futures_core::Stream;
 use hyper::body::Incoming;
@@ -16,6 +15,7 @@ use tokio::sync::mpsc;
 use tonic::body::Body;
 use tonic::client::Grpc;
 use tonic::{Status, Streaming};
+use tonic_prost::ProstCodec;
 
 /// One connection to a server of etcd's API. Clones share it.
 #[derive(Debug, Clone)]
@@ -108,7 +108,7 @@ impl Client {
     ) -> Result<B, Status> {
         let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(path));
         grpc.ready().await.map_err(unavailable)?;
-        let response = grpc.unary(tonic::Request::new(request), path, Small::default()).await;
+        let response = grpc.unary(tonic::Request::new(request), path, ProstCodec::default()).await;
         response.map(tonic::Response::into_inner).map_err(explained)
     }
 
@@ -149,6 +149,6 @@ impl Client {
         let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(path));
         grpc.ready().await.map_err(unavailable)?;
         let requests = tonic::Request::new(Requests(requests));
-        grpc.streaming(requests, path, Small::default()).await.map(tonic::Response::into_inner)
+        grpc.streaming(requests, path, ProstCodec::default()).await.map(tonic::Response::into_inner)
     }
 }

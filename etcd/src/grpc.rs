@@ -1,7 +1,6 @@
 //! Serves gRPC calls with handler functions, and uses tonic to frame the messages. On the wire, a single request or
 //! response is a stream of length 1.
 
-use crate::codec::Small;
 use crate::service::{Service, no_leader};
 use futures_core::Stream;
 use hyper::body::Incoming;
@@ -15,6 +14,7 @@ use tokio::sync::mpsc;
 use tonic::body::Body;
 use tonic::server::{Grpc, StreamingService};
 use tonic::{Code, Status, Streaming};
+use tonic_prost::ProstCodec;
 
 pub(crate) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -125,7 +125,7 @@ impl Call {
     {
         let is_refused = self.needs_leader() && self.service.health.borrow().is_leaderless;
         let Self { service, request } = self;
-        let mut grpc = Grpc::new(Small::<B, A>::default())
+        let mut grpc = Grpc::new(ProstCodec::<B, A>::default())
             .max_decoding_message_size(service.options.message_max());
         let handler = Once(Some(move |requests| async move {
             service.calls[0].fetch_add(1, Ordering::Relaxed);

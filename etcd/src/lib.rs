@@ -7,7 +7,6 @@
 
 mod api;
 mod client;
-mod codec;
 pub mod copy;
 mod grpc;
 mod hub;

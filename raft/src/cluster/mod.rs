@@ -62,8 +62,7 @@ pub use status::{ClusterStatus, MemberStatus};
 pub use stores::{leave, reset};
 
 use crate::cluster::embedded::link::Link;
-use crate::cluster::evaluator::{Kind, PATIENCE, unknown};
-use crate::cluster::message::Outcome;
+use crate::cluster::evaluator::Kind;
 use crate::cluster::start::{Threads, failed};
 use crate::error::{Error, Result};
 use bytes::Bytes;
@@ -75,7 +74,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// A leader counts as lost after this much silence, or after twice the maximum election timeout if that is longer.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -154,26 +152,11 @@ impl Cluster {
     /// After [`Error::NotLeader`], the request definitely had no effect: no leader was found for 5 seconds. The same
     /// holds after [`Error::DiskLow`]. After [`Error::Consensus`], it may have been applied, or may still be.
     pub fn run(&self, request: impl Into<Bytes>) -> Running {
-        let (member, request) = (&self.link.member, request.into());
-        let (router, until) = (Arc::clone(&member.router), Instant::now() + PATIENCE);
-        // On the leader, the request skips two hand-overs between threads.
-        let queued = member
-            .node
-            .leads_in()
-            .filter(|_| !member.is_stopping.load(Ordering::Relaxed))
-            .map(|_| member.evaluator.queue.submit(Kind::Application, request.clone()));
-        let routed =
-            async move { Ok(router.run_until(Kind::Application, request, until).await?.0) };
-        let Some(queued) = queued else { return self.spawn("run a request", routed) };
-        let runtime = self.link.runtime.clone();
-        Box::pin(async move {
-            match queued.await.unwrap_or(Outcome::Unknown) {
-                Outcome::Done(answer, _) => Ok(answer),
-                Outcome::DiskLow => Err(Error::DiskLow),
-                Outcome::Unknown => Err(unknown()),
-                Outcome::NotDone => runtime.spawn(routed).await.map_err(|_| unknown())?,
-            }
-        })
+        let (router, request) = (Arc::clone(&self.link.member.router), request.into());
+        self.spawn(
+            "run a request",
+            async move { Ok(router.run(Kind::Application, request).await?.0) },
+        )
     }
 
     /// Changes the members, or the leader.
@@ -298,7 +281,6 @@ impl Cluster {
         drop(threads.ends);
         // A panic was logged when it happened.
         let _ = threads.evaluator.join();
-        self.link.member.evaluator.queue.close();
         // Waits until the address is free again.
         threads.runtime.shutdown_timeout(TASKS_END_WITHIN);
         node.handler().machine().close()?;

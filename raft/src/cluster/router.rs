@@ -55,17 +55,8 @@ impl Router {
     /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
     /// that includes its effects.
     pub(crate) async fn run(&self, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
-        self.run_until(kind, request, Instant::now() + PATIENCE).await
-    }
-
-    /// As [`Router::run`]. Begins no attempt after `until`.
-    pub(crate) async fn run_until(
-        &self,
-        kind: Kind,
-        request: Bytes,
-        until: Instant,
-    ) -> Result<(Bytes, u64)> {
-        while Instant::now() < until {
+        let until = Instant::now() + PATIENCE;
+        loop {
             let outcome = match self.node.leader() {
                 None => Outcome::NotDone,
                 Some((id, _)) if id == self.node.id() => self
@@ -85,10 +76,12 @@ impl Router {
                 Outcome::Done(answer, index) => return Ok((answer, index)),
                 Outcome::DiskLow => return Err(Error::DiskLow),
                 Outcome::Unknown => return Err(unknown()),
+                Outcome::NotDone if Instant::now() >= until => {
+                    return Err(Error::NotLeader { leader: None });
+                }
                 Outcome::NotDone => sleep(PAUSE).await,
             }
         }
-        Err(Error::NotLeader { leader: None })
     }
 
     /// Sends waiting requests to the leader, in one message after another.
