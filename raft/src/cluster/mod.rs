@@ -201,7 +201,9 @@ impl Cluster {
     pub fn is_member(&self) -> bool {
         let member = &self.link.member;
         // A new member knows the leader before it has the entry that adds it.
-        !member.is_gathering() && member.node.state().members.contains_key(&member.node.id())
+        let is_listed = member.node.state().members.contains_key(&member.node.id());
+        // A new member is listed as soon as it has received its copy of the store, before it has installed the copy.
+        is_listed && !member.is_gathering() && member.node.handler().last_applied().is_some()
     }
 
     /// Waits until this member belongs to a cluster with a leader.
