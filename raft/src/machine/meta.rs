@@ -102,6 +102,9 @@ impl SnapshotMeta {
         if expected != found {
             return Err(Reason::Checksum { what: "description of a snapshot" });
         }
+        if files.iter().try_fold(0_u64, |size, file| size.checked_add(file.len)).is_none() {
+            return Err(Reason::Unknown { what: "size of a snapshot", found: u64::MAX });
+        }
         let applied = Applied { last, members: members_at.map(|at| (at, members)) };
         Ok(Self { id, applied, created_ms, files })
     }
