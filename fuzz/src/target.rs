@@ -1,11 +1,13 @@
 //! The type of a target, and the list of all targets.
 
 use crate::targets::{
-    compressed, double_write, extension, file_name, flush, frame, hint, history, log_scan,
-    manifest, page_map, range_delete, reader, record, schema, segment, slot, slot_file, slot_load,
-    superblock,
+    compressed, double_write, etcd, extension, file_name, flush, frame, hint, history, log_scan,
+    lua, manifest, page_map, raft, range_delete, reader, record, schema, segment, slot, slot_file,
+    slot_load, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
+use slotcask_node::fuzzing as server;
+use slotcask_raft::fuzzing as cluster;
 use slotcask_replication::wire;
 
 /// Result of decoding an input. The fuzzer continues from accepted inputs.
@@ -17,10 +19,16 @@ pub enum Outcome {
     Accepted,
 }
 
+impl From<bool> for Outcome {
+    fn from(is_accepted: bool) -> Self {
+        if is_accepted { Self::Accepted } else { Self::Rejected }
+    }
+}
+
 /// One decoder under test.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
-    /// Name on the command line.
+    /// Name for `.ci/fuzz`, and of the files in `seeds/` and `found/`.
     pub name: &'static str,
     /// Decodes arbitrary bytes and asserts their properties. A panic is a failure.
     pub run: fn(&[u8]) -> Outcome,
@@ -48,6 +56,19 @@ macro_rules! payload {
             seeds: || frame::payloads(wire::FrameKind::$kind),
             reseal: None,
             layout: Some(wire::$layout::LAYOUT),
+        }
+    };
+}
+
+/// Creates a target without checksums, whose seeds are the lines of a file in `seeds/`.
+macro_rules! listed {
+    ($name:literal, $run:expr) => {
+        Target {
+            name: $name,
+            run: |data| $run(data).into(),
+            seeds: || crate::lines::inputs(include_str!(concat!("../seeds/", $name, ".txt"))),
+            reseal: None,
+            layout: None,
         }
     };
 }
@@ -228,6 +249,34 @@ pub const TARGETS: &[Target] = &[
         reseal: Some(frame::reseal_records),
         layout: Some(slotcask_format::record::RecordHeader::LAYOUT),
     },
+    Target {
+        name: "typed_key",
+        run: typed_key::target,
+        seeds: typed_key::seeds,
+        reseal: None,
+        layout: None,
+    },
+    listed!("resp", server::resp),
+    listed!("restore", server::restore),
+    listed!("stored_value", server::stored_value),
+    listed!("forwarded", server::forwarded),
+    listed!("cjson", lua::cjson),
+    listed!("cmsgpack", lua::cmsgpack),
+    listed!("struct", lua::structs),
+    listed!("lua_pattern", lua::pattern),
+    listed!("lua_script", lua::script),
+    listed!("raft_log", raft::log),
+    Target {
+        name: "raft_file",
+        run: |data| cluster::file(data).into(),
+        seeds: raft::file_seeds,
+        reseal: Some(raft::reseal_file),
+        layout: None,
+    },
+    listed!("member_message", cluster::member_message),
+    listed!("write_set", cluster::write_set),
+    listed!("etcd_rows", etcd::rows),
+    listed!("etcd_snapshot", etcd::snapshot),
 ];
 
 /// Returns the target or canary with this name.

@@ -1,35 +1,5 @@
-//! The `slotcask` binary, which runs one command on a directory or serves it.
-//!
-//! Each command is a file in `commands/`. It prints through `output`, and returns failures from `errors`, which also
-//! has the exit codes. `shell` runs the commands.
-
-#![forbid(unsafe_code)]
-
-mod args;
-mod backup;
-mod bench;
-mod commands;
-mod errors;
-mod events;
-mod formats;
-mod load;
-mod logging;
-mod opening;
-mod output;
-mod progress;
-mod remote;
-mod rows;
-mod serve;
-mod shell;
-mod signals;
-mod signature;
-mod status;
-mod text;
-mod tls;
-mod types;
+//! The `slotcask` binary. `lib.rs` lists its modules.
 
 fn main() -> std::process::ExitCode {
-    // A store keeps many files open, and concurrent readers open more.
-    slotcask_io::raise_descriptor_limit();
-    shell::run(std::env::args_os())
+    slotcask_node::run()
 }

@@ -30,6 +30,9 @@ pub mod cluster;
 pub mod consensus;
 mod error;
 pub mod format;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub mod fuzzing;
 mod ids;
 mod log;
 pub mod machine;

@@ -2,6 +2,7 @@
 
 pub mod compressed;
 pub mod double_write;
+pub mod etcd;
 pub mod extension;
 pub mod file_name;
 pub mod flush;
@@ -9,8 +10,10 @@ pub mod frame;
 pub mod hint;
 pub mod history;
 pub mod log_scan;
+pub mod lua;
 pub mod manifest;
 pub mod page_map;
+pub mod raft;
 pub mod range_delete;
 pub mod reader;
 pub mod record;
@@ -20,3 +23,4 @@ pub mod slot;
 pub mod slot_file;
 pub mod slot_load;
 pub mod superblock;
+pub mod typed_key;

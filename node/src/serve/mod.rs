@@ -26,6 +26,8 @@ mod error_codes;
 pub mod etcd;
 mod feed;
 mod figures;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod hand_over;
 mod handshake;
 mod histogram;

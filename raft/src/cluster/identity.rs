@@ -73,7 +73,7 @@ impl Identity {
         Hello { id, address, founders: founders.to_vec(), cluster, has_store: self.has_store }
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         out.u32(MAGIC)
             .u8(FORMAT)
@@ -90,7 +90,7 @@ impl Identity {
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, Reason> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader::new(bytes);
         let found = reader.u32()?;
         if found != MAGIC {

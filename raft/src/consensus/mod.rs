@@ -4,8 +4,8 @@
 pub mod adapter;
 mod network;
 mod node;
-mod roster;
-mod wire;
+pub(crate) mod roster;
+pub(crate) mod wire;
 
 #[cfg(feature = "cluster")]
 pub(crate) use adapter::sole_member;

@@ -102,7 +102,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Logs, Reason> {
     (0..count).map(|_| Ok((reader.u64()?, reader.array()?))).collect()
 }
 
-fn decode_file(bytes: &[u8]) -> Result<Logs, Reason> {
+pub(crate) fn decode_file(bytes: &[u8]) -> Result<Logs, Reason> {
     let mut reader = Reader::new(bytes);
     let found = reader.u32()?;
     if found != MAGIC {

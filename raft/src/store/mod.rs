@@ -8,7 +8,7 @@ mod directory;
 mod live;
 mod machine;
 mod progress;
-mod row;
+pub(crate) mod row;
 mod tables;
 mod writes;
 

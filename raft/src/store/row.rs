@@ -71,7 +71,7 @@ impl RowTable {
 }
 
 impl<const N: usize> Row<N> {
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         let Applied { last, members } = &self.applied;
         out.u8(u8::from(last.is_some()) | u8::from(members.is_some()) << 1);
@@ -85,7 +85,7 @@ impl<const N: usize> Row<N> {
         out.finish()
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, Reason> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader::new(bytes);
         let (there, mut numbers) = (reader.u8()?, [0; N]);
         for number in &mut numbers {

@@ -4,7 +4,7 @@
 //! member, and `running` evaluates them on the leader. All other commands run on the client's member.
 
 mod asking;
-mod format;
+pub(super) mod format;
 mod report;
 mod running;
 mod sentinel;

@@ -27,7 +27,7 @@ const VERSION: u16 = 10;
 const VERSION_MAX: u16 = 13;
 
 /// Bytes of version and checksum.
-const FOOTER: usize = 10;
+pub const FOOTER: usize = 10;
 
 /// First bytes of lengths and integers.
 const LEN_32: u8 = 0x80;
@@ -45,7 +45,8 @@ pub fn dump(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-fn encode(value: &[u8]) -> Vec<u8> {
+/// Serializes a string, with its footer.
+pub fn encode(value: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0];
     match integer(value).ok().and_then(|number| i32::try_from(number).ok()) {
         Some(number) => {
@@ -98,7 +99,7 @@ fn len(first: u8, bytes: &mut &[u8]) -> Option<usize> {
 }
 
 /// Decodes the value that follows the type byte. Values over `max` bytes are refused.
-fn decode(mut bytes: &[u8], max: usize) -> Option<Vec<u8>> {
+pub fn decode(mut bytes: &[u8], max: usize) -> Option<Vec<u8>> {
     let [first] = number(&mut bytes)?;
     let value = match first {
         INT_8 => i8::from_le_bytes(number(&mut bytes)?).to_string().into_bytes(),

@@ -5,7 +5,7 @@ mod bits;
 mod config;
 mod counters;
 pub mod dispatch;
-mod dump;
+pub(super) mod dump;
 mod error;
 mod expiry;
 mod glob;

@@ -1,18 +1,15 @@
-//! The fuzzer finds planted panics, and its reports can be reproduced.
+//! The smoke run finds planted panics, and its reports can be reproduced.
 
-use slotcask_fuzz::{CANARIES, Limits, Target, fuzz, replay};
-use std::time::Duration;
+use slotcask_fuzz::{CANARIES, Target, replay, smoke};
 
 #[test]
 fn every_canary_is_found_and_reproduced() {
     let find = |canary: &Target| {
-        let limits = Limits { executions: 2_000_000, time: Duration::MAX, stop_at_failure: true };
-        let report = fuzz(canary, 2, limits);
-        let failure = report.failures.first();
-        let failure = failure.unwrap_or_else(|| panic!("{} was not found", canary.name));
+        let Err(failure) = smoke(canary, 2, 2_000_000) else {
+            panic!("{} was not found", canary.name)
+        };
         assert!(failure.message.contains("canary"), "{}: {}", canary.name, failure.message);
-        assert_eq!(replay(canary, &failure.input), Err(failure.message.clone()));
-        assert_eq!(report.crashes, 1);
+        assert_eq!(replay(canary, &failure.input), Err(failure.message));
     };
     std::thread::scope(|scope| {
         for canary in CANARIES {

@@ -1,0 +1,90 @@
+//! The rows of etcd's tables, and the file of `etcdctl snapshot save`.
+
+use crate::target::Outcome;
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+use slotcask::Options;
+use slotcask_io::sim::env_of;
+use slotcask_io::{SimDisk, SimOptions};
+use slotcask_mvcc::wire::{
+    Command, CompactionRequest, DeleteRangeRequest, Empty, LeaseId, PutRequest, RangeRequest,
+};
+use slotcask_mvcc::{Circumstances, Machine, Result, State, Table, Tables, View, Visit};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const ROOM: usize = 256 << 10;
+
+#[derive(Debug, Default)]
+struct Memory([BTreeMap<Vec<u8>, Bytes>; 3]);
+
+impl Tables for Memory {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>> {
+        Ok(self.0[table as usize].get(key).cloned())
+    }
+
+    fn scan(&self, table: Table, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {
+        for (key, value) in self.0[table as usize].range(from.to_vec()..) {
+            if to.is_some_and(|to| **key >= *to) || !visit(key, value)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parses rows: table, length of the key, length of the value, key, value.
+fn tables_of(mut data: &[u8]) -> Option<Memory> {
+    let mut tables = Memory::default();
+    while let [table, key_len, value_len, rest @ ..] = data {
+        let (key, rest) = rest.split_at_checked(usize::from(*key_len))?;
+        let (value, rest) = rest.split_at_checked(usize::from(*value_len))?;
+        let table = tables.0.get_mut(usize::from(*table))?;
+        table.insert(key.to_vec(), Bytes::copy_from_slice(value));
+        data = rest;
+    }
+    Some(tables)
+}
+
+/// Reads and changes the tables in every way that decodes rows.
+fn exercise(tables: &Memory) -> Result<()> {
+    let (state, all) = (State::read(tables)?, Bytes::from_static(&[0]));
+    let (revision, from) = (state.revision, state.watchable());
+    let view = View::new(tables, state);
+    let range = |revision| {
+        let (key, range_end) = (all.clone(), all.clone());
+        view.range(&RangeRequest { key, range_end, revision, ..Default::default() })
+    };
+    let reads = [range(0).err(), range(from.max(1)).err(), view.history(from, ROOM).err()];
+    let commands = [
+        Command::Put(PutRequest { key: "/a".into(), prev_kv: true, ..Default::default() }),
+        Command::Revoke(LeaseId { id: 5 }),
+        Command::Delete(DeleteRangeRequest { key: all.clone(), range_end: all, prev_kv: true }),
+        Command::Compact(CompactionRequest { revision, physical: false }),
+        Command::Tick(Empty {}),
+    ];
+    let now = Circumstances { term: 1, now: Duration::ZERO, room: ROOM, is_shared: false };
+    let (outcomes, writes) = Machine::default().run(tables, &commands, now)?;
+    assert!(outcomes.len() == commands.len() && writes.size() <= ROOM);
+    reads.into_iter().flatten().next().map_or(Ok(()), Err)
+}
+
+/// Reads and commands on any rows give an answer or an error, and end.
+pub fn rows(data: &[u8]) -> Outcome {
+    tables_of(data).is_some_and(|tables| exercise(&tables).is_ok()).into()
+}
+
+/// The input is a snapshot without its padding and checksum. A restored one has no more items than fit into it.
+pub fn snapshot(data: &[u8]) -> Outcome {
+    let mut file = data.to_vec();
+    file.resize((file.len() + 1).next_multiple_of(512), 0);
+    file.extend(Sha256::digest(&file));
+    let disk = SimDisk::new(SimOptions::default());
+    let options = Options::new().log_size(1 << 20).background(false);
+    let store = options.open_in(env_of(1, &disk), "/store").expect("a simulated disk works");
+    let Ok(copied) = slotcask_etcd::copy::restore(&file[..], &store, 0) else {
+        return Outcome::Rejected;
+    };
+    assert!(copied.revision >= 1 && 5 * (copied.keys + copied.leases) <= file.len() as u64);
+    Outcome::Accepted
+}

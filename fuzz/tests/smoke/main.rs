@@ -1,0 +1,4 @@
+//! The seeded smoke run of all fuzz targets.
+
+mod canaries;
+mod targets;
