@@ -337,7 +337,7 @@ fn live(seed: u64) -> u64 {
 fn leases_end_in_time_and_never_before() {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("SLOTCASK_SEED") {
-        Some(seed) => seed..seed + 1,
+        Some(seed) => seed..seed + number("SLOTCASK_SEEDS").unwrap_or(1),
         None => 0..number("SLOTCASK_SEEDS").unwrap_or(SEEDS),
     };
     let mut expired = 0;

@@ -30,10 +30,11 @@ fn number_in(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Runs `live` with the seeds from 1 to `count`, or with `SLOTCASK_SEED` alone. The first failure panics.
+/// Runs `live` with the seeds from 1 to `count`. With `SLOTCASK_SEED`, runs that seed alone, or `SLOTCASK_SEEDS` seeds
+/// from it on. The first failure panics.
 pub fn with_seeds(count: u64, live: impl Fn(u64)) {
     let seeds = match number_in("SLOTCASK_SEED") {
-        Some(seed) => seed..seed + 1,
+        Some(seed) => seed..seed + number_in("SLOTCASK_SEEDS").unwrap_or(1),
         None => 1..count + 1,
     };
     for seed in seeds {

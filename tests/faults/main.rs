@@ -21,6 +21,8 @@ mod salvage;
 mod salvage_lost;
 mod scrub;
 mod shared_blocks;
+#[path = "../common/skip.rs"]
+mod skip;
 mod small_disk;
 mod torn_pages;
 mod unwritable;

@@ -296,6 +296,17 @@ fn a_real_directory_without_the_right_to_write() {
     places.iter().for_each(|place| set(place, false));
     assert_eq!(value.unwrap(), b(1));
     if may_write {
-        eprintln!("skipped in part: this user (root?) may write where nobody may");
+        // Root may write anywhere. Repeat the test without that capability.
+        assert!(std::env::var_os("SLOTCASK_TEST_LIMITED").is_none(), "root still writes anywhere");
+        let mut limited = std::process::Command::new("setpriv");
+        limited.args(["--bounding-set=-dac_override", "--inh-caps=-dac_override"]);
+        limited.arg(std::env::current_exe().unwrap()).env("SLOTCASK_TEST_LIMITED", "1");
+        match limited.arg("a_real_directory_without_the_right_to_write").output() {
+            Ok(output) => {
+                let stdout = String::from_utf8_lossy(&output.stdout);
+                assert!(stdout.contains("ok. 1 passed"), "{stdout}");
+            }
+            Err(error) => crate::skip::skip("setpriv", &error.to_string()),
+        }
     }
 }

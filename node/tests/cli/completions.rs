@@ -22,7 +22,6 @@ fn bash_takes_its_script() {
     let file = place.file("slotcask.bash", script.as_bytes());
     match std::process::Command::new("bash").args(["-n", &file]).status() {
         Ok(status) => assert!(status.success()),
-        // bash is not installed.
-        Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::NotFound),
+        Err(error) => crate::skip::skip("bash", &error.to_string()),
     }
 }

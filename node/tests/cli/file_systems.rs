@@ -1,5 +1,5 @@
 //! Stores on file systems with fewer features than ext4. Each test mounts one, which needs root and the tools of the
-//! file system. Without them, it prints a note and is skipped.
+//! file system. Without them, it is skipped.
 
 use crate::common::Place;
 use std::process::Command;
@@ -24,7 +24,8 @@ fn script(text: &str) -> Option<String> {
         Err(error) => (String::new(), error.to_string()),
     };
     if stdout.is_empty() || stdout.contains("skipped") {
-        eprintln!("skipped: no file system could be mounted: {stderr}");
+        let name = if text.contains("mkfs.xfs") { "xfs" } else { "mounts" };
+        crate::skip::skip(name, &format!("the file system cannot be mounted: {stderr}"));
         return None;
     }
     Some(format!("{stdout}{stderr}"))

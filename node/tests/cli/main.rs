@@ -42,6 +42,8 @@ mod read_only_directory;
 mod resharded;
 mod round_trip;
 mod salvaged;
+#[path = "../../../tests/common/skip.rs"]
+mod skip;
 mod slow_input;
 mod stated_limit;
 mod table_changes;

@@ -21,8 +21,7 @@ fn what_root_creates_belongs_to_the_owner_of_the_directory() {
     let place = Place::new();
     let root = Path::new(&place.path("")).to_owned();
     if chown(&root, Some(USER), Some(USER)).is_err() {
-        eprintln!("only root can test this");
-        return;
+        return crate::skip::skip("owners", "only root can give files to another user");
     }
     let db = place.db();
     slotcask(&["create", &db, "--table", "keys", "--kind", "cask"]).exits(0);

@@ -41,6 +41,8 @@ mod scripts;
 mod secrets;
 mod several_shards;
 mod shutdown;
+#[path = "../../../tests/common/skip.rs"]
+mod skip;
 mod soak;
 mod sockets;
 mod status;

@@ -63,7 +63,7 @@ impl Redis {
             match started {
                 Ok(child) => Self { child, address }.listens().map(Some),
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    eprintln!("SKIPPED: there is no redis-server on the PATH to compare with");
+                    crate::skip::skip("redis-server", "it is not on the PATH");
                     Some(None)
                 }
                 Err(error) => panic!("redis-server: {error}"),

@@ -56,12 +56,9 @@ fn write(address: std::net::SocketAddr, stop: &AtomicBool) {
 }
 
 #[test]
+#[ignore = "takes a minute or more; .ci/long runs it"]
 fn memory_and_disk_stay_within_their_limits() {
-    let seconds = times("SLOTCASK_TEST_SOAK", 0);
-    if seconds == 0 {
-        eprintln!("skipped: SLOTCASK_TEST_SOAK=SECONDS runs it");
-        return;
-    }
+    let seconds = times("SLOTCASK_TEST_SOAK", 60);
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let names = ["leader", "steady", "killed"];

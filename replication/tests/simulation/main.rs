@@ -30,7 +30,7 @@ fn run_with(seed: u64, bug: Option<Bug>) -> (u64, Counts) {
 fn followers_are_prefixes_of_their_leader_and_converge() {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("SLOTCASK_SEED") {
-        Some(seed) => seed..seed + 1,
+        Some(seed) => seed..seed + number("SLOTCASK_SEEDS").unwrap_or(1),
         None => 0..number("SLOTCASK_SEEDS").unwrap_or(60),
     };
     let all = seeds.end - seeds.start > 1;
