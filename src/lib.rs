@@ -79,11 +79,11 @@ pub use leader::{
 pub use lease::{LeasedKey, Leases};
 pub use lock::{Held, Lock};
 pub use map::{Map, MapTable};
-/// Leader and follower without threads and connections, for simulations.
+/// Leader, follower and backup without threads and connections, for simulations.
 #[cfg(feature = "replication")]
 #[doc(hidden)]
 pub mod parts {
-    pub use crate::copy::{CopyOutcome, ReplicaReader, ReplicaWriter};
+    pub use crate::copy::{Backup, BackupPart, CopyOutcome, ReplicaReader, ReplicaWriter};
     pub use crate::follower::CopyDir;
 }
 pub use options::{

@@ -165,6 +165,10 @@ pub const REPLICATION: &[(&str, &str)] = &[
     ("copy_at_first_shard", "a new copy takes its place when the first of its shards is whole"),
     ("copy_keeps_history", "the live records that a copy began with count as kept history"),
     ("copy_forgets_epochs", "a new copy keeps the history of epochs that it was made with"),
+    (
+        "copy_finds_tables_by_name",
+        "a copy drops the rows of a table whose name a slower shard has given to an older table",
+    ),
     ("copy_expires", "a follower takes out what has expired by its own clock"),
     ("copy_without_deadlines", "values on a follower do not vanish"),
     ("copy_skips_dropped", "records that change nothing on a follower take no sequence there"),

@@ -10,6 +10,8 @@ use slotcask_format::record::{
 };
 use slotcask_format::{Reason, mutants};
 use slotcask_shard::{Absent, Change, Error, Result, Step, TableRef, WaitPolicy};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 /// How applied records get their sequences.
@@ -22,13 +24,21 @@ pub(crate) enum Sequences {
     UpTo(u64),
     /// Records get new sequences. Used for live records, which arrive in any order.
     Own,
+    /// Like `Own`, for the end of a log that is saved without its changes of the catalogue. Records of tables that
+    /// were dropped since have no effect.
+    #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "followers alone use it"))]
+    Aside,
 }
+
+/// Tables of a shard by id; `None` for records without effect.
+type Tables = BTreeMap<u32, Option<MapTable>>;
 
 impl Store {
     /// Applies whole batches to a shard of a copy. They are durable after the next sync of the shard's log.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] when the records are damaged or do not continue the log of the shard; [`Error::DiskFull`].
+    /// [`Error::Corrupt`] when the records are damaged, do not continue the log of the shard, end inside a batch,
+    /// or belong to a table that the shard lacks; [`Error::DiskFull`].
     pub(crate) fn apply(&self, shard: usize, records: &[u8], sequences: Sequences) -> Result<()> {
         let inner = &self.inner;
         let seed = inner.shards[shard].log.ident().record_seed();
@@ -36,7 +46,8 @@ impl Store {
             let dir = &inner.shards[shard].log.ident().dir;
             Error::corrupt(dir, 0, format!("a record of another copy: {reason}"))
         };
-        let (mut rest, mut batch) = (records, Vec::new());
+        let (mut rest, mut batch, mut tables) = (records, Vec::new(), Tables::new());
+        let keeps_sequences = !matches!(sequences, Sequences::Own | Sequences::Aside);
         while !rest.is_empty() {
             let (record, size) = decode(seed, rest).map_err(corrupt)?;
             if matches!(sequences, Sequences::UpTo(last) if record.sequence > last) {
@@ -48,28 +59,42 @@ impl Store {
                 continue;
             }
             let next = inner.shards[shard].lock().next_sequence();
-            if sequences != Sequences::Own && batch[0].sequence != next {
+            if keeps_sequences && batch[0].sequence != next {
                 let (what, found) = ("sequence", batch[0].sequence);
                 return Err(corrupt(Reason::Mismatch { what, expected: next, found }));
             }
             match record.kind {
                 RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable => {
+                    tables.clear();
                     inner.apply_ddl(shard, &record)?;
                 }
-                _ => self.apply_batch(shard, &batch)?,
+                _ => {
+                    for record in batch.iter().filter(|record| has_table(record)) {
+                        if let Entry::Vacant(entry) = tables.entry(record.table) {
+                            entry.insert(inner.table_of(shard, record, sequences)?);
+                        }
+                    }
+                    self.apply_batch(shard, &batch, &tables)?;
+                }
             }
             batch.clear();
+        }
+        if !batch.is_empty() {
+            let (what, found) = ("records of an unfinished batch", batch.len() as u64);
+            return Err(corrupt(Reason::Mismatch { what, expected: 0, found }));
         }
         Ok(())
     }
 
-    fn apply_batch(&self, shard: usize, batch: &[Record<'_>]) -> Result<()> {
+    fn apply_batch(&self, shard: usize, batch: &[Record<'_>], tables: &Tables) -> Result<()> {
         let inner = &self.inner;
         let dir = &inner.shards[shard].log.ident().dir;
         let damaged =
             |reason: Reason| Error::corrupt(dir, 0, format!("a record of another copy: {reason}"));
-        let tables: Vec<Option<MapTable>> =
-            batch.iter().map(|record| inner.table_of(record.table)).collect();
+        let table_of = |record: &Record<'_>| {
+            tables.get(&record.table).filter(|_| has_table(record)).and_then(Option::as_ref)
+        };
+        let tables: Vec<Option<&MapTable>> = batch.iter().map(table_of).collect();
         // Decompress before taking the lock, so that a batch cannot fail half-way.
         let mut unpacked = Vec::with_capacity(batch.len());
         for record in batch {
@@ -81,8 +106,7 @@ impl Store {
             unpacked.push(is_packed.then_some(value));
         }
         let steps = batch.iter().zip(&tables).zip(&unpacked).map(|((record, table), unpacked)| {
-            let key =
-                table.as_ref().map(|table| either!(table, table => table.locate(record.key).1));
+            let key = table.map(|table| either!(table, table => table.locate(record.key).1));
             (key, change_of(record, unpacked.as_deref()))
         });
         let steps: Vec<Step<'_>> = steps.collect();
@@ -93,7 +117,7 @@ impl Store {
             }
             match (batch, &tables[..]) {
                 ([record], [table]) if record.kind == RecordKind::RangeDelete => {
-                    let table = table.as_ref().map(|table| match table {
+                    let table = table.map(|table| match table {
                         MapTable::Fixed(table) => TableRef::Fixed(&table.shared),
                         MapTable::Cask(table) => TableRef::Cask(&table.shared),
                     });
@@ -106,14 +130,33 @@ impl Store {
 }
 
 impl StoreInner {
-    /// The table with this id; `None` if it was dropped since.
-    fn table_of(self: &Arc<Self>, id: u32) -> Option<MapTable> {
-        let found = self.names.read().values().find(|table| table.id == id).cloned()?;
-        Some(match found {
-            NamedTable::Fixed(shared) => MapTable::Fixed(Table::new(self.clone(), shared)),
-            NamedTable::Cask(shared) => MapTable::Cask(CaskTable::new(self.clone(), shared)),
-        })
+    /// Returns the table of a record; `None` if the record has no effect. A missing table is an error, because the
+    /// copy would silently lack its rows.
+    fn table_of(
+        self: &Arc<Self>,
+        shard: usize,
+        record: &Record<'_>,
+        sequences: Sequences,
+    ) -> Result<Option<MapTable>> {
+        Ok(Some(match self.table_on(shard, record.table) {
+            Some(NamedTable::Fixed(shared)) => MapTable::Fixed(Table::new(self.clone(), shared)),
+            Some(NamedTable::Cask(shared)) => MapTable::Cask(CaskTable::new(self.clone(), shared)),
+            None if sequences == Sequences::Aside => return Ok(None),
+            None if mutants::active("copy_finds_tables_by_name") => return Ok(None),
+            None => {
+                let Record { sequence, table, .. } = record;
+                let reason = format!(
+                    "record {sequence} of another copy belongs to table {table}, which this shard lacks: make the copy again"
+                );
+                return Err(Error::corrupt(&self.shards[shard].log.ident().dir, 0, reason));
+            }
+        }))
     }
+}
+
+/// Returns false for records that only occupy a sequence.
+const fn has_table(record: &Record<'_>) -> bool {
+    !matches!(record.kind, RecordKind::Skip | RecordKind::Grow | RecordKind::Reset)
 }
 
 /// Converts a record to a change. `unpacked` is its decompressed value, if it was compressed.
@@ -128,4 +171,42 @@ fn change_of<'a>(record: &Record<'a>, unpacked: Option<&'a [u8]>) -> Change<'a> 
     let expires_ms = deadline_of(record.extension).ok().flatten().filter(|_| keeps);
     let packed = unpacked.map(|_| record.value);
     Change::put(record.key, unpacked.unwrap_or(record.value), packed, expires_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::copy::begin_copy;
+    use crate::options::Options;
+    use slotcask_directory::look;
+    use slotcask_io::{SimOptions, sim_env};
+    use std::path::Path;
+
+    #[test]
+    fn records_that_a_copy_would_lose_are_refused() {
+        let (env, _disk) = sim_env(1, SimOptions::default());
+        let options = Options::new().segment_size(16 << 10).log_size(128 << 10).background(false);
+        let store = options.shards(1).open_in(env.clone(), "/store").unwrap();
+        let table = store.cask("t").unwrap();
+        let mut batch = store.batch();
+        batch.put(&table, "a", "1").unwrap();
+        batch.put(&table, "b", "2").unwrap();
+        batch.commit().unwrap();
+        let log = &store.inner.shards[0].log;
+        let (mut cursor, mut records) = (log.cursor(1).unwrap(), Vec::new());
+        while log.read_run(&mut cursor, 1 << 20, &mut records).unwrap().is_some() {}
+        let size = |bytes| decode(log.ident().record_seed(), bytes).unwrap().1;
+        let (creation, rows) = records.split_at(size(&records));
+
+        let (superblock, _) = look(&env, store.path()).unwrap().store(store.path()).unwrap();
+        let to = Path::new("/copy");
+        let copy = begin_copy(&env, to, &superblock, store.history(), Options::new()).unwrap();
+        let refusal = |records| copy.apply(0, records, Sequences::Own).unwrap_err().to_string();
+        assert!(refusal(rows).contains("table 1, which this shard lacks"));
+        copy.apply(0, creation, Sequences::Own).unwrap();
+        assert!(refusal(creation).contains("table 1 is created twice"));
+        assert!(refusal(&rows[..size(rows)]).contains("unfinished batch"));
+        copy.apply(0, rows, Sequences::Own).unwrap();
+        assert_eq!(copy.open_cask("t").unwrap().len(), 2);
+    }
 }

@@ -1,19 +1,15 @@
 //! Backups of an open store. A backup is a store of its own, with the rows of one moment.
 
-use crate::copy::apply::Sequences;
+use crate::copy::steps::{Backup, BackupPart};
 use crate::options::{Durability, Options};
-use crate::store::{Store, StoreInner};
-use slotcask_directory::{
-    Origin, look, mark_finished, mark_unfinished, write_history, write_superblock,
-};
+use crate::store::Store;
+use slotcask_directory::{Origin, look, mark_finished, write_history, write_superblock};
 use slotcask_format::history::History;
 use slotcask_format::superblock::{FEATURE_COPY, FEATURE_TORN_PAGE_PROTECTION, Superblock};
 use slotcask_io::Env;
-use slotcask_log::{Cursor, LogError};
-use slotcask_shard::{Error, Image, Result};
+use slotcask_shard::{Error, Result};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Bytes of records to read at once.
 const PIECE: usize = 1 << 20;
@@ -65,32 +61,17 @@ impl Store {
         path: impl AsRef<Path>,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<BackupReport> {
-        let inner = &self.inner;
-        inner.check_maintained("back it up")?;
-        let root = path.as_ref();
-        let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
-        let options = Options::new().huge_pages(inner.options.huge_pages);
-        let history = inner.epoch.lock().history.clone();
-        let copy = begin_copy(&inner.outside, root, &superblock, history, options)?;
-        mark_unfinished(&inner.outside, &copy.inner.root)?;
-        let copied = AtomicU64::new(0);
-        let note = |bytes: usize| {
-            let bytes = bytes as u64;
-            let before = copied.fetch_add(bytes, Ordering::Relaxed);
-            progress(before + bytes);
+        let (backup, parts) = Backup::begin(self, path.as_ref())?;
+        let copy_all = |mut part: BackupPart| {
+            while let Some(bytes) = backup.step(&mut part, PIECE)? {
+                progress(bytes);
+            }
+            Ok(part)
         };
-        let copy_live = |shard: usize, ()| inner.copy_live(shard, &copy, &note);
-        let images = on_each_shard(vec![(); inner.shards.len()], copy_live)?;
-        // No deadlock: other threads hold at most one of these locks.
-        let guards: Vec<_> = inner.shards.iter().map(|shard| shard.lock()).collect();
-        let sequences: Vec<u64> = guards.iter().map(|guard| guard.last_sequence()).collect();
-        drop(guards);
-        on_each_shard(images, |shard, image: Image| {
-            inner.copy_log(shard, image.up_to(), sequences[shard], &copy, &note)
-        })?;
-        let history = inner.epoch.lock().history.clone();
-        copy.release(history, &sequences)?;
-        Ok(BackupReport { sequences, bytes: copied.into_inner() })
+        let mut parts = on_each_shard(parts, copy_all)?;
+        backup.choose_moment(&mut parts);
+        let parts = on_each_shard(parts, copy_all)?;
+        backup.finish(&parts)
     }
 
     /// Closes a complete copy, and clears its identity so that the first process to open it becomes its owner.
@@ -159,13 +140,13 @@ pub(crate) fn give_away(env: &Env, root: &Path, features: u64) -> Result<()> {
 /// Runs `work` for each shard on its own thread. Returns the results by shard.
 fn on_each_shard<T: Send, U: Send>(
     parts: Vec<T>,
-    work: impl Fn(usize, T) -> Result<U> + Sync,
+    work: impl Fn(T) -> Result<U> + Sync,
 ) -> Result<Vec<U>> {
     let work = &work;
     std::thread::scope(|scope| {
         let start = |(shard, part)| {
             let thread = std::thread::Builder::new().name(format!("slotcask-backup-{shard}"));
-            thread.spawn_scoped(scope, move || work(shard, part))
+            thread.spawn_scoped(scope, move || work(part))
         };
         let threads: Vec<_> = parts.into_iter().enumerate().map(start).collect();
         let ended = threads.into_iter().map(|thread| {
@@ -176,51 +157,4 @@ fn on_each_shard<T: Send, U: Send>(
         });
         ended.collect()
     })
-}
-
-impl StoreInner {
-    /// Copies the live records of a shard. The returned image retains the log from this point on, until it is dropped.
-    fn copy_live(&self, number: usize, copy: &Store, note: &dyn Fn(usize)) -> Result<Image> {
-        let mut image = self.shards[number].image()?;
-        // The first write after an opening begins an epoch, possibly during the backup.
-        let epoch = self.epoch.lock().history.last();
-        copy.inner.know_epoch(epoch)?;
-        let mut records = Vec::new();
-        while image.next(PIECE, &mut records)? {
-            copy.apply(number, &records, Sequences::Own)?;
-            note(records.len());
-            records.clear();
-        }
-        copy.end_live(number, image.up_to())?;
-        Ok(image)
-    }
-
-    /// Copies the log records after `last`, up to `end`. The copy of the shard is then consistent.
-    fn copy_log(
-        &self,
-        number: usize,
-        mut last: u64,
-        end: u64,
-        copy: &Store,
-        note: &dyn Fn(usize),
-    ) -> Result<()> {
-        let shard = &self.shards[number];
-        shard.wait_durable(end, None)?;
-        let of_log = |error: LogError| Error::of_log(error, shard.id());
-        let cursor = shard.log.cursor(last + 1);
-        let mut cursor: Cursor = cursor.map_err(|gone| of_log(LogError::Gone(gone)))?;
-        let mut records = Vec::new();
-        while last < end {
-            records.clear();
-            let Some(run) = shard.log.read_run(&mut cursor, PIECE, &mut records).map_err(of_log)?
-            else {
-                break;
-            };
-            copy.inner.know_epoch(run.epoch)?;
-            copy.apply(number, &records, Sequences::UpTo(end))?;
-            note(records.len());
-            last = run.last;
-        }
-        Ok(())
-    }
 }

@@ -53,7 +53,10 @@ impl Store {
         let (mut records, mut rows) = (Vec::new(), Vec::new());
         while shard.log.read_run(&mut cursor, PIECE, &mut records).map_err(of_log)?.is_some() {
             let mut rest = &records[..];
-            while let Ok((record, size)) = decode(seed, rest) {
+            while !rest.is_empty() {
+                let (record, size) = decode(seed, rest).map_err(|reason| {
+                    Error::corrupt(&shard.log.ident().dir, 0, reason.to_string())
+                })?;
                 use RecordKind::{ClearTable, CreateTable, DropTable};
                 // The new store already has the current tables.
                 if !matches!(record.kind, CreateTable | DropTable | ClearTable) {
@@ -61,7 +64,7 @@ impl Store {
                 }
                 rest = &rest[size..];
             }
-            copy.apply(number, &rows, Sequences::Own)?;
+            copy.apply(number, &rows, Sequences::Aside)?;
             records.clear();
             rows.clear();
         }

@@ -47,16 +47,15 @@ impl Store {
             return false;
         }
         let inner = &self.inner;
-        let guard = inner.shards[shard].lock();
-        let names = inner.names.read();
-        match names.values().find(|named| named.id == record.table) {
+        match inner.table_on(shard, record.table) {
             Some(NamedTable::Fixed(shared)) => {
-                let hash = Table::new(inner.clone(), shared.clone()).route(record.key).hash;
+                let hash = Table::new(inner.clone(), shared).route(record.key).hash;
+                let guard = inner.shards[shard].lock();
                 let table = guard.state_ref().table_ref(record.table);
                 table.is_some_and(|table| table.find(hash, record.key).is_some())
             }
             Some(NamedTable::Cask(shared)) => {
-                let table = CaskTable::new(inner.clone(), shared.clone());
+                let table = CaskTable::new(inner.clone(), shared);
                 table.keydir(shard).get(table.route(record.key).hash).is_some()
             }
             None => false,

@@ -21,6 +21,7 @@ mod marks;
 mod place;
 #[cfg(feature = "replication")]
 mod source;
+mod steps;
 #[cfg(feature = "replication")]
 mod target;
 #[cfg(feature = "replication")]
@@ -33,6 +34,8 @@ pub(crate) use backup::begin_copy;
 use backup::give_away;
 #[cfg(feature = "replication")]
 pub use source::ReplicaReader;
+#[cfg(feature = "replication")]
+pub use steps::{Backup, BackupPart};
 #[cfg(feature = "replication")]
 pub(crate) use target::follower_of;
 #[cfg(feature = "replication")]

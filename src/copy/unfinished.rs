@@ -5,7 +5,6 @@ use super::target::{ReplicaWriter, ShardCopy, ShardProgress};
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_format::file_name::SUPERBLOCK;
-use slotcask_format::schema::{Ddl, DdlAction};
 use slotcask_replication::position::StoreIdentity;
 use slotcask_replication::wire::ImageMark;
 use slotcask_shard::{Error, Result};
@@ -61,14 +60,6 @@ impl ReplicaWriter {
                 has_log: mark.is_some(),
                 ..ShardCopy::default()
             });
-        }
-        // Some shards may not have created all tables yet.
-        for shard in &store.inner.shards {
-            let tables = shard.lock().state_ref().catalogue.tables.clone();
-            for (table, entry) in tables {
-                let action = DdlAction::Create(entry.schema);
-                store.inner.prepare_ddl(&Ddl { number: 0, table, action })?;
-            }
         }
         Ok(Some(shards))
     }

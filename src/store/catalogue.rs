@@ -16,6 +16,7 @@ use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema}
 use slotcask_shard::{
     EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, small_bytes,
 };
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -26,6 +27,8 @@ pub(crate) struct Catalogue {
     pub ddl_last: u64,
     /// Cause of a failed change that some shards have logged. Further changes are refused until the next opening.
     pub interrupted: Option<String>,
+    /// In a copy: the prepared parts of new tables, by shard and table, until that shard applies the creation.
+    pub coming: BTreeMap<(usize, u32), NewTable>,
 }
 
 impl StoreInner {
@@ -285,7 +288,7 @@ impl StoreInner {
 
     fn budget_of(&self, table: u32, schema: &TableSchema) -> SlotBudget {
         let names = self.names.read();
-        match names.values().find(|shared| shared.id == table) {
+        match names.get(&schema.name).filter(|shared| shared.id == table) {
             Some(NamedTable::Fixed(shared)) => shared.budget.clone(),
             _ => SlotBudget::new(schema),
         }

@@ -5,12 +5,11 @@ use crate::copy::complete::Complete;
 #[cfg(feature = "replication")]
 use crate::follower::run::Shared;
 use crate::store::replicas::Replicas;
-use crate::store::{Store, StoreInner};
+use crate::store::{NamedTable, Store, StoreInner};
 use parking_lot::{Mutex, RwLock};
 #[cfg(feature = "replication")]
 use slotcask_directory::{look, write_superblock};
 use slotcask_format::history::History;
-use slotcask_format::schema::Ddl;
 #[cfg(feature = "replication")]
 use slotcask_format::superblock::FEATURE_COPY;
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
@@ -18,7 +17,7 @@ use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_replication::position::FollowerId;
 #[cfg(feature = "replication")]
 use slotcask_replication::wire::Upstream;
-use slotcask_shard::{Error, NewTable, Result};
+use slotcask_shard::{Error, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 #[cfg(feature = "replication")]
@@ -41,8 +40,9 @@ pub(crate) struct Role {
     /// The follower that this store was handed over to, and the newest epoch at that time.
     #[cfg(feature = "replication")]
     heir: Mutex<Option<(FollowerId, u32)>>,
-    /// Prepared parts of new tables, by table and shard, for shards that have not applied the creation yet.
-    pub coming: Mutex<BTreeMap<(u32, usize), Option<NewTable>>>,
+    /// In a copy: all tables by id, including those that only some shards have dropped. A thread that holds this lock
+    /// takes no other lock.
+    pub tables: RwLock<BTreeMap<u32, NamedTable>>,
     /// Durable position of each shard, for followers. Empty until a `Leader` is started.
     pub durable: Mutex<Vec<Arc<DurableCursor>>>,
     /// Followers that writes wait for.
@@ -142,7 +142,6 @@ impl StoreInner {
     /// Makes an opened store a copy: it begins no epoch and removes no expired values.
     pub(crate) fn follow(&self) -> Result<()> {
         let epoch = self.epoch.lock().history.last();
-        let mut newest: Option<Ddl> = None;
         for shard in &self.shards {
             shard.follows.store(true, Ordering::Relaxed);
             shard.awaits_leader.store(self.options.follow, Ordering::Release);
@@ -150,15 +149,8 @@ impl StoreInner {
             if guard.epoch() < epoch {
                 guard.set_epoch(epoch);
             }
-            let state = guard.state();
-            state.epoch_open = true;
-            let ddl = state.catalogue.ddl.clone();
-            let number = |ddl: &Option<Ddl>| ddl.as_ref().map_or(0, |ddl| ddl.number);
-            if number(&ddl) > number(&newest) {
-                newest = ddl;
-            }
+            guard.state().epoch_open = true;
         }
-        // Some shards may not have applied the newest change yet.
-        newest.map_or(Ok(()), |ddl| self.prepare_ddl(&ddl))
+        self.prepare_found_tables()
     }
 }

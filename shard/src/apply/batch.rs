@@ -9,8 +9,8 @@ use slotcask_log::Urgency;
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 
-/// One change in a batch. The key is `None` if its table has been dropped, which happens only for
-/// replicated records.
+/// One change in a batch. The key is `None` for a replicated record that only occupies a
+/// sequence.
 pub type Step<'a> = (Option<HashedKey<'a>>, Change<'a>);
 
 /// The record that a batch logs when it removes a missing key from a fixed table.

@@ -1,96 +1,158 @@
 //! Changes of the catalogue on copies. Each shard applies them at its own pace.
+//!
+//! During a backup or a first copy, the shards may be many changes apart: one shard may still fill a table that another
+//! has dropped and created again under the same name. So records find their tables by id, and names serve only readers.
+//!
+//! Invariants
+//!  - Each shard creates tables in ascending order of their ids. A shard whose highest id is at least that of a table
+//!    which it lacks has dropped or skipped that table, and never gets it.
+//!  - A table keeps its id while any shard has it or may still create it.
+//!  - A name belongs to the table with the highest id, unless a shard has dropped that table.
 
 use crate::store::StoreInner;
-use crate::store::names::TableParts;
-use slotcask_fixed::SlotBudget;
+use crate::store::catalogue::Catalogue;
+use crate::store::names::{NamedTable, TableParts};
+use slotcask_format::mutants;
 use slotcask_format::record::Record;
 use slotcask_format::schema::{Ddl, DdlAction, TableSchema};
-use slotcask_shard::{Error, NewTable, Result, ShardState};
+use slotcask_shard::{Error, NewTable, Result, is_on_shard};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 impl StoreInner {
-    /// Applies a change of the catalogue to one shard of a copy.
-    pub(crate) fn apply_ddl(&self, shard: usize, record: &Record<'_>) -> Result<()> {
-        let ddl = Ddl::decode(record.value)
-            .map_err(|reason| Error::corrupt(&self.root, record.sequence, reason.to_string()))?;
-        self.prepare_ddl(&ddl)?;
-        // Keep the entry until the shard has the table. Other shards look for the table both in `coming` and in the
-        // shard.
-        let taken = self.role.coming.lock().get_mut(&(ddl.table, shard)).and_then(Option::take);
+    /// Returns the table with this id, if the shard holds a part of it.
+    pub(crate) fn table_on(&self, shard: usize, id: u32) -> Option<NamedTable> {
+        if mutants::active("copy_finds_tables_by_name") {
+            return self.names.read().values().find(|table| table.id == id).cloned();
+        }
+        let table = self.role.tables.read().get(&id).cloned()?;
         let at = &self.shards[shard];
+        let has_it = at.lock().state_ref().catalogue.tables.contains_key(&id);
+        (has_it && is_on_shard(&table.schema, at.number)).then_some(table)
+    }
+
+    /// Applies a change of the catalogue to one shard of a copy. A new table can be opened as soon as one shard has
+    /// created it. Handles to a table fail as soon as one shard has dropped it.
+    pub(crate) fn apply_ddl(&self, shard: usize, record: &Record<'_>) -> Result<()> {
+        let at = &self.shards[shard];
+        let corrupt = |reason: String| {
+            Error::corrupt(&at.log.ident().dir, 0, format!("a record of another copy: {reason}"))
+        };
+        let ddl = Ddl::decode(record.value).map_err(|reason| corrupt(reason.to_string()))?;
+        let id = ddl.table;
+        let mut catalogue = self.catalogue.lock();
+        catalogue.ddl_last = catalogue.ddl_last.max(ddl.number);
+        catalogue.table_last = catalogue.table_last.max(id);
+        let mut new = NewTable::Nothing;
+        match &ddl.action {
+            DdlAction::Create(schema) => {
+                self.prepare_table(&mut catalogue, id, schema)?;
+                let part = catalogue.coming.remove(&(shard, id));
+                new = part.ok_or_else(|| corrupt(format!("table {id} is created twice")))?;
+            }
+            DdlAction::Drop => self.hide_table(id),
+            DdlAction::Clear => {}
+        }
         {
             let mut guard = at.lock();
             if guard.epoch() < record.epoch {
                 guard.set_epoch(record.epoch);
             }
         }
-        let mut new = taken.unwrap_or(NewTable::Nothing);
         let logged = at.log_ddl(&ddl, &mut new);
-        let mut coming = self.role.coming.lock();
         if logged.is_err() && matches!(ddl.action, DdlAction::Create(_)) {
             // The table already has readers of this part, so keep it for the next attempt.
-            coming.insert((ddl.table, shard), Some(new));
-        } else {
-            coming.remove(&(ddl.table, shard));
+            catalogue.coming.insert((shard, id), new);
         }
-        drop(coming);
         let sequence = logged?;
-        if ddl.action == DdlAction::Drop {
+        // An image omits the tables that were dropped before it began.
+        let skipped = catalogue.coming.range((shard, 0)..=(shard, id));
+        let mut gone: Vec<u32> = skipped.map(|((_, id), _)| *id).collect();
+        gone.extend((ddl.action == DdlAction::Drop).then_some(id));
+        for id in &gone {
+            catalogue.coming.remove(&(shard, *id));
+            self.retire_table(&catalogue, *id);
+        }
+        drop(catalogue);
+        if !gone.is_empty() {
             at.wait_durable(sequence, None)?;
-            at.forget_table(ddl.table)?;
         }
-        Ok(())
+        gone.into_iter().try_for_each(|id| at.forget_table(id))
     }
 
-    /// Prepares a change for all shards. Called when a shard applies the change, or when an opening finds it on only
-    /// some shards. A new table can be opened as soon as one shard has created it. Handles to a table fail as soon as
-    /// one shard has dropped it.
-    pub(crate) fn prepare_ddl(&self, ddl: &Ddl) -> Result<()> {
-        let mut catalogue = self.catalogue.lock();
-        catalogue.ddl_last = catalogue.ddl_last.max(ddl.number);
-        catalogue.table_last = catalogue.table_last.max(ddl.table);
-        match &ddl.action {
-            DdlAction::Create(schema) => self.prepare_table(ddl.table, schema),
-            DdlAction::Drop => {
-                self.names.write().retain(|_, table| {
-                    let stays = table.id != ddl.table;
-                    table.dropped.fetch_or(!stays, Ordering::AcqRel);
-                    stays
-                });
-                Ok(())
+    /// Registers the tables that any shard of a newly opened copy has.
+    pub(crate) fn prepare_found_tables(&self) -> Result<()> {
+        let mut found = BTreeMap::new();
+        for shard in &self.shards {
+            for (id, entry) in &shard.lock().state_ref().catalogue.tables {
+                found.entry(*id).or_insert_with(|| entry.schema.clone());
             }
-            DdlAction::Clear => Ok(()),
         }
+        let mut catalogue = self.catalogue.lock();
+        found.iter().try_for_each(|(id, schema)| self.prepare_table(&mut catalogue, *id, schema))
     }
 
-    fn prepare_table(&self, id: u32, schema: &TableSchema) -> Result<()> {
-        let is_whole = {
-            let names = self.names.read();
-            let there = |state: &ShardState| state.catalogue.tables.contains_key(&id);
-            names.get(&schema.name).is_some_and(|table| table.id == id)
-                && self.shards.iter().enumerate().all(|(at, shard)| {
-                    self.role.coming.lock().contains_key(&(id, at))
-                        || there(shard.lock().state_ref())
-                })
-        };
-        if is_whole {
+    /// Registers a table, and prepares its parts for the shards that will create it. No-op for a registered table.
+    fn prepare_table(
+        &self,
+        catalogue: &mut Catalogue,
+        id: u32,
+        schema: &TableSchema,
+    ) -> Result<()> {
+        if let Some(table) = self.role.tables.read().get(&id).cloned() {
+            if mutants::active("copy_finds_tables_by_name") {
+                self.names.write().insert(schema.name.clone(), table);
+            }
             return Ok(());
         }
-        let (budget, mut parts) = (SlotBudget::new(schema), TableParts::default());
+        let (budget, mut parts) = (self.budget_of(id, schema), TableParts::default());
+        let (mut coming, mut is_dropped) = (Vec::new(), false);
         for (at, shard) in self.shards.iter().enumerate() {
             {
                 let guard = shard.lock();
-                if guard.state_ref().catalogue.tables.contains_key(&id) {
-                    parts.add_of(guard.state_ref(), id);
+                let state = guard.state_ref();
+                if state.catalogue.table_last >= id {
+                    is_dropped |= !state.catalogue.tables.contains_key(&id);
+                    parts.add_of(state, id);
                     continue;
                 }
             }
             let new = self.new_on(shard, id, schema, &budget)?;
             parts.add_new(&new);
-            self.role.coming.lock().insert((id, at), Some(new));
+            coming.push(((at, id), new));
         }
+        catalogue.coming.extend(coming);
         let table = parts.finish(id, schema.clone(), budget);
-        self.names.write().insert(schema.name.clone(), table);
+        self.role.tables.write().insert(id, table.clone());
+        let mut names = self.names.write();
+        if is_dropped || names.get(&schema.name).is_some_and(|named| named.id > id) {
+            drop(names);
+            self.hide_table(id);
+        } else if let Some(older) = names.insert(schema.name.clone(), table) {
+            older.dropped.store(true, Ordering::Release);
+        }
         Ok(())
+    }
+
+    /// Takes a dropped table away from readers.
+    fn hide_table(&self, id: u32) {
+        let Some(table) = self.role.tables.read().get(&id).cloned() else { return };
+        table.dropped.store(true, Ordering::Release);
+        let mut names = self.names.write();
+        if names.get(&table.schema.name).is_some_and(|named| named.id == id) {
+            names.remove(&table.schema.name);
+        }
+    }
+
+    /// Hides a table that a shard has dropped or skipped, and forgets it if that was the last shard.
+    fn retire_table(&self, catalogue: &Catalogue, id: u32) {
+        self.hide_table(id);
+        let is_needed = self.shards.iter().enumerate().any(|(at, shard)| {
+            catalogue.coming.contains_key(&(at, id))
+                || shard.lock().state_ref().catalogue.tables.contains_key(&id)
+        });
+        if !is_needed {
+            self.role.tables.write().remove(&id);
+        }
     }
 }

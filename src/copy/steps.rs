@@ -1,0 +1,141 @@
+//! The steps of a backup. The shards take their steps in any order, on threads or in a simulation.
+//!
+//! Each shard first copies its live records. When all have done so, the backup chooses its moment, and each shard
+//! copies its log up to that moment.
+
+use crate::copy::apply::Sequences;
+use crate::copy::backup::{BackupReport, begin_copy};
+use crate::options::Options;
+use crate::store::Store;
+use slotcask_directory::{look, mark_unfinished};
+use slotcask_log::{Cursor, LogError};
+use slotcask_shard::{Error, Image, Result};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// A backup in progress.
+#[derive(Debug)]
+pub struct Backup {
+    source: Store,
+    copy: Store,
+    /// Bytes of copied records.
+    bytes: AtomicU64,
+}
+
+/// The progress of one shard of a [`Backup`].
+#[derive(Debug, Default)]
+pub struct BackupPart {
+    shard: usize,
+    /// Retains the source's log from the first step until the backup ends.
+    image: Option<Image>,
+    /// Last copied sequence; `None` until all live records are copied.
+    last: Option<u64>,
+    /// Last sequence of the backup; `None` until its moment is chosen.
+    end: Option<u64>,
+    cursor: Option<Cursor>,
+    records: Vec<u8>,
+}
+
+impl Backup {
+    /// Creates an incomplete backup in `root`. Returns it with one part for each shard.
+    ///
+    /// # Errors
+    /// As [`Store::backup`].
+    pub fn begin(source: &Store, root: &Path) -> Result<(Self, Vec<BackupPart>)> {
+        let inner = &source.inner;
+        inner.check_maintained("back it up")?;
+        let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
+        let options = Options::new().huge_pages(inner.options.huge_pages);
+        let copy = begin_copy(&inner.outside, root, &superblock, source.history(), options)?;
+        mark_unfinished(&inner.outside, &copy.inner.root)?;
+        let parts = (0..inner.shards.len()).map(|shard| BackupPart { shard, ..Default::default() });
+        Ok((Self { source: source.clone(), copy, bytes: AtomicU64::new(0) }, parts.collect()))
+    }
+
+    /// Copies about `max` bytes of a shard. Returns the bytes of the whole backup so far, or `None` if the shard is
+    /// complete or waits for [`Backup::choose_moment`].
+    ///
+    /// # Errors
+    /// As [`Store::backup`].
+    pub fn step(&self, part: &mut BackupPart, max: usize) -> Result<Option<u64>> {
+        part.records.clear();
+        match (part.last, part.end) {
+            (None, _) => self.copy_live(part, max)?,
+            (Some(last), Some(end)) if last < end => self.copy_log(part, last, end, max)?,
+            _ => {}
+        }
+        let bytes = part.records.len() as u64;
+        Ok((bytes > 0).then(|| self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes))
+    }
+
+    /// Makes the current state of the source the content of the backup. All shards must have copied their live records.
+    pub fn choose_moment(&self, parts: &mut [BackupPart]) {
+        debug_assert!(parts.iter().all(|part| part.last.is_some()));
+        // No deadlock: other threads hold at most one of these locks.
+        let guards: Vec<_> = self.source.inner.shards.iter().map(|shard| shard.lock()).collect();
+        for part in parts {
+            part.end = Some(guards[part.shard].last_sequence());
+        }
+    }
+
+    /// Checks that each shard has reached the chosen moment, and makes the backup a store.
+    ///
+    /// # Errors
+    /// As [`Store::backup`].
+    pub fn finish(self, parts: &[BackupPart]) -> Result<BackupReport> {
+        let mut sequences = Vec::with_capacity(parts.len());
+        for (shard, part) in self.copy.inner.shards.iter().zip(parts) {
+            let found = shard.lock().last_sequence();
+            if part.end != Some(found) {
+                let end = part.end.unwrap_or_default();
+                let reason = format!(
+                    "the backup ends at sequence {found}, not at {end}: remove it, and make it again"
+                );
+                return Err(Error::corrupt(&shard.log.ident().dir, 0, reason));
+            }
+            sequences.push(found);
+        }
+        self.copy.release(self.source.history(), &sequences)?;
+        Ok(BackupReport { sequences, bytes: self.bytes.into_inner() })
+    }
+
+    fn copy_live(&self, part: &mut BackupPart, max: usize) -> Result<()> {
+        let (source, copy) = (&self.source.inner, &self.copy);
+        let image = match &mut part.image {
+            Some(image) => image,
+            None => {
+                let image = source.shards[part.shard].image()?;
+                // The first write after an opening begins an epoch, possibly during the backup.
+                let epoch = source.epoch.lock().history.last();
+                copy.inner.know_epoch(epoch)?;
+                part.image.insert(image)
+            }
+        };
+        if image.next(max, &mut part.records)? {
+            return copy.apply(part.shard, &part.records, Sequences::Own);
+        }
+        copy.end_live(part.shard, image.up_to())?;
+        part.last = Some(image.up_to());
+        Ok(())
+    }
+
+    fn copy_log(&self, part: &mut BackupPart, last: u64, end: u64, max: usize) -> Result<()> {
+        let shard = &self.source.inner.shards[part.shard];
+        let of_log = |error: LogError| Error::of_log(error, shard.id());
+        let cursor = match &mut part.cursor {
+            Some(cursor) => cursor,
+            None => {
+                shard.wait_durable(end, None)?;
+                let cursor = shard.log.cursor(last + 1);
+                part.cursor.insert(cursor.map_err(|gone| of_log(LogError::Gone(gone)))?)
+            }
+        };
+        // If the log ends too early, `finish` refuses the backup.
+        if let Some(run) = shard.log.read_run(cursor, max, &mut part.records).map_err(of_log)? {
+            self.copy.inner.know_epoch(run.epoch)?;
+            self.copy.apply(part.shard, &part.records, Sequences::UpTo(end))?;
+            part.last = Some(run.last);
+        }
+        Ok(())
+    }
+}
