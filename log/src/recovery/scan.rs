@@ -5,6 +5,8 @@
 //! Flushes that a restart replaces are *void*. The *watermark* in a header is the last sequence that was known to be
 //! durable when the flush was written.
 
+mod blame;
+
 use crate::error::LogError;
 use crate::recovery::opening::Opening;
 use crate::recovery::rows::{Decision, Facts, Row};
@@ -137,6 +139,8 @@ struct Walk<'a, V: LogVisitor> {
     void: Vec<u64>,
     /// Segment index and offset where the chain ended, and why.
     stop: Option<(usize, u64, String)>,
+    /// Places since the last accepted segment began at which a flush could have continued the chain.
+    gaps: Vec<(usize, u64, String)>,
     buf: Option<AlignedBuf>,
     /// Later epochs of the store's history discard the end of the log.
     is_cut_off: bool,
@@ -237,6 +241,7 @@ impl Opening {
             facts: Facts::default(),
             void: Vec::new(),
             stop: None,
+            gaps: Vec::new(),
             buf: None,
             is_cut_off: false,
             opening: &*self,
@@ -244,7 +249,11 @@ impl Opening {
         };
         walk.run()?;
         let is_cut_off = walk.is_cut_off;
-        let (report, end, stop) = walk.decide();
+        walk.decide();
+        if walk.report.row.decision == Decision::Refuse {
+            walk.find_damage()?;
+        }
+        let Walk { report, end, stop, .. } = walk;
         if is_cut_off {
             self.manifest.state.durable_sequence = end.watermark;
             self.manifest.state.clean = None;
@@ -318,11 +327,9 @@ impl<V: LogVisitor> Walk<'_, V> {
             let Some((first, _)) = firsts[at] else {
                 self.report.passed.push("empty-segment");
                 open_end.push((at, SEGMENT_DATA_OFFSET));
-                self.stop.get_or_insert((
-                    at,
-                    SEGMENT_DATA_OFFSET,
-                    "no flush stands there".to_owned(),
-                ));
+                let gap = (at, SEGMENT_DATA_OFFSET, "no flush stands there".to_owned());
+                self.gaps.push(gap.clone());
+                self.stop.get_or_insert(gap);
                 continue;
             };
             if self.is_void(&limits[at], &first) {
@@ -341,18 +348,22 @@ impl<V: LogVisitor> Walk<'_, V> {
                 self.report.passed.push("rotated");
             }
             open_end.clear();
+            self.gaps.clear();
             self.stop = None;
             self.end
                 .placed
                 .push((self.opening.segments[at].generation, first.first_sequence.get()));
             self.end.before_newest = first.previous.get();
             match self.segment(at, &limits[at])? {
-                SegmentEnd::At(offset, reason) if limits[at].last == u64::MAX => {
-                    self.stop = Some((at, offset, reason.to_string()));
-                    open_end.push((at, offset));
+                SegmentEnd::At(offset, reason) => {
+                    self.gaps.push((at, offset, reason.to_string()));
+                    if limits[at].last == u64::MAX {
+                        self.stop = Some((at, offset, reason.to_string()));
+                        open_end.push((at, offset));
+                    }
                 }
                 SegmentEnd::CutOff => return Ok(()),
-                SegmentEnd::At(..) | SegmentEnd::Void | SegmentEnd::Full => {}
+                SegmentEnd::Void | SegmentEnd::Full => {}
             }
         }
         // If the log ends exactly where the manifest says that it was closed, there cannot be flushes beyond.
@@ -717,7 +728,7 @@ impl<V: LogVisitor> Walk<'_, V> {
         extent
     }
 
-    fn decide(mut self) -> (ScanReport, ScanEnd, Option<(usize, u64, String)>) {
+    fn decide(&mut self) {
         let manifest = &self.opening.manifest;
         let last = self.end.last_sequence;
         // The manifest may prove that a flush is durable when no later flush does.
@@ -741,6 +752,5 @@ impl<V: LogVisitor> Walk<'_, V> {
         self.report.watermark = self.end.watermark.min(last);
         self.report.time_floor_ms = self.end.time_floor_ms;
         self.report.epoch = self.end.epoch;
-        (self.report, self.end, self.stop)
     }
 }
