@@ -74,7 +74,7 @@ pub(crate) fn put_keeping<T: WriteTable>(
     Ok((decided.shard, decided.sequence))
 }
 
-/// Returns the fencing token of the write, or `None` if the key exists.
+/// Returns the epoch and sequence of the write, or `None` if the key exists.
 pub(crate) fn put_if_absent<T: WriteTable>(
     table: &T,
     key: &[u8],

@@ -46,8 +46,9 @@ impl LeaderOptions {
         self
     }
 
-    /// Makes `Sync` writes wait until they are also durable on `count` followers. After `timeout` they return
-    /// [`Error::NotEnoughReplicas`]. Tickets wait for the leader's disk only.
+    /// Makes `Sync` writes wait until they are also durable on `count` followers. The calls that are always durable
+    /// wait too: they create, clear or drop a table, or grant or revoke a lease. After `timeout` they return
+    /// [`Error::NotEnoughReplicas`]. Tickets and [`Store::sync`] wait for the leader's disk only.
     pub const fn sync_replicas(mut self, count: usize, timeout: Duration) -> Self {
         self.sync_replicas = Some((count, timeout));
         self

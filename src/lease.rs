@@ -107,6 +107,12 @@ impl Leases {
     /// [`Error::NoSuchLease`], and the errors of [`CaskTable::delete`]. If a delete fails, the lease has still ended,
     /// and the store removes the remaining values later.
     pub fn revoke(&self, id: LeaseId) -> Result<()> {
+        self.revoke_here(id)?;
+        self.store.inner.await_followers()
+    }
+
+    /// As [`Leases::revoke`], without waiting for followers.
+    pub(crate) fn revoke_here(&self, id: LeaseId) -> Result<()> {
         self.store.inner.check_writable("end a lease")?;
         match self.store.inner.leases.revoke(id)? {
             true => Ok(()),

@@ -62,12 +62,15 @@ impl Lock {
         let options = WriteOptions::new().lease(lease).durability(Durability::Sync);
         let put = conditional::put_if_absent(&self.table, &self.key, holder.as_ref(), &options);
         match put {
-            Ok(Some(token)) => Ok(Some(Held { leases, lease, token, is_released: false })),
+            Ok(Some(write)) => {
+                let token = self.table.store.token_of(write);
+                Ok(Some(Held { leases, lease, token, is_released: false }))
+            }
             // Another caller was faster, or the write failed. Revoke the lease in both cases: a failed write may still
             // have created the key.
-            Ok(None) => leases.revoke(lease).map(|()| None),
+            Ok(None) => leases.revoke_here(lease).map(|()| None),
             Err(error) => {
-                let _ = leases.revoke(lease);
+                let _ = leases.revoke_here(lease);
                 Err(error)
             }
         }
@@ -154,7 +157,8 @@ impl Drop for Held {
         if self.is_released {
             return;
         }
-        match self.leases.revoke(self.lease) {
+        // No caller learns the result, so waiting for followers would only delay the drop.
+        match self.leases.revoke_here(self.lease) {
             Ok(()) | Err(Error::NoSuchLease { .. } | Error::Closed | Error::Forked) => {}
             Err(error) => {
                 tracing::warn!(%error, "could not release a lock; its lease has ended, and the store removes the key later")

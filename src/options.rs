@@ -266,8 +266,8 @@ impl Options {
     /// Resets the store's clock to the machine's clock. Default: false.
     ///
     /// Use this if the machine's clock was far ahead during earlier writes; each opening then warns in
-    /// [`crate::RecoveryReport::warnings`]. Without a reset, the store's clock never goes back: until the machine's
-    /// clock has caught up, it advances only while the store is open.
+    /// [`crate::RecoveryReport::warnings`]. Without a reset, the store's clock never goes back: it stays ahead of
+    /// the machine's clock until the store is closed for longer than the difference.
     ///
     /// Set the machine's clock first. If that clock is behind, expired values become visible again unless their space
     /// was reclaimed, and new values with a time to live expire as soon as the clock is corrected. Values written while
@@ -354,8 +354,8 @@ impl Options {
     }
 
     /// Always logs the keys of expired values of cask tables, at the cost of reading each row when it expires. Watches
-    /// need these keys if they start at a past position or run on a follower. Without this option, the keys are logged
-    /// only while the table is watched on this store. Default: false.
+    /// need these keys if they start at a past position. Without this option, the keys are logged only while the table
+    /// is watched on this store, and once a `Leader` has been started for it. Default: false.
     #[must_use]
     pub fn name_expired_keys(mut self, yes: bool) -> Self {
         self.name_expired_keys = yes;

@@ -6,6 +6,7 @@ mod epoch;
 mod names;
 mod open;
 mod replicas;
+mod restored;
 mod role;
 
 use crate::options::{Durability, Options, WriteOptions};
@@ -198,11 +199,13 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::NoSuchTable`], [`Error::ReadOnly`], and errors of the disk. If the call fails after a shard has logged
-    /// the drop, the table is gone, and the next opening completes the drop.
+    /// the drop, the table is gone, and the next opening completes the drop. After [`Error::NotEnoughReplicas`], the
+    /// table is gone here, but followers may still have it.
     pub fn drop_table(&self, name: &str) -> Result<()> {
         self.inner.check_writable("drop a table")?;
         visible(name)?;
-        self.inner.drop_table(name).map_err(|error| error.refusing("to drop a table"))
+        self.inner.drop_table(name).map_err(|error| error.refusing("to drop a table"))?;
+        self.inner.await_followers()
     }
 
     /// Deletes all keys of a table. Durable when this returns. The shards accept no writes meanwhile, for a time
@@ -211,11 +214,13 @@ impl Store {
     /// # Errors
     /// [`Error::NoSuchTable`], [`Error::ReadOnly`], and errors of the disk. If the call fails after a shard has logged
     /// the change, the next opening finishes clearing the table. Until then, all calls on the table return
-    /// [`Error::CatalogueInterrupted`], so that no newly written row is cleared along with the old rows.
+    /// [`Error::CatalogueInterrupted`], so that no newly written row is cleared along with the old rows. After
+    /// [`Error::NotEnoughReplicas`], the table is empty here, but followers may still have its rows.
     pub fn clear_table(&self, name: &str) -> Result<()> {
         self.inner.check_writable("clear a table")?;
         visible(name)?;
-        self.inner.clear_table(name).map_err(|error| error.refusing("to clear a table"))
+        self.inner.clear_table(name).map_err(|error| error.refusing("to clear a table"))?;
+        self.inner.await_followers()
     }
 
     /// Makes all earlier writes durable.

@@ -29,11 +29,13 @@ impl Store {
     /// Creates a table. Durable when this returns.
     ///
     /// # Errors
-    /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], and errors of the disk.
+    /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], and errors of the disk. After
+    /// [`Error::NotEnoughReplicas`], the table exists.
     pub fn create_table(&self, name: &str, options: impl Borrow<TableOptions>) -> Result<Table> {
         self.inner.check_writable("create a table")?;
         let schema = options.borrow().schema(name, self.inner.shard_count)?;
         let created = self.inner.create(schema).map_err(|error| error.refusing("a new table"))?;
+        self.inner.await_followers()?;
         Ok(Table::new(self.inner.clone(), created.into_fixed()?))
     }
 

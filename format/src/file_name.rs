@@ -14,6 +14,20 @@ pub const TEMPORARY: &str = ".tmp";
 /// Reserves space for the output of a merge on a full disk. Older builds remove it like other unfinished files.
 pub const MERGE_RESERVE: &str = "merge-reserve.tmp";
 
+/// Empty file whose name records that the store's time was `time_ms` when the machine's clock showed `wall_ms`.
+#[must_use]
+pub fn clock_mark(time_ms: u64, wall_ms: u64) -> String {
+    format!("clock-{time_ms}-{wall_ms}")
+}
+
+/// Parses a name of [`clock_mark`].
+#[must_use]
+pub fn parse_clock_mark(name: &str) -> Option<(u64, u64)> {
+    let (time, wall) = name.strip_prefix("clock-")?.split_once('-')?;
+    let (time_ms, wall_ms) = (time.parse().ok()?, wall.parse().ok()?);
+    (clock_mark(time_ms, wall_ms) == name).then_some((time_ms, wall_ms))
+}
+
 /// Directory of a shard.
 #[must_use]
 pub fn shard_dir(shard: u8) -> String {

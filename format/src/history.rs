@@ -15,6 +15,17 @@ pub const HISTORY_MAGIC: u32 = u32::from_le_bytes(*b"SCHI");
 /// Maximum size of a history file in bytes. It allows half a million epochs with the maximum number
 /// of shards, and still fits in memory.
 pub const HISTORY_FILE_SIZE_MAX: u64 = 1 << 30;
+/// Lowest number of a *dated* epoch. The first epoch after a restore is numbered with the seconds since 1970, because
+/// the lost store may have used any number after those in the backup. Counting from 1 never reaches this number.
+pub const DATED_EPOCH_MIN: u32 = 1_000_000_000;
+/// Highest number that a clock can give to an epoch. A clock that is far ahead must leave numbers for later epochs.
+const DATED_EPOCH_MAX: u32 = u32::MAX - (1 << 24);
+
+/// Returns the lowest number for the first epoch of a store that is restored at `time_ms`.
+#[must_use]
+pub fn dated_epoch(time_ms: u64) -> u32 {
+    (time_ms / 1000).clamp(DATED_EPOCH_MIN.into(), DATED_EPOCH_MAX.into()) as u32
+}
 
 layout! {
     /// Header of the history file; the epochs follow, padded with zeros to a block.
@@ -76,7 +87,7 @@ impl EpochKind {
 /// One epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Epoch {
-    /// The epoch's number. Numbers start at 1 and increase.
+    /// The epoch's number. Numbers are positive and increase, by more than 1 after a restore.
     pub number: u32,
     /// Why the epoch began.
     pub kind: EpochKind,

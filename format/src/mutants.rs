@@ -48,6 +48,8 @@ pub const CORE: &[(&str, &str)] = &[
     ("map_in_place", "a map block overwrites its committed copy"),
     ("split_batch", "a batch may be split over two flushes"),
     ("reissue_sequence", "a sequence is given twice after a recovery"),
+    ("restore_reuses_epochs", "a restored store gives the fencing tokens of the lost store again"),
+    ("closed_time_stands", "a store that is ahead of the clock counts no time while it is closed"),
     ("skip_double_write", "torn page protection writes in place only"),
     (
         "trust_found_pages",
@@ -143,6 +145,10 @@ pub const REPLICATION: &[(&str, &str)] = &[
     (
         "acknowledge_new_copy",
         "a follower says to have durable what stands in a copy that is not whole yet",
+    ),
+    (
+        "catalogue_skips_followers",
+        "creations, clears, drops and revocations are acknowledged without waiting for followers",
     ),
     ("count_restarts", "a follower that starts again counts as one more"),
     (

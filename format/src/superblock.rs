@@ -24,6 +24,8 @@ pub const FEATURE_COPY: u64 = 2;
 pub const FEATURE_SIZED_SEGMENTS: u64 = 4;
 /// Fixed tables may have their slots in the manifest instead of files.
 pub const FEATURE_SMALL_TABLES: u64 = 8;
+/// Optional feature: the store was restored from a backup or a copy, and has begun no epoch since.
+pub const OPTIONAL_RESTORED: u64 = 1;
 /// Maximum number of shards in a store.
 pub const SHARD_COUNT_MAX: u32 = 255;
 /// Maximum length in bits of the key prefix that selects a shard (see

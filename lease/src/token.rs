@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-/// Orders the holders of a lock: each holder has a higher token than all earlier ones, even after restarts and
-/// promotions.
+/// Orders the holders of a lock: each holder has a higher token than all earlier ones, even after restarts,
+/// promotions and restores. In a store that was restored, both fields also contain a time, so only their order has a
+/// meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FencingToken {
     /// Epoch of the store in which the lock was taken. It is compared first, because a promoted copy may reuse

@@ -17,6 +17,7 @@ use crate::wire::{
     SyncRequest, Verdict, transfer_time,
 };
 use completeness::Completeness;
+use slotcask_format::history::DATED_EPOCH_MIN;
 use std::time::Duration;
 
 /// The event that the session waits for.
@@ -216,6 +217,16 @@ impl LeaderSession {
         let request = self.asked();
         match decide(&request, facts).decision {
             Decision::Refuse(code) => Err(SessionEnd::Refused(refusal(code, &request, facts))),
+            // Before version 5, a new copy adds a placeholder for each epoch number, and would never finish.
+            Decision::Serve(verdict)
+                if verdict != Verdict::Stream
+                    && self.protocol() < 5
+                    && facts.history.last() >= DATED_EPOCH_MIN =>
+            {
+                let text = "the leader's store was restored by a newer version, and this follower cannot copy it: update the follower";
+                let error = ErrorFrame::new(ErrorCode::Version, text);
+                Err(SessionEnd::Refused(error.about(5, request.protocol_max.into())))
+            }
             Decision::Serve(verdict) => {
                 self.epoch = request.history.number;
                 self.sent = request.position.sequence;

@@ -1,11 +1,12 @@
 //! Tests the leader's decision table, with at least one follower position for each row.
 
 use slotcask_format::StoreId;
-use slotcask_format::history::{Epoch, EpochKind, History};
+use slotcask_format::history::{DATED_EPOCH_MIN, Epoch, EpochKind, History};
 use slotcask_replication::decision::{CASES, Decision, Facts, decide};
+use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
 use slotcask_replication::position::{EpochId, FollowerId, HashSecret, Position, StoreIdentity};
 use slotcask_replication::store::Kept;
-use slotcask_replication::wire::{ErrorCode, SyncRequest, Verdict};
+use slotcask_replication::wire::{ErrorCode, Frame, SyncRequest, Verdict};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -105,4 +106,22 @@ fn every_row_decides_something() {
     }
     let never: Vec<_> = CASES.iter().filter(|case| !seen.contains(case.name)).collect();
     assert!(never.is_empty(), "{never:?}");
+}
+
+#[test]
+fn an_older_follower_gets_no_image_of_a_restored_store() {
+    let mut facts = leader();
+    let mut history = History::clone(&facts.history);
+    let (number, kind) = (DATED_EPOCH_MIN, EpochKind::Restored);
+    history.epochs.push(Epoch { number, kind, id: [9; 16], time_ms: 0, cuts: vec![200, 0] });
+    facts.history = Arc::new(history);
+    let is_refused = |request: SyncRequest| {
+        let (mut session, _) = LeaderSession::new(LeaderLimits::default());
+        session.handle(LeaderEvent::Frame(Frame::SyncRequest(request)));
+        matches!(session.handle(LeaderEvent::Facts(facts.clone().into())), LeaderEffect::End(_))
+    };
+    let empty = SyncRequest { store: None, ..at(EpochId::default(), 0) };
+    assert!(is_refused(SyncRequest { protocol_max: 4, ..empty }));
+    assert!(!is_refused(SyncRequest { protocol_max: 5, ..empty }));
+    assert!(!is_refused(SyncRequest { protocol_max: 4, ..at(id(4), 200) }));
 }

@@ -62,6 +62,8 @@ pub struct ShardContext {
     pub read_only: bool,
     /// Ignore the latest time recorded in the shards, and start from the wall clock.
     pub reset_time: bool,
+    /// The store's time and the wall clock at one moment, if the store was ahead of that clock.
+    pub clock_mark: Option<crate::ClockMark>,
     /// Number of threads that load each shard.
     pub load_threads: usize,
     /// Whether this is a small store, as used in tests. Its files grow in small steps.
@@ -103,6 +105,7 @@ impl ShardContext {
             value_cache: 0,
             read_only: true,
             reset_time: false,
+            clock_mark: None,
             load_threads: if small { 1 } else { load_threads(superblock.shard_count.get()) },
             small,
             budgets: Budgets::default(),

@@ -14,6 +14,7 @@ mod change;
 #[doc(hidden)]
 pub mod changes;
 mod checkpoint;
+mod clock_mark;
 mod context;
 mod damage;
 mod deadlines;
@@ -47,6 +48,7 @@ pub use apply::{
     prefix_end,
 };
 pub use catalogue::{Catalogue, CatalogueEntry};
+pub use clock_mark::{ClockMark, ClockMarks};
 pub use context::{Budgets, ShardContext, index_hash, is_on_shard, small_bytes};
 pub use deadlines::SlotPlace;
 pub use error::{Error, Result};

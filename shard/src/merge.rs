@@ -296,8 +296,9 @@ impl Shard {
                 if keydir.get(gone.hash) != Some(gone.from) {
                     continue;
                 }
-                // A watch of the table may have begun during the merge.
-                if guard.state_ref().epoch_open && self.names_expired(gone.table) {
+                // A watch of the table may have begun during the merge. A follower logs only its leader's records.
+                let may_log = guard.state_ref().epoch_open && !self.follows.load(Ordering::Relaxed);
+                if may_log && self.names_expired(gone.table) {
                     let row = Row::Cask(gone.table, &keydir, gone.hash);
                     let change = Change::remove(&gone.key, RecordKind::Expire);
                     if guard.write(row, &change).is_ok() {

@@ -1,7 +1,8 @@
 //! Opens all shards of a store, and determines its current time.
 //!
 //! The clock of an open store is monotonic, and counts while the machine sleeps. It starts at the wall clock, or at the
-//! latest time recorded by a flush or checkpoint, whichever is later.
+//! latest time recorded by a flush or checkpoint, whichever is later. A store that was ahead of the wall clock adds
+//! the time for which it was closed; see [`crate::ClockMark`].
 //!
 //! | wall clock | effect on values with a time to live |
 //! | --- | --- |
@@ -40,9 +41,13 @@ pub fn open_shards(
 }
 
 /// Returns the starting time of an opened store: the wall clock or the latest time recorded by a
-/// shard, whichever is later.
+/// shard, whichever is later. A store that was ahead of the wall clock stays ahead of it.
 pub fn time_of(context: &ShardContext, floors: impl Iterator<Item = u64>) -> Duration {
-    Duration::from_millis(latest(floors)).max(context.env.clock.wall())
+    let (floor_ms, wall) = (latest(floors), context.env.clock.wall());
+    match context.clock_mark {
+        Some(mark) => mark.resume(floor_ms, wall),
+        None => Duration::from_millis(floor_ms).max(wall),
+    }
 }
 
 /// The latest of the recorded times; 0 if there are none.
@@ -60,8 +65,8 @@ pub fn time_ahead(seen_ms: u64, clock_ms: u64) -> Option<String> {
     let ahead_ms = seen_ms.saturating_sub(clock_ms);
     (ahead_ms > TIME_AHEAD_MS).then(|| {
         format!(
-            "the store was written to at a time that is {} days ahead of this machine's clock: until the clock has caught up, values with a time to live \
-             vanish only while the store is open. If the clock is behind, set it; if it is right, it was ahead then: forget that time with \
+            "the store was written to at a time that is {} days ahead of this machine's clock: the store goes on from that time, so expiry times \
+             that are given as dates come early by the difference. If the clock is behind, set it; if it is right, it was ahead then: forget that time with \
              `slotcask repair DIR --reset-time --yes` (Options::reset_time)",
             ahead_ms / TIME_AHEAD_MS
         )
@@ -112,6 +117,7 @@ pub fn serve_shard(
         copying: Arc::default(),
         awaits_leader: AtomicBool::new(false),
         follows: AtomicBool::new(false),
+        is_followed: AtomicBool::new(false),
         expire_more: AtomicBool::new(false),
         closed: AtomicBool::new(false),
         stopping: AtomicBool::new(false),

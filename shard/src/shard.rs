@@ -72,6 +72,8 @@ pub struct Shard {
     pub awaits_leader: AtomicBool,
     /// The shard belongs to a follower. The leader decides which values expire.
     pub follows: AtomicBool,
+    /// The store has accepted followers since it was opened. Their watchers need the keys of expired values.
+    pub is_followed: AtomicBool,
     /// The last round of upkeep left expired values for the next round.
     pub expire_more: AtomicBool,
     /// The shard was closed. Its directory may belong to another process.
@@ -104,6 +106,8 @@ pub struct Timer {
     /// The current time in milliseconds since 1970, if the store's owner sets the time explicitly.
     /// The clock is then ignored.
     pub driven: Option<AtomicU64>,
+    /// Records how far this clock is ahead of the wall clock.
+    pub marks: crate::ClockMarks,
 }
 
 thread_local! {
@@ -230,7 +234,9 @@ impl Shard {
 
     /// Returns whether a table's expired keys must be logged in full instead of by hash.
     pub(crate) fn names_expired(&self, table: u32) -> bool {
-        self.options.name_expired || self.watched.read().contains(&table)
+        self.options.name_expired
+            || self.is_followed.load(Ordering::Relaxed)
+            || self.watched.read().contains(&table)
     }
 
     /// Waits until `sequence` is durable, or until `deadline` on the monotonic clock.

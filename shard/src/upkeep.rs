@@ -192,6 +192,9 @@ impl Shard {
         if self.closed.load(Ordering::Acquire) {
             return Ok(false);
         }
+        if idle && self.number == 0 {
+            self.timer.keep_mark(&self.env);
+        }
         let tended = self.tend(&mut upkeep, idle)?;
         let mut done = tended.done | self.merge_or_reclaim(&mut upkeep)?;
         // Without a thread there may be no further round, so the merge is completed here.
@@ -483,6 +486,9 @@ impl Shard {
         }
         upkeep.merge = None;
         self.remove_all_left();
+        if self.number == 0 {
+            self.timer.keep_mark(&self.env);
+        }
         self.log.sync().map_err(|error| Error::of_log(error, self.id()))?;
         let epoch_open = self.lock().state().epoch_open;
         // Skip the checkpoint while waiting for a leader, so that records which the leader lacks

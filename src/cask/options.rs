@@ -200,11 +200,13 @@ impl Store {
     /// Creates a cask table. Durable when this returns.
     ///
     /// # Errors
-    /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], [`Error::Compression`], and I/O errors.
+    /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], [`Error::Compression`], and I/O errors. After
+    /// [`Error::NotEnoughReplicas`], the table exists.
     pub fn create_cask(&self, name: &str, options: &CaskOptions) -> Result<CaskTable> {
         self.inner.check_writable("create a table")?;
         let created = self.inner.create(options.schema(name)?);
         let created = created.map_err(|error| error.refusing("a new table"))?;
+        self.inner.await_followers()?;
         Ok(CaskTable::new(self.inner.clone(), created.into_cask()?))
     }
 

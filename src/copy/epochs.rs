@@ -8,16 +8,12 @@ use slotcask_shard::Result;
 
 impl StoreInner {
     /// Extends the history of a new copy up to `epoch`, because checkpoints would drop records of unknown epochs. The
-    /// added epochs are placeholders that invalidate no record. The source's history replaces them when the copy is
+    /// added epoch is a placeholder that invalidates no record. The source's history replaces it when the copy is
     /// complete.
     pub(super) fn know_epoch(&self, epoch: u32) -> Result<()> {
-        let last = self.epoch.lock().history.last();
-        for number in last + 1..=epoch {
-            let cuts = vec![u64::MAX; self.shards.len()];
-            let epoch = Epoch { number, kind: EpochKind::Created, id: [0; 16], time_ms: 0, cuts };
-            self.begin_epoch_of_leader(&epoch)?;
-        }
-        Ok(())
+        let (number, cuts) = (epoch, vec![u64::MAX; self.shards.len()]);
+        let epoch = Epoch { number, kind: EpochKind::Created, id: [0; 16], time_ms: 0, cuts };
+        self.begin_epoch_of_leader(&epoch)
     }
 
     /// Adds an epoch of the leader to the history.

@@ -13,6 +13,7 @@ use slotcask_format::schema::Ddl;
 use slotcask_log::{Cursor, LogError};
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_replication::position::{FollowerId, HashSecret, StoreIdentity};
+use slotcask_replication::progress::Progress;
 use slotcask_replication::store::{
     ImagePart, ImageSource, Kept, LeaderStore, LogReader, OpenedImage, Read, Result, Run,
     StoreError,
@@ -20,6 +21,8 @@ use slotcask_replication::store::{
 use slotcask_replication::wire::{Ack, ImageMark, Upstream};
 use slotcask_shard::{Error, Image, Shard};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// The leader's read access to a store, on behalf of its followers.
 pub struct ReplicaReader {
@@ -38,9 +41,18 @@ impl ReplicaReader {
     /// Errors of the disk.
     pub fn new(store: &Store) -> slotcask_shard::Result<Self> {
         let identity = store.inner.identity()?;
+        store.inner.begin_restored_epoch();
+        for shard in &store.inner.shards {
+            shard.is_followed.store(true, Ordering::Relaxed);
+        }
         let durable = store.inner.durable_cursors();
         let complete = durable.iter().map(|_| Mutex::default()).collect();
         Ok(Self { store: store.clone(), identity, durable, complete, holds: CopyHolds::default() })
+    }
+
+    /// Makes durable writes wait up to `timeout` until `count` followers in `progress` have them.
+    pub fn sync_replicas(&self, progress: Arc<Progress>, count: usize, timeout: Duration) {
+        self.store.inner.role.replicas.want(progress, count, timeout);
     }
 }
 

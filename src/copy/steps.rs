@@ -95,6 +95,8 @@ impl Backup {
             }
             sequences.push(found);
         }
+        let source = &self.source.inner;
+        source.timer.pass_on(&source.outside, self.copy.path())?;
         self.copy.release(self.source.history(), &sequences)?;
         Ok(BackupReport { sequences, bytes: self.bytes.into_inner() })
     }

@@ -2,7 +2,7 @@
 
 use crate::store::{Store, StoreInner};
 use slotcask_directory::write_history;
-use slotcask_format::history::{Epoch, EpochKind, History};
+use slotcask_format::history::{Epoch, EpochKind, History, dated_epoch};
 use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};
 
@@ -12,6 +12,8 @@ pub(crate) struct EpochState {
     pub history: History,
     /// Kind of the epoch that this opening will begin; `None` once it has begun.
     pub pending: Option<EpochKind>,
+    /// Highest number of an epoch of the store that this one was made from, if it has another history.
+    pub inherited: u32,
 }
 
 /// Bytes to borrow from the merge reserve if the file's own size was not enough. xfs needs about 150 KiB of free space
@@ -44,10 +46,15 @@ impl StoreInner {
         let mut id = [0; 16];
         self.env.entropy.fill(&mut id);
         let cuts = self.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
-        let number = state.history.last().checked_add(1).ok_or_else(|| Error::Limit {
+        let last = state.history.last().max(state.inherited);
+        let mut number = last.checked_add(1).ok_or_else(|| Error::Limit {
             reason: "the store has used all epoch numbers".to_owned(),
         })?;
-        let epoch = Epoch { number, kind, id, time_ms: self.env.clock.wall_ms(), cuts };
+        let time_ms = self.env.clock.wall_ms();
+        if kind == EpochKind::Restored && !mutants::active("restore_reuses_epochs") {
+            number = number.max(dated_epoch(time_ms));
+        }
+        let epoch = Epoch { number, kind, id, time_ms, cuts };
         let mut history = state.history.clone();
         history.epochs.push(epoch);
         let shards = self.shard_count as u8;
@@ -76,6 +83,9 @@ impl StoreInner {
         }
         // Clear `pending` last: while it is set, writers of a shard that lacks the new epoch come here and wait.
         state.pending = None;
+        if kind == EpochKind::Restored {
+            self.end_restore();
+        }
         Ok(())
     }
 }

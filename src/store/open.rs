@@ -4,6 +4,7 @@ use crate::options::Options;
 use crate::store::catalogue::Catalogue;
 use crate::store::epoch::EpochState;
 use crate::store::names::{Names, TableParts};
+use crate::store::restored::{is_restored, note_restore};
 use crate::store::role::Role;
 use crate::store::{Store, StoreInner};
 use parking_lot::{Mutex, RwLock};
@@ -16,9 +17,9 @@ use slotcask_format::history::{Epoch, EpochKind, History};
 use slotcask_format::superblock::{FEATURE_COPY, FEATURES_NEW, Superblock};
 use slotcask_io::{Env, FileLock, OsDisk, OsEntropy, OsOptions, SystemClock, Using};
 use slotcask_shard::{
-    Error, Leases, OpenedShard, RecoveryReport, Result, Shard, ShardContext, ShardOptions,
-    Snapshots, Timer, WatchOptions, Watches, Worker, latest, open_shards, serve_shard, settle_log,
-    time_ahead, time_of,
+    ClockMarks, Error, Leases, OpenedShard, RecoveryReport, Result, Shard, ShardContext,
+    ShardOptions, Snapshots, Timer, WatchOptions, Watches, Worker, latest, open_shards,
+    serve_shard, settle_log, time_ahead, time_of,
 };
 use slotcask_watch::{Ident, Routing};
 use std::path::Path;
@@ -133,7 +134,11 @@ impl Store {
         options.promote &= superblock.features_required.get() & FEATURE_COPY != 0;
         let adopted = !options.read_only && {
             let features = options.features(superblock.features_required.get());
-            directory::adopt(&env, root, &mut superblock, features, options.may_adopt())?
+            let node = superblock.node;
+            let changed =
+                directory::adopt(&env, root, &mut superblock, features, options.may_adopt())?;
+            let is_adopted = superblock.node != node;
+            note_restore(&mut superblock, is_adopted, &options) | changed
         };
         if !options.read_only && !slotcask_format::mutants::active("trust_found_names") {
             // A killed process may have renamed the superblock or the history without syncing the directory. Sync it
@@ -182,7 +187,9 @@ impl Store {
         let shard_count = superblock.shard_count.get();
         let mut history = read_history(&env, root, id, shard_count as u8)?;
         history.epochs.extend(options.went_on.iter().map(|epoch| Epoch::clone(epoch)));
-        let context = context(&env, root, &options, superblock, &history);
+        let mut context = context(&env, root, &options, superblock, &history);
+        let marks = ClockMarks::read(&env, root)?;
+        context.clock_mark = marks.newest().filter(|_| !context.reset_time);
         // Write the new identity of an adopted copy first.
         let opened = open_shards(&context, shard_count, || {
             if options.went_on.is_some() {
@@ -204,7 +211,8 @@ impl Store {
             report.shards.push(shard.report.clone());
         }
         report.warnings.extend(env.disk.fallbacks());
-        let seen_ms = latest(opened.iter().map(|shard| shard.time_floor_ms));
+        let marked_ms = context.clock_mark.map(|mark| mark.time_ms);
+        let seen_ms = latest(opened.iter().map(|shard| shard.time_floor_ms).chain(marked_ms));
         if let Some(warning) = time_ahead(seen_ms, env.clock.wall_ms()) {
             tracing::warn!("{warning}");
             report.warnings.push(warning);
@@ -212,10 +220,10 @@ impl Store {
         let follows = superblock.features_required.get() & FEATURE_COPY != 0;
         let kind = if options.promote {
             EpochKind::Promoted
+        } else if is_restored(superblock) && !options.is_time_driven {
+            EpochKind::Restored
         } else if history.epochs.is_empty() {
             EpochKind::Created
-        } else if adopted {
-            EpochKind::Restored
         } else if report.clean {
             EpochKind::Reopened
         } else {
@@ -224,7 +232,10 @@ impl Store {
         let now = env.clock.monotonic();
         let base = time_of(&context, opened.iter().map(|shard| shard.time_floor_ms));
         let driven = options.is_time_driven.then(Default::default);
-        let timer = Arc::new(Timer { base, opened: now, driven });
+        let timer = Arc::new(Timer { base, opened: now, driven, marks });
+        if !options.read_only {
+            timer.keep_mark(&env);
+        }
         let shelves = opened.iter().map(|shard| shard.shelf.clone()).collect();
         let found = opened.iter().filter_map(|shard| shard.found.clone()).collect();
         let (catalogue, names, shards) = assemble(&options, &context, opened, &timer);
@@ -259,7 +270,11 @@ impl Store {
             found,
             catalogue: Mutex::new(catalogue),
             names: RwLock::new(names),
-            epoch: Mutex::new(EpochState { history, pending: (!follows).then_some(kind) }),
+            epoch: Mutex::new(EpochState {
+                history,
+                pending: (!follows).then_some(kind),
+                inherited: 0,
+            }),
             role: Role::new(follows),
             recovery: report,
             workers: Mutex::new(Vec::new()),

@@ -1,6 +1,8 @@
 //! Writes that also wait for followers.
 
+use crate::store::StoreInner;
 use parking_lot::RwLock;
+use slotcask_format::mutants;
 use slotcask_replication::progress::Progress;
 use slotcask_shard::{Error, Result};
 use std::sync::Arc;
@@ -20,6 +22,18 @@ struct Wait {
     progress: Arc<Progress>,
     count: usize,
     timeout: Duration,
+}
+
+impl Wait {
+    fn on(&self, shard: usize, sequence: u64, timeout: Duration) -> Result<()> {
+        let found = self.progress.wait(shard as u8, sequence, self.count, timeout);
+        found.map_err(|few| Error::NotEnoughReplicas {
+            shard: shard as u32,
+            sequence,
+            have: few.have,
+            wanted: few.wanted,
+        })
+    }
 }
 
 impl Replicas {
@@ -44,12 +58,23 @@ impl Replicas {
     #[cold]
     fn wait_now(&self, shard: usize, sequence: u64) -> Result<()> {
         let Some(wait) = self.wait.read().clone() else { return Ok(()) };
-        let found = wait.progress.wait(shard as u8, sequence, wait.count, wait.timeout);
-        found.map_err(|few| Error::NotEnoughReplicas {
-            shard: shard as u32,
-            sequence,
-            have: few.have,
-            wanted: few.wanted,
+        wait.on(shard, sequence, wait.timeout)
+    }
+}
+
+impl StoreInner {
+    /// Waits until enough followers have the durable records of all shards. For writes that are always durable and may
+    /// touch every shard: changes of the catalogue, and the end of a lease. All shards share one timeout. The caller
+    /// holds no lock.
+    pub(crate) fn await_followers(&self) -> Result<()> {
+        let Some(wait) = self.role.replicas.wait.read().clone() else { return Ok(()) };
+        if mutants::active("catalogue_skips_followers") {
+            return Ok(());
+        }
+        let ends: Vec<u64> = self.shards.iter().map(|shard| shard.log.durable()).collect();
+        let deadline = self.env.clock.monotonic().saturating_add(wait.timeout);
+        ends.into_iter().enumerate().try_for_each(|(shard, end)| {
+            wait.on(shard, end, deadline.saturating_sub(self.env.clock.monotonic()))
         })
     }
 }

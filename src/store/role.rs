@@ -133,6 +133,8 @@ impl StoreInner {
     /// Marks the directory as a copy, for the next opening.
     #[cfg(feature = "replication")]
     pub(crate) fn mark_as_copy(&self) -> Result<()> {
+        // The beginning of an epoch may also replace the superblock.
+        let _epoch = self.epoch.lock();
         let (mut superblock, _) = look(&self.env, &self.root)?.store(&self.root)?;
         superblock.features_required = (superblock.features_required.get() | FEATURE_COPY).into();
         superblock.seal();

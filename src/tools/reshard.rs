@@ -50,6 +50,8 @@ pub fn reshard(env: &Env, root: &Path, to: &Path, shards: u32) -> Result<Reshard
     }
     let (superblock, _) = look(env, root)?.store(root)?;
     let copy = like(asked, &superblock, shards).open_in(env.clone(), to)?;
+    copy.inner.succeed(&source.inner, &superblock)?;
+    source.inner.timer.pass_on(env, to)?;
     let report = fill(&source, &copy)?;
     copy.close()?;
     place_superblock(env, to)?;

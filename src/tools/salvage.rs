@@ -5,7 +5,7 @@ use crate::options::Options;
 use slotcask_directory::tools::{Finding, Salvage, Tables, history_of};
 use slotcask_directory::{kept_closed, look};
 use slotcask_io::Env;
-use slotcask_shard::{Result, ShardContext};
+use slotcask_shard::{ClockMarks, Result, ShardContext};
 use std::cmp::Reverse;
 use std::path::Path;
 
@@ -72,6 +72,9 @@ fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
         let last = last + 1;
         copy.end_live(number, last)?;
         sequences.push(last);
+    }
+    if let Some(mark) = ClockMarks::read(env, root)?.newest() {
+        mark.create(env, copy.path())?;
     }
     copy.release(history, &sequences)?;
     Ok(report)

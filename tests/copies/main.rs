@@ -11,4 +11,7 @@ mod leases_followed;
 mod promotion;
 mod replication;
 mod reshard;
+mod restored;
+mod sync_replicas;
+mod tables_change;
 mod watch_replicated;

@@ -131,3 +131,18 @@ fn a_follower_reports_expired_keys_as_its_leader_does() {
         assert_eq!((&key[..], &value[..]), (&[7][..], &[1][..]));
     }
 }
+
+#[test]
+fn a_follower_learns_expired_keys_of_a_leader_without_watchers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = options().open(dir.path().join("leader")).expect("a store");
+    let cask = store.create_cask("cask", &CaskOptions::new()).expect("a table");
+    let leader = lead(&store);
+    let follower = follow(&dir.path().join("copy"), &leader);
+    let there = follower.store().expect("a copy").open_cask("cask").expect("its table");
+    let mut watcher = there.watch().start().expect("a watcher");
+    cask.put_with("key", "", &WriteOptions::new().ttl(Duration::from_millis(1))).expect("a write");
+    let mut kinds = std::iter::from_fn(|| watcher.recv_timeout(PATIENCE)).map(|event| event.kind);
+    let kind = kinds.find(|kind| !matches!(kind, EventKind::Created | EventKind::Put { .. }));
+    assert!(matches!(&kind, Some(EventKind::Expire { key, .. }) if key[..] == *b"key"), "{kind:?}");
+}

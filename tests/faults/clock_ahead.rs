@@ -111,3 +111,54 @@ fn after_a_reset_values_vanish_when_they_should() {
     world.clock.advance(Duration::from_secs(3600));
     assert_eq!(world.open(tiny(2)).open_cask("c").unwrap().get("before").unwrap(), None);
 }
+
+/// Puts a value with this time to live into both tables.
+fn put_both(store: &Store, key: u8, seconds: u64) {
+    let options = WriteOptions::new().ttl(Duration::from_secs(seconds));
+    store.open_cask("c").unwrap().put_with([key], [1], &options).unwrap();
+    store.open_table("f").unwrap().put_with([key], [1], &options).unwrap();
+}
+
+fn both_have(store: &Store, key: u8) -> [bool; 2] {
+    let (cask, fixed) = (store.open_cask("c").unwrap(), store.open_table("f").unwrap());
+    [cask.contains([key]).unwrap(), fixed.contains([key]).unwrap()]
+}
+
+#[test]
+fn time_passes_while_the_store_is_closed_without_a_reset() {
+    let world = written_ahead();
+    let store = world.open(tiny(2));
+    put_both(&store, 100, 2);
+    put_both(&store, 101, 6);
+    let lease = store.leases().grant(Duration::from_secs(3)).unwrap();
+    store.close().unwrap();
+    world.clock.advance(Duration::from_secs(4));
+    for read_only in [true, false] {
+        let store = world.open(tiny(2).read_only(read_only));
+        assert_eq!([both_have(&store, 100), both_have(&store, 101)], [[false; 2], [true; 2]]);
+    }
+    // A lease begins its whole time again, and then ends.
+    let store = world.open(tiny(2));
+    assert!(store.leases().get(lease).unwrap().is_some());
+    world.clock.advance(Duration::from_secs(4));
+    assert_eq!(store.leases().expire(1).unwrap(), 1);
+    assert_eq!(both_have(&store, 101), [false; 2]);
+}
+
+#[test]
+fn a_clock_that_was_behind_expires_nothing_when_it_is_set_right() {
+    for behind_ms in [HOUR_MS, TEN_YEARS_MS, 5 * TEN_YEARS_MS] {
+        let world = written_ahead();
+        drop(world.open(tiny(2).reset_time(true)));
+        let right = world.clock.wall_ms();
+        world.clock.set_wall_ms(right - behind_ms);
+        put_both(&world.open(tiny(2)), 100, 600);
+        // The clock is not set exactly.
+        world.clock.set_wall_ms(right - 1000);
+        assert_eq!(both_have(&world.open(tiny(2)), 100), [true; 2], "{behind_ms} ms behind");
+        world.clock.advance(Duration::from_secs(602));
+        assert_eq!(both_have(&world.open(tiny(2)), 100), [false; 2], "{behind_ms} ms behind");
+        let files = world.env.disk.list(Path::new(ROOT)).unwrap();
+        assert!(!files.iter().any(|file| file.name.starts_with("clock-")), "{files:?}");
+    }
+}

@@ -333,6 +333,10 @@ impl<'a> View<'a> {
         }
         let evaluation = std::mem::take(&mut *self.evaluation);
         let mut shards = evaluation.written;
+        if evaluation.cleared.is_some() {
+            // A clear is durable at once, but followers must confirm it on every shard.
+            shards = Touched::all(self.keyspace.store().shard_count());
+        }
         // Even a write command that changed nothing has an answer that depends on its reads, so sync their shards too.
         if is_write || evaluation.has_write_commands {
             evaluation.parts.iter().for_each(|part| shards.add(part.shard));

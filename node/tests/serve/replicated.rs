@@ -90,6 +90,33 @@ fn writes_are_answered_when_followers_have_them() {
 }
 
 #[test]
+fn clears_are_answered_when_followers_have_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db").to_str().unwrap().to_owned();
+    let options = ["--sync-replicas", "1", "--replica-timeout", "20ms"];
+    let (leader, _) = lead(&db, "127.0.0.1:0", &options);
+    let mut client = leader.client();
+    let script = ["EVAL return(redis.call('FLUSHALL')) 0"];
+    for commands in [&["FLUSHALL"][..], &["FLUSHDB"], &["MULTI", "FLUSHALL", "EXEC"], &script] {
+        let answers: Vec<_> = commands.iter().map(|command| client.ask(command)).collect();
+        assert!(
+            answers[answers.len() - 1].starts_with("-NOREPLICAS "),
+            "{commands:?}: {answers:?}"
+        );
+    }
+}
+
+#[test]
+fn subscribers_of_a_follower_learn_of_expired_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let (leader, follower, _) = crate::common::leader_and_follower(dir.path());
+    let mut subscriber = follower.client();
+    subscriber.ask("SUBSCRIBE __keyevent@0__:expired");
+    assert_eq!(leader.client().ask("SET b 2 PX 1"), "OK");
+    assert_eq!(subscriber.receive().unwrap(), "['message' '__keyevent@0__:expired' 'b']");
+}
+
+#[test]
 fn a_backup_is_a_store() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
