@@ -5,6 +5,7 @@
 
 pub mod catalogue;
 pub mod contents;
+pub mod copies;
 pub mod crash;
 pub mod cuts;
 pub mod damage;

@@ -10,8 +10,8 @@ use serde_json::json;
 use slotcask_explore::crash::{self, Budget, Tally};
 use slotcask_explore::cuts::replay;
 use slotcask_explore::{
-    catalogue, damage, interleave, io_error, kill, killed, lengths, manifest, mutants, pairs, race,
-    reader, replicate, resurrect,
+    catalogue, copies, damage, interleave, io_error, kill, killed, lengths, manifest, mutants,
+    pairs, race, reader, replicate, resurrect,
 };
 use slotcask_io::sim::Profile;
 use std::io::IsTerminal;
@@ -187,6 +187,18 @@ enum Command {
         /// First seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
+    },
+    /// Backups and first copies while tables change, waits for followers, restores, and wrong clocks.
+    Copies {
+        /// Number of simulations of each scenario, one for each seed.
+        #[arg(long, default_value_t = 200)]
+        seeds: u64,
+        /// First seed.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+        /// Runs only this scenario.
+        #[arg(long)]
+        only: Option<copies::Scenario>,
     },
     /// Manifests that lost their last records.
     Manifest {
@@ -388,6 +400,11 @@ fn main() -> ExitCode {
                 }),
                 tally.violation.into_iter().collect(),
             )
+        }
+        Command::Copies { seeds, seed, only } => {
+            let violation =
+                only.map_or_else(|| copies::run(seeds, seed), |only| only.run(seeds, seed));
+            (json!({"seeds": seeds}), violation.into_iter().collect())
         }
         Command::Manifest { scripts, seed } => {
             let tally = manifest::run(scripts, 1, seed);

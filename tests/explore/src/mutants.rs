@@ -2,8 +2,8 @@
 
 use crate::crash::{self, Budget};
 use crate::{
-    catalogue, damage, interleave, io_error, killed, lengths, manifest, race, reader, replicate,
-    resurrect,
+    catalogue, copies, damage, interleave, io_error, killed, lengths, manifest, race, reader,
+    replicate, resurrect,
 };
 use slotcask_format::mutants::{CASK, REPLICATION, all};
 use slotcask_io::sim::Profile;
@@ -64,15 +64,17 @@ pub enum Part {
     Interleave,
     /// A leader and its followers.
     Replication,
+    /// Backups, first copies, restores and wrong clocks.
+    Copies,
 }
 
 use Part::{
-    Bitflip, Catalogue, Crash, CrashCask, CrashProtected, Ends, EndsCask, Interleave, IoError,
-    IoErrorCask, Killed, KilledCask, Lengths, Manifest, Misplace, Race, Reader, Replication,
-    Resurrect,
+    Bitflip, Catalogue, Copies, Crash, CrashCask, CrashProtected, Ends, EndsCask, Interleave,
+    IoError, IoErrorCask, Killed, KilledCask, Lengths, Manifest, Misplace, Race, Reader,
+    Replication, Resurrect,
 };
 
-const PARTS: [Part; 19] = [
+const PARTS: [Part; 20] = [
     Ends,
     EndsCask,
     Lengths,
@@ -92,6 +94,7 @@ const PARTS: [Part; 19] = [
     Race,
     Interleave,
     Replication,
+    Copies,
 ];
 
 impl Part {
@@ -116,6 +119,7 @@ impl Part {
             Race => "race",
             Interleave => "interleave",
             Replication => "replication",
+            Copies => "copies",
         }
     }
 }
@@ -132,6 +136,10 @@ pub fn table() -> String {
 #[must_use]
 pub fn catcher(name: &str) -> Part {
     match name {
+        "copy_finds_tables_by_name"
+        | "catalogue_skips_followers"
+        | "restore_reuses_epochs"
+        | "closed_time_stands" => Copies,
         _ if component(name) == "replication" => Replication,
         "trust_found_restart" | "trust_found_names" => Killed,
         "believe_torn_body"
@@ -307,6 +315,7 @@ fn hunt(part: Part, seconds: u64) -> Option<String> {
         Manifest => manifest::run(30, 4, 13).violation,
         Interleave => interleave::run(0, 1, 500, None).violation,
         Replication => replicate::run(400, 1).violation,
+        Copies => copies::run(40, 1),
         Race => (1..=8).find_map(|seed| race::run(20_000, seed).1),
     }
 }

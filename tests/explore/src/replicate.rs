@@ -4,6 +4,7 @@
 //! Each shard of a follower must always be a prefix of its leader's history. After the last fault, all stores must
 //! become equal.
 
+mod first_copy;
 mod heal;
 mod link;
 mod machine;
@@ -13,6 +14,7 @@ mod truth;
 mod world;
 mod writer;
 
+pub use first_copy::first_copies;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 pub use world::Counts;
 use world::World;

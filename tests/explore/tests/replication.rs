@@ -1,6 +1,7 @@
 //! A leader and three followers with real stores over a simulated network. `SLOTCASK_SEED=N` runs a single simulation,
 //! and `SLOTCASK_SEEDS=N` runs N of them.
 
+use slotcask_explore::copies::Scenario;
 use slotcask_explore::replicate;
 
 fn number(name: &str) -> Option<u64> {
@@ -16,6 +17,16 @@ fn followers_are_prefixes_of_their_leader_and_converge() {
     let tally = replicate::run(seeds, first);
     println!("{tally:?}");
     assert_eq!(tally.violation, None);
+}
+
+#[test]
+fn copies_are_complete_and_successors_keep_order_and_time() {
+    let (first, seeds) = match number("SLOTCASK_SEED") {
+        Some(seed) => (seed, 1),
+        None => (1, number("SLOTCASK_SEEDS").unwrap_or(6)),
+    };
+    let violations: Vec<_> = Scenario::ALL.iter().filter_map(|one| one.run(seeds, first)).collect();
+    assert!(violations.is_empty(), "{violations:#?}");
 }
 
 #[test]

@@ -296,7 +296,14 @@ impl World {
         }
     }
 
-    fn write(&mut self) -> Result<(), String> {
+    /// Fills one table. With `may_change`, sometimes drops, creates or clears it instead.
+    pub(super) fn churn(&mut self, may_change: bool) -> Result<(), String> {
+        let store = self.leads().ok_or("nobody leads")?.store.clone();
+        self.writer.churn(&store, &mut self.truth, &mut self.random, may_change).map_err(text)?;
+        self.learn()
+    }
+
+    pub(super) fn write(&mut self) -> Result<(), String> {
         let Some(store) = self.leads().map(|leads| leads.store.clone()) else { return Ok(()) };
         let written = self.writer.write(&store, &mut self.truth, &mut self.random);
         drop(store);
@@ -308,7 +315,7 @@ impl World {
     }
 
     /// Disturbs a random connection.
-    fn disturb(&mut self) {
+    pub(super) fn disturb(&mut self) {
         let at = self.random.below(self.links.len() as u64) as usize;
         let Some(link) = self.links.values_mut().nth(at) else { return };
         match self.random.below(4) {

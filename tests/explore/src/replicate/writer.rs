@@ -135,6 +135,37 @@ impl Writer {
         }
     }
 
+    /// Puts a row into one table, or creates the table. With `may_change`, sometimes drops or clears it instead.
+    pub fn churn(
+        &mut self,
+        store: &Store,
+        truth: &mut Truth,
+        random: &mut Random,
+        may_change: bool,
+    ) -> Result<()> {
+        let name = "churned";
+        let kind = store.tables()?.iter().find(|info| info.name == name).map(|info| info.kind);
+        match (kind, random.below(8)) {
+            (None, 0..4) => drop(store.create_table(name, TableOptions::fixed(8, 16))?),
+            (None, _) => drop(store.create_cask(name, &CaskOptions::new())?),
+            (Some(_), change @ 0..3) if may_change => {
+                if change == 0 { store.clear_table(name) } else { store.drop_table(name) }?;
+                (0..store.shard_count()).for_each(|shard| truth.now.retain(shard, name, |_| false));
+            }
+            (Some(kind), _) => {
+                // New keys, so that no later put replaces a lost row.
+                let (key, value) = (random.word().to_le_bytes(), self.value(16));
+                match kind {
+                    TableKind::Cask => store.open_cask(name)?.put(key, &value)?,
+                    _ => store.open_table(name)?.put(key, &value)?,
+                }
+                truth.now.change(store.shard_of(&key), name, &key, Some(&value));
+                store.sync()?;
+            }
+        }
+        Ok(())
+    }
+
     /// Clears a table, or drops one and creates it again, possibly as the other kind.
     pub fn change_catalogue(
         &mut self,
