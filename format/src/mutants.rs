@@ -48,6 +48,8 @@ pub const CORE: &[(&str, &str)] = &[
     ("map_in_place", "a map block overwrites its committed copy"),
     ("split_batch", "a batch may be split over two flushes"),
     ("reissue_sequence", "a sequence is given twice after a recovery"),
+    ("restore_reuses_epochs", "a restored store gives the fencing tokens of the lost store again"),
+    ("closed_time_stands", "a store that is ahead of the clock counts no time while it is closed"),
     ("skip_double_write", "torn page protection writes in place only"),
     (
         "trust_found_pages",
@@ -144,6 +146,10 @@ pub const REPLICATION: &[(&str, &str)] = &[
         "acknowledge_new_copy",
         "a follower says to have durable what stands in a copy that is not whole yet",
     ),
+    (
+        "catalogue_skips_followers",
+        "creations, clears, drops and revocations are acknowledged without waiting for followers",
+    ),
     ("count_restarts", "a follower that starts again counts as one more"),
     (
         "epoch_passes_alone",
@@ -165,6 +171,10 @@ pub const REPLICATION: &[(&str, &str)] = &[
     ("copy_at_first_shard", "a new copy takes its place when the first of its shards is whole"),
     ("copy_keeps_history", "the live records that a copy began with count as kept history"),
     ("copy_forgets_epochs", "a new copy keeps the history of epochs that it was made with"),
+    (
+        "copy_finds_tables_by_name",
+        "a copy drops the rows of a table whose name a slower shard has given to an older table",
+    ),
     ("copy_expires", "a follower takes out what has expired by its own clock"),
     ("copy_without_deadlines", "values on a follower do not vanish"),
     ("copy_skips_dropped", "records that change nothing on a follower take no sequence there"),
