@@ -449,7 +449,7 @@ pub const VALUE_CACHE_DEFAULT: u64 = 64 << 20;
 /// Default of [`TableOptions::slot_count_max`], unless the slots are too large for [`ADDRESS_SPACE_DEFAULT`].
 pub const SLOT_COUNT_MAX_DEFAULT: u32 = 1 << 28;
 
-/// Maximum address space in bytes that a table reserves over all shards, unless [`TableOptions::slot_count_max`] is
+/// Maximum address space in bytes that a table can grow to over all shards, unless [`TableOptions::slot_count_max`] is
 /// set. A process has about 128 TiB.
 pub const ADDRESS_SPACE_DEFAULT: u64 = 16 << 40;
 
@@ -490,8 +490,8 @@ impl TableOptions {
         self
     }
 
-    /// Maximum number of slots over all shards, which limits memory and disk usage. Each shard reserves address space
-    /// for all of them. Default: 2^28 ([`SLOT_COUNT_MAX_DEFAULT`]), or fewer if that takes more than 16 TiB of address
+    /// Maximum number of slots over all shards, which limits memory and disk usage. Unused slots take neither memory
+    /// nor address space. Default: 2^28 ([`SLOT_COUNT_MAX_DEFAULT`]), or fewer if that takes more than 16 TiB of address
     /// space ([`ADDRESS_SPACE_DEFAULT`]). That happens if the slot size times the number of shards exceeds 64 KiB.
     ///
     /// Shards get slots in groups. Near the limit, one shard can be full while another still has free slots.

@@ -66,6 +66,8 @@ impl CacheKey {
 pub struct Cache {
     /// Limit of the cache, the values in pages and the log's memory together.
     limit: u64,
+    /// The part of `limit` that the limits of the process allow; see [`Cache::fit`].
+    allowed: AtomicUsize,
     huge_pages: bool,
     /// Values in the pages of ordered tables.
     pages: Arc<Budget>,
@@ -127,7 +129,14 @@ impl Cache {
         let part = |_| OneLine::new(Part::new(capacity / count, huge_pages));
         let parts = (0..count).map(part).collect();
         let pages = Arc::new(Budget::new(huge_pages));
-        Self { limit, huge_pages, pages, parts, ..Self::default() }
+        Self {
+            limit,
+            allowed: AtomicUsize::new(limit as usize),
+            huge_pages,
+            pages,
+            parts,
+            ..Self::default()
+        }
     }
 
     /// Creates the pages of an ordered table.
@@ -144,7 +153,30 @@ impl Cache {
     /// Maximum size of the values in pages.
     #[inline]
     pub(crate) fn room_for_pages(&self) -> usize {
-        self.capacity().saturating_sub(self.memory.load(Ordering::Relaxed))
+        let allowed = self.allowed.load(Ordering::Relaxed);
+        let capacity = allowed - allowed / BESIDE_PART as usize;
+        capacity.saturating_sub(self.memory.load(Ordering::Relaxed))
+    }
+
+    /// Bytes that pages can take without evicting values.
+    pub(crate) fn room_left_for_pages(&self) -> usize {
+        self.room_for_pages().saturating_sub(self.pages.bytes())
+    }
+
+    /// Returns the bytes of memory that the process needs if the pages of ordered tables grow by `bytes`.
+    #[must_use]
+    pub fn page_growth_for(&self, bytes: usize) -> u64 {
+        self.pages.growth_for(bytes)
+    }
+
+    /// Lets the cache and the log's memory grow by `change` bytes, or makes them shrink, within the configured limit.
+    /// `beside` is the present size of the log's memory. Tables thus get the memory below a limit of the process.
+    pub fn fit(&self, beside: usize, change: isize) {
+        let used = self.memory.load(Ordering::Relaxed) + self.pages.bytes() + beside;
+        let allowed = used.saturating_add_signed(change).min(self.limit as usize);
+        if allowed != self.allowed.load(Ordering::Relaxed) {
+            self.allowed.store(allowed, Ordering::Relaxed);
+        }
     }
 
     /// True if a page can keep the value of `row` without evicting others.
@@ -194,8 +226,8 @@ impl Cache {
     #[inline]
     pub fn room_beside(&self) -> usize {
         let used = self.memory.load(Ordering::Relaxed) + self.pages.bytes();
-        let left = self.limit.saturating_sub(used as u64);
-        left.max(self.limit / BESIDE_PART) as usize
+        let allowed = self.allowed.load(Ordering::Relaxed);
+        allowed.saturating_sub(used).max(allowed / BESIDE_PART as usize)
     }
 
     #[inline]

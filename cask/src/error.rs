@@ -1,6 +1,6 @@
 //! Errors of data files.
 
-use slotcask_io::IoError;
+use slotcask_io::{IoError, NoMemory};
 use std::path::{Path, PathBuf};
 
 /// Result of an operation on data files.
@@ -13,6 +13,9 @@ pub enum CaskError {
     /// An operation on the disk failed.
     #[error(transparent)]
     Io(#[from] IoError),
+    /// A limit leaves too little memory.
+    #[error(transparent)]
+    Memory(#[from] NoMemory),
     /// A checksum does not match, or files contradict each other.
     #[error("{} is corrupt at byte {offset}: {reason}", path.display())]
     Corrupt {
@@ -52,10 +55,11 @@ impl CaskError {
         Self::Corrupt { path: path.to_owned(), offset, reason: reason.to_string() }
     }
 
-    /// Returns whether the error is temporary: it ends once disk space, quota or file descriptors
+    /// Returns whether the error is temporary: it ends once disk space, quota, file descriptors or memory
     /// are available.
     #[must_use]
     pub fn is_out_of_resources(&self) -> bool {
         matches!(self, Self::Io(error) if error.is_out_of_resources())
+            || matches!(self, Self::Memory(_))
     }
 }

@@ -32,6 +32,8 @@ pub struct Listed<'a> {
 /// Entries are grouped by the first bits of their hash, so that each group is sorted in the CPU cache.
 const PARTS: usize = 1 << PART_BITS;
 const PART_BITS: u32 = 5;
+/// Groups with this many entries grow by an eighth, because memory limits count unused capacity.
+const DOUBLED_MAX: usize = 4096;
 
 /// Builds the hint and the manifest entry of a data file.
 #[derive(Debug)]
@@ -108,7 +110,11 @@ impl HintBuilder {
         self.entries += hashes.len();
         let parts = self.tables.entry(table).or_default();
         for hash in hashes {
-            parts[usize::from(hash.stripe >> (STRIPE_BITS - PART_BITS)) % PARTS].push(HintEntry {
+            let part = &mut parts[usize::from(hash.stripe >> (STRIPE_BITS - PART_BITS)) % PARTS];
+            if part.len() == part.capacity() && part.len() >= DOUBLED_MAX {
+                part.reserve_exact(part.len() / 8);
+            }
+            part.push(HintEntry {
                 stored: hash.stored.into(),
                 sequence: sequence.into(),
                 deadline_ms: deadline_ms.unwrap_or(HintEntry::NO_DEADLINE).into(),
@@ -124,6 +130,11 @@ impl HintBuilder {
     #[must_use]
     pub fn bytes_with(&self, listed: &Listed<'_>) -> usize {
         (self.entries + listed.hashes.len()) * HintEntry::SIZE
+    }
+
+    /// Size of the entries so far in bytes.
+    pub(crate) const fn size(&self) -> usize {
+        self.entries * HintEntry::SIZE
     }
 
     /// The manifest entry so far.

@@ -8,11 +8,15 @@ use slotcask_format::file_name::{ShardFile, TEMPORARY};
 use slotcask_format::hint::{HintBytes, HintEntry, HintIdent, HintTables, decode_hint};
 use slotcask_format::manifest::DataFileState;
 use slotcask_format::record::Record;
-use slotcask_io::{AlignedBuf, Env, File, IoError, IoErrorKind, OpenMode};
-use std::path::Path;
+use slotcask_io::{AlignedBuf, Env, File, IoError, IoErrorKind, OpenMode, check_memory};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Bytes of a hint to write at once; a multiple of the block size.
 const PIECE_SIZE: usize = 512 << 10;
+/// Memory limits are checked each time a hint that is being rebuilt has grown by this many bytes.
+const CHECK_SIZE: usize = 1 << 20;
+const WHAT: &str = "the hint of a data file";
 
 /// The identity that the hint of a data file must have.
 #[must_use]
@@ -30,19 +34,16 @@ pub fn hint_of(ident: &CaskIdent, file: &DataFileState) -> HintIdent {
 /// hint.
 ///
 /// # Errors
-/// Fails if there are no file descriptors left, or if permissions are missing.
+/// Fails if there are no file descriptors or too little memory left, or if permissions are missing.
 pub fn read_hint(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<Option<HintTables>> {
-    let path = ident.dir.join(ShardFile::Hint(file.generation).name());
-    let bytes = match read_whole(env, &path, file) {
-        Ok(Some(bytes)) => bytes,
-        Ok(None) => return Ok(None),
-        // A read error of the device: the hint can be rebuilt from the data file.
-        Err(error) if matches!(error.kind, IoErrorKind::Other | IoErrorKind::UnexpectedEof) => {
-            tracing::warn!(path = %path.display(), %error, "rebuilding a hint that cannot be read");
-            return Ok(None);
-        }
-        Err(error) => return Err(error.into()),
+    let Some((path, hint, size)) = open_hint(env, ident, file, OpenMode::Read)? else {
+        return Ok(None);
     };
+    check_memory(WHAT, 2 * size as u64)?;
+    let mut bytes = AlignedBuf::zeroed(size);
+    if unless_unreadable(&path, hint.read_at(0, &mut bytes))?.is_none() {
+        return Ok(None);
+    }
     match decode_hint(&hint_of(ident, file), &bytes) {
         Ok(tables) => Ok(Some(tables)),
         Err(reason) => {
@@ -52,27 +53,43 @@ pub fn read_hint(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<O
     }
 }
 
-/// Reads the bytes of a hint. Returns `None` if it is missing or has an impossible size.
-fn read_whole(
+/// The path of a hint, the open file, and its size.
+type OpenHint = (PathBuf, Arc<dyn File>, usize);
+
+/// Opens a hint. Returns `None` if it is missing or has an impossible size.
+pub(crate) fn open_hint(
     env: &Env,
-    path: &Path,
+    ident: &CaskIdent,
     file: &DataFileState,
-) -> std::result::Result<Option<AlignedBuf>, IoError> {
-    let hint = match env.disk.open(path, OpenMode::Read) {
-        Ok(hint) => hint,
+    mode: OpenMode,
+) -> Result<Option<OpenHint>> {
+    let path = ident.dir.join(ShardFile::Hint(file.generation).name());
+    let opened = match env.disk.open(&path, mode) {
         Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+        opened => opened.and_then(|hint| Ok((hint.size()?, hint))),
     };
-    let size = hint.size()?;
+    let Some((size, hint)) = unless_unreadable(&path, opened)? else { return Ok(None) };
     // The size is bounded by the records of the file and the keys that its range deletes removed.
     let size_max = (file.records + 64) * 2 * HintEntry::SIZE as u64 + file.end * 4 + (1 << 20);
     if size == 0 || size > size_max || !size.is_multiple_of(4096) {
         tracing::warn!(path = %path.display(), size, "rebuilding a hint of an impossible size");
         return Ok(None);
     }
-    let mut bytes = AlignedBuf::zeroed(size as usize);
-    hint.read_at(0, &mut bytes)?;
-    Ok(Some(bytes))
+    Ok(Some((path, hint, size as usize)))
+}
+
+/// Logs a read error of the device, and returns `None` for it: the hint can be rebuilt from the data file.
+pub(crate) fn unless_unreadable<T>(
+    path: &Path,
+    result: std::result::Result<T, IoError>,
+) -> Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind, IoErrorKind::Other | IoErrorKind::UnexpectedEof) => {
+            tracing::warn!(path = %path.display(), %error, "rebuilding a hint that cannot be read");
+            Ok(None)
+        }
+        result => Ok(Some(result?)),
+    }
 }
 
 /// Writes the hint of a data file. The caller syncs the directory.
@@ -112,7 +129,7 @@ pub fn write_hint(
 /// working memory.
 ///
 /// # Errors
-/// Same as [`walk`].
+/// Fails like [`walk`], or if a limit leaves too little memory.
 pub fn rebuild_hint(
     ident: &CaskIdent,
     frames: Frames<'_>,
@@ -121,7 +138,13 @@ pub fn rebuild_hint(
     mut holds: impl FnMut(&Record<'_>) -> bool,
 ) -> Result<(DataFileState, HintTables)> {
     let mut listing = HintBuilder::new(frames.generation, frames.origin);
+    let mut checked = 0;
     let walked = walk(ident, frames, buf, |record, offset, bytes| {
+        if listing.size() > checked + CHECK_SIZE {
+            checked = listing.size();
+            // Finishing the hint copies its entries.
+            check_memory(WHAT, (checked + checked / 8 + CHECK_SIZE) as u64)?;
+        }
         if holds(record) { listing.add(record, offset, bytes.len(), hash_seed) } else { Ok(()) }
     })?;
     Ok(listing.finish(frames.end, walked.frame_checksum))
@@ -155,11 +178,7 @@ fn remove(env: &Env, ident: &CaskIdent, file: ShardFile) -> Result<()> {
 ///
 /// # Errors
 /// [`CaskError::Corrupt`](crate::CaskError::Corrupt) if the file is missing. Also returns I/O errors.
-pub fn open_data(
-    env: &Env,
-    ident: &CaskIdent,
-    file: &DataFileState,
-) -> Result<std::sync::Arc<dyn File>> {
+pub fn open_data(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<Arc<dyn File>> {
     let path = path_of(ident, file.generation, file.origin);
     let mode = if ident.map { OpenMode::Map } else { OpenMode::Pooled };
     match env.disk.open(&path, mode) {

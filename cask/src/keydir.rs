@@ -9,9 +9,9 @@ use crate::eviction::{CacheLimits, Eviction, Limited};
 use crate::hash::{KeyHash, STRIPE_BITS, STRIPES};
 use crate::location::Location;
 use crate::ordered::{Ordered, OrderedState};
-use crate::stripe::{Room, Stripe};
+use crate::stripe::{Room, Stripe, pieces_for, pieces_grown};
 use parking_lot::RwLock;
-use slotcask_io::Words;
+use slotcask_io::{NoMemory, Words};
 use slotcask_ordered::Row;
 use std::fmt;
 use std::sync::OnceLock;
@@ -222,10 +222,14 @@ impl Keydir {
     }
 
     /// Replaces the entries of a stripe. `sorted` must ascend by the stored bits of the hash, without duplicates.
-    pub fn load_stripe(&self, stripe: u16, sorted: &[(u64, Location)]) {
+    ///
+    /// # Errors
+    /// Fails if a limit leaves too little memory.
+    pub fn load_stripe(&self, stripe: u16, sorted: &[(u64, Location)]) -> Result<(), NoMemory> {
         if sorted.is_empty() && self.found(stripe).is_none() {
-            return;
+            return Ok(());
         }
+        self.words.try_extend_to(pieces_for(sorted.len()))?;
         let room = self.room(stripe);
         let mut stripe = self.stripe(stripe).write();
         let before = stripe.len() as u64;
@@ -240,6 +244,49 @@ impl Keydir {
         self.changes.size.fetch_add(size.wrapping_sub(size_before), Ordering::Relaxed);
         self.len.fetch_add(sorted.len() as u64, Ordering::Relaxed);
         self.len.fetch_sub(before, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Prepares the growth by up to `more` keys. Returns the bytes of memory that the stripes may then allocate at once.
+    ///
+    /// # Errors
+    /// Fails if the limit on address space leaves too little.
+    pub fn reserve(&self, more: u64) -> Result<u64, NoMemory> {
+        let mean = (self.len() + more) as usize / STRIPES;
+        // The fullest stripe is nearly always within four standard deviations of the mean.
+        match pieces_grown(self.words.steps(), mean + 4 * mean.isqrt()) {
+            Some(steps) => self.words.reserve(steps),
+            None => Ok(0),
+        }
+    }
+
+    /// True if the keys need at most a quarter of the memory of the stripes.
+    #[must_use]
+    pub fn is_sparse(&self) -> bool {
+        let steps = self.words.steps();
+        let mean = self.len() as usize / STRIPES;
+        if steps == 0 {
+            // All stripes lie on the heap, and have about the same size.
+            return self.all().next().is_some_and(|stripe| stripe.read().homes() > 4 * mean + 16);
+        }
+        // Stripes with a quarter of a piece are sure to move to the heap.
+        4 * pieces_for(mean + 4 * mean.isqrt()).max(1) <= steps || mean < 32
+    }
+
+    /// Packs each stripe, and releases the memory that becomes unused. Readers and writers may run meanwhile.
+    pub fn shrink(&self) {
+        for number in self.stripes() {
+            if let Some(stripe) = self.found(number) {
+                stripe.write().shrink(&self.room(number));
+            }
+        }
+        // The number of steps must not drop while a stripe grows.
+        let stripes: Vec<_> = self.stripes().map(|number| self.stripe(number).read()).collect();
+        let used =
+            stripes.iter().zip(0..).map(|(stripe, number)| stripe.pieces_used(&self.room(number)));
+        self.words.truncate(used.max().unwrap_or(0));
+        drop(stripes);
+        self.words.release();
     }
 
     /// The locations of all records, with the stored bits of their hashes. Each stripe is read

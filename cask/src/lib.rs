@@ -15,6 +15,7 @@ mod error;
 mod eviction;
 mod hash;
 mod hint_builder;
+mod hint_stream;
 mod hints;
 mod key_place;
 mod keydir;
@@ -46,7 +47,8 @@ pub use hints::{
 };
 pub use key_place::KeyPlace;
 pub use keydir::Keydir;
-pub use load::{FileFigures, Loaded, TableToLoad, load};
+pub use load::{Expiring, FileFigures, Loaded, TableToLoad, load};
+pub use load_pages::load_pages;
 pub use location::{GENERATION_MAX, Location};
 pub use merge::{Input, Limits, Merge, Merged, Vanished, View};
 pub use moves::{Move, Moves, MovesRead};

@@ -1,27 +1,33 @@
 //! Builds keydirs from the hints of all data files.
 //!
-//! The entries of all hints are merged in hash order, so that each stripe is filled once, at its
-//! final size. Each shard loads its own hints, independently of the other shards. The log is
-//! replayed afterwards.
+//! The entries of all hints are merged in hash order, so that each stripe is filled once, at its final size. The hints
+//! are read in rounds, each for a range of stripes, so only a small part of them is in memory at a time. Each shard
+//! loads its own hints, independently of the other shards. The log is replayed afterwards.
 
 use crate::CaskIdent;
 use crate::cache::Cache;
-use crate::data::{frames_of, walk_buffer};
+use crate::data::{frames_of, small_walk_buffer, walk_buffer};
 use crate::error::Result;
 use crate::hash::{KeyHash, STRIPES};
-use crate::hints::{open_data, read_hint, rebuild_hint};
+use crate::hint_stream::HintStream;
+use crate::hints::{open_data, rebuild_hint};
 use crate::key_place::KeyPlace;
 use crate::keydir::Keydir;
-use crate::load_pages::load_pages;
 use crate::location::Location;
 use crate::sorting::Sorting;
 use slotcask_format::hint::{HintEntry, HintTables};
 use slotcask_format::manifest::DataFileState;
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind};
-use slotcask_io::{AlignedBuf, Env, File, side_by_side};
+use slotcask_io::{Env, File, FreeMemory, check_memory, side_by_side};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
+
+/// Bytes of hints that a round reads: one for each loaded key, but at least this many.
+const ROUND_MIN: usize = 1 << 20;
+/// A parallel load reads hints on at least this many threads, because they mostly wait for the disk.
+const READERS_MIN: usize = 4;
 
 /// Statistics of a data file. All sizes are rounded up as in [`Location::size_max`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -43,18 +49,22 @@ pub struct FileFigures {
 /// Result of [`load`].
 #[derive(Debug, Default)]
 pub struct Loaded {
-    /// Keydirs by table.
+    /// Keydirs by table. The pages of ordered tables are still empty; see [`crate::load_pages`].
     pub keydirs: BTreeMap<u32, Keydir>,
     /// Open data files with their statistics, by generation.
     pub files: BTreeMap<u64, (Arc<dyn File>, FileFigures)>,
+    /// Generations of the files with records of ordered tables.
+    pub ordered: BTreeSet<u64>,
     /// Hints that were rebuilt and are not yet written to disk.
     pub rebuilt: Vec<(DataFileState, HintTables)>,
-    /// Number of records in the hints.
-    pub records: u64,
-    /// Highest sequence in the hints.
-    pub sequence_max: u64,
-    /// Expiry times of live records, by table.
-    pub deadlines: BTreeMap<u32, Vec<(u64, KeyPlace)>>,
+}
+
+/// Receives the live records with an expiry time.
+pub trait Expiring {
+    /// Adds a record.
+    fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace);
+    /// Forgets all records, because a hint was damaged and loading begins again.
+    fn clear(&mut self);
 }
 
 /// Properties of a table that [`load`] needs.
@@ -68,35 +78,38 @@ pub struct TableToLoad {
     pub huge_pages: bool,
 }
 
-/// An open data file and its hint.
-struct Listed {
-    file: Arc<dyn File>,
-    hint: HintTables,
+/// A data file whose hint is being read.
+struct Listed<'a> {
+    generation: u64,
+    hint: HintStream<'a>,
     figures: FileFigures,
-    /// Whether the hint was rebuilt and must be written to disk.
-    is_rebuilt: bool,
+    /// Offsets of the range deletes that `figures` has counted.
+    ranges: BTreeSet<u32>,
 }
 
 impl FileFigures {
     /// The statistics according to a file's hint, with all records counted as dead.
     #[must_use]
     pub fn of(generation: u64, hint: &HintTables) -> Self {
-        let mut figures = Self::default();
-        // A range delete has one entry per key, but counts once.
-        let mut ranges = BTreeSet::new();
-        for entry in hint.iter().flat_map(|(_, entries)| entries) {
+        let (mut figures, mut ranges) = (Self::default(), BTreeSet::new());
+        hint.iter().for_each(|(_, entries)| figures.count(generation, entries, &mut ranges));
+        figures
+    }
+
+    /// Counts entries of a hint. A range delete has one entry per key, but counts once: `ranges` collects the offsets.
+    fn count(&mut self, generation: u64, entries: &[HintEntry], ranges: &mut BTreeSet<u32>) {
+        for entry in entries {
             if entry.kind == RecordKind::RangeDelete as u8 && !ranges.insert(entry.offset_8.get()) {
                 continue;
             }
-            figures.records += 1;
+            self.records += 1;
             let size = place(generation, entry).map_or(0, |at| at.size_max() as u64);
-            figures.bytes += size;
+            self.bytes += size;
             if entry.kind != RecordKind::Put as u8 {
-                figures.tombstones += 1;
-                figures.tombstone_bytes += size;
+                self.tombstones += 1;
+                self.tombstone_bytes += size;
             }
         }
-        figures
     }
 }
 
@@ -105,81 +118,163 @@ impl FileFigures {
 /// of through their hints. Values in the pages of ordered tables count against `cache`.
 ///
 /// # Errors
-/// [`crate::CaskError::Corrupt`] when a data file is missing, or is damaged and has no valid hint. Also returns I/O
-/// errors.
+/// [`crate::CaskError::Corrupt`] when a data file is missing, or is damaged and has no valid hint, and
+/// [`crate::CaskError::Memory`] if a limit leaves too little memory. Also returns I/O errors.
 pub fn load(
-    env: &Env,
-    ident: &CaskIdent,
+    (env, ident): (&Env, &CaskIdent),
     data: &[DataFileState],
     tables: &BTreeMap<u32, TableToLoad>,
     (hash_seed, cache): (u64, &Cache),
     history: &(dyn Fn(u32, u64) -> bool + Sync),
     threads: usize,
+    expiring: &mut impl Expiring,
 ) -> Result<Loaded> {
-    let mut loaded = Loaded::default();
-    let list = |part: &[DataFileState]| -> Result<Vec<Listed>> {
-        let mut buf = walk_buffer();
-        part.iter()
-            .map(|state| list(env, ident, state, tables, hash_seed, history, &mut buf))
-            .collect()
+    let files = data.iter().map(|state| open_data(env, ident, state));
+    let files: Vec<Arc<dyn File>> = files.collect::<Result<_>>()?;
+    // A hint omits the records that were void when it was written. If a later epoch has voided
+    // more, the hint cannot be used.
+    let is_whole = |file: usize| history(data[file].epoch_max, data[file].sequence_max);
+    let holds = |record: &Record<'_>| {
+        tables.contains_key(&record.table) && history(record.epoch, record.sequence)
     };
-    let mut listed = Vec::with_capacity(data.len());
-    for part in side_by_side(parts_of(data, threads), list) {
-        listed.append(&mut part?);
-    }
-    for state in data {
-        loaded.records += state.records;
-        loaded.sequence_max = loaded.sequence_max.max(state.sequence_max);
-    }
-    for (table, known) in tables {
-        let keydir = Keydir::new(known.ordered.then_some((hash_seed, cache)), known.huge_pages);
-        let runs: Vec<Run<'_>> = data
-            .iter()
-            .zip(&listed)
-            .enumerate()
-            .filter_map(|(file, (state, listed))| {
-                let (_, entries) = listed.hint.iter().find(|(found, _)| found == table)?;
-                Some(Run { file, generation: state.generation, rest: entries })
-            })
-            .collect();
-        let entries: usize = runs.iter().map(|run| run.rest.len()).sum();
-        let threads = if entries < ENTRIES_MIN { 1 } else { threads };
-        let stripes: Vec<u16> = (0..STRIPES as u16).collect();
-        let parts = side_by_side(parts_of(&stripes, threads), |stripes| {
-            load_stripes(&keydir, runs.clone(), stripes, known.void_until)
-        });
-        let files: Vec<usize> = runs.iter().map(|run| run.file).collect();
-        let mut deadlines = Vec::new();
-        for part in parts {
-            deadlines.extend(part.deadlines);
-            for (file, (records, bytes)) in files.iter().zip(part.live) {
-                let figures = &mut listed[*file].figures;
-                figures.live_records += records;
-                figures.live_bytes += bytes;
+    let rebuild = |part: &[usize]| -> Result<Vec<(usize, HintTables)>> {
+        let mut buf = if FreeMemory::now().is_some() { small_walk_buffer() } else { walk_buffer() };
+        let hint = |file: &usize| {
+            let frames = frames_of(&data[*file], &*files[*file]);
+            Ok((*file, rebuild_hint(ident, frames, &mut buf, hash_seed, holds)?.1))
+        };
+        part.iter().map(hint).collect()
+    };
+    let mut rebuilt: BTreeMap<usize, HintTables> = BTreeMap::new();
+    let mut unusable: Vec<usize> = (0..data.len()).filter(|file| !is_whole(*file)).collect();
+    let mut loaded = loop {
+        for part in side_by_side(parts_of(&unusable, threads), rebuild) {
+            rebuilt.extend(part?);
+        }
+        unusable.clear();
+        let mut listed = Vec::with_capacity(data.len());
+        for (file, state) in data.iter().enumerate() {
+            let hint = match rebuilt.get(&file) {
+                Some(hint) => Some(HintStream::of(hint)),
+                None => HintStream::open(env, ident, state)?,
+            };
+            let (generation, (figures, ranges)) = (state.generation, Default::default());
+            match hint {
+                Some(hint) => listed.push(Listed { generation, hint, figures, ranges }),
+                None => unusable.push(file),
             }
         }
-        if !deadlines.is_empty() {
-            loaded.deadlines.insert(*table, deadlines);
+        if !unusable.is_empty() {
+            continue;
         }
-        loaded.keydirs.insert(*table, keydir);
-    }
-    if tables.values().any(|known| known.ordered) && !mutants::active("order_not_loaded") {
-        let is_ordered = |table: &u32| tables.get(table).is_some_and(|known| known.ordered);
-        let holds_ordered = |(_, listed): &(&DataFileState, &Listed)| {
-            listed.figures.live_records > 0
-                && listed.hint.iter().any(|(table, _)| is_ordered(table))
-        };
-        let files = data.iter().zip(&listed).filter(holds_ordered).rev();
-        let files: Vec<_> = files.map(|(state, listed)| frames_of(state, &*listed.file)).collect();
-        load_pages(ident, &files, (hash_seed, cache), &loaded.keydirs, threads)?;
-    }
-    for (state, Listed { file, hint, figures, is_rebuilt }) in data.iter().zip(listed) {
-        loaded.files.insert(state.generation, (file, figures));
-        if is_rebuilt {
-            loaded.rebuilt.push((*state, hint));
+        let mut loaded = load_tables(&mut listed, tables, (hash_seed, cache), threads, expiring)?;
+        for (file, Listed { generation, hint, figures, .. }) in listed.into_iter().enumerate() {
+            loaded.files.insert(generation, (files[file].clone(), figures));
+            if !hint.finish()? {
+                unusable.push(file);
+            }
+        }
+        if unusable.is_empty() {
+            break loaded;
+        }
+        expiring.clear();
+    };
+    let to_write = rebuilt.into_iter().filter(|(file, _)| is_whole(*file));
+    loaded.rebuilt = to_write.map(|(file, hint)| (data[file], hint)).collect();
+    Ok(loaded)
+}
+
+/// Reads all hints to their ends, and builds the keydirs of `tables`.
+fn load_tables(
+    listed: &mut [Listed<'_>],
+    tables: &BTreeMap<u32, TableToLoad>,
+    (hash_seed, cache): (u64, &Cache),
+    threads: usize,
+    expiring: &mut impl Expiring,
+) -> Result<Loaded> {
+    let mut loaded = Loaded::default();
+    // The entries of dropped tables are read too, for the checksums and the statistics.
+    let listed_tables = listed.iter().flat_map(|file| file.hint.tables());
+    let all: BTreeSet<u32> = listed_tables.chain(tables.keys().copied()).collect();
+    let (file_count, mut keys_before) = (listed.len().max(1), 0);
+    for table in all {
+        let mut files: Vec<&mut Listed<'_>> =
+            listed.iter_mut().filter(|file| file.hint.left_of(table).is_some()).collect();
+        let entries: usize = files.iter().filter_map(|file| file.hint.left_of(table)).sum();
+        let threads = if entries < ENTRIES_MIN { 1 } else { threads };
+        let known = tables.get(&table).map(|known| {
+            (Keydir::new(known.ordered.then_some((hash_seed, cache)), known.huge_pages), known)
+        });
+        let keys = || known.as_ref().map_or(0, |(keydir, _)| keydir.len() as usize);
+        let (stripe_size, mut first) = ((entries * HintEntry::SIZE).div_ceil(STRIPES).max(1), 0);
+        while first < STRIPES {
+            // Each stripe is a random sample of the table, so the first ones predict its size.
+            let size = (keys_before + keys() * STRIPES / first.max(1)).max(ROUND_MIN);
+            let end = (first + (size / stripe_size).max(1)).min(STRIPES);
+            check_memory("the keys of a cask table", 3 * size.max(stripe_size) as u64)?;
+            let stripes = first as u16..end as u16;
+            read_round(&mut files, table, &stripes, size / file_count, threads)?;
+            if let Some((keydir, known)) = &known {
+                let add = |(deadline_ms, at)| expiring.add(table, deadline_ms, at);
+                load_round(&mut files, (keydir, known.void_until), stripes, threads, add)?;
+            }
+            first = end;
+        }
+        keys_before += keys();
+        if let Some((keydir, known)) = known {
+            loaded
+                .ordered
+                .extend(files.iter().filter(|_| known.ordered).map(|file| file.generation));
+            loaded.keydirs.insert(table, keydir);
         }
     }
     Ok(loaded)
+}
+
+/// Reads the entries of `stripes` from each hint, and counts them.
+fn read_round(
+    files: &mut [&mut Listed<'_>],
+    table: u32,
+    stripes: &Range<u16>,
+    window: usize,
+    threads: usize,
+) -> Result<()> {
+    let readers = if threads > 1 { threads.max(READERS_MIN) } else { 1 };
+    let each = files.len().div_ceil(readers).max(1);
+    let read = |part: &mut [&mut Listed<'_>]| {
+        for file in part.iter_mut().filter(|file| file.hint.left_of(table).is_some()) {
+            file.hint.advance(stripes, window)?;
+            file.figures.count(file.generation, file.hint.entries(), &mut file.ranges);
+        }
+        Ok(())
+    };
+    side_by_side(files.chunks_mut(each).collect(), read).into_iter().collect()
+}
+
+/// Fills `stripes` of a keydir from the entries that were just read. `expires` receives the live records with an expiry
+/// time.
+fn load_round(
+    files: &mut [&mut Listed<'_>],
+    (keydir, void_until): (&Keydir, u64),
+    stripes: Range<u16>,
+    threads: usize,
+    mut expires: impl FnMut((u64, KeyPlace)),
+) -> Result<()> {
+    let runs =
+        files.iter().map(|file| Run { generation: file.generation, rest: file.hint.entries() });
+    let (runs, stripes): (Vec<Run<'_>>, Vec<u16>) = (runs.collect(), stripes.collect());
+    let parts = side_by_side(parts_of(&stripes, threads), |stripes| {
+        load_stripes(keydir, runs.clone(), stripes, void_until)
+    });
+    for part in parts {
+        let part = part?;
+        part.deadlines.into_iter().for_each(&mut expires);
+        for (file, (records, bytes)) in files.iter_mut().zip(part.live) {
+            file.figures.live_records += records;
+            file.figures.live_bytes += bytes;
+        }
+    }
+    Ok(())
 }
 
 /// Minimum number of entries in a table to load it on several threads.
@@ -190,35 +285,6 @@ pub(crate) fn parts_of<T>(items: &[T], threads: usize) -> Vec<&[T]> {
     items.chunks(items.len().div_ceil(threads.max(1)).max(1)).collect()
 }
 
-/// Opens a data file, and reads or rebuilds its hint.
-fn list(
-    env: &Env,
-    ident: &CaskIdent,
-    state: &DataFileState,
-    tables: &BTreeMap<u32, TableToLoad>,
-    hash_seed: u64,
-    history: &dyn Fn(u32, u64) -> bool,
-    buf: &mut AlignedBuf,
-) -> Result<Listed> {
-    let file = open_data(env, ident, state)?;
-    // A hint omits the records that were void when it was written. If a later epoch has voided
-    // more, the hint cannot be used.
-    let whole = history(state.epoch_max, state.sequence_max);
-    let known = if whole { read_hint(env, ident, state)? } else { None };
-    let is_rebuilt = known.is_none() && whole;
-    let hint = match known {
-        Some(hint) => hint,
-        None => {
-            let holds = |record: &Record<'_>| {
-                tables.contains_key(&record.table) && history(record.epoch, record.sequence)
-            };
-            rebuild_hint(ident, frames_of(state, &*file), buf, hash_seed, holds)?.1
-        }
-    };
-    let figures = FileFigures::of(state.generation, &hint);
-    Ok(Listed { file, hint, figures, is_rebuilt })
-}
-
 fn place(generation: u64, entry: &HintEntry) -> Option<Location> {
     Location::with_code(generation, u64::from(entry.offset_8.get()) * 8, entry.size_code)
 }
@@ -226,8 +292,6 @@ fn place(generation: u64, entry: &HintEntry) -> Option<Location> {
 /// The entries of one table in one file.
 #[derive(Clone)]
 struct Run<'h> {
-    /// Index of the file.
-    file: usize,
     generation: u64,
     /// Entries that were not processed yet.
     rest: &'h [HintEntry],
@@ -255,7 +319,7 @@ fn load_stripes(
     mut runs: Vec<Run<'_>>,
     stripes: &[u16],
     void_until: u64,
-) -> StripesLoaded {
+) -> Result<StripesLoaded> {
     let mut loaded = StripesLoaded { live: vec![(0, 0); runs.len()], deadlines: Vec::new() };
     let first = stripes.first().copied().unwrap_or(0);
     for run in &mut runs {
@@ -302,7 +366,7 @@ fn load_stripes(
             *records += 1;
             *bytes += at.size_max() as u64;
         }
-        keydir.load_stripe(stripe, &sorted);
+        keydir.load_stripe(stripe, &sorted)?;
     }
-    loaded
+    Ok(loaded)
 }

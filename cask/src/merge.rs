@@ -26,7 +26,7 @@ use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::mutants;
 use slotcask_format::range_delete::{KeyMark, RangeDelete, Removed};
 use slotcask_format::record::{Record, RecordKind, deadline_of, record_seed, take_apart};
-use slotcask_io::{AlignedBuf, Env, File};
+use slotcask_io::{AlignedBuf, Env, File, check_memory};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU64;
@@ -37,6 +37,8 @@ use std::sync::Arc;
 const TOMBSTONES_PER_STEP: usize = 4096;
 /// Bytes of a run to write in one step.
 const RUN_BYTES_PER_STEP: usize = 1 << 20;
+/// Bytes that the records of one step add to the lists: 100,000 keys of range deletes fit in its input.
+const STEP_GROWTH: usize = 8 << 20;
 
 /// An input file of a merge.
 #[derive(Debug, Clone)]
@@ -231,9 +233,10 @@ impl Merge {
     /// of tombstones. Returns false when the merge is complete.
     ///
     /// # Errors
-    /// Fails on corruption or I/O errors. The caller must then drop the merge, which has had no
-    /// effect.
+    /// Fails on corruption or I/O errors, or if a limit leaves too little memory. The caller must then drop the merge,
+    /// which has had no effect.
     pub fn step(&mut self, view: &dyn View) -> Result<bool> {
+        check_memory("a merge", self.growth_max() as u64)?;
         if self.run.is_closed() {
             let mut run = std::mem::take(&mut self.run);
             self.write_run(view, &mut run)?;
@@ -265,6 +268,13 @@ impl Merge {
             Stage::Ended => return Ok(false),
         }
         Ok(!matches!(self.stage, Stage::Ended))
+    }
+
+    /// Returns the most bytes that the next step allocates: each list may double, and the hint may be copied.
+    fn growth_max(&self) -> usize {
+        let lists = size_of_val(&*self.tombstones) + size_of_val(&*self.merged.vanished);
+        let hint = self.writer.as_ref().map_or(0, DataWriter::hint_size);
+        lists + self.run.size() + self.merged.moves.size() + hint + STEP_GROWTH
     }
 
     /// Returns the result of a complete merge.

@@ -52,6 +52,11 @@ impl Moves {
         self.last = fields;
     }
 
+    /// Memory of the moves in bytes.
+    pub(crate) const fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// All moves.
     pub fn iter(&self) -> impl Iterator<Item = Move> {
         let mut read = MovesRead::default();

@@ -20,7 +20,8 @@ use crate::keydir::Keydir;
 use crate::location::Location;
 use crate::record::CachedRecord;
 use slotcask_format::mutants;
-use slotcask_ordered::{Chunk, CopiedRow, Direction, Pages, Row, Value, Wanted};
+use slotcask_io::NoMemory;
+use slotcask_ordered::{Batch, Chunk, CopiedRow, Direction, Keys, Pages, Row, Run, Value, Wanted};
 use std::ops::Bound;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -28,7 +29,7 @@ use std::sync::{Arc, OnceLock};
 
 /// Number of hash groups. The table tracks the last change of each group.
 const GROUPS: usize = 128;
-/// Stale rows are not removed from the pages until there are this many.
+/// A table with fewer stale rows than this does not count as untidy.
 const STALE_MIN: u64 = 4096;
 /// Number of keys to copy at once when searching for stale rows.
 const KEYS_AT_ONCE: usize = 256;
@@ -253,8 +254,28 @@ impl Ordered<'_> {
         }
     }
 
+    /// Removes all stale rows after the log was replayed. Replay has also counted keys that were not in the pages yet.
+    pub(crate) fn tidy_replayed(self) {
+        self.tidy(&[], None);
+        self.state.stale.store(0, Release);
+    }
+
+    /// True if rows that have not expired may be stale. Finding them costs a lookup for each row of the table.
+    fn any_is_stale(self) -> bool {
+        self.state.any_is_stale.load(Acquire)
+    }
+
+    /// Returns the keys of some stale rows, and the key to continue from; see [`Pages::sweep`].
+    pub fn find_stale(self, from: &[u8], now_ms: u64, work: &mut usize) -> (Keys, Option<Vec<u8>>) {
+        let (mut found, mut stale) = (Keys::default(), Keys::default());
+        let expired_by = (!self.any_is_stale()).then_some(now_ms);
+        let next = self.state.pages.sweep(from, expired_by, work, &mut found);
+        found.iter().filter(|key| !self.has(key)).for_each(|key| stale.push(key));
+        (stale, next)
+    }
+
     /// Removes the row of a key if it is stale. The caller excludes other writers.
-    pub fn remove_stale(self, key: &[u8]) {
+    fn remove_stale(self, key: &[u8]) {
         if !self.has(key) {
             self.remove(self.hash(key), key);
         }
@@ -283,9 +304,14 @@ impl Ordered<'_> {
         });
     }
 
-    /// Replaces the rows at an opening; see [`Pages::load`].
-    pub(crate) fn load<'r>(self, sorted: impl Iterator<Item = Row<'r>>) {
-        self.state.pages.load(sorted);
+    /// See [`Pages::sort`].
+    pub(crate) fn sort(self, batch: &Batch, is_small: bool) -> Run {
+        self.state.pages.sort(batch, is_small)
+    }
+
+    /// Adds rows at an opening; see [`Pages::load`].
+    pub(crate) fn load(self, runs: Vec<Run>) -> Result<(), NoMemory> {
+        self.state.pages.load(runs)
     }
 
     pub(crate) fn memory_bytes(self) -> u64 {

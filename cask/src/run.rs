@@ -58,6 +58,11 @@ impl Run {
         self.items.push(Item { table, head, start, key_start, key_end, end, live });
     }
 
+    /// Memory of the records in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len() + size_of_val(&*self.items)
+    }
+
     pub(crate) const fn is_full(&self) -> bool {
         self.bytes.len() >= RUN_SIZE
     }

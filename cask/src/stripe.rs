@@ -328,13 +328,31 @@ impl Stripe {
         if sorted.is_empty() {
             return;
         }
-        let homes = homes_of_whole_pieces(sorted.len() * FULL_OF / FULL + 1);
+        let homes = homes_for(sorted.len());
         self.extend_to(room, homes + slack_of(homes));
         self.set_homes(homes);
         self.len = sorted.len() as u32;
         let entry =
             |(stored, place): &(u64, Location)| Entry { stored: *stored, place: place.bits() };
         self.place_all(room, sorted.iter().map(entry));
+    }
+
+    /// Moves the entries to as few homes as they need.
+    pub(crate) fn shrink(&mut self, room: &Room<'_>) {
+        if homes_for(self.len()) < self.homes as usize {
+            let places: Vec<_> = self.places(room).collect();
+            self.load(room, &places);
+        }
+    }
+
+    /// Number of pieces that the stripe uses.
+    pub(crate) fn pieces_used(&self, room: &Room<'_>) -> usize {
+        if !self.small.is_empty() || self.homes == 0 {
+            return 0;
+        }
+        let homes = self.homes as usize;
+        let is_taken = |at: &usize| self.entry(room, *at).is_some_and(|entry| entry.place != 0);
+        (homes + (homes..).take_while(is_taken).count().max(slack_of(homes))).div_ceil(PIECE)
     }
 
     /// Clears all entries from position `from` on.
@@ -357,6 +375,10 @@ impl Stripe {
 
     pub(crate) fn len(&self) -> usize {
         self.len as usize
+    }
+
+    pub(crate) fn homes(&self) -> usize {
+        self.homes as usize
     }
 
     /// Memory in bytes, without pieces.
@@ -418,6 +440,28 @@ impl Stripe {
         assert_eq!(self.places(room).count(), self.len());
         assert!(self.places_from(room, 0).eq(self.places(room)));
     }
+}
+
+/// Returns the number of homes of a stripe that is loaded with `len` entries.
+fn homes_for(len: usize) -> usize {
+    homes_of_whole_pieces(len * FULL_OF / FULL + 1)
+}
+
+/// Returns the number of pieces of a stripe that is loaded with `len` entries; 0 if it lies on the heap.
+pub(crate) fn pieces_for(len: usize) -> usize {
+    let homes = homes_for(len);
+    let places = homes + slack_of(homes);
+    if places <= PIECE { 0 } else { places.div_ceil(PIECE) }
+}
+
+/// Returns the most pieces that a stripe takes when it grows from `pieces` pieces to `len` entries. Returns `None` if
+/// the entries fit.
+pub(crate) fn pieces_grown(pieces: usize, len: usize) -> Option<usize> {
+    let fits = |pieces: usize| len * FULL_OF <= (pieces.max(1) * PIECE - SLACK) * FULL_ALONE;
+    let grown = |pieces: &usize| Some((pieces * GROWTH.0 / GROWTH.1).max(pieces + 1));
+    std::iter::successors(Some(pieces), grown)
+        .find(|pieces| fits(*pieces))
+        .filter(|to| *to > pieces)
 }
 
 /// Returns the number of overflow positions for a stripe with `homes` homes.

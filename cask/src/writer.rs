@@ -132,6 +132,11 @@ impl DataWriter {
         self.offset + round_up(self.used) as u64
     }
 
+    /// Size of the hint so far in bytes.
+    pub(crate) const fn hint_size(&self) -> usize {
+        self.listing.size()
+    }
+
     /// Appends an encoded record and returns its location.
     pub(crate) fn append(&mut self, record: &Record<'_>, bytes: &[u8]) -> Result<Location> {
         if self.count > 0 && self.used + bytes.len() > FRAME_SIZE {

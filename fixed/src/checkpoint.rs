@@ -176,6 +176,7 @@ impl FixedTable {
         // A checkpoint that began before the last clear does not include the current contents.
         self.committed_life = parts.life;
         self.checkpoints += 1;
+        self.is_shortened = false;
         self.unsynced = false;
         self.take_back(map, parts.dirty, parts.buf);
     }

@@ -1,7 +1,7 @@
 //! Errors of fixed tables, grouped by what the caller can do about them.
 
 use slotcask_index::IndexError;
-use slotcask_io::IoError;
+use slotcask_io::{IoError, NoMemory};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,6 +41,9 @@ pub enum FixedError {
     /// Memory could not be allocated.
     #[error(transparent)]
     Memory(Arc<IndexError>),
+    /// A limit leaves too little memory for loading the table.
+    #[error(transparent)]
+    NoMemory(#[from] NoMemory),
     /// A file belongs to another store, shard or table.
     #[error("{}: {reason}; the file belongs to another store, shard or table: put the right one back", path.display())]
     Foreign {

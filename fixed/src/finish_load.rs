@@ -6,7 +6,9 @@ use crate::page_set::PageSet;
 use crate::recovery::{PageDecision, SlotCase, SlotDecision, decide_page, decide_slot};
 use crate::table::{FixedTable, order};
 use slotcask_format::slot::SlotKind;
-use slotcask_ordered::{Order, sorted};
+use slotcask_index::SlotWriter;
+use slotcask_io::check_memory;
+use slotcask_ordered::Slots;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -49,6 +51,8 @@ impl Loading {
         valid: &dyn Fn(u32, u64) -> bool,
         hash: impl Fn(&[u8]) -> u64 + Sync,
     ) -> Result<(FixedTable, LoadReport)> {
+        // Building the index takes about a byte for each slot.
+        check_memory("the index of a fixed table", self.seen.high_water.into())?;
         self.settle(log_end, valid, hash);
         match self.findings.first() {
             Some(first) => Err(FixedError::Corrupt(first.clone())),
@@ -201,10 +205,11 @@ impl Loading {
         for page in self.written_pages..used_pages {
             self.dirty.insert(page);
         }
-        let free = self.free_slots(high_water);
+        let free = self.free_slots(high_water)?;
         let order = order(&self.schema);
         if let Some(order) = &order {
-            self.load_order(order, high_water);
+            let threads = if self.seen.live < LIVE_MIN { 1 } else { self.options.load_threads };
+            order.load(&Loaded(&self.writer, high_water), self.seen.live as usize, threads)?;
         }
         // Do not write pages after the last used slot. Their slots will later be allocated as new
         // ones.
@@ -235,43 +240,54 @@ impl Loading {
             clear_sequence: self.clear_sequence,
             checkpoints: 0,
             unsynced: false,
+            is_shortened: false,
             order,
             place: Arc::new(place),
         };
         Ok((table, self.report))
     }
 
-    /// Builds the tree of an ordered table from the keys of all live slots.
-    fn load_order(&self, order: &Order, high_water: u32) {
-        let width = self.place.layout.key_len;
-        let mut keys = vec![0; width * self.seen.live as usize];
-        let mut live: Vec<(u32, u32)> = Vec::with_capacity(self.seen.live as usize);
-        for slot in 0..high_water {
-            if self.writer.meta(slot).kind == SlotKind::Live {
-                let at = live.len();
-                self.writer.key_of(slot, &mut keys[at * width..(at + 1) * width]);
-                live.push((at as u32, slot));
-            }
-        }
-        let key = |at: u32| &keys[at as usize * width..(at as usize + 1) * width];
-        let threads = if self.seen.live < LIVE_MIN { 1 } else { self.options.load_threads };
-        let live = sorted(&live, threads, |(at, _)| key(at));
-        order.load(live.map(|(at, slot)| (key(at), slot)));
+    /// Free slots below `high_water`, in the order in which they were freed.
+    fn free_slots(&self, high_water: u32) -> Result<VecDeque<u32>> {
+        let count = (u64::from(high_water) - self.seen.live) as usize;
+        check_memory("the free slots of a fixed table", 8 * count as u64)?;
+        // Sequences are scaled to 32 bits, which halves the memory. The order is exact for the first 2^32 records.
+        let highest = self.seen.epochs.iter().map(|(_, highest)| *highest).max().unwrap_or(0);
+        let shift = u32::BITS.saturating_sub(highest.leading_zeros());
+        let slots = (0..high_water).map(|slot| (self.writer.meta(slot), slot));
+        let free = slots.filter(|(meta, _)| meta.kind != SlotKind::Live).take(count);
+        let mut pairs = Vec::with_capacity(count);
+        pairs.extend(
+            free.map(|(meta, slot)| {
+                [u32::try_from(meta.sequence >> shift).unwrap_or(u32::MAX), slot]
+            }),
+        );
+        pairs.sort_unstable_by_key(|[freed, slot]| u64::from(*freed) << 32 | u64::from(*slot));
+        let mut free = pairs.into_flattened();
+        (0..count).for_each(|at| free[at] = free[2 * at + 1]);
+        free.truncate(count);
+        free.shrink_to_fit();
+        Ok(free.into())
+    }
+}
+
+/// The loaded slots, and their number.
+struct Loaded<'a>(&'a SlotWriter, u32);
+
+impl Slots for Loaded<'_> {
+    fn count(&self) -> u32 {
+        self.1
     }
 
-    /// Free slots below `high_water`, in the order in which they were freed.
-    fn free_slots(&self, high_water: u32) -> VecDeque<u32> {
-        let count = u64::from(high_water) - self.seen.live;
-        let mut free = Vec::with_capacity(count as usize);
-        let mut slot = 0;
-        while (free.len() as u64) < count {
-            let meta = self.writer.meta(slot);
-            if meta.kind != SlotKind::Live {
-                free.push((meta.sequence, slot));
-            }
-            slot += 1;
-        }
-        free.sort_unstable();
-        free.into_iter().map(|(_, slot)| slot).collect()
+    fn is_live(&self, slot: u32) -> bool {
+        self.0.meta(slot).kind == SlotKind::Live
+    }
+
+    fn key_of(&self, slot: u32, key: &mut [u8]) {
+        self.0.key_of(slot, key);
+    }
+
+    fn prefetch(&self, slot: u32) {
+        self.0.prefetch_write(slot);
     }
 }

@@ -23,6 +23,7 @@ mod page_set;
 pub mod recovery;
 mod redo;
 pub mod scrub;
+mod shrink;
 pub mod small;
 pub mod table;
 
@@ -35,6 +36,7 @@ pub use grow::{GrowPlan, Grown};
 pub use loading::{LoadReport, Loading};
 pub use options::{FixedOptions, GrowthOptions, ShardIdent};
 pub use scrub::{PageReader, Verdict};
+pub use shrink::ShrinkPlan;
 pub use slotcask_index::{SlotMeta, SlotReader};
 pub use small::SmallSlots;
 pub use table::{FixedTable, Room};

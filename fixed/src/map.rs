@@ -230,6 +230,12 @@ impl PageMap {
         }
     }
 
+    /// Removes the checksums of all but the first `pages` pages. Blocks may hold more checksums than a checkpoint has
+    /// pages, so none has to be written for this.
+    pub(crate) fn truncate(&mut self, pages: u32) {
+        self.entries.truncate(pages as usize);
+    }
+
     /// Removes all page checksums, but remembers which copy of each block is committed.
     pub(crate) fn forget_pages(&mut self) {
         self.entries.clear();

@@ -72,6 +72,8 @@ pub struct FixedTable {
     pub(crate) checkpoints: u64,
     /// A failed checkpoint left pages that are written but not synced.
     pub(crate) unsynced: bool,
+    /// Pages were dropped from the end, and no checkpoint has committed that yet.
+    pub(crate) is_shortened: bool,
     /// The sorted keys of an ordered table.
     pub(crate) order: Option<Arc<Order>>,
 }
@@ -151,6 +153,7 @@ impl FixedTable {
             clear_sequence: 0,
             checkpoints: 0,
             unsynced: false,
+            is_shortened: false,
             order: order(schema),
         })
     }
@@ -432,6 +435,7 @@ impl FixedTable {
     pub fn has_dirty(&self) -> bool {
         !self.dirty.is_empty()
             || self.life != self.committed_life
+            || self.is_shortened
             || self.map.as_ref().is_some_and(PageMap::has_stale)
     }
 

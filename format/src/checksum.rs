@@ -60,9 +60,14 @@ impl Seed {
     /// Like [`Seed::checksum`], for the concatenation of `parts`.
     #[must_use]
     pub fn checksum_of_parts<'a>(self, parts: impl Iterator<Item = &'a [u8]>) -> u64 {
-        let mut hash = Xxh3::with_seed(self.0);
+        let mut hash = self.hasher();
         parts.for_each(|part| hash.update(part));
         hash.digest()
+    }
+
+    /// Begins a checksum of bytes that arrive in parts.
+    pub(crate) fn hasher(self) -> Xxh3 {
+        Xxh3::with_seed(self.0)
     }
 
     /// The lower 32 bits of [`Seed::checksum`].

@@ -14,6 +14,7 @@ use crate::bytes::Reader;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
+use xxhash_rust::xxh3::Xxh3;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
@@ -211,65 +212,128 @@ pub fn encode_hint(ident: &HintIdent, tables: &[(u32, Vec<HintEntry>)]) -> Vec<u
 /// # Errors
 /// Fails if `bytes` is not a valid hint of the data file `ident`.
 pub fn decode_hint(ident: &HintIdent, bytes: &[u8]) -> Result<HintTables, Reason> {
-    let Ok((header, body)) = HintHeader::read_from_prefix(bytes) else {
-        return Err(Reason::Short { expected: HintHeader::SIZE as u64, found: bytes.len() as u64 });
-    };
-    header.check(ident)?;
-    let seed = seed(ident);
-    if seed.checksum(body) != header.body_checksum.get() && !crate::mutants::active("believe_hint")
-    {
-        return Err(Reason::Checksum { what: "hint" });
-    }
+    let header = HintHeader::decode(ident, bytes)?;
+    let body = &bytes[HintHeader::SIZE..];
+    let mut checksum = HintChecksum::new(ident, &header);
+    checksum.add(body);
+    checksum.check(&[])?;
+    let directory = header.directory(body, bytes.len())?;
     let mut reader = Reader::new(body);
+    reader.raw(header.directory_size())?;
     let mut tables: HintTables = Vec::new();
-    let mut counts = Vec::new();
-    let mut sum = 0_u64;
-    for _ in 0..header.tables.get() {
-        let Ok(head) = HintTable::read_from_bytes(reader.raw(HintTable::SIZE)?) else {
-            return Err(Reason::Short { expected: HintTable::SIZE as u64, found: 0 });
+    for (table, count) in directory {
+        let Ok(entries) = <[HintEntry]>::ref_from_bytes(reader.raw(count * HintEntry::SIZE)?)
+        else {
+            return Err(Reason::Short { expected: count as u64, found: 0 });
         };
-        let before = counts.last().map_or(0, |(table, _)| *table);
-        if head.table.get() <= before || head.reserved.get() != 0 {
-            return Err(Reason::Range {
-                what: "hint table",
-                found: u64::from(head.table.get()),
-                max: u64::from(u32::MAX),
-            });
-        }
-        sum = sum.saturating_add(head.entries.get());
-        counts.push((head.table.get(), head.entries.get()));
-    }
-    if sum != header.entries.get() || sum > (reader.remaining() / HintEntry::SIZE) as u64 {
-        return Err(Reason::Mismatch {
-            what: "hint entries",
-            expected: header.entries.get(),
-            found: sum,
-        });
-    }
-    for (table, count) in counts {
-        let raw = reader.raw(count as usize * HintEntry::SIZE)?;
-        let Ok(entries) = <[HintEntry]>::ref_from_bytes(raw) else {
-            return Err(Reason::Short { expected: count, found: 0 });
-        };
-        let fits = |entry: &HintEntry| {
-            entry.stripe.get() < HINT_STRIPES
-                && matches!(entry.kind, 1..=4)
-                && u64::from(entry.offset_8.get()) * 8 < ident.data_end
-        };
-        if !entries.is_sorted_by_key(HintEntry::rank) || !entries.iter().all(fits) {
-            return Err(Reason::Range { what: "hint entry", found: count, max: count });
-        }
+        check_entries(entries, ident.data_end)?;
         tables.push((table, entries.to_vec()));
     }
-    let padding = reader.raw(reader.remaining())?;
-    let whole = bytes.len().is_multiple_of(BLOCK_SIZE) && padding.len() < BLOCK_SIZE;
-    if !whole || padding.iter().any(|byte| *byte != 0) {
-        return Err(Reason::Reserved { what: "hint padding" });
-    }
+    checksum.check(reader.raw(reader.remaining())?)?;
     Ok(tables)
 }
 
+/// Checks consecutive entries of one table, in the hint of a data file that ends at `data_end`.
+///
+/// # Errors
+/// Fails if the entries are not sorted, or if one of them is impossible.
+pub fn check_entries(entries: &[HintEntry], data_end: u64) -> Result<(), Reason> {
+    let fits = |entry: &HintEntry| {
+        entry.stripe.get() < HINT_STRIPES
+            && matches!(entry.kind, 1..=4)
+            && u64::from(entry.offset_8.get()) * 8 < data_end
+    };
+    if !entries.is_sorted_by_key(HintEntry::rank) || !entries.iter().all(fits) {
+        let count = entries.len() as u64;
+        return Err(Reason::Range { what: "hint entry", found: count, max: count });
+    }
+    Ok(())
+}
+
+/// Verifies the bytes after the header of a hint, which may arrive in parts.
+pub struct HintChecksum {
+    hash: Xxh3,
+    expected: u64,
+}
+
+impl HintChecksum {
+    /// Begins the checksum of the hint with this header.
+    #[must_use]
+    pub fn new(ident: &HintIdent, header: &HintHeader) -> Self {
+        Self { hash: seed(ident).hasher(), expected: header.body_checksum.get() }
+    }
+
+    /// Adds the next bytes.
+    pub fn add(&mut self, bytes: &[u8]) {
+        self.hash.update(bytes);
+    }
+
+    /// Checks the hint after all its bytes were added. `padding` holds the bytes after the last entry.
+    ///
+    /// # Errors
+    /// Fails if the checksum differs, or if the padding is not zero.
+    pub fn check(&self, padding: &[u8]) -> Result<(), Reason> {
+        if self.hash.digest() != self.expected && !crate::mutants::active("believe_hint") {
+            return Err(Reason::Checksum { what: "hint" });
+        }
+        if padding.iter().any(|byte| *byte != 0) {
+            return Err(Reason::Reserved { what: "hint padding" });
+        }
+        Ok(())
+    }
+}
+
 impl HintHeader {
+    /// Reads the header at the start of `bytes`.
+    ///
+    /// # Errors
+    /// Fails if it is not a valid header of a hint of the data file `ident`.
+    pub fn decode(ident: &HintIdent, bytes: &[u8]) -> Result<Self, Reason> {
+        let Ok((header, _)) = Self::read_from_prefix(bytes) else {
+            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
+        };
+        header.check(ident).map(|()| header)
+    }
+
+    /// Size of the directory of tables in bytes, as the header claims.
+    #[must_use]
+    pub fn directory_size(&self) -> usize {
+        self.tables.get() as usize * HintTable::SIZE
+    }
+
+    /// Reads the directory at the start of `bytes`: each table with its number of entries. `size` is the size of the
+    /// whole hint.
+    ///
+    /// # Errors
+    /// Fails if the directory is invalid, or if its entries and their padding do not fill the hint.
+    pub fn directory(&self, bytes: &[u8], size: usize) -> Result<Vec<(u32, usize)>, Reason> {
+        let (mut reader, mut counts, mut sum) = (Reader::new(bytes), Vec::new(), 0_u64);
+        for _ in 0..self.tables.get() {
+            let Ok(head) = HintTable::read_from_bytes(reader.raw(HintTable::SIZE)?) else {
+                return Err(Reason::Short { expected: HintTable::SIZE as u64, found: 0 });
+            };
+            let before = counts.last().map_or(0, |(table, _)| *table);
+            if head.table.get() <= before || head.reserved.get() != 0 {
+                return Err(Reason::Range {
+                    what: "hint table",
+                    found: u64::from(head.table.get()),
+                    max: u64::from(u32::MAX),
+                });
+            }
+            sum = sum.saturating_add(head.entries.get());
+            counts.push((head.table.get(), head.entries.get() as usize));
+        }
+        let room = size.saturating_sub(Self::SIZE + self.directory_size());
+        let expected = self.entries.get();
+        if sum != expected || sum > (room / HintEntry::SIZE) as u64 {
+            return Err(Reason::Mismatch { what: "hint entries", expected, found: sum });
+        }
+        if !size.is_multiple_of(BLOCK_SIZE) || room - sum as usize * HintEntry::SIZE >= BLOCK_SIZE {
+            return Err(Reason::Reserved { what: "hint padding" });
+        }
+        Ok(counts)
+    }
+
     fn check(&self, ident: &HintIdent) -> Result<(), Reason> {
         if self.magic.get() != HINT_MAGIC {
             return Err(Reason::Magic { expected: HINT_MAGIC, found: self.magic.get() });

@@ -1,5 +1,8 @@
 //! Errors of the index. All of them are allocation failures.
 
+/// A size in bytes, and the reason why the system refused it.
+pub(crate) type Refused = (u64, std::io::Error);
+
 /// The reason why memory for a table could not be allocated.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -19,10 +22,10 @@ pub enum IndexError {
         /// The operating system's error.
         source: std::io::Error,
     },
-    /// The address space is reserved, but the system refused to commit memory for it.
+    /// The table cannot grow, because a limit or the system refused the memory.
     #[error(
-        "no memory for {slot_count} slots: the system refused to promise {bytes} bytes ({source}). With vm.overcommit_memory=2 it promises no \
-         more than it has: raise vm.overcommit_ratio, add swap, or set vm.overcommit_memory to 0; or raise the limit on data (ulimit -d)"
+        "no memory for {slot_count} slots ({bytes} bytes): {source}. The limits on memory are ulimit -d, ulimit -v, and \
+         vm.overcommit_ratio if vm.overcommit_memory is 2: raise the one that applies"
     )]
     NotPromised {
         /// Requested size in bytes.

@@ -10,12 +10,14 @@
 //!  3. The version of a bucket chain or slot is odd during a change, and never decreases.
 //!  4. A reader returns a result only if, during the whole attempt, the hash mapped to the same bucket and that
 //!     bucket's version did not change. Otherwise the reader retries, so it never reports a false miss.
-//!  5. Slots and buckets are never moved or freed. A slow reader may read outdated words, which its
+//!  5. Slots and buckets are never moved or unmapped. A slow reader may read outdated words or zeros, which its
 //!     checks reject, but never unrelated memory.
 
 #[cfg(not(all(target_pointer_width = "64", target_endian = "little")))]
 compile_error!("slotcask needs a 64-bit little-endian target: slots are read and written as words");
 
+#[cfg(not(loom))]
+mod addresses;
 mod bucket;
 mod chain;
 mod copy;
@@ -33,6 +35,8 @@ mod populate;
 mod prefetch;
 mod reader;
 mod reader_many;
+#[cfg(not(loom))]
+mod region;
 mod slot;
 mod space;
 mod sync;

@@ -18,8 +18,11 @@ const AHEAD: u32 = 24;
 /// Number of slots that each thread hashes per round, before the entries go into the index. With several threads the
 /// number is large, because the threads synchronise after each round. A single thread takes only as many slots as fit
 /// in the CPU cache.
-const SHARE: u32 = 1 << 18;
+const SHARE_MIN: u32 = 1 << 14;
+const SHARE_MAX: u32 = 1 << 18;
 const SHARE_ALONE: u32 = 1 << 11;
+/// A round covers at most this part of the slots, which bounds its memory.
+const ROUND_PART: u32 = 32;
 
 /// Converts a slot from its disk form to its memory form, by replacing its checksum with the
 /// initial version word.
@@ -96,7 +99,8 @@ impl SlotWriter {
         let slot_count = self.shared.slot_count();
         self.presize(buckets_for(u64::from(slot_count)));
         let threads = threads.max(1);
-        let share = if threads == 1 { SHARE_ALONE } else { SHARE };
+        let share = (slot_count / ROUND_PART / threads as u32).clamp(SHARE_MIN, SHARE_MAX);
+        let share = if threads == 1 { SHARE_ALONE } else { share };
         // `hashed[a][b]` lists the entries that thread `a` has hashed for the buckets of thread
         // `b`.
         let mut hashed = vec![vec![Vec::new(); threads]; threads];

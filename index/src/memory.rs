@@ -1,58 +1,39 @@
-//! The memory of one table: one reservation of address space, in which nothing ever moves.
+//! The memory of one table, in which nothing ever moves.
 //!
-//! The reservation has three regions: the arena of slots, the buckets, and the overflow buckets.
-//! They are aligned to huge pages unless all three are small. Only touched pages cost memory.
-//! Untouched memory reads as zeros, which encode an unused slot or an empty bucket.
+//! The memory has three regions: the arena of slots, the buckets, and the overflow buckets. Only touched pages cost
+//! memory. Untouched memory reads as zeros, which encode an unused slot or an empty bucket.
 //!
-//! Strict overcommit (`vm.overcommit_memory = 2`) and the data size limit (`ulimit -d`) count a
-//! writable reservation as fully used. If the system refuses a writable reservation, the address
-//! space is reserved without access instead, and made accessible piece by piece as slots are
-//! allocated ([`Memory::open`]).
+//! | table | addresses |
+//! | --- | --- |
+//! | small | one mapping holds all three regions |
+//! | large | a [`Claim`]; each region is mapped piece by piece as slots are allocated ([`Memory::open`]) |
+//! | large, if no claim is left | a reservation without access, which becomes accessible piece by piece |
 //!
 //! A write that needs more memory than the system gives is refused with an error.
 
+use crate::addresses::Claim;
 use crate::bucket::Bucket;
-use crate::error::IndexError;
+use crate::error::{IndexError, Refused};
+use crate::region::{HUGE_FROM, Region, Rest, STEP, WRITABLE, map};
 use crate::sync::AtomicU64;
-use std::ptr::NonNull;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::ptr::{NonNull, null_mut};
 
-/// Size and alignment of a huge page in bytes. Also the step in which memory is prefaulted.
-pub(crate) const STEP: usize = 2 << 20;
-/// Unused bytes that `trim` leaves mapped after the used ones: the next slots need them, and
-/// freeing less is not worth a system call.
-const TRIM_SLACK: usize = 64 << 10;
-/// Size of a small page, or a multiple of it.
-const SMALL_PAGE: usize = 4096;
-/// Alignment of regions that never get huge pages: the largest base page size of any machine.
-const SMALL_STEP: usize = 64 << 10;
-/// A region gets huge pages only once it uses this many bytes, which keeps small stores small.
-const HUGE_FROM: usize = 1 << 20;
-
-/// A part of the reservation.
-struct Region {
-    base: NonNull<u8>,
-    /// Usable bytes. The reservation extends to the next multiple of [`STEP`], or of [`SMALL_STEP`]
-    /// if all regions are small.
-    len: usize,
-    is_advised: AtomicBool,
-    /// Number of prefaulted bytes.
-    populated: AtomicUsize,
-    /// Bytes in use at the last call of [`Memory::trim`] (`seen`), and at the last call that
-    /// released memory (`trimmed`).
-    seen: AtomicUsize,
-    trimmed: AtomicUsize,
-    /// Number of bytes that are readable and writable.
-    open: AtomicUsize,
-}
+/// No machine has more memory. This bound also keeps sums of sizes from overflowing.
+const LEN_MAX: u64 = 1 << 56;
 
 /// The address space of one table. Regions are identified by [`ARENA`], [`BUCKETS`] and
 /// [`OVERFLOW`].
 pub(crate) struct Memory {
-    mapping: NonNull<libc::c_void>,
-    mapping_len: usize,
+    /// Dropped before the addresses that they lie in.
     regions: [Region; 3],
+    _addresses: Addresses,
     huge_pages: bool,
+}
+
+/// The owner of the addresses of a table.
+enum Addresses {
+    Claimed { _claim: Claim },
+    Mapped(NonNull<libc::c_void>, usize),
 }
 
 /// The region of slots.
@@ -68,79 +49,76 @@ unsafe impl Send for Memory {}
 // SAFETY: the argument for `Send` applies, and any thread may call `madvise` at any time.
 unsafe impl Sync for Memory {}
 
+/// Returns a number of slots of `slot_size` bytes that this machine cannot hold.
+pub(crate) fn slots_possible(slot_size: usize) -> u32 {
+    let slots = slotcask_io::machine_bytes().map(|bytes| 2 * bytes / slot_size as u64);
+    slots.and_then(|slots| slots.try_into().ok()).unwrap_or(u32::MAX)
+}
+
 impl Memory {
-    /// Reserves zeroed address space for the given numbers of slot words, buckets and overflow
+    /// Checks that a machine could have addresses for this number of slot words.
+    pub(crate) fn check(arena_words: u64) -> Result<(), Refused> {
+        match arena_words.saturating_mul(8) {
+            len if len > LEN_MAX => Err((len, std::io::ErrorKind::OutOfMemory.into())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Finds zeroed address space for the given numbers of slot words, buckets and overflow
     /// buckets.
     pub(crate) fn reserve(
         arena_words: u64,
         bucket_max: u32,
         overflow_max: u32,
         huge_pages: bool,
-    ) -> Result<Self, (u64, std::io::Error)> {
-        let bucket_size = std::mem::size_of::<Bucket>() as u64;
-        let lens = [
-            arena_words.saturating_mul(8),
-            u64::from(bucket_max) * bucket_size,
-            u64::from(overflow_max) * bucket_size,
-        ];
-        // Regions that never get huge pages lie close together, which keeps page tables small.
-        let is_small = lens.iter().all(|len| *len < HUGE_FROM as u64);
-        let align = if is_small { SMALL_STEP } else { STEP };
-        let step = align as u64;
-        // Add one step for alignment, because `mmap` aligns only to small pages.
-        let total = lens.iter().fold(step, |sum, &len| {
-            sum.saturating_add(len.checked_next_multiple_of(step).unwrap_or(u64::MAX))
-        });
-        // No machine has a larger address space. This bound also keeps the sums below from
-        // overflowing.
-        if total > 1 << 56 {
-            return Err((total, std::io::Error::from(std::io::ErrorKind::OutOfMemory)));
-        }
-        let mapping_len = total as usize;
-        let access = libc::PROT_READ | libc::PROT_WRITE;
-        let (mapping, is_open) = match map(mapping_len, access) {
-            Err(error) if error.raw_os_error() == Some(libc::ENOMEM) => {
-                (map(mapping_len, libc::PROT_NONE).map_err(|error| (total, error))?, false)
-            }
-            mapped => (mapped.map_err(|error| (total, error))?, true),
+    ) -> Result<Self, Refused> {
+        Self::check(arena_words)?;
+        let buckets = |count: u32| count as usize * size_of::<Bucket>();
+        let lens = [arena_words as usize * 8, buckets(bucket_max), buckets(overflow_max)];
+        // Regions that never get huge pages lie close together.
+        let is_small = lens.iter().all(|len| *len < HUGE_FROM);
+        let align = if is_small { align_of::<Bucket>() } else { STEP };
+        let total: usize = lens.iter().map(|len| len.next_multiple_of(align)).sum();
+        let mapped = |len, access| {
+            let mapping = map(null_mut(), len, access).map_err(|error| (len as u64, error))?;
+            let start = mapping.as_ptr().expose_provenance().next_multiple_of(align);
+            Ok::<_, Refused>((start, Addresses::Mapped(mapping, len)))
         };
-        let mut at = mapping.cast::<u8>().addr().get().next_multiple_of(align)
-            - mapping.cast::<u8>().addr().get();
+        let ((mut start, addresses), rest) = if is_small {
+            let checked = slotcask_io::check_memory("a fixed table", total as u64);
+            checked.map_err(|short| (total as u64, std::io::Error::other(short)))?;
+            (mapped(total, WRITABLE)?, Rest::None)
+        } else if let Some(claim) = Claim::new(total) {
+            ((claim.start(), Addresses::Claimed { _claim: claim }), Rest::Claimed)
+        } else {
+            // Add one step for alignment, because `mmap` aligns only to small pages.
+            (mapped(total + STEP, libc::PROT_NONE)?, Rest::Reserved)
+        };
         let regions = lens.map(|len| {
-            let len = len as usize;
-            // SAFETY: `at` is at most one step plus the size of the preceding regions, and `total` counts all regions
-            // and one step: `at + len` is within the mapping, which is smaller than `isize::MAX`.
-            let base = unsafe { mapping.cast::<u8>().add(at) };
-            at += len.next_multiple_of(align);
-            Region {
-                base,
-                len,
-                is_advised: AtomicBool::new(false),
-                populated: AtomicUsize::new(0),
-                seen: AtomicUsize::new(0),
-                trimmed: AtomicUsize::new(0),
-                open: AtomicUsize::new(if is_open { len } else { 0 }),
-            }
+            let base = NonNull::new(std::ptr::with_exposed_provenance_mut(start));
+            start += len.next_multiple_of(align);
+            // SAFETY: `addresses` owns `total` aligned bytes in the state `rest`, and outlives the regions. Each region
+            // gets its own aligned part of them.
+            unsafe { Region::new(base.expect("no table lies at address 0"), len, rest) }
         });
-        Ok(Self { mapping, mapping_len, regions, huge_pages })
+        Ok(Self { regions, _addresses: addresses, huge_pages })
     }
 
-    /// Makes the first `used` bytes of a region accessible, plus some headroom to keep system calls
-    /// rare.
+    /// Makes the first `used` bytes of a region accessible.
     ///
     /// # Errors
     /// Returns the requested size and the operating system's error.
     #[inline]
-    pub(crate) fn open(&self, region: usize, used: usize) -> Result<(), (u64, std::io::Error)> {
+    pub(crate) fn open(&self, region: usize, used: usize) -> Result<(), Refused> {
         let region = &self.regions[region];
-        if used <= region.open.load(Ordering::Relaxed) { Ok(()) } else { region.open_to(used) }
+        if used <= region.open_len() { Ok(()) } else { region.open_to(used) }
     }
 
     /// The words of all slots.
     #[inline(always)]
     pub(crate) fn arena(&self) -> &[AtomicU64] {
         let region = &self.regions[ARENA];
-        // SAFETY: the region is mapped for as long as `self` lives, is `len` bytes long, and is aligned to more than 8.
+        // SAFETY: the addresses belong to `self` for as long as it lives, and the region is `len` bytes long, and is aligned to more than 8.
         // Every bit pattern is a valid `AtomicU64`. While `self` is shared, all access is atomic, because `arena_bytes`
         // borrows exclusively. The region is readable and writable up to the length passed to `open`, and `extend` and
         // `load_pages` call `open` for each slot before that slot is accessed. The compiler adds no speculative reads
@@ -176,7 +154,7 @@ impl Memory {
     /// Panics if [`Memory::open`] has not made `len` bytes accessible.
     pub(crate) fn arena_bytes(&mut self, len: usize) -> &mut [u8] {
         let region = &mut self.regions[ARENA];
-        assert!(len <= *region.open.get_mut(), "the memory of {len} bytes of slots was not opened");
+        assert!(len <= region.open_len(), "the memory of {len} bytes of slots was not opened");
         // SAFETY: the range is mapped, initialised (anonymous memory reads as zeros), and writable
         // according to the assertion. `&mut self` rules out any other reference into the region
         // while the slice exists.
@@ -187,138 +165,47 @@ impl Memory {
     /// have not been requested yet.
     #[inline]
     pub(crate) fn is_advice_due(&self, region: usize, used: usize) -> bool {
-        self.huge_pages
-            && used >= HUGE_FROM
-            && !self.regions[region].is_advised.load(Ordering::Relaxed)
+        self.huge_pages && used >= HUGE_FROM && !self.regions[region].is_advised()
     }
 
-    /// Requests huge pages for the untouched part of the region. Errors are ignored:
-    /// small pages are slower but correct.
-    #[cold]
+    /// See [`Region::advise`].
     pub(crate) fn advise(&self, region: usize) {
-        let region = &self.regions[region];
-        if !region.is_advised.swap(true, Ordering::Relaxed) {
-            region.madvise(0, region.len.next_multiple_of(STEP), libc::MADV_HUGEPAGE);
-        }
+        self.regions[region].advise();
     }
 
-    /// Prefaults the pages after the first `used` bytes of a region. Returns whether it did
-    /// anything.
+    /// See [`Region::populate`].
     pub(crate) fn populate(&self, region: usize, used: usize) -> bool {
-        if used < HUGE_FROM {
-            return false;
-        }
-        let huge_pages = self.huge_pages;
-        let is_first = self.is_advice_due(region, used);
-        if is_first {
-            self.advise(region);
-        }
-        let region = &self.regions[region];
-        // Stay one whole step ahead of the step in use.
-        let target = (used.next_multiple_of(STEP) + STEP).min(region.len.next_multiple_of(STEP));
-        let done = region.populated.load(Ordering::Relaxed);
-        if done >= target {
-            return false;
-        }
-        region.populated.fetch_max(target, Ordering::Relaxed);
-        if done == 0 && huge_pages {
-            // Pages touched before huge pages were requested are small, so collapse them.
-            region.madvise(0, used / STEP * STEP + STEP, libc::MADV_COLLAPSE);
-        }
-        let from = done.max(used / STEP * STEP);
-        region.madvise(from, target - from, libc::MADV_POPULATE_WRITE);
-        true
+        self.regions[region].populate(used, self.huge_pages)
     }
 
-    /// Releases the memory after the first `used` bytes of a region, if `used` has not changed
-    /// since the last call. This frees the rest of a huge page and any prefaulted pages. The caller
-    /// guarantees that nothing after `used` was written or is being written. Returns whether memory
-    /// was released.
+    /// See [`Region::release`].
+    pub(crate) fn release(&self, region: usize, from: usize, to: usize) {
+        self.regions[region].release(from, to);
+    }
+
+    /// See [`Region::trim`].
     pub(crate) fn trim(&self, region: usize, used: usize) -> bool {
-        let region = &self.regions[region];
-        let grew = region.seen.swap(used, Ordering::Relaxed) != used;
-        if grew || used < HUGE_FROM || region.trimmed.load(Ordering::Relaxed) == used {
-            return false;
-        }
-        region.trimmed.store(used, Ordering::Relaxed);
-        let from = (used + TRIM_SLACK).next_multiple_of(SMALL_PAGE);
-        let populated = region.populated.load(Ordering::Relaxed);
-        let to = used.next_multiple_of(STEP).max(populated).min(region.len.next_multiple_of(STEP));
-        if from + TRIM_SLACK > to {
-            return false;
-        }
-        region.populated.store(from, Ordering::Relaxed);
-        // The range contained zeros and reads as zeros again; its pages are allocated on the next access.
-        region.madvise(from, to - from, libc::MADV_DONTNEED);
-        true
+        self.regions[region].trim(used)
     }
 }
 
-/// Reserves address space.
-fn map(len: usize, access: libc::c_int) -> std::io::Result<NonNull<libc::c_void>> {
-    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-    // SAFETY: a new private anonymous mapping at an address that the kernel chooses affects no
-    // existing memory. With `MAP_NORESERVE`, the size is only an upper limit and commits no memory.
-    let mapping = unsafe { libc::mmap(std::ptr::null_mut(), len, access, flags, -1, 0) };
-    if mapping == libc::MAP_FAILED {
-        return Err(std::io::Error::last_os_error());
-    }
-    Ok(NonNull::new(mapping).expect("the system maps nothing at address 0"))
-}
-
-impl Region {
-    /// The slow path of [`Memory::open`]: extends the accessible range.
-    #[cold]
-    fn open_to(&self, used: usize) -> Result<(), (u64, std::io::Error)> {
-        // Request an eighth more than needed. If memory is short, this call then fails early, while about that much is
-        // still free for the rest of the process.
-        let to = (used + used / 8).next_multiple_of(STEP).min(self.len);
-        let access = libc::PROT_READ | libc::PROT_WRITE;
-        // SAFETY: the range is the start of the region, which `reserve` mapped page-aligned for as
-        // long as `self` lives. The call only adds access rights and keeps the contents, so no
-        // reference becomes invalid.
-        if unsafe { libc::mprotect(self.base.as_ptr().cast(), to, access) } != 0 {
-            return Err((to as u64, std::io::Error::last_os_error()));
-        }
-        self.open.fetch_max(to, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// Calls `madvise` on `len` bytes at `offset`. The advice must preserve the contents, or the
-    /// range must contain only zeros. Errors are ignored: they mean that the kernel lacks this
-    /// advice or is short of memory, and pages are then faulted in on first use.
-    fn madvise(&self, offset: usize, len: usize, advice: libc::c_int) {
-        debug_assert!(offset + len <= self.len.next_multiple_of(STEP));
-        // SAFETY: the range lies within the region and its slack, all mapped by `reserve`.
-        // HUGEPAGE, COLLAPSE and POPULATE_WRITE preserve the contents, even under concurrent
-        // access. DONTNEED zeroes the range. That is sound because the range is borrowed only as
-        // atomic words, for which any value is valid at any time, and `trim` passes only bytes that
-        // are already zero.
-        unsafe {
-            libc::madvise(self.base.as_ptr().add(offset).cast(), len, advice);
-        }
-    }
-}
-
-impl Drop for Memory {
+impl Drop for Addresses {
     fn drop(&mut self) {
-        // SAFETY: `mapping` and `mapping_len` come from `mmap`. All references into the mapping
-        // borrow from `self`, so none is left.
-        let result = unsafe { libc::munmap(self.mapping.as_ptr(), self.mapping_len) };
-        debug_assert_eq!(result, 0);
+        if let Self::Mapped(mapping, len) = *self {
+            // SAFETY: `mapping` and `len` come from `mmap`. All references into the mapping borrow from the `Memory`
+            // that owns `self`, so none is left.
+            let result = unsafe { libc::munmap(mapping.as_ptr(), len) };
+            debug_assert_eq!(result, 0);
+        }
     }
 }
 
 /// Converts an error of [`Memory::open`] for `slot_count` slots.
-pub(crate) fn not_promised((bytes, source): (u64, std::io::Error), slot_count: u32) -> IndexError {
+pub(crate) fn not_promised((bytes, source): Refused, slot_count: u32) -> IndexError {
     IndexError::NotPromised { bytes, slot_count, source }
 }
 
 /// Converts an error of [`Memory::reserve`] for a table of `slot_max` slots.
-pub(crate) fn refused(
-    (bytes, source): (u64, std::io::Error),
-    slot_max: u32,
-    slot_size: usize,
-) -> IndexError {
+pub(crate) fn refused((bytes, source): Refused, slot_max: u32, slot_size: usize) -> IndexError {
     IndexError::Memory { bytes, slot_max, slot_size, source }
 }

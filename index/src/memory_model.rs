@@ -1,7 +1,7 @@
 //! A replacement for `memory.rs` in loom models: a few words and buckets on the heap.
 
 use crate::bucket::Bucket;
-use crate::error::IndexError;
+use crate::error::{IndexError, Refused};
 use crate::sync::AtomicU64;
 
 pub(crate) const ARENA: usize = 0;
@@ -14,13 +14,21 @@ pub(crate) struct Memory {
     overflow: Box<[Bucket]>,
 }
 
+pub(crate) fn slots_possible(_slot_size: usize) -> u32 {
+    u32::MAX
+}
+
 impl Memory {
+    pub(crate) fn check(_arena_words: u64) -> Result<(), Refused> {
+        Ok(())
+    }
+
     pub(crate) fn reserve(
         arena_words: u64,
         bucket_max: u32,
         overflow_max: u32,
         _huge_pages: bool,
-    ) -> Result<Self, (u64, std::io::Error)> {
+    ) -> Result<Self, Refused> {
         // Loom tracks every atomic, so allocate only the first few slots. The models use no more.
         const WORDS_MAX: u64 = 64;
         const BUCKETS_MAX: u32 = 3;
@@ -43,7 +51,7 @@ impl Memory {
         &self.overflow
     }
 
-    pub(crate) fn open(&self, _region: usize, _used: usize) -> Result<(), (u64, std::io::Error)> {
+    pub(crate) fn open(&self, _region: usize, _used: usize) -> Result<(), Refused> {
         Ok(())
     }
 
@@ -61,19 +69,17 @@ impl Memory {
         false
     }
 
+    pub(crate) fn release(&self, _region: usize, _from: usize, _to: usize) {}
+
     pub(crate) fn trim(&self, _region: usize, _used: usize) -> bool {
         false
     }
 }
 
-pub(crate) fn refused(
-    (bytes, source): (u64, std::io::Error),
-    slot_max: u32,
-    slot_size: usize,
-) -> IndexError {
+pub(crate) fn refused((bytes, source): Refused, slot_max: u32, slot_size: usize) -> IndexError {
     IndexError::Memory { bytes, slot_max, slot_size, source }
 }
 
-pub(crate) fn not_promised((bytes, source): (u64, std::io::Error), slot_count: u32) -> IndexError {
+pub(crate) fn not_promised((bytes, source): Refused, slot_count: u32) -> IndexError {
     IndexError::NotPromised { bytes, slot_count, source }
 }

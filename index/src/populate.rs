@@ -83,6 +83,23 @@ impl SlotReader {
 }
 
 impl SlotWriter {
+    /// Deallocates the slots from `slot_count` on, and releases their memory. The index must not refer to them.
+    ///
+    /// # Panics
+    /// Panics if fewer slots are allocated.
+    pub fn truncate(&mut self, slot_count: u32) {
+        let (shared, counters) = (&self.shared, &self.shared.counters);
+        assert!(slot_count <= shared.slot_count());
+        let (touched, used) = (counters.slots_touched.load(Ordering::Relaxed), shared.arena_used());
+        let counts =
+            (slot_count..touched).map(|slot| shared.slot(slot).next_count(&shared.geometry));
+        self.version_floor = counts.fold(self.version_floor, u64::max);
+        self.released_end = self.released_end.max(touched);
+        counters.slot_count.store(slot_count, Ordering::Release);
+        counters.slots_touched.store(slot_count, Ordering::Relaxed);
+        shared.spaces.now().memory.release(ARENA, shared.arena_used(), used);
+    }
+
     /// Releases unused prefaulted memory in each region that has not grown since the last call.
     /// Returns whether any was released. If the table grows again, it faults the memory back in, in
     /// small pages at first.

@@ -204,11 +204,18 @@ impl<'a> Slot<'a> {
         self.words[VERSION].store(after, Ordering::Release);
     }
 
-    /// Resets the slot to its never-used state. Only the writer may call this.
-    pub(crate) fn wipe(self, geometry: &Geometry) {
+    /// Resets the slot to its never-used state, with a count of changes of at least `floor`. Only the writer may call
+    /// this.
+    pub(crate) fn wipe(self, geometry: &Geometry, floor: u64) {
         let after = self.begin(geometry);
+        let after = if after & geometry.version_mask < floor { floor } else { after };
         copy::zero(&self.words[SEQUENCE..]);
         self.words[VERSION].store(after, Ordering::Release);
+    }
+
+    /// Returns the count of changes that the next change gives this slot. Only the writer may call this.
+    pub(crate) fn next_count(self, geometry: &Geometry) -> u64 {
+        self.words[VERSION].load(Ordering::Relaxed).wrapping_add(2) & geometry.version_mask
     }
 
     /// Stores bits of the key's hash in the version word. Only the writer may call this.

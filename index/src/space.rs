@@ -1,5 +1,5 @@
 //! The two reservations of a table. The table starts in a small reservation. When the table outgrows it, the slots move
-//! to a full-size reservation.
+//! to a full-size reservation, of which only the used part is mapped.
 //!
 //! A store may have thousands of tables with a few rows each. Full-size reservations for all of
 //! them could exhaust the address space.
@@ -12,7 +12,7 @@
 use crate::bucket::Bucket;
 use crate::error::IndexError;
 use crate::geometry::Geometry;
-use crate::memory::{Memory, refused};
+use crate::memory::{Memory, not_promised, refused, slots_possible};
 use crate::reader::SlotReader;
 use crate::slot::Slot;
 use crate::sync::{AtomicU64, Ordering};
@@ -84,8 +84,8 @@ impl Spaces {
     /// Creates the small reservation of a table.
     ///
     /// # Errors
-    /// Fails if the system refuses the address space for the small reservation, or would refuse it
-    /// for the full one.
+    /// Fails if the system refuses the address space for the small reservation, or if no machine could hold the full
+    /// one.
     pub(crate) fn new(geometry: &Geometry, huge_pages: bool) -> Result<Self, IndexError> {
         let slot_max = geometry.slot_max;
         #[cfg(loom)]
@@ -95,11 +95,8 @@ impl Spaces {
             let pages = (FIRST_LEN / (geometry.page_words * 8)).max(1) as u32;
             slot_max.min(pages.saturating_mul(geometry.slots_per_page))
         };
-        if first < slot_max {
-            // Try the full reservation now, so that an oversized table fails when it is created,
-            // not when it fills up.
-            drop(Space::reserve(geometry, slot_max, huge_pages)?);
-        }
+        Memory::check(u64::from(geometry.pages_for(slot_max)) * geometry.page_words as u64)
+            .map_err(|error| refused(error, slot_max, geometry.slot_words * 8))?;
         let first = Space::reserve(geometry, first, huge_pages)?;
         Ok(Self { first, full: OnceLock::new(), huge_pages })
     }
@@ -130,13 +127,21 @@ impl SlotReader {
         if slot_count <= spaces.now().slot_max {
             return Ok(());
         }
-        let full = Space::reserve(geometry, geometry.slot_max, spaces.huge_pages)?;
+        if spaces.full.get().is_some() {
+            let bytes = u64::from(slot_count) * geometry.slot_words as u64 * 8;
+            let reason =
+                "the table has outgrown the machine on which it was opened: open the store again";
+            return Err(not_promised((bytes, std::io::Error::other(reason)), slot_count));
+        }
+        // Leave the addresses that this machine cannot fill to other tables.
+        let possible = slots_possible(geometry.slot_words * 8).max(slot_count.saturating_mul(2));
+        let slot_max = geometry.pages_for(possible).saturating_mul(geometry.slots_per_page);
+        let full = Space::reserve(geometry, slot_max.min(geometry.slot_max), spaces.huge_pages)?;
         let counters = &self.counters;
         let touched = counters.slots_touched.load(Ordering::Relaxed);
         let (buckets, overflow) = (&counters.buckets_touched, &counters.overflow_touched);
         let (buckets, overflow) =
             (buckets.load(Ordering::Relaxed), overflow.load(Ordering::Relaxed));
-        // Under strict overcommit, the destination must be made accessible first.
         self.open_in(&full, touched)?;
         let words = geometry.pages_for(touched) as usize * geometry.page_words;
         full.copy_from(&spaces.first, words, buckets as usize, overflow as usize);

@@ -12,8 +12,7 @@ use std::sync::Arc;
 /// Memory options of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableOptions {
-    /// Maximum number of slots. Address space for all of them is reserved once the table outgrows
-    /// its first few pages, but memory is allocated only as slots are used.
+    /// Maximum number of slots. Memory and address space are allocated only as slots are used.
     pub slot_max: u32,
     /// Request huge pages once the table uses more than 1 MiB.
     pub huge_pages: bool,

@@ -27,6 +27,11 @@ pub struct SlotWriter {
     pub(crate) split: Vec<(u8, u32)>,
     /// The bucket count for which the next split was last prefetched.
     pub(crate) split_prefetched: u32,
+    /// Slots below this number may have been released by [`SlotWriter::truncate`].
+    pub(crate) released_end: u32,
+    /// A count of changes above that of every released slot. Such a slot continues from this count, so that a slow
+    /// reader cannot mistake its new contents for the old ones.
+    pub(crate) version_floor: u64,
 }
 
 #[cfg(not(loom))]
@@ -43,6 +48,8 @@ impl SlotWriter {
             overflow_next: 0,
             split: Vec::new(),
             split_prefetched: 0,
+            released_end: 0,
+            version_floor: 0,
         }
     }
 
@@ -128,10 +135,10 @@ impl SlotWriter {
         }
         shared.open(slot_count)?;
         let touched = counters.slots_touched.load(Ordering::Relaxed);
-        // Wipe slots that hold old data: from before a `clear`, or from beyond the last used slot
+        // Wipe slots that hold old data: from before a `clear` or `truncate`, or from beyond the last used slot
         // of a loaded file.
-        for slot in before..slot_count.min(touched) {
-            shared.slot(slot).wipe(&shared.geometry);
+        for slot in before..slot_count.min(touched.max(self.released_end)) {
+            shared.slot(slot).wipe(&shared.geometry, self.version_floor);
         }
         if slot_count > touched {
             counters.slots_touched.store(slot_count, Ordering::Relaxed);

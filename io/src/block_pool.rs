@@ -6,6 +6,7 @@
 //! Invariant: each block of the mappings is in exactly one state: never allocated, in one of the
 //! free lists, or owned by one [`Block`].
 
+use crate::limits::TableBytes;
 use crate::pages::{Pages, STEP};
 use parking_lot::Mutex;
 use std::alloc::{Layout, handle_alloc_error};
@@ -14,8 +15,8 @@ use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 use std::sync::Arc;
 
-/// Each mapping is twice as large as the previous one, up to 2^`DOUBLINGS` huge pages.
-const DOUBLINGS: usize = 9;
+/// Each mapping adds 1/`GROWTH_PART` to the pool, or one huge page. Memory limits count a mapping in full.
+const GROWTH_PART: usize = 64;
 /// The pool keeps the memory of this many free blocks, plus an eighth of the number in use.
 const WARM_MIN: usize = STEP / Block::SIZE;
 
@@ -29,6 +30,9 @@ pub struct BlockPool {
 #[derive(Default)]
 struct State {
     mappings: Vec<Pages>,
+    /// Total size of the mappings in bytes.
+    mapped: usize,
+    counted: TableBytes,
     /// Number of bytes allocated from the last mapping.
     taken: usize,
     /// Free blocks that still have their memory.
@@ -62,6 +66,16 @@ impl BlockPool {
         Self { huge_pages, state: Mutex::default() }
     }
 
+    /// Returns the bytes that the pool maps if `bytes` more are taken from it.
+    #[must_use]
+    pub fn growth_for(&self, bytes: usize) -> usize {
+        let state = self.state.lock();
+        match bytes.saturating_sub(state.mapped - state.used * Block::SIZE) {
+            0 => 0,
+            missing => missing + state.growth() + STEP,
+        }
+    }
+
     /// Allocates a block with unspecified contents. Aborts the process if memory runs out, as `Vec`
     /// does.
     #[must_use]
@@ -75,19 +89,27 @@ impl BlockPool {
 }
 
 impl State {
+    /// Size of the next mapping.
+    fn growth(&self) -> usize {
+        (self.mapped / GROWTH_PART / STEP).max(1) * STEP
+    }
+
     fn fresh(&mut self, huge_pages: bool) -> Start {
         loop {
             if let Some(start) = self.mappings.last().and_then(|last| last.at(self.taken)) {
                 self.taken += Block::SIZE;
                 return Start(start);
             }
-            let Some(mapping) = Pages::map(STEP << self.mappings.len().min(DOUBLINGS)) else {
+            let len = self.growth();
+            let Some(mapping) = Pages::map(len) else {
                 handle_alloc_error(Layout::new::<[u8; STEP]>())
             };
             if huge_pages {
                 mapping.advise_huge();
             }
             self.mappings.push(mapping);
+            self.mapped += len;
+            self.counted.add(len);
             self.taken = 0;
         }
     }
@@ -188,7 +210,7 @@ mod tests {
         blocks.retain(|(number, _)| number % 5 == 0);
         assert!(!pool.state.lock().cold.is_empty());
         blocks.extend((1000..1800).map(take));
-        assert_eq!(pool.state.lock().mappings.len(), 3, "free blocks are used again");
+        assert_eq!(pool.state.lock().mappings.len(), 4, "free blocks are used again");
         for (number, block) in &blocks {
             assert!(**block == [(number % 255 + 1) as u8; Block::SIZE], "block {number}");
         }

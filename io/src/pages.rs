@@ -1,12 +1,18 @@
 //! Anonymous memory mappings that are aligned to huge pages.
 
+use crate::limits::check_memory;
 use std::fmt;
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 use std::ptr::NonNull;
 use std::sync::atomic::AtomicU64;
 
 /// Size and alignment of a huge page in bytes.
 pub(crate) const STEP: usize = 2 << 20;
+/// Unused bytes after a mapping, which keep it apart from the next: the largest base page size of any machine.
+const MARGIN: usize = 64 << 10;
+/// Bytes below a memory limit that no [`PageBuf`] takes.
+const LEFT_TO_TABLES: u64 = 64 << 20;
+const WRITABLE: libc::c_int = libc::PROT_READ | libc::PROT_WRITE;
 
 /// A zeroed mapping whose pages are allocated on first use.
 pub(crate) struct Pages {
@@ -26,6 +32,12 @@ unsafe impl Sync for Pages {}
 impl Pages {
     /// Maps `len` bytes, which must be a multiple of 8. Returns `None` if the system refuses.
     pub(crate) fn map(len: usize) -> Option<Self> {
+        Self::reserve(len).filter(|pages| pages.open(len))
+    }
+
+    /// Like [`Pages::map`], but reserves only the addresses, which `ulimit -d` does not count. No byte may be accessed
+    /// before [`Pages::open`] has covered it.
+    pub(crate) fn reserve(len: usize) -> Option<Self> {
         debug_assert!(len.is_multiple_of(8));
         // Add one step for alignment, because `mmap` aligns only to small pages.
         let mapping_len = len.checked_next_multiple_of(STEP)?.checked_add(STEP)?;
@@ -35,7 +47,7 @@ impl Pages {
             libc::mmap(
                 std::ptr::null_mut(),
                 mapping_len,
-                libc::PROT_READ | libc::PROT_WRITE,
+                if cfg!(miri) { WRITABLE } else { libc::PROT_NONE },
                 libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE,
                 -1,
                 0,
@@ -48,16 +60,36 @@ impl Pages {
         let start = mapping.addr().get();
         // SAFETY: the next multiple of a step is less than a step away, and the mapping is a step longer than `len`.
         let base = unsafe { mapping.cast::<u8>().add(start.next_multiple_of(STEP) - start) };
-        Some(Self { mapping, mapping_len, base, len })
+        if cfg!(miri) {
+            return Some(Self { mapping, mapping_len, base, len });
+        }
+        // Return the addresses that the alignment left over, except for a margin after the end.
+        let (front, kept) = (base.addr().get() - start, mapping_len - STEP + MARGIN);
+        let kept = kept.min(mapping_len - front);
+        for (from, len) in [(0, front), (front + kept, mapping_len - front - kept)] {
+            if len > 0 {
+                // SAFETY: the range is a page-aligned part of the new mapping, and nothing refers to it.
+                unsafe { libc::munmap(mapping.as_ptr().wrapping_byte_add(from), len) };
+            }
+        }
+        Some(Self { mapping: base.cast(), mapping_len: kept, base, len })
+    }
+
+    /// Makes the first `len` bytes accessible. Returns false if the system refuses.
+    pub(crate) fn open(&self, len: usize) -> bool {
+        let len = len.min(self.len).next_multiple_of(STEP);
+        // SAFETY: the range is page-aligned and within the mapping, which extends to the next multiple of `STEP`. The
+        // call only adds access rights, so no reference becomes invalid.
+        cfg!(miri) || unsafe { libc::mprotect(self.base.as_ptr().cast(), len, WRITABLE) } == 0
     }
 
     /// The whole mapping as words. Callers must not mix this with other accessors.
     #[inline]
     pub(crate) fn words(&self) -> &[AtomicU64] {
-        // SAFETY: `len` bytes from `base` are mapped, readable and writable for as long as `self`
-        // lives, and `base` is aligned to more than 8; memory of an anonymous mapping is
-        // initialised, and every bit pattern is an `AtomicU64`. `Words` makes references of no
-        // other type.
+        // SAFETY: `len` bytes from `base` are mapped for as long as `self` lives, and `base` is aligned to more than 8;
+        // memory of an anonymous mapping is initialised, and every bit pattern is an `AtomicU64`. `Words` makes
+        // references of no other type, and hands out only words that `open` has covered. The compiler adds no
+        // speculative reads of atomic words.
         unsafe { std::slice::from_raw_parts(self.base.cast().as_ptr(), self.len / 8) }
     }
 
@@ -70,38 +102,39 @@ impl Pages {
     /// Requests huge pages for the untouched part. Errors are ignored: small pages are slower but correct.
     pub(crate) fn advise_huge(&self) {
         #[cfg(target_os = "linux")]
-        self.advise(self.len.next_multiple_of(STEP), libc::MADV_HUGEPAGE);
+        self.advise(0..self.len.next_multiple_of(STEP), libc::MADV_HUGEPAGE);
     }
 
     /// Collapses the complete huge pages within the first `len` bytes. Takes a few hundred
     /// microseconds per huge page.
     fn collapse(&self, len: usize) {
         #[cfg(target_os = "linux")]
-        self.advise(len / STEP * STEP, libc::MADV_COLLAPSE);
+        self.advise(0..len / STEP * STEP, libc::MADV_COLLAPSE);
         #[cfg(not(target_os = "linux"))]
         let _ = len;
     }
 
-    /// Zeroes the mapping and releases its memory. Returns false if the system does not support
+    /// Zeroes the mapping from step `first` on, and releases that memory. Returns false if the system does not support
     /// that. The mapping may be borrowed only through `words`.
-    pub(crate) fn give_back(&self) -> bool {
+    pub(crate) fn give_back(&self, first: usize) -> bool {
         // On other systems the advice may keep the content.
-        cfg!(target_os = "linux") && self.advise(self.len, libc::MADV_DONTNEED)
+        cfg!(target_os = "linux") && self.advise(first * STEP..self.len, libc::MADV_DONTNEED)
     }
 
-    fn advise(&self, len: usize, advice: libc::c_int) -> bool {
-        debug_assert!(len <= self.len.next_multiple_of(STEP));
+    fn advise(&self, range: Range<usize>, advice: libc::c_int) -> bool {
+        debug_assert!(range.end <= self.len.next_multiple_of(STEP));
+        let start = self.base.as_ptr().wrapping_add(range.start).cast();
         // SAFETY: the range is within the mapping, which extends to the next multiple of `STEP`. HUGEPAGE and COLLAPSE
         // preserve the contents. DONTNEED zeroes the range, but only `give_back` passes that advice. During `give_back`
         // the mapping is borrowed only as atomic words, for which any value is valid at any time.
-        let result = unsafe { libc::madvise(self.base.as_ptr().cast(), len, advice) };
+        let result = unsafe { libc::madvise(start, range.len(), advice) };
         result == 0
     }
 }
 
 impl Drop for Pages {
     fn drop(&mut self) {
-        // SAFETY: `mapping` and `mapping_len` come from `mmap`. All references into the mapping
+        // SAFETY: `mapping` and `mapping_len` describe what `reserve` left mapped. All references into the mapping
         // borrow from `self`, so none is left.
         let result = unsafe { libc::munmap(self.mapping.as_ptr(), self.mapping_len) };
         debug_assert_eq!(result, 0);
@@ -113,9 +146,11 @@ impl Drop for Pages {
 pub struct PageBuf(Pages);
 
 impl PageBuf {
-    /// A buffer of `len` bytes, a multiple of 8; `None` when the system has no address space for it.
+    /// A buffer of `len` bytes, a multiple of 8; `None` when memory is short. Such buffers hold caches, so a buffer
+    /// never takes the last 64 MiB below a limit.
     #[must_use]
     pub fn new(len: usize) -> Option<Self> {
+        check_memory("a cache", (len as u64).saturating_add(LEFT_TO_TABLES)).ok()?;
         Pages::map(len).map(Self)
     }
 

@@ -4,6 +4,7 @@
 //! of the cache miss. The words here never move. They are atomic so that callers need no unsafe
 //! code: if two callers overlap by mistake, they only see each other's values.
 
+use crate::limits::{NoMemory, TableBytes, check_addresses, check_memory};
 use crate::pages::{Pages, STEP};
 use parking_lot::Mutex;
 use std::alloc::{Layout, handle_alloc_error};
@@ -16,13 +17,18 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 pub const STEP_WORDS: usize = STEP / size_of::<AtomicU64>();
 /// Maximum number of mappings, enough for 8 PiB.
 const BLOCKS: usize = 32;
+const WHAT: &str = "the keys of a cask table";
 
 /// A thread-safe array of atomic words that grows in steps of [`STEP_WORDS`].
 pub struct Words {
     huge_pages: bool,
     blocks: [OnceLock<Block>; BLOCKS],
     steps: AtomicUsize,
-    growing: Mutex<()>,
+    /// Number of accessible steps. Locked while the array grows or shrinks.
+    growing: Mutex<usize>,
+    counted: TableBytes,
+    /// Locked between checking the memory limits and growing.
+    checking: Mutex<()>,
 }
 
 /// One mapping of the array.
@@ -36,7 +42,9 @@ impl Words {
             huge_pages,
             blocks: [const { OnceLock::new() }; BLOCKS],
             steps: AtomicUsize::new(0),
-            growing: Mutex::new(()),
+            growing: Mutex::new(0),
+            counted: TableBytes::default(),
+            checking: Mutex::new(()),
         }
     }
 
@@ -54,8 +62,39 @@ impl Words {
         words.and_then(|words| words.get(from..from + STEP_WORDS)).unwrap_or_default()
     }
 
+    /// Reserves the addresses of `steps` steps, which must be at least one. Returns the bytes of memory that
+    /// [`Words::extend_to`] then needs.
+    ///
+    /// # Errors
+    /// Fails if the limit on address space leaves too little.
+    pub fn reserve(&self, steps: usize) -> Result<u64, NoMemory> {
+        let opened = self.growing.lock();
+        for block in (0..=steps.ilog2() as usize).filter(|at| self.blocks[*at].get().is_none()) {
+            check_addresses(WHAT, ((STEP << block) + STEP) as u64)?;
+            self.block(block);
+        }
+        Ok((steps.saturating_sub(*opened) * STEP) as u64)
+    }
+
+    /// Like [`Words::extend_to`].
+    ///
+    /// # Errors
+    /// Fails if a limit leaves too little memory.
+    pub fn try_extend_to(&self, steps: usize) -> Result<(), NoMemory> {
+        if self.steps() < steps {
+            let _checking = self.checking.lock();
+            check_memory(WHAT, self.reserve(steps)?)?;
+            self.extend_to(steps);
+        }
+        Ok(())
+    }
+
+    fn block(&self, number: usize) -> &Block {
+        self.blocks[number].get_or_init(|| Block::new(STEP << number, self.huge_pages))
+    }
+
     /// Grows the array to at least `steps` steps. New words are zero, and their memory is allocated
-    /// on first use. Aborts the process if memory runs out, as `Vec` does.
+    /// on first use. Aborts the process if memory runs out, as `Vec` does: call [`Words::reserve`] first.
     ///
     /// # Panics
     /// Panics if the size exceeds the address space.
@@ -63,10 +102,15 @@ impl Words {
         if self.steps() >= steps {
             return;
         }
-        let _growing = self.growing.lock();
-        for block in 0..=steps.ilog2() as usize {
-            self.blocks[block].get_or_init(|| Block::new(STEP << block, self.huge_pages));
+        let mut opened = self.growing.lock();
+        for block in (*opened + 1).ilog2()..=steps.ilog2() {
+            let before = (1 << block) - 1;
+            if !self.block(block as usize).0.open((steps - before) * STEP) {
+                handle_alloc_error(Layout::new::<[u8; STEP]>())
+            }
         }
+        self.counted.add(steps.saturating_sub(*opened) * STEP);
+        *opened = steps.max(*opened);
         // A thread that sees the new number also sees the blocks.
         self.steps.fetch_max(steps, Ordering::Release);
     }
@@ -80,9 +124,27 @@ impl Words {
 
     /// Zeroes all words and releases their memory. Concurrent users see either the old words or zeros.
     pub fn clear(&self) {
-        let _growing = self.growing.lock();
-        self.blocks.iter().filter_map(OnceLock::get).for_each(Block::clear);
-        self.steps.store(0, Ordering::Relaxed);
+        self.truncate(0);
+        self.release();
+    }
+
+    /// Shortens the array to at most `steps` steps. The caller must have zeroed the other steps, or call
+    /// [`Words::release`] before the array grows again.
+    pub fn truncate(&self, steps: usize) {
+        self.steps.fetch_min(steps, Ordering::Release);
+    }
+
+    /// Zeroes the words after the last step, and releases their memory.
+    pub fn release(&self) {
+        let opened = self.growing.lock();
+        for (number, block) in self.blocks.iter().enumerate() {
+            let before = (1 << number) - 1;
+            let end = opened.saturating_sub(before).min(1 << number);
+            let first = self.steps().saturating_sub(before);
+            if let Some(block) = block.get().filter(|_| first < end) {
+                block.clear(first..end);
+            }
+        }
     }
 
     /// Returns the memory in bytes, assuming that all steps were touched.
@@ -100,7 +162,7 @@ impl fmt::Debug for Words {
 
 impl Block {
     fn new(len: usize, huge_pages: bool) -> Self {
-        let Some(pages) = Pages::map(len) else {
+        let Some(pages) = Pages::reserve(len) else {
             handle_alloc_error(Layout::from_size_align(len, STEP).unwrap_or(Layout::new::<u8>()))
         };
         if huge_pages {
@@ -114,10 +176,11 @@ impl Block {
         self.0.words()
     }
 
-    /// Zeroes all words and releases their memory.
-    fn clear(&self) {
-        if !self.0.give_back() {
-            self.words().iter().for_each(|word| word.store(0, Ordering::Relaxed));
+    /// Zeroes the words of `steps`, which are the last accessible ones, and releases their memory.
+    fn clear(&self, steps: std::ops::Range<usize>) {
+        if !self.0.give_back(steps.start) {
+            let words = &self.words()[steps.start * STEP_WORDS..steps.end * STEP_WORDS];
+            words.iter().for_each(|word| word.store(0, Ordering::Relaxed));
         }
     }
 }

@@ -18,6 +18,9 @@ pub enum LogError {
     /// An operation on the disk failed.
     #[error(transparent)]
     Io(#[from] IoError),
+    /// A limit leaves too little memory for reading the log.
+    #[error(transparent)]
+    Memory(#[from] slotcask_io::NoMemory),
     /// An earlier write or sync failed: the shard accepts no more writes until it is opened again.
     #[error("the shard is poisoned by an earlier failure: {cause}")]
     Poisoned {

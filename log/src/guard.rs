@@ -112,6 +112,15 @@ impl<S> Guard<'_, S> {
         self.reserve_slowly(size, urgency)
     }
 
+    /// True if [`Guard::reserve`] would succeed within the open flush, and the flush would stay within `len` bytes.
+    /// `len` must not exceed [`crate::LogConfig::gather_size`].
+    #[inline]
+    #[must_use]
+    pub fn has_room(&self, size: usize, len: usize) -> bool {
+        !self.log.commit.is_poisoned()
+            && self.locked.writer.open_flush.as_ref().is_some_and(|open| open.fits(size, len))
+    }
+
     /// Generation and offset of the next record. The caller must have reserved room for it.
     ///
     /// # Panics

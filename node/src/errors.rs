@@ -238,8 +238,7 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         ),
         Error::Memory { .. } => (
             Exit::Full,
-            "free memory, or raise the limit (ulimit -v, cgroup), and run it again; a table that is being created asks for less with a lower \
-                 --slot-count-max",
+            "free memory, or raise the limit (ulimit -d, ulimit -v, cgroup), and run it again",
         ),
         Error::CatalogueInterrupted { .. } => {
             (Exit::Io, "run it again; the next opening completes the change")

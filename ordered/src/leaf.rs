@@ -52,6 +52,11 @@ impl Leaf {
         self.keys.reserve_exactly(LEAF_KEYS_MAX.min(LEAF_BYTES_MAX / len.max(1)), len);
     }
 
+    /// Number of keys of `len` bytes that fill a leaf.
+    pub(crate) fn keys_max(len: usize) -> usize {
+        (LEAF_BYTES_MAX / len.max(1)).clamp(LEAF_KEYS_MIN, LEAF_KEYS_MAX)
+    }
+
     /// True if a leaf must be split before a key of `len` bytes is added.
     pub(crate) fn is_full(&self, len: usize) -> bool {
         let count = self.len();

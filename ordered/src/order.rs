@@ -1,8 +1,10 @@
 //! The sorted keys of a fixed table: a B+tree behind a read-write lock.
 
+use crate::load::Slots;
 use crate::scan::{Chunk, Direction};
 use crate::tree::Tree;
 use parking_lot::RwLock;
+use slotcask_io::NoMemory;
 use std::fmt;
 use std::ops::Bound;
 
@@ -21,15 +23,17 @@ impl Order {
         Self { tree: RwLock::new(Tree::new(width)) }
     }
 
-    /// Replaces the contents with the given keys and slots. The keys must be ascending and
-    /// distinct.
+    /// Replaces the contents with the `len` keys of `slots`, which are sorted on `threads` threads.
+    ///
+    /// # Errors
+    /// Fails if a limit leaves too little memory.
     ///
     /// # Panics
-    /// Panics if the keys do not ascend.
-    pub fn load<K: AsRef<[u8]>>(&self, sorted: impl Iterator<Item = (K, u32)>) {
+    /// Panics if two keys are equal.
+    pub fn load(&self, slots: &impl Slots, len: usize, threads: usize) -> Result<(), NoMemory> {
         let width = self.tree.read().width;
-        let loaded = Tree::load(width, sorted);
-        *self.tree.write() = loaded;
+        *self.tree.write() = Tree::of_slots(slots, (len, width), threads)?;
+        Ok(())
     }
 
     /// Adds a key, or changes the slot of an existing one.
@@ -154,8 +158,9 @@ mod tests {
             steps in proptest::collection::vec((0_u8..20, key(), key(), any::<u32>()), 1..900),
             loaded in proptest::collection::btree_map(key(), any::<u32>(), 0..300),
         ) {
-            let order = Order::new(0);
-            order.load(loaded.iter().map(|(key, slot)| (key, *slot)));
+            let mut builder = crate::load::Builder::new(0);
+            loaded.iter().for_each(|(key, slot)| builder.push(key, *slot));
+            let order = Order { tree: RwLock::new(builder.finish()) };
             let mut model = loaded;
             agree(&order, &model, b"user:0100", b"user:0300");
             for (step, key, other, slot) in steps {

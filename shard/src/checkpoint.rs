@@ -99,6 +99,9 @@ impl Shard {
             let mut guard = self.lock();
             let redo = guard.next_sequence();
             let position = guard.position();
+            if upkeep.freeing.is_merging {
+                self.drop_free_slots(guard.state());
+            }
             // Memory is released only at the end of the checkpoint, and only if no new keys arrive
             // before then.
             guard.state().tables.iter_mut().flatten().for_each(|table| table.trim_memory());

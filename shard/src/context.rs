@@ -10,7 +10,7 @@ use slotcask_format::file_name::HISTORY;
 use slotcask_format::history::History;
 use slotcask_format::schema::{Placement, TableSchema};
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, Superblock};
-use slotcask_io::Env;
+use slotcask_io::{Env, FreeMemory};
 use slotcask_log::recovery::ScanReport;
 use slotcask_log::{LogConfig, LogIdent};
 use std::collections::HashMap;
@@ -32,6 +32,8 @@ pub const fn small_bytes(small: bool) -> usize {
 
 /// Maximum number of threads that load a shard. With more threads, memory and disk are the bottleneck.
 const LOAD_THREADS_MAX: usize = 16;
+/// Free memory for each thread that loads. The allocator reserves 64 MiB of addresses for the heap of a thread.
+const FREE_PER_THREAD: u64 = 256 << 20;
 
 /// Settings that all shards of a store share while they are opened.
 #[derive(Debug)]
@@ -110,6 +112,11 @@ impl ShardContext {
         }
     }
 
+    /// Returns the number of threads that may load a shard within the memory limits.
+    pub(crate) fn threads_now(&self) -> usize {
+        self.load_threads.min(threads_within_limits())
+    }
+
     pub(crate) fn fixed_options(&self) -> FixedOptions {
         let growth = if self.small {
             GrowthOptions { min_bytes: 16 << 10, fraction: 16 }
@@ -122,7 +129,7 @@ impl ShardContext {
             growth,
             batch_bytes: self.checkpoint_batch,
             small_bytes: small_bytes(self.small),
-            load_threads: self.load_threads,
+            load_threads: self.threads_now(),
         }
     }
 
@@ -180,6 +187,11 @@ impl ShardContext {
 fn load_threads(shards: u32) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     cores.div_ceil(shards.max(1) as usize).min(LOAD_THREADS_MAX)
+}
+
+/// Returns the number of loading threads that the memory limits allow.
+pub(crate) fn threads_within_limits() -> usize {
+    FreeMemory::now().map_or(usize::MAX, |free| (free.bytes / FREE_PER_THREAD).max(1) as usize)
 }
 
 /// Hash of a key for the in-memory index of its shard.

@@ -5,22 +5,28 @@
 //! whenever the list has doubled in size. Opening a store rebuilds the lists; no expired value is
 //! removed before the first write.
 
-use slotcask_cask::KeyPlace;
+mod entries;
+
+use entries::Entries;
+use slotcask_cask::{Expiring, KeyPlace, Keydir};
 use slotcask_format::{LeaseId, mutants};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Minimum length of an interval of expiry times, in milliseconds.
 const INTERVAL_MS: u64 = 1024;
 /// An interval spans at most 1/`PART` of the remaining lifetime of its values. This keeps the
 /// number of intervals small, and limits how late an expired value is removed.
 const PART: u64 = 256;
+/// Of two long lists that are joined, the shorter one is copied.
+const SWAPPED_MIN: usize = 64;
 
 /// References to values (`T`), grouped into intervals by expiry time. The entry of an overwritten value stays until its
 /// interval ends. The entry is then dropped, or added again under the new expiry time.
 #[derive(Debug)]
 pub struct Deadlines<T> {
     /// Entries by the end of their interval, in milliseconds since 1970.
-    intervals: BTreeMap<u64, Vec<T>>,
+    intervals: BTreeMap<u64, Entries<T>>,
     count: usize,
     /// Approximate current time; 0 if unknown.
     now_ms: u64,
@@ -58,12 +64,7 @@ impl<T> Deadlines<T> {
         let ahead = if self.now_ms == 0 { 0 } else { deadline_ms.saturating_sub(self.now_ms) };
         let width = 1 << (ahead / PART).max(INTERVAL_MS).ilog2();
         let end = (deadline_ms / width + 1).saturating_mul(width);
-        let places = self.intervals.entry(end).or_default();
-        if places.len() == places.capacity() {
-            // Grows by an eighth, because there may be millions of entries.
-            places.reserve_exact((places.len() / 8).max(4));
-        }
-        places.push(at);
+        self.intervals.entry(end).or_default().push(at);
         self.count += 1;
     }
 
@@ -76,10 +77,8 @@ impl<T> Deadlines<T> {
             if *first.key() > now_ms {
                 break;
             }
-            let places = first.get_mut();
-            let rest = places.len().saturating_sub(count - due.len());
-            due.extend(places.drain(rest..));
-            if rest == 0 {
+            first.get_mut().take_last(count - due.len(), &mut due);
+            if first.get().is_empty() {
                 first.remove();
             }
         }
@@ -106,7 +105,7 @@ impl<T> Deadlines<T> {
         for places in self.intervals.values() {
             let is_here = |position: &usize| *position < first + places.len();
             while let Some(position) = positions.next_if(is_here) {
-                sample.push(places[position - first]);
+                sample.push(*places.get(position - first));
             }
             first += places.len();
         }
@@ -126,8 +125,8 @@ impl<T> Deadlines<T> {
             let mut at = places.len();
             while at > 0 && soonest.len() < count {
                 at -= 1;
-                if stands(&places[at]) {
-                    soonest.push(places[at]);
+                if stands(places.get(at)) {
+                    soonest.push(*places.get(at));
                 } else {
                     places.swap_remove(at);
                     self.count -= 1;
@@ -144,30 +143,35 @@ impl<T> Deadlines<T> {
 
     /// Values of the intervals that have ended by `now_ms`.
     pub(crate) fn due(&self, now_ms: u64) -> impl Iterator<Item = &T> {
-        self.intervals.range(..=now_ms).flat_map(|(_, places)| places)
+        self.intervals.range(..=now_ms).flat_map(|(_, places)| places.iter())
     }
 
     /// Removes and returns all values.
     pub(crate) fn take_all(&mut self) -> Vec<T> {
-        self.count = 0;
-        std::mem::take(&mut self.intervals).into_values().flatten().collect()
+        let mut all = Vec::with_capacity(std::mem::take(&mut self.count));
+        all.extend(std::mem::take(&mut self.intervals).into_values().flat_map(Entries::into_all));
+        all
     }
 
     /// Keeps only the values for which `keep` returns true.
     pub(crate) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
         self.intervals.retain(|_, places| {
-            places.retain(&keep);
-            places.shrink_to_fit();
+            let all = std::mem::take(places).into_all();
+            places.extend(all.filter(&keep));
             !places.is_empty()
         });
-        self.count = self.intervals.values().map(Vec::len).sum();
+        self.count = self.intervals.values().map(Entries::len).sum();
     }
 
     /// Adds the values of another list.
     pub(crate) fn append(&mut self, other: Self) {
         self.count += other.count;
-        for (end, places) in other.intervals {
-            self.intervals.entry(end).or_default().extend(places);
+        for (end, mut places) in other.intervals {
+            let here = self.intervals.entry(end).or_default();
+            if here.is_empty() || places.len() > SWAPPED_MIN.max(here.len()) {
+                std::mem::swap(here, &mut places);
+            }
+            here.extend(places.into_all());
         }
         for (lease, places) in other.leased {
             self.leased.entry(lease).or_default().extend(places);
@@ -181,8 +185,8 @@ impl<T> Deadlines<T> {
 
     /// Memory in bytes.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        let places = self.intervals.values().chain(self.leased.values());
-        let places: usize = places.map(Vec::capacity).sum();
+        let dated = self.intervals.values().map(Entries::capacity);
+        let places: usize = dated.chain(self.leased.values().map(Vec::capacity)).sum();
         (places * size_of::<T>()) as u64
     }
 }
@@ -233,12 +237,22 @@ impl RecordDeadlines {
         self.tables.remove(&table);
     }
 
-    /// Keeps only the records for which `keep` returns true.
-    pub(crate) fn retain(&mut self, keep: impl Fn(u32, KeyPlace) -> bool) {
+    /// Advances the approximate current time.
+    pub(crate) fn advance(&mut self, now_ms: u64) {
+        if now_ms > self.now_ms {
+            self.now_ms = now_ms;
+            self.tables.values_mut().for_each(|deadlines| deadlines.now_ms = now_ms);
+        }
+    }
+
+    /// Keeps only the records that their keydirs point to, and those attached to leases.
+    pub(crate) fn retain_live(&mut self, keydirs: &BTreeMap<u32, Arc<Keydir>>) {
         self.tables.retain(|table, deadlines| {
-            deadlines.retain(|at| keep(*table, *at));
-            deadlines.len() > 0
+            let Some(keydir) = keydirs.get(table) else { return false };
+            deadlines.retain(|place| keydir.get(place.hash()).is_some_and(|at| place.is_at(at)));
+            deadlines.len() > 0 || !deadlines.leased.is_empty()
         });
+        self.kept = self.len();
     }
 
     /// Removes and returns all records except those attached to leases. `now_ms` is the approximate current time.
@@ -270,6 +284,16 @@ impl RecordDeadlines {
     /// Memory in bytes.
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.tables.values().map(Deadlines::memory_bytes).sum()
+    }
+}
+
+impl Expiring for RecordDeadlines {
+    fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace) {
+        Self::add(self, table, deadline_ms, at);
+    }
+
+    fn clear(&mut self) {
+        self.tables.clear();
     }
 }
 

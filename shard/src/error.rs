@@ -453,6 +453,12 @@ impl std::fmt::Debug for Error {
     }
 }
 
+impl From<slotcask_io::NoMemory> for Error {
+    fn from(error: slotcask_io::NoMemory) -> Self {
+        Self::Memory { reason: error.to_string() }
+    }
+}
+
 impl Error {
     #[doc(hidden)]
     pub fn of_log(error: LogError, shard: u32) -> Self {
@@ -465,6 +471,7 @@ impl Error {
             },
             LogError::TimedOut => Self::TimedOut { accepted: true },
             LogError::Io(error) => Self::of_io(error, shard),
+            LogError::Memory(error) => error.into(),
             other => Self::Poisoned { shard, cause: other.to_string() },
         }
     }
@@ -510,6 +517,7 @@ impl Error {
                 path,
                 reason: format!("it has format version {found}, newer than {supported}"),
             },
+            CaskError::Memory(error) => error.into(),
             other => Self::Limit { reason: other.to_string() },
         }
     }

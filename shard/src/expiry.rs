@@ -5,16 +5,20 @@
 //!
 //! One round removes up to 4096 values without reading any row: if the keydir still points to the
 //! listed location, the value there has expired. One log record lists up to 128 keys of a cask
-//! table by hash. An ordered cask table removes expired keys from its tree later, once they make up
-//! a quarter of the tree. Until then, scans skip them.
+//! table by hash. An ordered cask table removes expired keys from its tree right afterwards (`stale`). Until then, scans
+//! skip them.
 
 mod casks;
 mod leased;
 mod named;
 mod release;
+mod space;
+mod stale;
 
 pub(crate) use casks::RemovalCause;
 pub use leased::LeasedKey;
+pub(crate) use space::Freeing;
+pub(crate) use stale::Passes;
 
 use crate::apply::{Change, Row, ShardGuard, WriteBlocked};
 use crate::context::index_hash;
@@ -26,6 +30,7 @@ use slotcask_cask::KeyPlace;
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
 use slotcask_format::slot::SlotKind;
+use slotcask_io::{NoMemory, check_memory};
 use std::sync::atomic::Ordering;
 
 /// Maximum number of entries to check in one round of upkeep. The limit applies separately to cask
@@ -37,6 +42,9 @@ pub(crate) const DUE: u64 = 0;
 const SLOTS_PER_HOLD: usize = 64;
 /// The lists are not cleaned up while they have fewer entries than this.
 const STALE_MIN: usize = 1 << 16;
+/// An opening checks the memory limits each time it has listed this many slots.
+const SLOTS_PER_CHECK: u32 = 1 << 16;
+const WHAT: &str = "the expiry times of a table";
 
 /// Result of a round of expiry: the number of entries that were handled.
 #[derive(Debug, Clone, Copy)]
@@ -76,8 +84,7 @@ impl Shard {
             self.forget_stale_slots();
             self.forget_stale_records(now);
             self.forget_stale_leased();
-            self.tidy_orders();
-            return Ok(false);
+            return Ok(self.remove_stale_keys(&mut upkeep.passes, false));
         }
         let mut casks = self.expire_casks(now)?;
         let mut slots = self.expire_slots(now)?;
@@ -90,19 +97,23 @@ impl Shard {
             self.trim_log_held(upkeep, &mut || self.between())?;
         }
         let (casks, slots) = (casks.count(), slots.count());
-        if casks >= EXPIRE_AT_ONCE || slots == EXPIRE_AT_ONCE {
-            // There may be more expired keys, so the next round follows at once.
-            self.expire_more.store(true, Ordering::Relaxed);
-            if self.options.background {
-                self.bell.ring();
-            }
+        let more_expire = casks >= EXPIRE_AT_ONCE || slots == EXPIRE_AT_ONCE;
+        if more_expire {
+            self.expire_soon();
         }
         self.forget_stale_slots();
         self.forget_stale_records(now);
         self.forget_stale_leased();
         self.evict_due()?;
-        self.tidy_orders();
-        Ok(casks + slots > 0)
+        Ok(self.remove_stale_keys(&mut upkeep.passes, more_expire) || casks + slots > 0)
+    }
+
+    /// Makes the next round of expiry follow at once.
+    fn expire_soon(&self) {
+        self.expire_more.store(true, Ordering::Relaxed);
+        if self.options.background {
+            self.bell.ring();
+        }
     }
 
     /// True if values of a cask table may expire, or end with a lease.
@@ -183,7 +194,10 @@ impl Shard {
         let mut places = {
             let mut guard = self.lock();
             let state = guard.state();
-            if state.slot_expiry.len() < stale_from(state.slot_expiry_kept) {
+            let len = state.slot_expiry.len();
+            if len < stale_from(state.slot_expiry_kept)
+                || check_memory(WHAT, (len * size_of::<SlotPlace>()) as u64).is_err()
+            {
                 return;
             }
             state.slot_expiry.take_all()
@@ -220,10 +234,7 @@ impl Shard {
             (listed, state.casks.clone())
         };
         // Concurrent writes add their own entries.
-        listed.retain(|table, place| {
-            let at = casks.get(&table).and_then(|keydir| keydir.get(place.hash()));
-            at.is_some_and(|at| place.is_at(at))
-        });
+        listed.retain_live(&casks);
         let mut guard = self.lock();
         let state = guard.state();
         state.expiry.append(listed);
@@ -232,7 +243,7 @@ impl Shard {
 }
 
 /// Number of entries that triggers the next cleanup, if the last cleanup left `kept` entries.
-fn stale_from(kept: usize) -> usize {
+pub(crate) fn stale_from(kept: usize) -> usize {
     kept.saturating_mul(2).max(STALE_MIN)
 }
 
@@ -250,16 +261,20 @@ impl ShardState {
     }
 
     /// Lists the expiry times of all slots of a table. Called after an opening.
-    pub(crate) fn list_deadlines(&mut self, id: u32) {
+    pub(crate) fn list_deadlines(&mut self, id: u32) -> std::result::Result<(), NoMemory> {
         let Some(table) = self.table_ref(id).filter(|table| table.schema().deadlines) else {
-            return;
+            return Ok(());
         };
         for slot in 0..table.reader().slot_count() {
+            if slot.is_multiple_of(SLOTS_PER_CHECK) {
+                check_memory(WHAT, u64::from(SLOTS_PER_CHECK) * size_of::<SlotPlace>() as u64)?;
+            }
             let at = SlotPlace { table: id, slot };
             if let Some(deadline_ms) = self.slot_deadline(at) {
                 self.slot_expiry.add(deadline_ms, at);
             }
         }
         self.slot_expiry_kept = self.slot_expiry.len();
+        Ok(())
     }
 }

@@ -134,7 +134,11 @@ impl FileUsage {
 
     /// Removes all keys of a keydir, and counts their records as dead.
     pub(crate) fn forget_keys(&mut self, keydir: &Keydir) {
-        keydir.places().into_iter().for_each(|(at, _)| self.dead(at));
+        let mut places = Vec::new();
+        for stripe in keydir.stripes() {
+            keydir.places_of(stripe, &mut places);
+            places.drain(..).for_each(|(at, _)| self.dead(at));
+        }
         keydir.clear();
     }
 

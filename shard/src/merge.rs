@@ -311,7 +311,7 @@ impl Shard {
 
     /// Begins a merge if one is due. Returns whether it did.
     pub(crate) fn begin_merge_if_due(&self, upkeep: &mut Upkeep) -> Result<bool> {
-        let chosen = self.choose(&self.log.data_files());
+        let chosen = self.choose(&self.log.data_files(), upkeep.freeing.is_merging);
         if chosen.is_empty() {
             self.log.set_behind(0);
             return Ok(false);

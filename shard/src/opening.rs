@@ -9,7 +9,7 @@
 //! | corrected forward, then the store is opened again | values put since the correction expire early by the difference |
 //! | more than a day behind the recorded time | each opening warns, as do `check` and `stat`. Either time may be wrong, so the operator decides: `Options::reset_time` discards the recorded time, and takes a checkpoint so that no segment still holds it |
 
-use crate::context::ShardContext;
+use crate::context::{ShardContext, threads_within_limits};
 use crate::error::Result;
 use crate::log_memory::EvictToCache;
 use crate::recover::{OpenedShard, complete_ddl_in_memory, read_shard, start_shard};
@@ -74,7 +74,8 @@ fn on_each<T: Send, U: Send>(
     shards: Vec<T>,
     open: impl Fn(&ShardContext, T) -> Result<U> + Sync,
 ) -> Result<Vec<U>> {
-    if shards.len() == 1 || context.small {
+    // Close to a memory limit, each shard must see what the others have taken.
+    if shards.len() == 1 || context.small || threads_within_limits() < shards.len().min(4) {
         return shards.into_iter().map(|shard| open(context, shard)).collect();
     }
     side_by_side(shards, |shard| open(context, shard)).into_iter().collect()

@@ -139,6 +139,11 @@ impl Past {
         !self.views.is_empty()
     }
 
+    /// True if a view has saved a version of `row`.
+    pub(crate) fn has_version(&self, row: RowId) -> bool {
+        self.views.iter().any(|view| view.rows.contains_key(&row))
+    }
+
     /// Returns the index of the view that must save a version before it is replaced. Only the first
     /// `below` views are considered.
     fn taker(&self, below: usize, row: RowId, is_newer: impl Fn(&View) -> bool) -> Option<usize> {

@@ -5,7 +5,7 @@
 //!    next one is read.
 //! 3. The log is scanned, and its records are replayed on slots and keydirs. Opening fails on any damage that is not
 //!    explained by an interrupted checkpoint or a log record.
-//! 4. The indexes are built.
+//! 4. The indexes and the trees of ordered tables are built.
 //! 5. Once all shards have been read, recovery starts writing: pages from the double-write area,
 //!    files for replayed tables, a new manifest and a new segment. It never appends to an existing
 //!    file.
@@ -23,7 +23,7 @@ pub use redo::Redo;
 
 use crate::context::ShardContext;
 use crate::damage::Damage;
-use crate::deadlines::{Deadlines, RecordDeadlines};
+use crate::deadlines::Deadlines;
 use crate::error::{Error, Result};
 use crate::record_reader::RecordReader;
 use crate::report::ShardRecovery;
@@ -31,7 +31,7 @@ use crate::state::ShardState;
 use crate::stats::ShardStats;
 use crate::witness::ManifestWitness;
 use redo::is_of_keys;
-use slotcask_cask::{Cache, KeyPlace, Keydir};
+use slotcask_cask::{Cache, Keydir};
 use slotcask_fixed::{ShardIdent, SlotReader};
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::hint::HintTables;
@@ -44,6 +44,9 @@ use slotcask_log::{Files, ShardLog};
 use slotcask_ordered::Order;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+
+/// Bytes of the buffers in which a shard reads its files.
+const BUFFERS_SIZE: u64 = 4 << 20;
 
 /// An opened shard.
 pub struct OpenedShard {
@@ -111,14 +114,13 @@ pub struct ReadShard {
     pub time_floor_ms: u64,
     data: Vec<(DataFileState, Arc<dyn File>)>,
     rebuilt: Vec<(DataFileState, HintTables)>,
-    /// Expiry times of cask records.
-    deadlines: BTreeMap<u32, Vec<(u64, KeyPlace)>>,
     /// The value cache, whose limit also covers the values in the pages of ordered cask tables.
     cache: Cache,
 }
 
 /// Reads a shard, and decides whether it is valid.
 pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
+    slotcask_io::check_memory("the buffers of an opening", BUFFERS_SIZE)?;
     let shard = u32::from(number);
     let of_log = |error| Error::of_log(error, shard);
     let ident = context.ident(number);
@@ -148,9 +150,9 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
     }
     fill_report(&mut report, &scan);
     report.void_slots += redo.void_records;
+    redo.cask.load_pages(context, number)?;
     let data = std::mem::take(&mut redo.cask.files);
     let rebuilt = std::mem::take(&mut redo.cask.rebuilt);
-    let deadlines = std::mem::take(&mut redo.cask.deadlines);
     let cache = std::mem::take(&mut redo.cask.cache);
     report.hints_rebuilt = rebuilt.len() as u64;
     let state = redo.finish(&scan, &mut report)?;
@@ -158,49 +160,30 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
         opening.forget_time();
     }
     let time_floor_ms = if context.reset_time { 0 } else { scan.time_floor_ms };
-    Ok(ReadShard {
-        number,
-        opening,
-        state,
-        clean,
-        report,
-        time_floor_ms,
-        data,
-        rebuilt,
-        deadlines,
-        cache,
-    })
+    Ok(ReadShard { number, opening, state, clean, report, time_floor_ms, data, rebuilt, cache })
 }
 
-/// Builds the lists of expiry times, using the current time of the store. With a clock that is behind, all values would
+/// Lists the expiry times of slots, using the current time of the store. With a clock that is behind, all values would
 /// seem to expire in the far future, and would be checked too rarely.
-fn list_deadlines(
-    state: &mut ShardState,
-    deadlines: BTreeMap<u32, Vec<(u64, KeyPlace)>>,
-    now_ms: u64,
-) {
-    state.expiry = RecordDeadlines::new(now_ms);
-    for (table, deadlines) in deadlines {
-        for (deadline_ms, at) in deadlines {
-            state.expiry.add(table, deadline_ms, at);
-        }
-    }
+fn list_deadlines(state: &mut ShardState, now_ms: u64) -> Result<()> {
+    state.expiry.advance(now_ms);
     state.expiry.kept = state.expiry.len();
     state.slot_expiry = Deadlines::new(now_ms);
     let tables: Vec<u32> = state.tables.iter().flatten().map(|table| table.table()).collect();
     for table in tables {
-        state.list_deadlines(table);
+        state.list_deadlines(table)?;
     }
+    Ok(())
 }
 
 /// Makes the first writes to a shard, after all shards of the store were accepted. `now_ms` is the current time of the
 /// store.
 pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Result<OpenedShard> {
     let ReadShard { number, opening, mut state, clean, mut report, .. } = read;
-    let ReadShard { time_floor_ms, data, rebuilt, deadlines, cache, .. } = read;
+    let ReadShard { time_floor_ms, data, rebuilt, cache, .. } = read;
     let of_log = |error| Error::of_log(error, u32::from(number));
     if !context.read_only {
-        list_deadlines(&mut state, deadlines, now_ms);
+        list_deadlines(&mut state, now_ms)?;
         let of_fixed = |error| Error::of_fixed(error, u32::from(number), "");
         if context.torn_page_protection {
             let ident = ShardIdent { store: context.store, shard: number };

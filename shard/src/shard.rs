@@ -1,6 +1,7 @@
 //! A running shard: its log, its tables and its upkeep.
 
 use crate::error::{Error, Result};
+use crate::expiry::{Freeing, Passes};
 use crate::merge::job::MergeJob;
 use crate::past::Snapshots;
 use crate::record_reader::RecordReader;
@@ -162,6 +163,10 @@ pub struct Upkeep {
     pub merges_begun: u64,
     /// Position of the background scrub.
     pub scrub: ScrubCursor,
+    /// The passes that remove stale keys from ordered cask tables.
+    pub passes: Passes,
+    /// The state of freeing space after expiry.
+    pub freeing: Freeing,
 }
 
 /// A merge that failed or had no space.

@@ -1,5 +1,6 @@
 //! The state that the shard lock protects, apart from the log.
 
+use crate::apply::MemoryState;
 use crate::catalogue::{Catalogue, Tables};
 use crate::deadlines::{Deadlines, RecordDeadlines, SlotPlace};
 use crate::error::Result;
@@ -32,6 +33,11 @@ pub struct ShardState {
     pub inserts: u32,
     /// Write counters since the store was opened.
     pub counters: Counters,
+    /// Signs of expired rows that the opening found: expiry records in the log, and free slots with room for an expiry
+    /// time.
+    pub expired_found: u64,
+    /// The result of the last check of the memory limits.
+    pub memory: MemoryState,
     /// Keydirs of the cask tables with keys on this shard, by id.
     pub casks: BTreeMap<u32, Arc<Keydir>>,
     /// Live and dead records in each file.

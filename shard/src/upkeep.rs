@@ -270,6 +270,10 @@ impl Shard {
         if self.expire_more.swap(false, Ordering::Relaxed) || idle {
             expired = self.expire_due(upkeep);
         }
+        if idle && expired.is_ok() {
+            done |= matches!(expired, Ok(true));
+            expired = self.free_expired(upkeep);
+        }
         if idle {
             let mut guard = self.lock();
             guard.state().tables.iter_mut().flatten().for_each(|table| table.trim_memory());
@@ -291,7 +295,11 @@ impl Shard {
     /// Takes a checkpoint, unless the last checkpoint failed recently. A checkpoint writes all changed pages before it
     /// finds that it cannot commit, so frequent retries would be expensive. Writers that need a checkpoint do not wait
     /// for the delay.
-    fn checkpoint_or_wait(&self, upkeep: &mut Upkeep, between: &mut dyn FnMut()) -> Result<bool> {
+    pub(crate) fn checkpoint_or_wait(
+        &self,
+        upkeep: &mut Upkeep,
+        between: &mut dyn FnMut(),
+    ) -> Result<bool> {
         let now = self.env.clock.monotonic();
         let mut wait = RETRY_MIN;
         if let Some((at, before)) = upkeep.checkpoint_failed {
@@ -352,7 +360,7 @@ impl Shard {
             if !self.begin_merge_if_due(upkeep)? {
                 upkeep.merge_refused = None;
                 self.figures.lock().merge_refused = false;
-                return Ok(false);
+                return Ok(self.end_freeing(upkeep));
             }
         }
         let Some(merge) = upkeep.merge.as_ref().filter(|merge| !merge.driven) else {

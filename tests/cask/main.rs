@@ -3,6 +3,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod after_expiry;
 mod cache_limits;
 mod cask;
 mod cask_cache;

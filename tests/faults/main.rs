@@ -10,6 +10,7 @@ mod crash_everywhere;
 mod creation_race;
 mod disk_full;
 mod killed_on_full_disk;
+mod memory_limits;
 mod older_history;
 mod one_failure;
 mod panic_in_flush;

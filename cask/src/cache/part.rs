@@ -26,6 +26,8 @@ const NOTES: u32 = READS | IN_MAIN;
 const SMALL_PERCENT: usize = 10;
 /// Slots and marks take one eighth of the capacity.
 const SLOTS_SHARE: usize = 8;
+/// A part whose buffer was refused turns away this many records, because each request reads the memory limits.
+const SKIPPED_MAX: u16 = 4096;
 const SLOTS_MIN: usize = 16;
 /// The hash table grows above a load of `FULL` records per 5 slots.
 const FULL: usize = 4;
@@ -50,6 +52,8 @@ pub(super) struct Part {
     capacity: usize,
     /// Allocated at the first insert.
     buf: Option<PageBuf>,
+    /// Number of records to turn away before `buf` is requested again.
+    skipped: u16,
     /// Huge pages may still be requested. Cleared after the request.
     may_be_huge: bool,
     slots: Vec<Slot>,
@@ -327,6 +331,11 @@ impl Part {
     /// Allocates the buffer at the first call. Returns false if that fails.
     fn is_ready(&mut self) -> bool {
         if self.buf.is_none() {
+            if self.skipped > 0 {
+                self.skipped -= 1;
+                return false;
+            }
+            self.skipped = SKIPPED_MAX;
             let size = (self.capacity - self.capacity / SLOTS_SHARE) / 8 * 8;
             let small = size * SMALL_PERCENT / 100 / 8 * 8;
             self.buf = if size == 0 { None } else { PageBuf::new(size) };

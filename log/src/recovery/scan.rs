@@ -118,7 +118,9 @@ pub(crate) struct Pending {
 }
 
 /// Bytes to read from a segment with one call.
-const READ_LEN: usize = 1 << 20;
+const READ_LEN: usize = 256 << 10;
+/// Bytes of a segment that are in memory at once, unless a flush is larger.
+const WINDOW: usize = 3 << 20;
 /// Number of records to prefetch together.
 const GROUP: usize = 16;
 
@@ -367,12 +369,20 @@ impl<V: LogVisitor> Walk<'_, V> {
         Ok(())
     }
 
-    /// Returns the buffer that all segments share, with the length of this segment.
-    fn take_buf(&mut self, at: usize) -> AlignedBuf {
-        let size = self.opening.config.segment_size as usize;
-        let mut buf = self.buf.take().unwrap_or_else(|| AlignedBuf::with_capacity(size));
-        buf.set_len(self.opening.segments[at].len as usize);
-        buf
+    /// Returns the buffer that all segments share, with the length of the window that begins at `offset` of this
+    /// segment. The window has at least `wanted` bytes, unless the segment ends earlier.
+    fn take_buf(&mut self, at: usize, offset: u64, wanted: usize) -> Result<AlignedBuf, LogError> {
+        let left = self.opening.segments[at].len.saturating_sub(offset) as usize;
+        let len = wanted.max(WINDOW).min(left);
+        let mut buf = match self.buf.take().filter(|buf| buf.capacity() >= len) {
+            Some(buf) => buf,
+            None => {
+                slotcask_io::check_memory("a batch in the log", len as u64)?;
+                AlignedBuf::with_capacity(len)
+            }
+        };
+        buf.set_len(len);
+        Ok(buf)
     }
 
     fn seed_of(&self, at: usize) -> Seed {
@@ -444,17 +454,24 @@ impl<V: LogVisitor> Walk<'_, V> {
     }
 
     fn segment(&mut self, at: usize, limit: &Limit) -> Result<SegmentEnd, V::Error> {
-        let mut buf = self.take_buf(at);
-        let file = self.opening.segments[at].file.clone();
-        let mut offset = SEGMENT_DATA_OFFSET;
-        let mut end = Ok(None);
-        let read = file.read_in_pieces(0, &mut buf, READ_LEN, &mut |there| {
-            end = self.flushes(at, limit, there, &mut offset);
-            if matches!(end, Ok(None)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-        self.buf = Some(buf);
-        read.map_err(LogError::from)?;
-        let len = self.opening.segments[at].len;
+        let (file, len) = (self.opening.segments[at].file.clone(), self.opening.segments[at].len);
+        let (mut offset, mut wanted, mut end) = (SEGMENT_DATA_OFFSET, 0, Ok(None));
+        while matches!(end, Ok(None)) && offset < len && offset + wanted as u64 <= len {
+            let (start, mut buf) = (offset, self.take_buf(at, offset, wanted)?);
+            let read = file.read_in_pieces(start, &mut buf, READ_LEN, &mut |there| {
+                end = self.flushes(at, limit, (start, there), &mut offset);
+                if matches!(end, Ok(None)) {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            });
+            read.map_err(LogError::from)?;
+            // The window may end within a flush, which then begins the next window.
+            let next = self.header_at(at, offset, &buf[(offset - start) as usize..]);
+            wanted = next.map_or(0, |header| header.size());
+            self.buf = Some(buf);
+        }
         match end? {
             Some(end) => Ok(end),
             // Acceptable in an older segment: a later opening has rewritten any records that the
@@ -479,18 +496,18 @@ impl<V: LogVisitor> Walk<'_, V> {
     }
 
     /// Accepts the flushes from offset `next` on that lie within `there`, the part of the segment
-    /// read so far. Returns how the segment ends, once that is known.
+    /// from offset `start` on that was read so far. Returns how the segment ends, once that is known.
     fn flushes(
         &mut self,
         at: usize,
         limit: &Limit,
-        there: &[u8],
+        (start, there): (u64, &[u8]),
         next: &mut u64,
     ) -> Result<Option<SegmentEnd>, V::Error> {
         let seed = self.seed_of(at);
-        while (*next as usize) < there.len() {
+        while ((*next - start) as usize) < there.len() {
             let offset = *next;
-            let rest = &there[offset as usize..];
+            let rest = &there[(offset - start) as usize..];
             let header = match self.header_at(at, offset, rest) {
                 Ok(header) => header,
                 Err(reason) => return Ok(Some(SegmentEnd::At(offset, reason))),
@@ -626,32 +643,46 @@ impl<V: LogVisitor> Walk<'_, V> {
     /// Searches the space after the end of the chain for valid flushes, which must not exist, and for parts of an
     /// incomplete flush.
     fn look_beyond(&mut self, at: usize, offset: u64) -> Result<(), V::Error> {
-        let size = self.opening.segments[at].len;
-        let mut buf = self.take_buf(at);
-        let file = self.opening.segments[at].file.clone();
-        file.read_in_pieces(0, &mut buf, READ_LEN, &mut |_| ControlFlow::Continue(()))
-            .map_err(LogError::from)?;
-        self.judge_beyond(at, offset, size, &buf);
-        self.buf = Some(buf);
+        let (file, size) = (self.opening.segments[at].file.clone(), self.opening.segments[at].len);
+        let (mut start, mut extent) = (offset, 0);
+        while start < size {
+            let mut buf = self.take_buf(at, start, 0)?;
+            file.read_in_pieces(start, &mut buf, READ_LEN, &mut |_| ControlFlow::Continue(()))
+                .map_err(LogError::from)?;
+            if self.has_flush_beyond(at, offset, (start, &buf)) {
+                return Ok(());
+            }
+            extent = extent.max(self.trace_of_flush(at, offset, (start, &buf)));
+            // The windows overlap, because the header of a record may cross the end of one.
+            let end = start + buf.len() as u64;
+            start = if end < size { end - BLOCK_SIZE as u64 } else { end };
+            self.buf = Some(buf);
+        }
+        if extent > 0 {
+            self.facts.torn = true;
+            self.report.truncated_flushes += 1;
+            self.report.truncated_bytes += extent;
+        }
         Ok(())
     }
 
-    fn judge_beyond(&mut self, at: usize, offset: u64, size: u64, bytes: &[u8]) {
-        let mut beyond = offset + BLOCK_SIZE as u64;
-        while beyond < size && !mutants::active("ignore_flush_beyond") {
-            if let Ok(header) = self.header_at(at, beyond, &bytes[beyond as usize..]) {
+    /// Searches the `bytes` at offset `start` for a flush, after the chain has ended at `offset`.
+    fn has_flush_beyond(&mut self, at: usize, offset: u64, (start, bytes): (u64, &[u8])) -> bool {
+        let mut beyond = start.max(offset + BLOCK_SIZE as u64);
+        while beyond < start + bytes.len() as u64 && !mutants::active("ignore_flush_beyond") {
+            if let Ok(header) = self.header_at(at, beyond, &bytes[(beyond - start) as usize..]) {
                 self.manifest_named = self.manifest_named.max(header.manifest_sequence.get());
                 self.facts.flush_beyond = true;
                 self.stop =
                     Some((at, offset, format!("a valid flush stands behind it at {beyond}")));
-                return;
+                return true;
             }
             beyond += BLOCK_SIZE as u64;
         }
         // The header of a later flush counts as a flush beyond the end even if it lies at the wrong
         // offset.
         let segment = self.opening.config.segment_size;
-        for sector in bytes[offset as usize..].chunks_exact(SECTOR_SIZE) {
+        for sector in bytes.chunks_exact(SECTOR_SIZE) {
             if mutants::active("ignore_flush_beyond") {
                 break;
             }
@@ -672,23 +703,20 @@ impl<V: LogVisitor> Walk<'_, V> {
                     "the header of a flush that belongs to {stated} stands in the wrong place behind it"
                 );
                 self.stop = Some((at, offset, detail));
-                return;
+                return true;
             }
         }
-        let extent = self.trace_of_flush(at, offset, &bytes[offset as usize..]);
-        if extent > 0 {
-            self.facts.torn = true;
-            self.report.truncated_flushes += 1;
-            self.report.truncated_bytes += extent;
-        }
+        false
     }
 
-    /// Number of bytes that parts of an incomplete flush occupy; 0 if there are none. Data of older generations is
-    /// ignored.
-    fn trace_of_flush(&self, at: usize, offset: u64, bytes: &[u8]) -> u64 {
+    /// Number of bytes that parts of an incomplete flush at `offset` occupy, judged by the `bytes` at offset `start`; 0
+    /// if there are none. Data of older generations is ignored.
+    fn trace_of_flush(&self, at: usize, offset: u64, (start, bytes): (u64, &[u8])) -> u64 {
         let generation = self.opening.segments[at].generation;
         let mut extent = 0;
-        if let Ok((header, _)) = FlushHeader::read_from_prefix(bytes) {
+        if start == offset
+            && let Ok((header, _)) = FlushHeader::read_from_prefix(bytes)
+        {
             let signs = [
                 header.magic.get() == FLUSH_MAGIC,
                 header.generation.get() == generation,
@@ -710,7 +738,9 @@ impl<V: LogVisitor> Walk<'_, V> {
                 && sequence - last <= u64::from(u32::MAX)
                 && header.invalid(self.record_seed).is_none()
             {
-                extent = extent.max(slotcask_format::round_up(at + RecordHeader::SIZE) as u64);
+                let end =
+                    start - offset + slotcask_format::round_up(at + RecordHeader::SIZE) as u64;
+                extent = extent.max(end);
             }
             at += 8;
         }

@@ -410,6 +410,7 @@ impl<S> ShardLog<S> {
 fn pending_records(pending: &[Pending]) -> Result<Vec<u8>> {
     let mut records = Vec::new();
     for pending in pending {
+        slotcask_io::check_memory("a batch in the log", 2 * pending.header.size() as u64)?;
         let mut bytes = AlignedBuf::zeroed(pending.header.size());
         pending.file.read_at(pending.header.offset.get(), &mut bytes)?;
         let len = pending.header.length.get() as usize;

@@ -54,6 +54,12 @@ impl Budget {
         charged(row.value_size())
     }
 
+    /// Returns the bytes of memory that the process needs if the pages of all tables grow by `bytes`.
+    #[must_use]
+    pub fn growth_for(&self, bytes: usize) -> u64 {
+        self.pool.growth_for(bytes) as u64
+    }
+
     pub(super) fn add(&self, pages: &Arc<Pages>) {
         let mut hand = self.hand.lock();
         if hand.tables.len() == hand.tables.capacity() {

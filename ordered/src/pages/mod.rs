@@ -12,16 +12,19 @@
 //! the page. Such a closure must not use the pages.
 
 mod budget;
+mod load;
 mod node;
 mod page;
 mod read;
 mod row;
 mod separators;
+mod sweep;
 mod table;
 #[cfg(test)]
 mod tests;
 
 pub use budget::Budget;
+pub use load::{Batch, Run};
 pub use read::Wanted;
 pub use row::{Row, Value};
 pub use table::Pages;

@@ -11,6 +11,7 @@ use crate::keys::grow;
 use crate::scan::Direction;
 use parking_lot::RwLock;
 use slotcask_format::mutants;
+use std::collections::VecDeque;
 
 const CHILDREN_MAX: usize = 64;
 /// Number of children of a bulk-loaded node.
@@ -59,6 +60,17 @@ impl Node {
             level = Self::level_above(level.into_iter(), Children::Nodes);
         }
         level.pop().map(|(_, root)| root).unwrap_or_default()
+    }
+
+    /// Appends the pages that have rows to `all`, in ascending order.
+    pub(super) fn into_pages(self, all: &mut VecDeque<Page>) {
+        match self.children {
+            Children::Nodes(nodes) => nodes.into_iter().for_each(|node| node.into_pages(all)),
+            Children::Pages(slots) => {
+                let pages = slots.into_iter().map(|slot| slot.0.into_inner());
+                all.extend(pages.filter(|page| page.len() > 0));
+            }
+        }
     }
 
     fn level_above<T>(

@@ -82,6 +82,8 @@ pub(super) struct Page {
     /// Read marks. Bit n is set if a row that begins in the nth 64th of the page was read since the
     /// last eviction sweep.
     marks: AtomicU64,
+    /// No row expires before this time.
+    soonest: AtomicU64,
     count: u16,
     prefix: u16,
     /// Offset of the lowest row.
@@ -97,7 +99,8 @@ fn head_of(rest: &[u8]) -> u32 {
 impl Page {
     pub(super) fn new(bytes: Bytes) -> Self {
         let heap = bytes.len() as u16;
-        Self { bytes, long: None, marks: 0.into(), count: 0, prefix: 0, heap, used: 0 }
+        let (marks, soonest) = (0.into(), u64::MAX.into());
+        Self { bytes, long: None, marks, soonest, count: 0, prefix: 0, heap, used: 0 }
     }
 
     #[inline]
@@ -107,6 +110,16 @@ impl Page {
 
     pub(super) fn used(&self) -> usize {
         self.used.into()
+    }
+
+    /// Returns a time before which no row expires.
+    pub(super) fn soonest(&self) -> u64 {
+        self.soonest.load(Relaxed)
+    }
+
+    /// Sets the result of [`Page::soonest`], after the caller has read all rows.
+    pub(super) fn set_soonest(&self, expires_ms: u64) {
+        self.soonest.store(expires_ms, Relaxed);
     }
 
     pub(super) fn capacity(&self) -> usize {
@@ -219,6 +232,9 @@ impl Page {
             keys[number] = row.key.into();
             number as u16
         });
+        if let Some(expires_ms) = row.expires_ms {
+            self.set_soonest(self.soonest().min(expires_ms));
+        }
         self.used += row.size() as u16;
         offset | row.write(long, &mut self.bytes[offset.into()..])
     }
@@ -293,7 +309,7 @@ impl Page {
     /// Returns a copy of the page, from which the page can then be rebuilt.
     pub(super) fn detach(&mut self) -> Self {
         let (bytes, marks) = (Bytes::Heap((*self.bytes).into()), self.marks.load(Relaxed).into());
-        Self { bytes, long: self.long.take(), marks, ..*self }
+        Self { bytes, long: self.long.take(), marks, soonest: self.soonest().into(), ..*self }
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Marked<'_>> {
@@ -332,6 +348,7 @@ impl Page {
         self.bytes[..prefix.len()].copy_from_slice(prefix);
         (self.prefix, self.heap) = (prefix.len() as u16, self.capacity() as u16);
         (self.count, self.used, self.long) = (0, 0, None);
+        self.set_soonest(u64::MAX);
         let (mut marks, loses_expiry) = (0, mutants::active("page_move_loses_expiry"));
         for (at, (row, was_read)) in rows.iter().enumerate() {
             match loses_expiry {

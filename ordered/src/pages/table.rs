@@ -4,7 +4,6 @@ use super::budget::{Budget, charged};
 use super::node::{Node, Siblings};
 use super::page::{Bytes, FILL, Found, PAGE_SIZE, Page};
 use super::row::Row;
-use crate::keys::separator;
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -12,13 +11,11 @@ use std::sync::{Arc, PoisonError};
 
 /// Number of pages that one eviction step sweeps.
 const PAGES_PER_STEP: usize = 8;
-/// Number of pages that bulk loading allocates on the heap before it uses the pool.
-const HEAP_PAGES: usize = 32;
 
 /// The rows of one table on one shard, in the byte order of their keys. May be shared by threads.
 pub struct Pages {
     root: ShardedLock<Node>,
-    budget: Arc<Budget>,
+    pub(super) budget: Arc<Budget>,
     /// Bytes of the values and their sequences.
     values: AtomicUsize,
     /// Bytes of the keys that lie outside the pages.
@@ -48,7 +45,7 @@ impl Pages {
         self.root.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn exclusive(&self) -> ShardedLockWriteGuard<'_, Node> {
+    pub(super) fn exclusive(&self) -> ShardedLockWriteGuard<'_, Node> {
         self.root.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -66,7 +63,7 @@ impl Pages {
 
     /// Allocates a page. Small tables use the heap, because the pool allocates a whole huge page at
     /// once.
-    fn new_page(&self, is_small: bool) -> Page {
+    pub(super) fn new_page(&self, is_small: bool) -> Page {
         Page::new(match is_small {
             true => Bytes::heap(PAGE_SIZE),
             false => Bytes::Pooled(self.budget.pool.take()),
@@ -161,41 +158,13 @@ impl Pages {
         self.replace(Node::default(), (0, 0), then);
     }
 
-    fn replace(&self, new: Node, sizes: Sizes, then: impl FnOnce()) {
+    pub(super) fn replace(&self, new: Node, sizes: Sizes, then: impl FnOnce()) {
         let mut root = self.exclusive();
         let old = std::mem::replace(&mut *root, new);
         self.count((self.values.load(Relaxed), self.long.load(Relaxed)), sizes);
         then();
         drop(root);
         drop(old);
-    }
-
-    /// Replaces the contents with rows whose keys are ascending and distinct, and whose values
-    /// [fit](Row::fits).
-    ///
-    /// # Panics
-    /// Panics if the keys do not ascend.
-    pub fn load<'a>(&self, sorted: impl Iterator<Item = Row<'a>>) {
-        let (mut sorted, mut sizes) = (sorted.peekable(), (0, 0));
-        let (mut pages, mut rows, mut last) = (Vec::new(), Vec::new(), None);
-        while let Some(first) = sorted.peek() {
-            let before = last.map_or(&[][..], |last| separator(last, first.key)).to_vec();
-            let mut size = 0;
-            while let Some(row) = sorted.next_if(|row| size + row.size() <= FILL) {
-                assert!(last.replace(row.key) < Some(row.key), "keys to be loaded ascend");
-                size += row.size();
-                sizes = (sizes.0 + row.value_size(), sizes.1 + row.long_size());
-                rows.push((row, false));
-            }
-            let mut page = match pages.is_empty() && sorted.peek().is_none() {
-                true => Page::new(Bytes::heap(0)),
-                false => self.new_page(pages.len() < HEAP_PAGES),
-            };
-            page.fill(&rows);
-            rows.clear();
-            pages.push((before, page));
-        }
-        self.replace(Node::load(pages), sizes, || {});
     }
 
     /// Sweeps up to [`PAGES_PER_STEP`] pages, starting with the page of `key`, and evicts their

@@ -82,7 +82,15 @@ proptest! {
     ) {
         let budget = Arc::new(Budget::new(false));
         let (pages, mut model) = (Pages::new(&budget), loaded);
-        pages.load(model.iter().map(|(key, sequence)| row(key, *sequence)));
+        // A quarter of the rows is in the table before the others are loaded.
+        let mut batches: [super::Batch; 3] = Default::default();
+        for (key, sequence) in model.iter().rev() {
+            match batches.get_mut(*sequence as usize % 4) {
+                Some(batch) => drop(batch.push(&row(key, *sequence))),
+                None => pages.put(&row(key, *sequence), drop),
+            }
+        }
+        pages.load(batches.iter().map(|batch| pages.sort(batch, false)).collect()).unwrap();
         for (step, key, other, sequence) in steps {
             match step {
                 0 if sequence < 200 => {

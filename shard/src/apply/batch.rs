@@ -46,7 +46,11 @@ impl ShardGuard<'_> {
         // Removals free space, so they may use the reserved last segment.
         let has_puts = steps.iter().any(|(_, change)| change.kind == RecordKind::Put);
         let urgency = if has_puts { Urgency::Normal } else { Urgency::Reserve };
-        self.reserve(steps.iter().map(|(_, change)| change.size).sum(), urgency)?;
+        self.admit(steps.iter().map(|(_, change)| change.size).sum(), urgency, |guard| {
+            let puts = steps.iter().filter(|(_, change)| change.kind == RecordKind::Put);
+            let rows = puts.filter_map(|(key, _)| guard.find((*key)?).ok());
+            rows.filter(|row| row.is_absent()).count() as u64
+        })?;
         if steps.iter().any(|(key, _)| matches!(key, Some(HashedKey::Cask(..)))) {
             self.next_location(0)?;
         }

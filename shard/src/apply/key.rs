@@ -5,6 +5,7 @@ use crate::apply::guard::Written;
 use crate::apply::{Change, ShardGuard, WriteBlocked, follow_record};
 use crate::deadlines::SlotPlace;
 use crate::error::Error;
+use crate::past::RowId;
 use crate::shared::{CaskShared, TableShared};
 use slotcask_cask::{KeyHash, KeyPlace, Keydir, Listed, Location};
 use slotcask_fixed::{FixedError, SlotMeta};
@@ -40,6 +41,15 @@ pub enum Row<'a> {
 }
 
 impl Row<'_> {
+    /// True if a put would add a row to the table.
+    pub(super) fn is_absent(self) -> bool {
+        match self {
+            Self::Fixed(.., before) => before.is_none(),
+            Self::Cask(_, keydir, hash) => keydir.get(hash).is_none(),
+            Self::Nowhere => false,
+        }
+    }
+
     /// Creates the row of a live slot whose value expires at `deadline_ms` (0 means never).
     pub(crate) const fn slot(at: SlotPlace, hash: u64, deadline_ms: u64) -> Self {
         let kind = SlotKind::Live;
@@ -79,7 +89,7 @@ impl ShardGuard<'_> {
     /// case.
     #[inline]
     pub fn write(&mut self, mut row: Row<'_>, change: &Change<'_>) -> Result<u64, WriteBlocked> {
-        self.reserve(change.size, change.urgency())?;
+        self.admit(change.size, change.urgency(), move |_| row.is_absent().into())?;
         match &mut row {
             Row::Fixed(at, _, None) => at.slot = self.reserve_slot(at.table)?,
             Row::Cask(..) => _ = self.next_location(change.size)?,
@@ -226,6 +236,18 @@ impl ShardGuard<'_> {
         if let Some(old) = old {
             state.usage.dead(old);
         }
+    }
+
+    /// Removes a key from the pages of an ordered table, if the keydir lacks it. Snapshots that can see its last value
+    /// keep the key.
+    pub(crate) fn remove_stale(&mut self, (table, keydir): (u32, &Keydir), key: &[u8]) {
+        let hash = KeyHash::of(self.shard.hash_seed, key);
+        let Some(rows) = keydir.ordered().filter(|_| keydir.get(hash).is_none()) else { return };
+        let past = self.state_ref().past.as_ref();
+        if past.is_some_and(|past| past.has_version(RowId::record(table, hash))) {
+            self.keep_for_snapshots(Row::Cask(table, keydir, hash), Some(key));
+        }
+        rows.remove(hash, key);
     }
 
     /// Appends a no-op record, to keep the follower's sequence numbers equal to the leader's.

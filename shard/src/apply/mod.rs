@@ -16,6 +16,7 @@ mod change;
 mod guard;
 mod key;
 mod keydir;
+mod memory;
 mod previous;
 mod range;
 mod wait;
@@ -28,5 +29,6 @@ pub use range::{KeyRange, TableRef, prefix_end};
 pub use wait::{WaitPolicy, WriteBlocked};
 
 pub(crate) use keydir::{follow_range_delete, follow_record};
+pub(crate) use memory::{CHECK_BYTES, MemoryState, growth_for};
 pub(crate) use previous::{Known, Old, OldValue, PreviousValues};
 pub(crate) use range::EXPIRED;

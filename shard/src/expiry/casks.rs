@@ -5,11 +5,9 @@ use crate::apply::{Change, EXPIRED, WriteBlocked};
 use crate::error::Result;
 use crate::expiry::{DUE, EXPIRE_AT_ONCE, Taken};
 use crate::shard::Shard;
-use slotcask_cask::{KeyHash, KeyPlace, Keydir, Ordered};
+use slotcask_cask::{KeyHash, KeyPlace, Keydir};
 use slotcask_format::mutants;
 use slotcask_format::record::{EVICTED, RecordKind};
-use slotcask_ordered::{Chunk, Direction, Wanted};
-use std::ops::Bound;
 use std::sync::Arc;
 
 /// Reason to remove keys whose rows were not read.
@@ -106,42 +104,5 @@ impl Shard {
         let hashes: Vec<KeyHash> = places.iter().map(|place| place.hash()).collect();
         guard.remove_hashes((table, keydir), EXPIRED, &hashes, cause.extension())?;
         Ok(count + hashes.len())
-    }
-
-    /// Removes stale keys from the pages of each ordered table that has many stale keys. A key becomes stale when it is
-    /// removed by hash only.
-    pub(super) fn tidy_orders(&self) {
-        let untidy: Vec<Arc<Keydir>> = {
-            let guard = self.lock();
-            let casks = guard.state_ref().casks.values();
-            casks
-                .filter(|keydir| keydir.ordered().is_some_and(Ordered::is_untidy))
-                .cloned()
-                .collect()
-        };
-        untidy.iter().for_each(|keydir| self.tidy_order(keydir));
-    }
-
-    fn tidy_order(&self, keydir: &Keydir) {
-        let Some(rows) = keydir.ordered() else { return };
-        let mut chunk = Chunk::default();
-        let mut from = Bound::Included(Vec::new());
-        loop {
-            chunk.clear();
-            let range = (from.as_ref().map(Vec::as_slice), Bound::Unbounded);
-            rows.read(range, Direction::Ascending, KEYS_PER_RECORD, Wanted::Keys, &mut chunk);
-            let Some(last) = chunk.len().checked_sub(1) else { return };
-            // Checked without the lock first, so that writers wait only for the removals.
-            let gone: Vec<&[u8]> = chunk.keys.iter().filter(|key| !rows.has(key)).collect();
-            let guard = self.lock();
-            // Snapshots still need the stale keys, and a snapshot may have been opened since the
-            // last chunk.
-            if guard.state_ref().past.as_ref().is_some_and(|past| past.has_views()) {
-                return;
-            }
-            gone.into_iter().for_each(|key| rows.remove_stale(key));
-            drop(guard);
-            from = Bound::Excluded(chunk.keys.get(last).to_vec());
-        }
     }
 }

@@ -12,6 +12,8 @@ const DUE_PERMILLE: u64 = 280;
 const BEHIND_PERMILLE: u64 = 50;
 /// A file is merged only if that frees at least this share of its size, in thousandths.
 const GAIN_PERMILLE: u64 = 100;
+/// A thorough merge tolerates this part of the usual half segment, which covers the headers of small files.
+const THOROUGH_PART: u64 = 64;
 /// Maximum number of files that one merge selects for their dead bytes. The outputs need additional
 /// space until the merge ends.
 const WASTEFUL_MAX: usize = 8;
@@ -86,8 +88,9 @@ impl FileUsage {
 }
 
 impl Shard {
-    /// Selects the files for the next merge. Returns an empty set if none is due.
-    pub(super) fn choose(&self, data: &[DataFileState]) -> BTreeSet<u64> {
+    /// Selects the files for the next merge. Returns an empty set if none is due. With `is_thorough`, a merge is
+    /// due even if it frees less than half a segment.
+    pub(super) fn choose(&self, data: &[DataFileState], is_thorough: bool) -> BTreeSet<u64> {
         let segment_size = self.log.config().segment_size;
         let (all, mut files) = self.lock().state_ref().usage.worth(data);
         let mut chosen = BTreeSet::new();
@@ -97,7 +100,9 @@ impl Shard {
             (worth.needed * 1000 / worth.size().max(1), file.sequence_min)
         });
         let mut due = all.gain.saturating_sub(all.left(0));
-        if all.gain > all.left(segment_size) {
+        if all.gain
+            > all.left(if is_thorough { segment_size / THOROUGH_PART } else { segment_size })
+        {
             for (file, worth) in files.iter().take(WASTEFUL_MAX) {
                 if due == 0 || worth.gain * 1000 < worth.size() * GAIN_PERMILLE {
                     break;

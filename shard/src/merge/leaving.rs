@@ -62,8 +62,12 @@ impl Shard {
                 leaving.data.extend(merged.outputs.iter().map(|output| output.state));
                 leaving.merged = merged;
             }
-            Err(error) if !error.is_out_of_resources() => return Err(error),
-            // The copy had no space or was cancelled. Keep the segments as data files instead,
+            Err(error)
+                if !error.is_out_of_resources() && !matches!(error, Error::Memory { .. }) =>
+            {
+                return Err(error);
+            }
+            // The copy had no space or no memory, or was cancelled. Keep the segments as data files instead,
             // which needs no extra space.
             Err(_) | Ok(None) => {
                 for (input, checksum) in inputs.iter().zip(checksums) {

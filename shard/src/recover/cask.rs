@@ -1,10 +1,12 @@
 //! Recovers cask tables: loads the keydirs from hints, then applies the log.
 
-use crate::apply::{follow_range_delete, follow_record};
+use crate::apply::{CHECK_BYTES, follow_range_delete, follow_record, growth_for};
 use crate::context::{ShardContext, is_on_shard};
+use crate::deadlines::RecordDeadlines;
 use crate::error::{Error, Result};
+use crate::expiry::stale_from;
 use crate::file_usage::{FileUsage, FileUse};
-use slotcask_cask::{Cache, KeyHash, KeyPlace, Keydir, Location, TableToLoad, row_of};
+use slotcask_cask::{Cache, KeyHash, KeyPlace, Keydir, Location, TableToLoad, frames_of, row_of};
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, ManifestState};
@@ -12,24 +14,31 @@ use slotcask_format::range_delete::{RangeDelete, Removed};
 use slotcask_format::record::{Record, RecordKind, deadline_of};
 use slotcask_format::schema::TableKind;
 use slotcask_format::{Reason, mutants};
-use slotcask_io::File;
-use std::collections::BTreeMap;
+use slotcask_io::{File, FreeMemory};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+
+/// Under a memory limit, an opening caches values in at most this part of the free memory: the keys come first.
+const CACHE_PART: u64 = 64;
 
 /// The cask tables of a shard during recovery.
 #[derive(Debug)]
 pub struct CaskRedo {
     pub keydirs: BTreeMap<u32, Arc<Keydir>>,
     pub usage: FileUsage,
-    /// Expiry times of records. They are listed after all logs were read, when the current time of the store is known.
-    pub deadlines: BTreeMap<u32, Vec<(u64, KeyPlace)>>,
+    /// Expiry times of records.
+    pub deadlines: RecordDeadlines,
     pub files: Vec<(DataFileState, Arc<dyn File>)>,
     /// Rebuilt hints, which are written when the shard is started.
     pub rebuilt: Vec<(DataFileState, HintTables)>,
     /// The value cache, whose limit also covers the values in the pages of ordered tables.
     pub cache: Cache,
     hash_seed: u64,
+    /// Generations of the data files with records of ordered tables.
+    ordered: BTreeSet<u64>,
+    /// Bytes of log since the last check of the memory limits.
+    unchecked: usize,
 }
 
 impl CaskRedo {
@@ -52,21 +61,32 @@ impl CaskRedo {
             })
             .collect();
         let history = |epoch, sequence| context.history.holds(shard, epoch, sequence);
-        let (env, ident, threads) = (&context.env, context.cask_ident(shard), context.load_threads);
+        let (ident, threads) = (context.cask_ident(shard), context.threads_now());
         let cache = Cache::new(context.value_cache, huge_pages);
-        let seed = (hash_seed, &cache);
+        if let Some(free) = FreeMemory::now() {
+            cache.fit(0, (free.bytes / CACHE_PART) as isize);
+        }
+        // With a clock that is behind, all values would seem to expire in the far future, and would be checked too
+        // rarely. So the list starts from the latest recorded time.
+        let floor_ms = if context.reset_time { 0 } else { manifest.time_floor_ms };
+        let mut deadlines = RecordDeadlines::new(floor_ms.max(context.env.clock.wall_ms()));
+        let (place, seed) = ((&context.env, &ident), (hash_seed, &cache));
+        let data = &manifest.data;
         let loaded =
-            slotcask_cask::load(env, &ident, &manifest.data, &tables, seed, &history, threads)
+            slotcask_cask::load(place, data, &tables, seed, &history, threads, &mut deadlines)
                 .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
+        deadlines.kept = deadlines.len();
         slotcask_io::give_back(manifest.data.iter().map(|file| file.end).sum());
         let mut redo = Self {
             keydirs: BTreeMap::new(),
             usage: FileUsage::default(),
-            deadlines: loaded.deadlines,
+            deadlines,
             files: Vec::new(),
             rebuilt: loaded.rebuilt,
             cache,
             hash_seed,
+            ordered: loaded.ordered,
+            unchecked: CHECK_BYTES,
         };
         for (table, keydir) in loaded.keydirs {
             redo.keydirs.insert(table, Arc::new(keydir));
@@ -101,25 +121,56 @@ impl CaskRedo {
         apply(
             (keydir, &self.cache),
             &mut self.usage,
-            &mut |deadline_ms, at| {
-                self.deadlines.entry(record.table).or_default().push((deadline_ms, at));
-            },
+            &mut |deadline_ms, at| self.deadlines.add(record.table, deadline_ms, at),
             self.hash_seed,
             record,
             (generation, offset),
         )
     }
 
-    /// Removes stale keys, whose removal was logged only by hash, from the pages of ordered tables.
-    pub(crate) fn tidy(&self) {
-        let ordered = self.keydirs.values().filter_map(|keydir| keydir.ordered());
-        ordered.for_each(|rows| rows.tidy(&[], None));
+    /// Prepares the replay of a flush of `size` bytes. Drops the expiry times of overwritten records as a running shard
+    /// does, and checks the memory limits.
+    pub(crate) fn expect_flush(&mut self, size: usize) -> Result<()> {
+        self.unchecked += size;
+        if self.unchecked < CHECK_BYTES {
+            return Ok(());
+        }
+        self.unchecked = 0;
+        if self.deadlines.len() >= stale_from(self.deadlines.kept) {
+            self.deadlines.retain_live(&self.keydirs);
+        }
+        if FreeMemory::now().is_some() {
+            let bytes = growth_for((&self.keydirs, &self.cache), size)?;
+            FreeMemory::now().map_or(Ok(()), |free| free.check("the rows in the log", bytes))?;
+        }
+        Ok(())
+    }
+
+    /// Adds the rows in data files to the pages of ordered tables, after the log was replayed.
+    pub(crate) fn load_pages(&self, context: &ShardContext, shard: u8) -> Result<()> {
+        let is_needed = |(state, _): &&(DataFileState, Arc<dyn File>)| {
+            self.ordered.contains(&state.generation)
+                && self.usage.of(state.generation).live_records > 0
+                && !mutants::active("order_not_loaded")
+        };
+        let files = self.files.iter().filter(is_needed).rev();
+        let files: Vec<_> = files.map(|(state, file)| frames_of(state, &**file)).collect();
+        let (ident, seed) = (context.cask_ident(shard), (self.hash_seed, &self.cache));
+        slotcask_cask::load_pages(&ident, &files, seed, &self.keydirs, context.threads_now())
+            .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
+        slotcask_io::give_back(files.iter().map(|file| file.end).sum());
+        if let Some(free) = FreeMemory::now() {
+            // Writers adjust this share; see `apply::memory`.
+            self.cache.fit(0, (free.bytes / 8) as isize);
+        }
+        Ok(())
     }
 
     /// Removes all keys of a table.
     pub(crate) fn clear(&mut self, table: u32) {
         if let Some(keydir) = self.keydirs.get(&table) {
             self.usage.forget_keys(keydir);
+            self.deadlines.forget(table);
         }
     }
 }

@@ -8,20 +8,30 @@ use crate::report::ShardRecovery;
 use crate::state::ShardState;
 use slotcask_cask::Keydir;
 use slotcask_fixed::{Loading, ShardIdent};
+use slotcask_format::flush::FlushHeader;
 use slotcask_format::manifest::{DataFileState, TableState};
 use slotcask_format::mutants;
+use slotcask_format::range_delete::RangeDelete;
 use slotcask_format::record::{Record, RecordKind};
 use slotcask_format::schema::{Ddl, TableKind, TableSchema};
 use slotcask_io::File;
 use slotcask_log::LogIdent;
 use slotcask_log::recovery::{LogVisitor, Opening, ScanReport};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 /// True for records that change keys of a table.
 pub(super) fn is_of_keys(kind: RecordKind) -> bool {
     use RecordKind::{Delete, Expire, Put, RangeDelete};
     matches!(kind, Put | Delete | RangeDelete | Expire)
+}
+
+/// True for records that remove expired or evicted keys.
+fn is_expiry(record: &Record<'_>) -> bool {
+    record.kind == RecordKind::Expire
+        || record.kind == RecordKind::RangeDelete
+            && RangeDelete::decode(record.value).is_ok_and(|range| range.is_expiry(record.key))
 }
 
 /// Applies the log to the loaded tables.
@@ -36,6 +46,8 @@ pub struct Redo<'a> {
     loadings: BTreeMap<u32, Loading>,
     catalogue: Catalogue,
     pub(super) void_records: u64,
+    /// Number of expiry records in the log.
+    expired: u64,
 }
 
 impl<'a> Redo<'a> {
@@ -75,6 +87,7 @@ impl<'a> Redo<'a> {
                 table_last: manifest.table_last,
             },
             void_records: 0,
+            expired: 0,
             ident,
         };
         for table in &manifest.tables {
@@ -134,12 +147,13 @@ impl<'a> Redo<'a> {
         scan: &ScanReport,
         report: &mut ShardRecovery,
     ) -> Result<ShardState> {
-        self.cask.tidy();
         let shard = self.ident.shard;
         let mut state = ShardState {
             catalogue: self.catalogue,
             casks: self.cask.keydirs,
             usage: self.cask.usage,
+            expiry: self.cask.deadlines,
+            expired_found: self.expired,
             ..ShardState::default()
         };
         let seed = self.context.hash_seed;
@@ -155,6 +169,7 @@ impl<'a> Redo<'a> {
             report.pages_unexpected += found.pages_unexpected;
             report.pages_restored += u64::from(found.pages_overlaid);
             report.headers_damaged += u64::from(found.headers_damaged);
+            state.expired_found += u64::from(table.schema().deadlines) * table.room().free_slots;
             state.set_table(id, Some(table));
         }
         Ok(state)
@@ -211,6 +226,13 @@ impl Tables for Redo<'_> {
 impl LogVisitor for Redo<'_> {
     type Error = Error;
 
+    fn flush(&mut self, _path: &Path, header: &FlushHeader) -> Result<()> {
+        if !self.context.reset_time {
+            self.cask.deadlines.advance(header.time_floor_ms.get());
+        }
+        self.cask.expect_flush(header.size())
+    }
+
     fn expect(&mut self, record: &Record<'_>) {
         if let Some(loading) = self.loadings.get(&record.table) {
             loading.expect(record.slot);
@@ -218,6 +240,7 @@ impl LogVisitor for Redo<'_> {
     }
 
     fn record_at(&mut self, record: &Record<'_>, generation: u64, offset: u64) -> Result<()> {
+        self.expired += u64::from(is_expiry(record));
         let cask = self.cask.keydirs.contains_key(&record.table) && is_of_keys(record.kind);
         if !cask {
             return self.record(record);

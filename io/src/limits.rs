@@ -1,0 +1,177 @@
+//! The limits on the memory of this process.
+//!
+//! A refused allocation aborts a Rust program. Work that needs much memory therefore asks first, and fails with an
+//! error while the rest of the process can still allocate. The question allocates nothing, so it cannot make the
+//! allocation of another thread fail.
+//!
+//! | limit | counts |
+//! | --- | --- |
+//! | `ulimit -d` | writable private mappings, used or not |
+//! | `ulimit -v` | all mappings |
+//! | `vm.overcommit_memory = 2` | writable private mappings of all processes |
+//!
+//! The limit of a control group is not among them: it refuses no allocation, and ends the process instead.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Bytes that [`check_memory`] leaves for small allocations and other threads.
+const MARGIN: u64 = 4 << 20;
+
+/// See [`table_bytes`].
+static TABLE_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// A limit leaves too little memory for a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "not enough memory for {what}: {} MiB must be free, and {limit} leaves {} MiB; raise that limit, or keep fewer rows",
+    needed.div_ceil(1 << 20),
+    free >> 20
+)]
+pub struct NoMemory {
+    /// The job.
+    pub what: &'static str,
+    /// Bytes that the job needs.
+    pub needed: u64,
+    /// Bytes that the limit leaves.
+    pub free: u64,
+    /// The limit, with the setting that changes it.
+    pub limit: &'static str,
+}
+
+/// The memory that the tightest limit leaves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FreeMemory {
+    /// Bytes that the process can still allocate.
+    pub bytes: u64,
+    limit: &'static str,
+}
+
+impl FreeMemory {
+    /// Measures the free memory. Returns `None` if the process has no limit, which takes two system calls to find out,
+    /// or if `/proc` cannot be read.
+    #[must_use]
+    pub fn now() -> Option<Self> {
+        [Self::of_process(Counted::All), Self::of_machine()].into_iter().flatten().min()
+    }
+
+    /// Checks that `needed` bytes are free.
+    ///
+    /// # Errors
+    /// Fails if they are not.
+    pub fn check(self, what: &'static str, needed: u64) -> Result<(), NoMemory> {
+        let Self { bytes: free, limit } = self;
+        if needed <= free { Ok(()) } else { Err(NoMemory { what, needed, free, limit }) }
+    }
+
+    fn of_process(counted: Counted) -> Option<Self> {
+        let [data, addresses] = soft_limits();
+        let data = data.filter(|_| counted == Counted::All);
+        data.or(addresses)?;
+        let status = std::fs::read_to_string("/proc/self/status").ok()?;
+        let left = |max: Option<u64>, field, limit| {
+            Some(Self { bytes: max?.saturating_sub(bytes_in(&status, field)?), limit })
+        };
+        let data = left(data, "VmData:", "the limit on data (ulimit -d)");
+        let addresses = left(addresses, "VmSize:", "the limit on address space (ulimit -v)");
+        [data, addresses].into_iter().flatten().min()
+    }
+
+    fn of_machine() -> Option<Self> {
+        static IS_STRICT: OnceLock<bool> = OnceLock::new();
+        let is_strict = || {
+            let mode = std::fs::read_to_string("/proc/sys/vm/overcommit_memory");
+            mode.is_ok_and(|mode| mode.trim() == "2")
+        };
+        if cfg!(miri) || !IS_STRICT.get_or_init(is_strict) {
+            return None;
+        }
+        let info = std::fs::read_to_string("/proc/meminfo").ok()?;
+        let (max, used) = (bytes_in(&info, "CommitLimit:")?, bytes_in(&info, "Committed_AS:")?);
+        let limit = "the commit limit (vm.overcommit_ratio, with vm.overcommit_memory=2)";
+        Some(Self { bytes: max.saturating_sub(used), limit })
+    }
+}
+
+/// The limits that count a mapping.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Counted {
+    All,
+    Addresses,
+}
+
+/// Checks that the process can allocate `bytes`, and has a few MiB left afterwards.
+///
+/// # Errors
+/// Fails if a limit leaves less.
+pub fn check_memory(what: &'static str, bytes: u64) -> Result<(), NoMemory> {
+    FreeMemory::now().map_or(Ok(()), |free| free.check(what, bytes.saturating_add(MARGIN)))
+}
+
+/// Like [`check_memory`], for address space that is not writable yet.
+pub(crate) fn check_addresses(what: &'static str, bytes: u64) -> Result<(), NoMemory> {
+    let free = FreeMemory::of_process(Counted::Addresses);
+    free.map_or(Ok(()), |free| free.check(what, bytes.saturating_add(MARGIN)))
+}
+
+/// Returns the size of the machine's memory and swap space, if it is known.
+#[must_use]
+pub fn machine_bytes() -> Option<u64> {
+    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
+    Some(bytes_in(&info, "MemTotal:")? + bytes_in(&info, "SwapTotal:")?)
+}
+
+/// Returns the bytes of all writable mappings that hold tables, over all stores of the process.
+#[must_use]
+pub fn table_bytes() -> u64 {
+    TABLE_BYTES.load(Ordering::Relaxed)
+}
+
+/// Bytes that count towards [`table_bytes`] until this value is dropped.
+#[derive(Debug, Default)]
+pub struct TableBytes(AtomicU64);
+
+impl TableBytes {
+    /// Counts `bytes` more.
+    pub fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes as u64, Ordering::Relaxed);
+        TABLE_BYTES.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
+impl Drop for TableBytes {
+    fn drop(&mut self) {
+        TABLE_BYTES.fetch_sub(*self.0.get_mut(), Ordering::Relaxed);
+    }
+}
+
+/// Returns the limits on data and on address space in bytes.
+fn soft_limits() -> [Option<u64>; 2] {
+    if cfg!(miri) {
+        return [None; 2];
+    }
+    [libc::RLIMIT_DATA, libc::RLIMIT_AS].map(|resource| {
+        let mut limit = libc::rlimit { rlim_cur: libc::RLIM_INFINITY, rlim_max: 0 };
+        // SAFETY: `limit` is valid for writes for the length of the call.
+        unsafe { libc::getrlimit(resource, &raw mut limit) };
+        (limit.rlim_cur != libc::RLIM_INFINITY).then_some(limit.rlim_cur)
+    })
+}
+
+/// Reads a line such as `VmData:  1024 kB`.
+fn bytes_in(text: &str, field: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(field))?;
+    value.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_read_by_their_names() {
+        let text = "VmPeak:\t  20 kB\nVmData:\t     360 kB\nThreads:\t1\n";
+        assert_eq!(bytes_in(text, "VmData:"), Some(360 << 10));
+        assert_eq!((bytes_in(text, "Threads:"), bytes_in(text, "VmSize:")), (None, None));
+    }
+}

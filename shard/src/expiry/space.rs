@@ -1,0 +1,148 @@
+//! Frees the memory and disk space of expired rows.
+//!
+//! Checkpoints and merges are driven by writes, so a store that has become quiet would keep the records of its expired
+//! rows for good. Such a store empties its log, merges its data files, and truncates the other files. A busy store
+//! is left to the ordinary checkpoints, because it would soon need the space again.
+
+use crate::error::Result;
+use crate::shard::{Shard, Upkeep};
+use crate::state::ShardState;
+use slotcask_format::BLOCK_SIZE;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Interval over which the writes are measured.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Time that watchers get to read the expiry events, before the log is emptied.
+const WATCHED_DELAY: Duration = Duration::from_secs(60);
+/// The writes of one interval must be less than this part of the unneeded bytes.
+const QUIET_PART: u64 = 64;
+/// Fewer unneeded bytes than this stay on the disk.
+const UNNEEDED_MIN: u64 = 2 << 20;
+/// The unneeded bytes must be at least this part of the bytes that freeing them may rewrite.
+const WORTH_PART: u64 = 8;
+/// Files may take this many tenths of their live records, with the dead records that merges tolerate.
+const NEEDED_TENTHS: u64 = 13;
+/// Bytes of heap that an expired row leaves free: its entry in the list of expiry times.
+const ENTRY_SIZE: u64 = 16;
+
+/// The state of freeing space after expiry.
+#[derive(Debug, Default)]
+pub struct Freeing {
+    /// Start of the current interval, and the log position at that time.
+    since: Duration,
+    position: u64,
+    /// Number of expired rows when memory was last freed, and when disk space was.
+    expired_for_memory: u64,
+    expired_for_disk: u64,
+    /// Unneeded bytes that were left the last time.
+    left: u64,
+    /// The time since which freeing has been due.
+    due_since: Option<Duration>,
+    /// The log was emptied. Merges now run even if they free less than half a segment.
+    pub(crate) is_merging: bool,
+}
+
+impl Shard {
+    /// Frees the space of expired rows, if that is due. Returns whether it did anything. The caller holds the upkeep
+    /// lock.
+    pub(crate) fn free_expired(&self, upkeep: &mut Upkeep) -> Result<bool> {
+        let now = self.env.clock.monotonic();
+        if now < upkeep.freeing.since + INTERVAL {
+            return Ok(false);
+        }
+        let (position, expired) = {
+            let guard = self.lock();
+            let state = guard.state_ref();
+            (guard.position(), state.counters.expired + state.expired_found)
+        };
+        let freeing = &mut upkeep.freeing;
+        let seconds = (now - std::mem::replace(&mut freeing.since, now)).as_secs();
+        let written = position.saturating_sub(std::mem::replace(&mut freeing.position, position));
+        if expired > freeing.expired_for_memory {
+            self.shrink_keydirs();
+            slotcask_io::give_back((expired - freeing.expired_for_memory) * ENTRY_SIZE);
+            freeing.expired_for_memory = expired;
+        }
+        if expired == freeing.expired_for_disk || upkeep.merge.is_some() || !self.may_empty_log() {
+            return Ok(false);
+        }
+        let (unneeded, rewritten) = self.unneeded_bytes();
+        freeing.left = freeing.left.min(unneeded);
+        let least = UNNEEDED_MIN.max(rewritten / WORTH_PART).max(written / seconds * QUIET_PART);
+        let is_due = unneeded >= least + 2 * freeing.left;
+        freeing.due_since = is_due.then_some(freeing.due_since.unwrap_or(now));
+        let delay = if self.watched.read().is_empty() { Duration::ZERO } else { WATCHED_DELAY };
+        if freeing.due_since.is_none_or(|since| now < since + delay) {
+            return Ok(false);
+        }
+        // An opening has begun a segment of its own, which stays empty until the first write.
+        let mut guard = self.lock();
+        if guard.state_ref().epoch_open && !guard.rotate() {
+            return Ok(false);
+        }
+        drop(guard);
+        (freeing.expired_for_disk, freeing.due_since, freeing.is_merging) = (expired, None, true);
+        self.checkpoint_or_wait(upkeep, &mut || self.between())?;
+        Ok(true)
+    }
+
+    /// Shrinks the slot files and the files of the log, if [`Shard::free_expired`] has emptied the log. Called when no merge is due.
+    pub(crate) fn end_freeing(&self, upkeep: &mut Upkeep) -> bool {
+        if !std::mem::take(&mut upkeep.freeing.is_merging) {
+            return false;
+        }
+        let plans: Vec<_> = {
+            let mut guard = self.lock();
+            guard
+                .state()
+                .tables
+                .iter_mut()
+                .flatten()
+                .filter_map(|table| table.shrink_plan())
+                .collect()
+        };
+        for error in plans.into_iter().filter_map(|plan| plan.execute().err()) {
+            tracing::warn!(shard = self.number, %error, "could not release unused space of a slot file");
+        }
+        self.shrink();
+        upkeep.freeing.left = self.unneeded_bytes().0;
+        upkeep.freeing.position = self.lock().position();
+        true
+    }
+
+    /// Drops the free slots at the end of each fixed table, when a checkpoint begins. Snapshots and copies need them.
+    pub(crate) fn drop_free_slots(&self, state: &mut ShardState) {
+        if !self.is_copied() && !state.past.as_ref().is_some_and(|past| past.has_views()) {
+            state.tables.iter_mut().flatten().for_each(|table| table.drop_free_end());
+        }
+    }
+
+    fn shrink_keydirs(&self) {
+        let sparse: Vec<_> = {
+            let guard = self.lock();
+            guard.state_ref().casks.values().filter(|keydir| keydir.is_sparse()).cloned().collect()
+        };
+        sparse.iter().for_each(|keydir| keydir.shrink());
+    }
+
+    /// True unless a follower or a copy still needs the log, or the disk is full.
+    fn may_empty_log(&self) -> bool {
+        !self.awaits_leader.load(Ordering::Acquire) && !self.is_copied() && !self.log.is_refused()
+    }
+
+    /// Estimates the bytes of the log, the data files and the slot files that live rows do not need, and the bytes that a checkpoint
+    /// and merges may write to free them.
+    fn unneeded_bytes(&self) -> (u64, u64) {
+        let log = self.log.status();
+        let data: u64 = self.log.data_files().iter().map(|file| file.end).sum();
+        let kept = log.history_bytes / self.log.config().segment_size;
+        let size = log.used_bytes + log.segment_files.saturating_sub(kept) * self.log.step() + data;
+        let guard = self.lock();
+        let state = guard.state_ref();
+        let live: u64 = state.usage.all().map(|(_, file)| file.live_bytes).sum();
+        let pages: u64 = state.tables.iter().flatten().map(|table| table.dirty_pages()).sum();
+        let slots: u64 = state.tables.iter().flatten().map(|table| table.droppable_bytes()).sum();
+        (size.saturating_sub(live * NEEDED_TENTHS / 10) + slots, live + pages * BLOCK_SIZE as u64)
+    }
+}

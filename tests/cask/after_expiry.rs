@@ -1,0 +1,146 @@
+//! Expired rows cost nothing once they are removed: their keys leave the trees, and a quiet store frees their memory and
+//! their disk space.
+
+use crate::common::{ROOT, crash, crash_keeping_all, tiny};
+use slotcask::{CaskOptions, Durability, Store, TableOptions, WriteOptions};
+use slotcask_io::sim::{SimClock, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
+use std::sync::Arc;
+use std::time::Duration;
+
+struct World {
+    disk: SimDisk,
+    clock: Arc<SimClock>,
+}
+
+impl World {
+    fn new() -> Self {
+        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
+    }
+
+    fn on(&self, disk: SimDisk) -> Self {
+        Self { disk, clock: self.clock.clone() }
+    }
+
+    fn open(&self) -> Store {
+        let env = Env { clock: self.clock.clone(), ..env_of(1, &self.disk) };
+        let options = tiny(1).segment_size(4 << 20).log_size(32 << 20).value_cache(0);
+        options.durability(Durability::Buffered).open_in(env, ROOT).unwrap()
+    }
+
+    /// Lets seconds pass, and does the upkeep of each.
+    fn wait(&self, store: &Store, seconds: u32) {
+        for _ in 0..seconds {
+            self.clock.advance(Duration::from_secs(1));
+            while store.poll().unwrap() {}
+        }
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        self.disk.files().into_iter().map(|(_, size)| size).sum()
+    }
+}
+
+fn key(number: u32) -> [u8; 4] {
+    number.swap_bytes().to_le_bytes()
+}
+
+fn brief() -> WriteOptions {
+    WriteOptions::new().ttl(Duration::from_secs(1))
+}
+
+fn memory(store: &Store) -> u64 {
+    store.tables().unwrap().iter().find(|table| table.name == "t").unwrap().memory_bytes
+}
+
+#[test]
+fn few_expired_keys_leave_the_tree_even_beside_a_snapshot() {
+    let world = World::new();
+    let store = world.open();
+    let table = store.create_cask("t", &CaskOptions::new().ordered(true)).unwrap();
+    let long = |number| [&key(number)[..], &[0; 200]].concat();
+    (1000..10_000).for_each(|number| table.put(long(number), [1]).unwrap());
+    let lasting = memory(&store);
+    (0..1000).for_each(|number| table.put_with(long(number), [2], &brief()).unwrap());
+    let (all, snapshot) = (memory(&store), store.snapshot().unwrap());
+    world.wait(&store, 3);
+    assert_eq!(table.len(), 9000);
+    assert!(memory(&store) < lasting + (all - lasting) / 4, "the pages still hold the keys");
+    assert_eq!(table.first().unwrap(), Some((long(1000), vec![1])));
+    let seen = table.at(&snapshot).scan().unwrap().map(|pair| pair.unwrap().0);
+    assert!(seen.eq((0..10_000).map(long)), "the snapshot is older than the expiry");
+}
+
+/// Calls `$body` with the table of each kind. `$open` opens that table in a store.
+macro_rules! for_each_kind {
+    (|$open:ident| $body:block) => {
+        for ordered in [false, true] {
+            let options = TableOptions::fixed(4, 100).ordered(ordered).deadlines(true);
+            let $open = |store: &Store| store.table_or_create("t", &options).unwrap();
+            $body
+            let options = CaskOptions::new().ordered(ordered);
+            let $open = |store: &Store| store.cask_or_create("t", &options).unwrap();
+            $body
+        }
+    };
+}
+
+#[test]
+fn a_quiet_store_frees_the_space_of_expired_rows() {
+    const ROWS: u32 = 60_000;
+    for_each_kind!(|open| {
+        for reopens in [false, true] {
+            let world = World::new();
+            let mut store = world.open();
+            let mut table = open(&store);
+            (0..10).for_each(|number| table.put(key(number), [1; 100]).unwrap());
+            (10..ROWS).for_each(|number| table.put_with(key(number), [2; 100], &brief()).unwrap());
+            store.checkpoint().unwrap();
+            let full = memory(&store);
+            assert!(world.disk_bytes() > 8 << 20);
+            world.wait(&store, 3);
+            if reopens {
+                store.close().unwrap();
+                drop((table, store));
+                store = world.open();
+                table = open(&store);
+            }
+            world.wait(&store, 5);
+            assert_eq!(table.len(), 10);
+            assert!(world.disk_bytes() < 2 << 20, "{:?}", world.disk.files());
+            assert!(memory(&store) < full / 4 + (1 << 20), "{} of {full}", memory(&store));
+            // The table grows again, and no crash brings an expired row back.
+            (ROWS..ROWS + 2000).for_each(|number| table.put(key(number), [3; 100]).unwrap());
+            store.sync().unwrap();
+            let mut disks = vec![crash(&world.disk), crash_keeping_all(&world.disk)];
+            store.checkpoint().unwrap();
+            disks.push(crash(&world.disk));
+            for disk in disks {
+                let store = world.on(disk).open();
+                let mut keys: Vec<_> = open(&store).iter().map(|pair| pair.unwrap().0).collect();
+                keys.sort_unstable();
+                assert!(keys.into_iter().eq((0..10).chain(ROWS..ROWS + 2000).map(key)));
+                assert_eq!(open(&store).len(), 2010);
+            }
+        }
+    });
+}
+
+#[test]
+fn a_keydir_shrinks_after_its_rows_have_expired() {
+    let world = World::new();
+    let store = world.open();
+    let table = store.create_cask("t", &CaskOptions::new()).unwrap();
+    for number in 0..120_000 {
+        let options = if number % 10 == 0 { WriteOptions::new() } else { brief() };
+        table.put_with(key(number), [], &options).unwrap();
+    }
+    assert!(memory(&store) > 4 << 20);
+    world.wait(&store, 5);
+    assert!(memory(&store) < 1 << 20, "{} bytes", memory(&store));
+    // The keydir grows into the released memory again.
+    (120_000..230_000).for_each(|number| table.put(key(number), []).unwrap());
+    for number in 0..230_000 {
+        assert_eq!(table.contains(key(number)).unwrap(), number % 10 == 0 || number >= 120_000);
+    }
+}
