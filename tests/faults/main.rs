@@ -11,6 +11,7 @@ mod creation_race;
 mod damaged_segment_named;
 mod disk_full;
 mod killed_on_full_disk;
+mod memory_limits;
 mod older_history;
 mod one_failure;
 mod panic_in_flush;
