@@ -36,6 +36,7 @@ mod replicated;
 mod replies;
 mod resting_copy;
 mod role_change;
+mod sandbox;
 mod scanning;
 mod scripts;
 mod secrets;

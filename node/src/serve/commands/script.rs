@@ -6,9 +6,10 @@ use crate::serve::commands::{self, CommandError, Context, dispatch};
 use crate::serve::lanes::may_block;
 use crate::serve::reply::Replies;
 use crate::serve::request::Arguments;
-use crate::serve::scripts::{Guard, Script, Sha, Stop};
+use crate::serve::scripts::{Guard, Library, Script, Sha, Stop};
 use bytes::BytesMut;
 use slotcask::Error;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 type Done = Result<(), CommandError>;
@@ -39,9 +40,16 @@ pub fn evalsha_ro(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 fn evaluate(context: &mut Context<'_>, arguments: Arguments<'_>, is_read_only: bool) -> Done {
     let keys = key_count(arguments)?;
-    let script = context.server.clients.scripts.add(arguments.get(1), true);
-    let script = script.map_err(CommandError::Text)?;
+    let script = add(&context.server.clients.scripts, arguments.get(1), true)?;
     run(context, arguments, keys, &script, is_read_only)
+}
+
+/// Compiles and caches a script. A long text is compiled on a blocking thread.
+fn add(scripts: &Library, text: &[u8], is_evaluated: bool) -> Result<Arc<Script>, CommandError> {
+    if !may_block() && scripts.is_slow_to_add(text) {
+        return Err(Error::WouldBlock.into());
+    }
+    scripts.add(text, is_evaluated).map_err(CommandError::Text)
 }
 
 fn evaluate_sha(context: &mut Context<'_>, arguments: Arguments<'_>, is_read_only: bool) -> Done {
@@ -76,6 +84,9 @@ fn run(
     let guard = Guard::new(Instant::now() + if is_long { scripts.time_max } else { MOMENT });
     let _shown = is_long.then(|| scripts.show(&guard));
     let mut interpreter = scripts.lend().map_err(CommandError::Text)?;
+    if !is_long && interpreter.is_slow_to_compile(script) {
+        return Err(Error::WouldBlock.into());
+    }
     interpreter.compile(script).map_err(CommandError::Text)?;
     let words: Vec<&[u8]> = arguments.from(3).collect();
     let (keys, words) = words.split_at(keys);
@@ -204,7 +215,7 @@ pub fn script(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             replies.ok();
         }
         _ => {
-            let script = scripts.add(arguments.get(2), false).map_err(CommandError::Text)?;
+            let script = add(scripts, arguments.get(2), false)?;
             replies.bulk(script.sha.to_string().as_bytes());
         }
     }

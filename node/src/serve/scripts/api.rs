@@ -3,7 +3,7 @@
 
 use crate::serve::commands;
 use crate::serve::scripts::fault::Fault;
-use crate::serve::scripts::interpreter::check_time;
+use crate::serve::scripts::limits::check_time;
 use crate::serve::scripts::number::number;
 use crate::serve::scripts::script::Sha;
 use mlua::{Lua, LuaString, MultiValue, Table, Value, Variadic};
@@ -13,6 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Version of Redis as a number: 7.0.15.
 const VERSION_NUMBER: u32 = 0x0007_000f;
+
+/// Maximum bytes of a line of `redis.log`. The rest is cut off.
+const LOG_LINE_MAX: usize = 16 << 10;
 
 /// Creates the table `redis`. `resp3` becomes true while a script wants answers in version 3 of the protocol.
 pub fn redis(lua: &Lua, resp3: &Arc<AtomicBool>) -> mlua::Result<Table> {
@@ -58,7 +61,7 @@ pub fn redis(lua: &Lua, resp3: &Arc<AtomicBool>) -> mlua::Result<Table> {
 }
 
 /// `redis.log(level, text, ..)`.
-fn log(_: &Lua, words: Variadic<Value>) -> mlua::Result<()> {
+fn log(lua: &Lua, words: Variadic<Value>) -> mlua::Result<()> {
     let [level, words @ ..] = &words[..] else {
         return Err(Fault::reply("ERR redis.log() requires two arguments or more."));
     };
@@ -68,9 +71,17 @@ fn log(_: &Lua, words: Variadic<Value>) -> mlua::Result<()> {
     let Some(level) = number(level) else {
         return Err(Fault::reply("ERR First argument must be a number (log level)."));
     };
-    let texts =
-        words.iter().filter(|word| word.is_string() || word.is_number() || word.is_integer());
-    let texts = texts.map(Value::to_string).collect::<mlua::Result<Vec<_>>>()?.join(" ");
+    check_time(lua)?;
+    let mut line = Vec::new();
+    for word in words {
+        let Some(text) = lua.coerce_string(word.clone())? else { continue };
+        if line.len() >= LOG_LINE_MAX {
+            break;
+        }
+        line.extend((!line.is_empty()).then_some(b' '));
+        line.extend(text.as_bytes().iter().take(LOG_LINE_MAX - line.len()));
+    }
+    let texts = &*String::from_utf8_lossy(&line);
     match level as i64 {
         0 => tracing::debug!(script = texts),
         1 | 2 => tracing::info!(script = texts),

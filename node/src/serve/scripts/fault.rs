@@ -1,11 +1,19 @@
 //! Errors that a script can catch.
 
+use crate::serve::scripts::limits::{count_error, out_of_memory};
 use mlua::{Lua, Value};
 use std::fmt::Display;
 use thiserror::Error;
 
 /// Name of the chunk that prepares the environment. Scripts do not see its lines in errors.
 pub const SANDBOX: &str = "=sandbox";
+
+/// Lua's error for a failed allocation.
+const NO_MEMORY: &[u8] = b"not enough memory";
+
+/// Number of stack levels that are searched for a line of the script. Each tail call counts as a level, so there may be
+/// billions.
+const LEVELS_MAX: usize = 256;
 
 /// An error of a library function or a command.
 #[derive(Debug, Clone, Error)]
@@ -45,9 +53,34 @@ impl Fault {
     }
 }
 
+/// Aborts the script if an error that it has caught reports a lack of memory. For Lua, that is an ordinary error.
+pub fn check_error(lua: &Lua, error: &Value) -> mlua::Result<()> {
+    let mut error = match error {
+        Value::String(text) if text.as_bytes() == NO_MEMORY => return Err(out_of_memory(lua)),
+        Value::Error(error) => &**error,
+        _ => return Ok(()),
+    };
+    let mut size = 0;
+    while let mlua::Error::CallbackError { cause, traceback } = error {
+        (error, size) = (cause, size + traceback.len());
+    }
+    size += match error {
+        mlua::Error::MemoryError(_) => return Err(out_of_memory(lua)),
+        mlua::Error::BadArgument { cause, .. }
+            if matches!(**cause, mlua::Error::MemoryError(_)) =>
+        {
+            return Err(out_of_memory(lua));
+        }
+        mlua::Error::RuntimeError(text) => text.len(),
+        error => error.downcast_ref::<Fault>().map_or(0, |fault| fault.text.len()),
+    };
+    count_error(lua, size)
+}
+
 /// Converts an error to the value that a script sees. Rust errors become strings or tables. Errors that the sandbox
 /// raised for a script get the script's source location. `function` names the function that raised the error, if known.
 pub fn show(lua: &Lua, error: Value, function: Option<&str>) -> mlua::Result<Value> {
+    check_error(lua, &error)?;
     let text = match &error {
         Value::Error(error) => match error.downcast_ref::<Fault>() {
             Some(Fault { text, is_reply: true }) => {
@@ -103,7 +136,7 @@ pub struct Place {
 
 /// Location in the script where an error occurred: the innermost line that is not in the sandbox or in a library.
 pub fn place(lua: &Lua) -> Option<Place> {
-    (1..).find_map(|level| {
+    (1..LEVELS_MAX).find_map(|level| {
         let frame = lua.inspect_stack(level, |frame| {
             let line = frame.current_line().filter(|line| *line > 0)?;
             let source = frame.source();

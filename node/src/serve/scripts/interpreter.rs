@@ -1,36 +1,37 @@
 //! An interpreter, which runs one script after another.
-//!
-//! A script is aborted when it times out, when a client sends `SCRIPT KILL`, or when it needs too much memory. The
-//! script cannot recover from these errors: after the first error, every further instruction fails.
 
 use crate::serve::commands::CommandError;
 use crate::serve::reply::Replies;
 use crate::serve::request::Arguments;
 use crate::serve::scripts::api::{self, Random};
-use crate::serve::scripts::fault::{Fault, SANDBOX, place, show};
+use crate::serve::scripts::fault::{Fault, SANDBOX, check_error, place, show};
+pub use crate::serve::scripts::limits::{Guard, Stop};
+use crate::serve::scripts::limits::{
+    INSTRUCTIONS, MemoryMax, StackBase, check_time, end, out_of_memory, pace, room, switch, watch,
+};
 use crate::serve::scripts::number::shortest;
 use crate::serve::scripts::{Script, Sha, answer, bits, json, msgpack, packing, strings};
 use bytes::BytesMut;
 use mlua::chunk::ChunkMode;
-use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, Variadic, VmState};
+use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value, Variadic};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Number of instructions between two clock checks. They usually take a few microseconds in total, but any one of them
-/// may process a long string or table.
-const INSTRUCTIONS: u32 = 200;
+/// A longer text may take more than a few milliseconds to compile, so the time limit applies to its compilation.
+pub const SHORT_TEXT_MAX: usize = 16 << 10;
 
-/// Number of instructions between two clock checks, once an interval has taken longer than [`LATE`].
-const INSTRUCTIONS_LATE: u32 = 5;
+/// Time limit for a compilation, unless the owner of the interpreter sets another one.
+const COMPILE_TIME: Duration = Duration::from_secs(5);
 
-/// If the time between two clock checks exceeds this limit, the clock is checked more often from then on.
-const LATE: Duration = Duration::from_millis(1);
+/// After a command's answer of this length, the hook's interval is fitted to the script's memory at once.
+const LONG_ANSWER: usize = 1 << 20;
 
-/// Number of values that a library function processes between two clock checks.
-const VALUES: usize = 1024;
+/// Strings that Lua creates where it cannot report an error. They stay allocated, because a failed allocation there
+/// would end the process. Likewise, the parser does not protect the name of a chunk from the garbage collector.
+const PINNED: [&str; 3] = ["C stack overflow", "error in error handling", SCRIPT];
 
 /// Maximum number of compiled scripts.
 const COMPILED_MAX: usize = 500;
@@ -40,74 +41,6 @@ const MEMORY_KEPT: usize = 4 << 20;
 
 /// Name of the chunk of a script in errors.
 const SCRIPT: &str = "@user_script";
-
-/// Reason why a script ended without a result. None of its writes may be kept.
-#[derive(Debug)]
-pub enum Stop {
-    /// The script timed out.
-    Time,
-    /// A client killed the script.
-    Killed,
-    /// The script needed too much memory.
-    Memory,
-    /// A command of the script failed in a way that aborts the script.
-    Command(CommandError),
-}
-
-/// Enforces the time limit of a running script, and lets other threads kill it.
-#[derive(Debug)]
-pub struct Guard {
-    end: Instant,
-    is_killed: AtomicBool,
-    /// True once the script has been aborted.
-    has_ended: AtomicBool,
-    /// True if the script was aborted for using too much memory.
-    lacks_memory: AtomicBool,
-    /// Microseconds from `begin` to the last clock check.
-    looked_us: AtomicU64,
-    begin: Instant,
-    /// True if a clock check came late, so that the checks may have been made more frequent.
-    was_late: AtomicBool,
-}
-
-impl Guard {
-    /// Creates a guard that aborts the script at `end`.
-    pub fn new(end: Instant) -> Arc<Self> {
-        let [is_killed, has_ended, lacks_memory, was_late] = [false; 4].map(AtomicBool::new);
-        let (begin, looked_us) = (Instant::now(), AtomicU64::new(0));
-        Arc::new(Self { end, is_killed, has_ended, lacks_memory, looked_us, begin, was_late })
-    }
-
-    /// Ends the script as soon as possible.
-    pub fn kill(&self) {
-        self.is_killed.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns whether the script must end now.
-    pub fn is_over(&self) -> bool {
-        let is_over = self.is_killed.load(Ordering::Relaxed) || Instant::now() >= self.end;
-        self.has_ended.fetch_or(is_over, Ordering::Relaxed);
-        is_over
-    }
-
-    /// Records a clock check. Returns whether it came late.
-    fn look(&self) -> bool {
-        let now_us = self.begin.elapsed().as_micros() as u64;
-        let before_us = self.looked_us.swap(now_us, Ordering::Relaxed);
-        let is_late = u128::from(now_us - before_us) > LATE.as_micros();
-        self.was_late.fetch_or(is_late, Ordering::Relaxed);
-        is_late
-    }
-
-    fn stop(&self) -> Option<Stop> {
-        if self.lacks_memory.load(Ordering::Relaxed) {
-            return Some(Stop::Memory);
-        }
-        let is_killed = self.is_killed.load(Ordering::Relaxed);
-        let stop = if is_killed { Stop::Killed } else { Stop::Time };
-        self.has_ended.load(Ordering::Relaxed).then_some(stop)
-    }
-}
 
 /// Runs a command for a script, and returns its answer. The flag selects RESP3.
 pub type Call<'a> = &'a mut dyn FnMut(Arguments<'_>, bool) -> Result<BytesMut, CommandError>;
@@ -138,51 +71,6 @@ impl Outcome {
     }
 }
 
-/// Maximum memory of a script.
-#[derive(Debug, Clone, Copy)]
-struct MemoryMax(usize);
-
-/// Maximum length of a string that a library may build.
-pub fn room(lua: &Lua) -> usize {
-    lua.app_data_ref::<MemoryMax>().map_or(0, |max| max.0)
-}
-
-/// Returns whether the running script must end.
-pub fn is_over(lua: &Lua) -> bool {
-    lua.app_data_ref::<Arc<Guard>>().is_some_and(|guard| guard.is_over())
-}
-
-/// Aborts the running script if it has timed out. Library functions that may run long call this, because the
-/// instruction hook does not fire inside them.
-pub fn check_time(lua: &Lua) -> mlua::Result<()> {
-    if is_over(lua) { Err(end(lua)) } else { Ok(()) }
-}
-
-/// As [`check_time`], for loops: checks only if `number` is a multiple of [`VALUES`].
-pub fn check_nth(lua: &Lua, number: usize) -> mlua::Result<()> {
-    if number.is_multiple_of(VALUES) { check_time(lua) } else { Ok(()) }
-}
-
-/// Installs a hook that checks the clock every `instructions` instructions.
-fn watch(lua: &Lua, instructions: u32) -> mlua::Result<()> {
-    let triggers = HookTriggers::new().every_nth_instruction(instructions);
-    lua.set_global_hook(triggers, |lua, _| {
-        check_time(lua)?;
-        if lua.app_data_ref::<Arc<Guard>>().is_some_and(|guard| guard.look()) {
-            watch(lua, INSTRUCTIONS_LATE)?;
-        }
-        Ok(VmState::Continue)
-    })
-}
-
-/// Ends the running script because it needs too much memory.
-pub fn out_of_memory(lua: &Lua) -> mlua::Error {
-    if let Some(guard) = lua.app_data_ref::<Arc<Guard>>() {
-        guard.lacks_memory.store(true, Ordering::Relaxed);
-    }
-    end(lua)
-}
-
 /// An interpreter with its environment and the scripts that it has compiled.
 #[derive(Debug)]
 pub struct Interpreter {
@@ -191,6 +79,8 @@ pub struct Interpreter {
     globals: Table,
     redis: Table,
     enter: Function,
+    /// The `loadstring` of scripts, which checks the clock.
+    load: Function,
     /// A Lua function that returns whether scripts have left the environment unchanged.
     is_clean: Function,
     /// Compiled scripts by their number in `known`. They are kept in a Lua table, because Rust can hold only a limited
@@ -200,6 +90,8 @@ pub struct Interpreter {
     resp3: Arc<AtomicBool>,
     /// True if the hook that checks the clock every [`INSTRUCTIONS`] instructions is installed.
     has_hook: bool,
+    /// Time limit for the compilation of a script.
+    pub compile_time: Duration,
     /// Whether another script may run.
     pub is_usable: bool,
 }
@@ -226,13 +118,23 @@ impl Interpreter {
         native.raw_set("show", lua.create_function(show)?)?;
         native.raw_set("explain", lua.create_function(explain)?)?;
         native.raw_set("check_time", lua.create_function(|lua, ()| check_time(lua))?)?;
-        let sandbox = lua.load(include_str!("sandbox.lua")).set_name(SANDBOX);
-        let sandbox = sandbox.set_environment(lua.create_table()?);
+        native.raw_set("switch", lua.create_function(|lua, ()| switch(lua))?)?;
+        let check = |lua: &Lua, error: Value| check_error(lua, &error);
+        native.raw_set("check_error", lua.create_function(check)?)?;
+        let is_native = |_: &Lua, value: Value| {
+            Ok(value.as_function().is_some_and(|function| function.info().what == "C"))
+        };
+        native.raw_set("is_native", lua.create_function(is_native)?)?;
+        let empty = lua.create_table()?;
+        let part =
+            |text: &'static str| lua.load(text).set_name(SANDBOX).set_environment(empty.clone());
+        part(include_str!("tables.lua")).call::<()>((&native, &outside))?;
+        part(include_str!("chunks.lua")).call::<()>((&native, &outside))?;
+        let load = outside.raw_get("loadstring")?;
         let (environment, globals, enter, is_clean): (Table, Table, Function, Function) =
-            sandbox.call((native, outside, libraries))?;
+            part(include_str!("sandbox.lua")).call((native, outside, libraries))?;
         lua.set_globals(environment)?;
-        // The parser does not protect the name of a chunk from the garbage collector.
-        lua.set_named_registry_value("script", SCRIPT)?;
+        lua.set_named_registry_value("pinned", PINNED)?;
         let compiled = lua.create_table()?;
         let (known, has_hook, is_usable) = (HashMap::new(), false, true);
         Ok(Self {
@@ -240,13 +142,20 @@ impl Interpreter {
             globals,
             redis,
             enter,
+            load,
             is_clean,
             compiled,
             known,
             resp3,
             has_hook,
+            compile_time: COMPILE_TIME,
             is_usable,
         })
+    }
+
+    /// Returns whether [`Interpreter::compile`] may take long for this script.
+    pub fn is_slow_to_compile(&self, script: &Script) -> bool {
+        script.text.len() > SHORT_TEXT_MAX && !self.known.contains_key(&script.sha)
     }
 
     /// Compiles a script, unless it is already compiled.
@@ -258,11 +167,13 @@ impl Interpreter {
             return Ok(());
         }
         let message = |error: mlua::Error| match error {
-            mlua::Error::SyntaxError { message, .. } => message,
+            mlua::Error::SyntaxError { message, .. } | mlua::Error::RuntimeError(message) => {
+                message
+            }
+            mlua::Error::MemoryError(_) => "it needs more memory than --script-memory".to_owned(),
             error => error.to_string(),
         };
-        let chunk = self.lua.load(&script.text[..]).set_name(SCRIPT).set_mode(ChunkMode::Text);
-        let compiled = chunk.into_function().and_then(|function| {
+        let compiled = self.parse(script).and_then(|function| {
             if self.known.len() >= COMPILED_MAX {
                 self.known.clear();
                 self.compiled.clear()?;
@@ -270,10 +181,40 @@ impl Interpreter {
             self.compiled.raw_set(self.known.len() + 1, function)
         });
         compiled.map_err(|error| {
+            self.is_usable &= !matches!(error, mlua::Error::MemoryError(_));
             format!("ERR Error compiling script (new function): {}", message(error))
         })?;
         self.known.insert(script.sha, self.known.len() + 1);
         Ok(())
+    }
+
+    /// Compiles a text within the limits of a script.
+    fn parse(&mut self, script: &Script) -> mlua::Result<Function> {
+        if script.text.len() <= SHORT_TEXT_MAX {
+            self.limit_memory()?;
+            let chunk = self.lua.load(&script.text[..]).set_name(SCRIPT);
+            return chunk.set_mode(ChunkMode::Text).into_function();
+        }
+        let guard = Guard::new(Instant::now() + self.compile_time);
+        self.limit(&guard)?;
+        let loaded =
+            self.load.call::<(Option<Function>, Value)>((Bytes(&&script.text[..]), SCRIPT));
+        let stop = self.release(&guard);
+        self.is_usable &= stop.is_none() && self.tidy();
+        match stop {
+            Some(Stop::Memory) => Err(mlua::Error::MemoryError(String::new())),
+            Some(_) => Err(mlua::Error::runtime(format_args!(
+                "it takes more than {:?} (--script-time)",
+                self.compile_time
+            ))),
+            None => match loaded? {
+                (Some(function), _) => Ok(function),
+                (None, error) => {
+                    let text = error.as_string().map(|text| text.to_string_lossy());
+                    Err(mlua::Error::RuntimeError(text.unwrap_or_default()))
+                }
+            },
+        }
     }
 
     /// Runs a script that is compiled.
@@ -292,10 +233,9 @@ impl Interpreter {
         let ready = self.prepare(keys, arguments, guard);
         let result = ready.and_then(|()| self.enter(script, call, &stop));
         let resp3 = self.resp3.swap(false, Ordering::Relaxed);
-        self.has_hook &= !guard.was_late.load(Ordering::Relaxed);
-        if let Some(stop) = stop.into_inner().or_else(|| guard.stop()) {
-            self.lua.remove_global_hook();
-            self.has_hook = false;
+        let stopped = self.release(guard);
+        if let Some(stop) = stop.into_inner().or(stopped) {
+            self.unhook();
             self.is_usable = !matches!(stop, Stop::Memory) && self.tidy();
             return Err(stop);
         }
@@ -326,19 +266,43 @@ impl Interpreter {
         arguments: &[&[u8]],
         guard: &Arc<Guard>,
     ) -> mlua::Result<()> {
+        self.limit(guard)?;
         let lua = &self.lua;
-        lua.set_memory_limit(lua.used_memory() + room(lua))?;
         lua.set_app_data(json::Settings::default());
         lua.set_app_data(Random::new());
         self.globals.raw_set("KEYS", lua.create_sequence_from(keys.iter().map(Bytes))?)?;
         self.globals.raw_set("ARGV", lua.create_sequence_from(arguments.iter().map(Bytes))?)?;
-        lua.set_app_data(Arc::clone(guard));
-        guard.look();
+        if lua.used_memory() > MEMORY_KEPT { pace(lua) } else { Ok(()) }
+    }
+
+    fn limit_memory(&self) -> mlua::Result<()> {
+        self.lua.set_memory_limit(self.lua.used_memory() + room(&self.lua)).map(drop)
+    }
+
+    /// Applies the limits of a script until [`Interpreter::release`].
+    fn limit(&mut self, guard: &Arc<Guard>) -> mlua::Result<()> {
+        self.limit_memory()?;
+        self.lua.set_app_data(Arc::clone(guard));
+        self.lua.set_app_data(StackBase::here());
         if !self.has_hook {
-            watch(lua, INSTRUCTIONS)?;
+            watch(&self.lua, INSTRUCTIONS)?;
             self.has_hook = true;
         }
         Ok(())
+    }
+
+    /// Removes a hook that the script has changed. Returns the reason if the script was aborted.
+    fn release(&mut self, guard: &Guard) -> Option<Stop> {
+        let stop = guard.stop();
+        if stop.is_some() || guard.was_paced() {
+            self.unhook();
+        }
+        stop
+    }
+
+    fn unhook(&mut self) {
+        self.lua.remove_global_hook();
+        self.has_hook = false;
     }
 
     fn enter(
@@ -357,26 +321,29 @@ impl Interpreter {
             let Words { bytes, places } = collect(lua, words)?;
             let resp3 = self.resp3.load(Ordering::Relaxed);
             let answer = (call.borrow_mut())(Arguments::new(&bytes, &places), resp3);
-            // Record a clock check, so that a slow command is not mistaken for slow Lua instructions.
-            if let Some(guard) = lua.app_data_ref::<Arc<Guard>>() {
-                guard.look();
-            }
             answer.map_err(|error| {
                 *stop.borrow_mut() = Some(Stop::Command(error));
                 end(lua)
             })
+        };
+        let read = |lua: &Lua, answer: &[u8]| {
+            let value = answer::read(lua, answer)?;
+            if answer.len() > LONG_ANSWER {
+                pace(lua)?;
+            }
+            Ok(value)
         };
         self.lua.scope(|scope| {
             let call = scope.create_function(|lua, words: Variadic<Value>| {
                 let answer = command(lua, &words)?;
                 match answer.strip_prefix(b"-") {
                     Some(error) => Err(Fault::reply(String::from_utf8_lossy(error).trim_end())),
-                    None => answer::read(lua, &answer),
+                    None => read(lua, &answer),
                 }
             })?;
             let pcall = scope.create_function(|lua, words: Variadic<Value>| {
                 match command(lua, &words) {
-                    Ok(answer) => answer::read(lua, &answer),
+                    Ok(answer) => read(lua, &answer),
                     Err(error) if error.downcast_ref::<Fault>().is_some() => {
                         show(lua, Value::Error(Box::new(error)), None)
                     }
@@ -405,15 +372,6 @@ impl mlua::IntoLua for Bytes<'_> {
     fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
         lua.create_string(self.0).map(Value::String)
     }
-}
-
-/// Aborts the script: returns an error, and makes every further instruction fail. Catching the error therefore does not
-/// help the script.
-pub fn end(lua: &Lua) -> mlua::Error {
-    // This sets the hook of the current coroutine only. The hooks of other coroutines abort them in the same way.
-    let triggers = HookTriggers::new().every_nth_instruction(1);
-    let again = lua.set_global_hook(triggers, |lua, _| Err(end(lua)));
-    again.err().unwrap_or_else(|| mlua::Error::runtime("the script was ended"))
 }
 
 /// The arguments of a command.
@@ -452,13 +410,6 @@ fn collect(lua: &Lua, words: &[Value]) -> mlua::Result<Words> {
 
 /// Error handler that adds the script's source location. Lua calls it where the error occurred.
 fn explain(lua: &Lua, error: Value) -> mlua::Result<Table> {
-    if let Value::Error(error) = &error
-        && error
-            .chain()
-            .any(|error| matches!(error.downcast_ref(), Some(mlua::Error::MemoryError(_))))
-    {
-        return Err(out_of_memory(lua));
-    }
     let function = lua.inspect_stack(1, |frame| frame.names().name.map(|name| name.into_owned()));
     let error = show(lua, error, function.flatten().as_deref())?;
     let shown = lua.create_table()?;

@@ -1,6 +1,6 @@
 //! The scripts that clients have sent, and idle interpreters.
 
-use crate::serve::scripts::interpreter::{Guard, Interpreter};
+use crate::serve::scripts::interpreter::{Guard, Interpreter, SHORT_TEXT_MAX};
 use crate::serve::scripts::{Script, Sha};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
@@ -56,6 +56,11 @@ impl Library {
         self.texts.lock().scripts.len()
     }
 
+    /// Returns whether [`Library::add`] may take long for this text.
+    pub fn is_slow_to_add(&self, text: &[u8]) -> bool {
+        text.len() > SHORT_TEXT_MAX && self.find(Sha::of(text)).is_none()
+    }
+
     /// Checks a script and caches it until `SCRIPT FLUSH`. If `is_evaluated` is set, the script is also evicted once
     /// many newer ones have been evaluated.
     ///
@@ -100,10 +105,11 @@ impl Library {
     /// The error for the client, if there is no memory for a new one.
     pub fn lend(&self) -> Result<Lent<'_>, String> {
         let idle = self.idle.lock().pop();
-        let interpreter = match idle {
+        let mut interpreter = match idle {
             Some(interpreter) => interpreter,
             None => Interpreter::new(self.memory_max).map_err(|error| format!("ERR {error}"))?,
         };
+        interpreter.compile_time = self.time_max;
         Ok(Lent { library: self, interpreter: Some(interpreter) })
     }
 

@@ -2,7 +2,8 @@
 //!
 //! `library` caches the texts of scripts, and lends out interpreters. An `interpreter` runs a script in the environment
 //! that `sandbox.lua` prepares, with the functions of `redis` (`api`) and the libraries `cjson`, `cmsgpack`, `struct`
-//! and `bit`. Commands are a script's only access to the outside; `answer` converts their answers.
+//! and `bit`. Commands are a script's only access to the outside; `answer` converts their answers. `limits` ends a
+//! script that takes too much time or memory.
 
 mod answer;
 mod api;
@@ -11,6 +12,7 @@ mod fault;
 mod interpreter;
 mod json;
 mod library;
+mod limits;
 mod msgpack;
 mod number;
 mod packing;

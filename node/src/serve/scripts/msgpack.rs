@@ -1,7 +1,9 @@
 //! The library `cmsgpack`: its results and errors are those of Redis.
 
 use crate::serve::scripts::fault::Fault;
-use crate::serve::scripts::interpreter::{check_nth, check_time, out_of_memory, room};
+use crate::serve::scripts::limits::{
+    RESULTS_MAX, check_nth, check_stack, check_time, out_of_memory, room,
+};
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 use rmp::Marker;
 use rmp::encode::{self, ByteBuf};
@@ -141,10 +143,13 @@ fn unpack(
     start: usize,
 ) -> mlua::Result<MultiValue> {
     let text = text.as_bytes();
-    let mut reader = Reader { lua, rest: &text[start..] };
+    let mut reader = Reader { lua, rest: &text[start..], count: 0 };
     let mut values = Vec::new();
     while !reader.rest.is_empty() && limit.is_none_or(|limit| values.len() < limit) {
-        check_nth(lua, values.len())?;
+        if values.len() >= RESULTS_MAX {
+            let text = "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)";
+            return Err(Fault::here(lua, text));
+        }
         values.push(reader.value(0)?);
     }
     if limit.is_some() {
@@ -157,6 +162,8 @@ fn unpack(
 struct Reader<'a> {
     lua: &'a Lua,
     rest: &'a [u8],
+    /// Number of values read so far, at all depths.
+    count: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -179,6 +186,8 @@ impl<'a> Reader<'a> {
     }
 
     fn value(&mut self, depth: usize) -> mlua::Result<Value> {
+        self.count += 1;
+        check_nth(self.lua, self.count)?;
         if depth > DECODE_DEPTH_MAX {
             return Err(Fault::here(self.lua, "Too many nested data structures in input."));
         }
@@ -218,18 +227,18 @@ impl<'a> Reader<'a> {
     }
 
     fn array(&mut self, len: u64, depth: usize) -> mlua::Result<Value> {
+        check_stack(self.lua)?;
         let table = self.lua.create_table()?;
         for at in 1..=len {
-            check_nth(self.lua, at as usize)?;
             table.raw_set(at, self.value(depth + 1)?)?;
         }
         Ok(Value::Table(table))
     }
 
     fn map(&mut self, len: u64, depth: usize) -> mlua::Result<Value> {
+        check_stack(self.lua)?;
         let table = self.lua.create_table()?;
-        for at in 1..=len {
-            check_nth(self.lua, at as usize)?;
+        for _ in 0..len {
             let key = self.value(depth + 1)?;
             table.raw_set(key, self.value(depth + 1)?)?;
         }

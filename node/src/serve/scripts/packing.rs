@@ -1,7 +1,7 @@
 //! The library `struct`: numbers and strings as bytes, in the formats of C.
 
 use crate::serve::scripts::fault::Fault;
-use crate::serve::scripts::interpreter::{out_of_memory, room};
+use crate::serve::scripts::limits::{RESULTS_MAX, check_nth, out_of_memory, room};
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
 /// Maximum size of an integer. Bytes beyond the eighth are zero.
@@ -34,11 +34,13 @@ struct Format<'a> {
     rest: &'a [u8],
     is_big_endian: bool,
     alignment: usize,
+    /// Number of options read so far.
+    count: usize,
 }
 
 impl<'a> Format<'a> {
     const fn new(lua: &'a Lua, text: &'a [u8]) -> Self {
-        Self { lua, rest: text, is_big_endian: false, alignment: 1 }
+        Self { lua, rest: text, is_big_endian: false, alignment: 1, count: 0 }
     }
 
     /// Reads a number, if there is one.
@@ -58,6 +60,8 @@ impl<'a> Format<'a> {
     fn next(&mut self, at: usize) -> mlua::Result<Option<(Item, usize)>> {
         while let Some((&option, rest)) = self.rest.split_first() {
             self.rest = rest;
+            self.count += 1;
+            check_nth(self.lua, self.count)?;
             let size = match option {
                 0 => return Ok(None),
                 b'b' | b'B' | b'x' => 1,
@@ -204,6 +208,9 @@ fn unpack(
             }
             _ => Value::Number(number(item, bytes)),
         };
+        if values.len() >= RESULTS_MAX {
+            return Err(Fault::here(lua, "stack overflow (too many results)"));
+        }
         values.push(value);
     }
     values.push(Value::Integer(at as i64 + 1));

@@ -180,6 +180,11 @@ impl Pattern {
         }
         Ok(Self(items))
     }
+
+    /// Bytes of memory, which Lua does not count.
+    pub const fn size(&self) -> usize {
+        self.0.capacity() * size_of::<Item>()
+    }
 }
 
 /// Parses a set such as `[^%a_-]` after its first bracket.
@@ -286,10 +291,11 @@ impl<'a> Matcher<'a> {
                 Item::Same(number) => {
                     let captured =
                         number.checked_sub(1).and_then(|number| self.captures.get(number));
-                    let Some(Capture::Text(begin, end)) = captured else {
+                    let Some(&Capture::Text(begin, end)) = captured else {
                         return Err(PatternError::Invalid("invalid capture index"));
                     };
-                    if !self.text[at..].starts_with(&self.text[*begin..*end]) {
+                    self.spend(end - begin)?;
+                    if !self.text[at..].starts_with(&self.text[begin..end]) {
                         return Ok(None);
                     }
                     at += end - begin;
@@ -400,6 +406,12 @@ mod tests {
         let deep = PatternError::Invalid("pattern too complex");
         assert_eq!(find(&text, &"a?".repeat(1000)), Err(deep));
         assert_eq!(find(&text, &"a?".repeat(100)), Ok(Some((0, 100, 0))));
+    }
+
+    #[test]
+    fn a_back_reference_counts_each_byte_that_it_compares() {
+        let (pattern, text) = (Pattern::new(b"(a*)%1b").unwrap(), [b'a'; 2000]);
+        assert_eq!(Matcher::new(&pattern, &text, &|| true).match_at(0), Err(PatternError::Ended));
     }
 
     #[test]

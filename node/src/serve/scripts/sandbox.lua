@@ -2,17 +2,17 @@
 --
 -- Scripts of all clients share interpreters, so a script must not leave anything behind. Lua 5.1 has no read-only
 -- tables. Scripts therefore get empty tables that read from the real ones and refuse writes.
+--
+-- `tables.lua` and `chunks.lua` have run before, and have replaced the unsafe functions in `outside`.
 
 -- `outside` has the global variables of Lua, and `libraries` the tables that scripts get besides.
 local native, outside, libraries = ...
 
 local error, getmetatable, next, pairs = outside.error, outside.getmetatable, outside.next, outside.pairs
 local rawget, rawset, setmetatable, type = outside.rawget, outside.rawset, outside.setmetatable, outside.type
-local raw_load, raw_loadstring, raw_pcall = outside.load, outside.loadstring, outside.pcall
-local unpack, raw_xpcall = outside.unpack, outside.xpcall
-local raw_collect, raw_resume = outside.collectgarbage, outside.coroutine.resume
-local byte = outside.string.byte
-local show = native.show
+local raw_pcall, raw_xpcall, collectgarbage = outside.pcall, outside.xpcall, outside.collectgarbage
+local create, resume = outside.coroutine.create, outside.coroutine.resume
+local check_error, check_time, show, switch = native.check_error, native.check_time, native.show, native.switch
 
 local READ_ONLY = "Attempt to modify a readonly table"
 
@@ -40,13 +40,25 @@ local globals = setmetatable({}, {
 local environment = protect(globals)
 
 for _, name in pairs {
-  "_VERSION", "assert", "error", "gcinfo", "getmetatable", "ipairs", "next", "pairs", "rawequal", "select",
-  "tonumber", "tostring", "type",
+  "_VERSION", "assert", "error", "gcinfo", "getmetatable", "ipairs", "load", "loadstring", "rawequal", "select",
+  "tonumber", "tostring", "type", "unpack",
 } do
   globals[name] = outside[name]
 end
 
--- Errors of functions in Rust are objects. Scripts get a text or a table instead.
+local function next_of(of, key)
+  return next(contents[of] or of, key)
+end
+globals.next = next_of
+
+-- The loop over a read-only table must not get the real one as its state.
+function globals.pairs(of)
+  if contents[of] then return next_of, of, nil end
+  return pairs(of)
+end
+
+-- Errors of functions in Rust are objects. Scripts get a text or a table instead. `show` aborts a script that lacks
+-- memory, so each function that catches errors must call it.
 local function caught(is_ok, ...)
   if is_ok then return true, ... end
   return false, show(...)
@@ -68,8 +80,11 @@ end
 -- for this error would run without hooks, possibly for ever.
 local function handled(handler, is_ok, ...)
   if is_ok then return true, ... end
+  -- Lua calls no handler for a lack of memory.
+  check_error(...)
   local has_handled, result = raw_pcall(handler, ...)
   if has_handled then return false, result end
+  check_error(result)
   return false, "error in error handling"
 end
 
@@ -95,81 +110,64 @@ function globals.setmetatable(of, meta)
   return setmetatable(of, meta)
 end
 
--- Compiled chunks can break the interpreter, so only texts are loaded.
-local BINARY = "compiled chunks cannot be loaded"
-
-function globals.loadstring(text, name)
-  if type(text) == "string" and byte(text) == 27 then return nil, BINARY end
-  return raw_loadstring(text, name)
-end
-
-function globals.load(read, name)
-  local is_first, is_binary = true, false
-  local loaded, err = raw_load(function()
-    local piece = read()
-    if is_first and type(piece) == "string" and byte(piece) == 27 then is_binary = true end
-    is_first = false
-    if not is_binary then return piece end
-  end, name or "=(load)")
-  if is_binary then return nil, BINARY end
-  return loaded, err
-end
-
--- The check of Lua 5.1 itself may overflow.
-function globals.unpack(list, ...)
-  local from, to = ...
-  if (from or 1) < -1e9 or (to or 1) > 1e9 then error("too many results to unpack", 2) end
-  return unpack(list, ...)
-end
-
 -- Scripts cannot stop the garbage collector.
 function globals.collectgarbage(option, value)
   if option == nil or option == "collect" or option == "count" or option == "step" then
-    return raw_collect(option, value)
+    return collectgarbage(option, value)
   end
   return 0
 end
 
 local coroutine = {}
 for name, value in pairs(outside.coroutine) do coroutine[name] = value end
-function coroutine.resume(...)
-  return caught(raw_resume(...))
+
+-- Each coroutine counts its own instructions. Without these checks, many short ones would run for ever.
+local function resumed(...)
+  switch()
+  return caught(...)
 end
 
--- Each coroutine counts its own instructions. Without this check, many short ones would run for ever.
-local check_time, create, wrap = native.check_time, coroutine.create, coroutine.wrap
+function coroutine.resume(...)
+  switch()
+  return resumed(resume(...))
+end
+
 function coroutine.create(run)
   check_time()
   return create(run)
 end
-function coroutine.wrap(run)
-  check_time()
-  return wrap(run)
+
+-- The original `wrap` changes the text of an error, which would hide a lack of memory.
+local function unwrapped(is_ok, ...)
+  switch()
+  if is_ok then return ... end
+  check_error(...)
+  -- Level 2 is the tail call that led here.
+  error((...), 3)
 end
 
--- The iterator keeps the text in Lua, where it counts as memory of the script.
+function coroutine.wrap(run)
+  local thread = create(run)
+  return function(...)
+    switch()
+    return unwrapped(resume(thread, ...))
+  end
+end
+
+-- The iterator keeps the text in Lua, where it counts as memory of the script. `weight` counts for the parsed pattern.
 local gmatch = outside.string.gmatch
 function outside.string.gmatch(text, pattern)
-  local step = gmatch(text, pattern)
-  return function() return step(text) end
+  local step, weight = gmatch(text, pattern)
+  return function() return step(text, weight) end
 end
-
--- The comparison of the library looks at no clock, and may take long for long texts.
-local sort = outside.table.sort
-local function is_less(a, b)
-  if type(a) == "string" and #a > 10000 then check_time() end
-  return a < b
-end
-function outside.table.sort(list, is_before, ...)
-  if type(list) == "table" and is_before == nil then is_before = is_less end
-  sort(list, is_before, ...)
-end
+-- Lua 5.1 keeps its own matcher under this older name.
+outside.string.gfind = outside.string.gmatch
 
 libraries.coroutine = coroutine
 for _, name in pairs { "math", "string", "table" } do libraries[name] = outside[name] end
 for name, library in pairs(libraries) do globals[name] = protect(library) end
 globals._G = environment
-getmetatable("").__metatable = metatable
+getmetatable("").__metatable = protect { __index = globals.string }
 
 -- Returns whether no script has left anything behind, for example by `table.insert(math, 1)`.
 local function is_clean()

@@ -1,13 +1,16 @@
 //! The functions of `string` that search patterns or change a whole text.
 
 use crate::serve::scripts::fault::Fault;
-use crate::serve::scripts::interpreter::{check_time, end, is_over, out_of_memory, room};
+use crate::serve::scripts::limits::{check_time, end, holding, is_over, out_of_memory, pace, room};
 use crate::serve::scripts::patterns::{Capture, Matcher, Pattern, PatternError};
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 use parking_lot::Mutex;
 
 /// The time limit is checked before processing a text longer than this.
 const LONG: usize = 10_000;
+
+/// Bytes of an element of a Lua array.
+const ELEMENT_SIZE: usize = 16;
 
 /// Bytes with a meaning in patterns.
 const SPECIAL: &[u8] = b"^$*+?.([%-";
@@ -45,10 +48,11 @@ fn rep(lua: &Lua, (given, count): (Value, f64)) -> mlua::Result<LuaString> {
     if len > room(lua) {
         return Err(out_of_memory(lua));
     }
+    let repeated = lua.create_string(given.repeat(count))?;
     if len > LONG {
-        check_time(lua)?;
+        pace(lua)?;
     }
-    lua.create_string(given.repeat(count))
+    Ok(repeated)
 }
 
 /// An argument that is a string or a number.
@@ -135,13 +139,15 @@ fn search(
     Ok(none())
 }
 
-/// `string.gmatch(text, pattern)`. The returned function gets the text at each call.
-fn gmatch(lua: &Lua, (given, pattern): (Value, Value)) -> mlua::Result<Function> {
+/// `string.gmatch(text, pattern)`. The returned function gets the text at each call. The returned table is as large as
+/// the parsed pattern, so that Lua counts this memory.
+fn gmatch(lua: &Lua, (given, pattern): (Value, Value)) -> mlua::Result<(Function, Table)> {
     text(lua, 1, given)?;
     let pattern = text(lua, 2, pattern)?;
     let pattern = Pattern::new(&pattern.as_bytes()).map_err(|error| fail(lua, error))?;
+    let weight = lua.create_table_with_capacity(pattern.size() / ELEMENT_SIZE, 0)?;
     let next = Mutex::new(0);
-    lua.create_function(move |lua, given: LuaString| {
+    let step = lua.create_function(move |lua, given: LuaString| {
         let (given, is_over) = (given.as_bytes(), || is_over(lua));
         let (mut next, mut matcher) = (next.lock(), Matcher::new(&pattern, &given, &is_over));
         for begin in *next..=given.len() {
@@ -154,7 +160,8 @@ fn gmatch(lua: &Lua, (given, pattern): (Value, Value)) -> mlua::Result<Function>
         }
         *next = given.len() + 1;
         Ok(MultiValue::new())
-    })
+    })?;
+    Ok((step, weight))
 }
 
 /// `string.gsub(text, pattern, replacement, [maximum])`.
@@ -179,7 +186,10 @@ fn gsub(
         let end = matcher.match_at(at).map_err(|error| fail(lua, error))?;
         if let Some(end) = end {
             count += 1;
-            replace(lua, &given, &matcher.captures, (at, end), &replacement, &mut result)?;
+            let size = result.len() + pattern.size();
+            let mut add =
+                || replace(lua, &given, &matcher.captures, (at, end), &replacement, &mut result);
+            if replacement.is_string() { add() } else { holding(lua, size, add) }?;
             if result.len() > room {
                 return Err(out_of_memory(lua));
             }

@@ -2,7 +2,7 @@
 
 use super::{DEPTH_MAX, Settings, settings};
 use crate::serve::scripts::fault::Fault;
-use crate::serve::scripts::interpreter::check_nth;
+use crate::serve::scripts::limits::{check_nth, check_stack};
 use crate::serve::scripts::number::leading;
 use crate::serve::scripts::strings;
 use mlua::{Lua, Value, Variadic};
@@ -17,7 +17,8 @@ pub fn decode(lua: &Lua, texts: Variadic<Value>) -> mlua::Result<Value> {
     if text.len() >= 2 && text[..2].contains(&0) {
         return Err(Fault::here(lua, "JSON parser does not support UTF-16 or UTF-32"));
     }
-    let mut parser = Parser { lua, settings: settings(lua), text: &text, at: 0, begin: 0 };
+    let mut parser =
+        Parser { lua, settings: settings(lua), text: &text, at: 0, begin: 0, count: 0 };
     let token = parser.next();
     let value = parser.value(token, 0)?;
     match parser.next() {
@@ -65,6 +66,8 @@ struct Parser<'a> {
     at: usize,
     /// Offset of the last token, or of the error in it.
     begin: usize,
+    /// Number of values read so far, at all depths.
+    count: usize,
 }
 
 impl Parser<'_> {
@@ -82,6 +85,8 @@ impl Parser<'_> {
     }
 
     fn value(&mut self, token: Token, depth: u32) -> mlua::Result<Value> {
+        self.count += 1;
+        check_nth(self.lua, self.count)?;
         Ok(match token {
             Token::String(text) => Value::String(self.lua.create_string(text)?),
             Token::Number(number) => Value::Number(number),
@@ -95,7 +100,7 @@ impl Parser<'_> {
 
     fn descend(&self, depth: u32) -> mlua::Result<()> {
         if depth <= self.settings.decode_depth.min(DEPTH_MAX) {
-            return Ok(());
+            return check_stack(self.lua);
         }
         let text =
             format!("Found too many nested data structures ({depth}) at character {}", self.at);
@@ -109,8 +114,7 @@ impl Parser<'_> {
         if token == Token::Sign(b'}') {
             return Ok(Value::Table(table));
         }
-        for at in 1.. {
-            check_nth(self.lua, at)?;
+        loop {
             let Token::String(key) = token else {
                 return Err(self.refuse("object key string", &token));
             };
@@ -136,8 +140,7 @@ impl Parser<'_> {
         if token == Token::Sign(b']') {
             return Ok(Value::Table(table));
         }
-        for at in 1.. {
-            check_nth(self.lua, at)?;
+        for at in 1_usize.. {
             table.raw_set(at, self.value(token, depth)?)?;
             match self.next() {
                 Token::Sign(b']') => break,

@@ -2,9 +2,12 @@
 
 use super::{DEPTH_MAX, Settings, settings};
 use crate::serve::scripts::fault::Fault;
-use crate::serve::scripts::interpreter::{check_nth, check_time, out_of_memory, room};
+use crate::serve::scripts::limits::{check_nth, check_stack, check_time, out_of_memory, room};
 use crate::serve::scripts::number::{general, number};
 use mlua::{Lua, LuaString, Table, Value, Variadic};
+
+/// Bytes of a string between two checks of the limits. Escapes can make a string six times as long.
+const PIECE: usize = 1 << 16;
 
 /// `cjson.encode(value)`.
 pub fn encode(lua: &Lua, values: Variadic<Value>) -> mlua::Result<LuaString> {
@@ -31,7 +34,7 @@ impl Encoder<'_> {
             return Err(out_of_memory(self.lua));
         }
         match value {
-            Value::String(text) => self.string(&text.as_bytes()),
+            Value::String(text) => self.string(&text.as_bytes())?,
             Value::Integer(number) => self.number(*number as f64, "number")?,
             Value::Number(number) => self.number(*number, "number")?,
             Value::Boolean(true) => self.text.extend_from_slice(b"true"),
@@ -49,6 +52,7 @@ impl Encoder<'_> {
 
     fn table(&mut self, table: &Table, depth: u32) -> mlua::Result<()> {
         check_time(self.lua)?;
+        check_stack(self.lua)?;
         if depth > self.settings.encode_depth.min(DEPTH_MAX) {
             let text = format_args!("Cannot serialise, excessive nesting ({depth})").to_string();
             return Err(Fault::here(self.lua, text));
@@ -77,7 +81,7 @@ impl Encoder<'_> {
                 self.text.push(b',');
             }
             match (&key, number(&key)) {
-                (Value::String(text), _) => self.string(&text.as_bytes()),
+                (Value::String(text), _) => self.string(&text.as_bytes())?,
                 (_, Some(number)) => {
                     self.text.push(b'"');
                     self.number(number, "number")?;
@@ -144,8 +148,22 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn string(&mut self, bytes: &[u8]) {
+    fn string(&mut self, bytes: &[u8]) -> mlua::Result<()> {
         self.text.push(b'"');
+        for (number, piece) in bytes.chunks(PIECE).enumerate() {
+            if number > 0 {
+                check_time(self.lua)?;
+            }
+            if self.text.len() > self.max {
+                return Err(out_of_memory(self.lua));
+            }
+            self.escape(piece);
+        }
+        self.text.push(b'"');
+        Ok(())
+    }
+
+    fn escape(&mut self, bytes: &[u8]) {
         let mut written = 0;
         for (at, byte) in bytes.iter().enumerate() {
             let escape = match byte {
@@ -168,7 +186,6 @@ impl Encoder<'_> {
             written = at + 1;
         }
         self.text.extend_from_slice(&bytes[written..]);
-        self.text.push(b'"');
     }
 }
 
