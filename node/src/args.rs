@@ -5,11 +5,13 @@ use crate::commands::{
     etcd, export, get, load, merge, promote, put, raft_check, raft_dump, repair, reshard, restore,
     salvage, scan, serve, stat, status, switchover, ttl, watch,
 };
+use crate::signature::{options, url};
 use crate::text::shell_word;
 use clap::builder::Resettable;
-use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const EXIT_CODES: &str = "\
@@ -66,8 +68,47 @@ pub fn parse(
     arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> Result<Cli, clap::Error> {
     let mut definition = definition();
-    let mut matches = definition.try_get_matches_from_mut(arguments)?;
+    let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
+    let matches = definition.try_get_matches_from_mut(&arguments);
+    let mut matches = matches.map_err(|error| name_foreign_option(error, &arguments))?;
+    refuse_urls(&matches)?;
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut definition))
+}
+
+fn refusal(kind: ErrorKind, what: &str, tip: &str) -> clap::Error {
+    clap::Error::raw(kind, format!("{what}\n\n  tip: {tip}\n"))
+}
+
+/// Replaces the guess at a similar option by our equivalent, if the unknown option is one of redis-server or etcd.
+fn name_foreign_option(error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let definition = definition();
+    let mut verbs = arguments.iter().skip(1).filter_map(|word| definition.find_subcommand(word));
+    let is_server = verbs.next().is_none_or(|verb| verb.get_name() == "serve");
+    if is_server
+        && error.kind() == ErrorKind::UnknownArgument
+        && let Some(ContextValue::String(option)) = error.get(ContextKind::InvalidArg)
+        && let Some(advice) = options::advice(option).filter(|_| option.starts_with("--"))
+    {
+        return refusal(error.kind(), &format!("unexpected argument '{option}' found"), &advice);
+    }
+    error
+}
+
+/// Refuses a URL in the place of a path, unless a file has that name.
+fn refuse_urls(matches: &ArgMatches) -> Result<(), clap::Error> {
+    // `serve` starts with a URL for `--backups`, and refuses only the backups.
+    for id in matches.ids().map(clap::Id::as_str).filter(|id| *id != "backups") {
+        let paths = matches.try_get_many::<PathBuf>(id).ok().flatten().into_iter().flatten();
+        // The argument `of` is a directory or an address. Other arguments of its type are keys and values.
+        let place = matches.try_get_one::<OsString>(id).ok().flatten().filter(|_| id == "of");
+        for path in paths.map(PathBuf::as_path).chain(place.map(Path::new)) {
+            if let Some(what) = url::describe(path).filter(|_| !path.exists()) {
+                let tip = format!("{}; give a server as HOST:PORT", url::LOCAL_ONLY);
+                return Err(refusal(ErrorKind::ValueValidation, &what, &tip));
+            }
+        }
+    }
+    matches.subcommand().map_or(Ok(()), |(_, verb)| refuse_urls(verb))
 }
 
 /// Replaces the placeholders `DIR` and `TABLE` in suggested commands by the arguments of this run, so that users can copy

@@ -1,5 +1,6 @@
 //! Failures of a command: exit code, message and advice.
 
+use crate::signature::database;
 use slotcask::{Error, Follower};
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};
@@ -79,6 +80,13 @@ impl Failure {
         Self::usage(what, "`slotcask serve DIR --leader-addr HOST:PORT` continues it")
     }
 
+    /// Creates a failure if `path`, which should be a store, is a file or directory of another product.
+    pub fn foreign(path: &Path) -> Option<Self> {
+        let (foreign, name) = (database::at(path)?, path.display().to_string());
+        let what = format!("{name} is not a store, it is {}", foreign.name);
+        Some(Self::usage(what, foreign.help(Some(&name), "tsv")))
+    }
+
     /// Creates a failure for an I/O error on a user's file or stream, as opposed to a file of the store.
     pub fn stream(name: &str, error: &std::io::Error) -> Self {
         use std::io::ErrorKind;
@@ -119,6 +127,11 @@ impl From<Error> for Failure {
             && Follower::is_unfinished(path)
         {
             return Self::unfinished(path);
+        }
+        if let Error::NotAStore { path, .. } = &error
+            && let Some(failure) = Self::foreign(path)
+        {
+            return failure;
         }
         let (exit, help) = meaning(&error);
         Self::new(exit, without_advice(&error), help)

@@ -1,4 +1,9 @@
-//! Detects encodings and binary files by their first bytes.
+//! Detects encodings and binary files by their first bytes. The submodules recognize other input that is meant for
+//! another product: its files and directories, its options, and URLs.
+
+pub mod database;
+pub mod options;
+pub mod url;
 
 use crate::text::shell_word;
 
@@ -80,6 +85,9 @@ pub fn start_of(bytes: &[u8]) -> Start {
     }
     if let Some((_, name, remedy)) = KNOWN.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
         return Start::Foreign(Foreign { name, remedy: *remedy });
+    }
+    if let Some(foreign) = database::by_start(bytes) {
+        return Start::Foreign(foreign);
     }
     if bytes.starts_with(b"PK\x03\x04") {
         return Start::Foreign(zip(bytes));
@@ -177,9 +185,18 @@ mod tests {
 
     #[test]
     fn rows_are_text() {
-        for text in
-            [&b""[..], b"k", b"k\tv\n", b"PK\t1\n", b"BZh9\tx\n", b"\0\0\t\0\0\n", b"k\0\0\0"]
-        {
+        for text in [
+            &b""[..],
+            b"k",
+            b"k\tv\n",
+            b"PK\t1\n",
+            b"BZh9\tx\n",
+            b"\0\0\t\0\0\n",
+            b"k\0\0\0",
+            b"REDIS0011\tv\n",
+            b"*2\r\nk",
+            b"file a seq 1 type x\n",
+        ] {
             assert_eq!(start_of(text), Start::Text, "{text:?}");
         }
     }

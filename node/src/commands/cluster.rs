@@ -262,7 +262,7 @@ pub fn status(address: &str, secret: &SecretArgs) -> Result<Value, Failure> {
 /// Formats the status of a cluster for people.
 pub fn describe(status: &Value) -> String {
     let text = |value: &Value| match value {
-        Value::String(text) => text.clone(),
+        Value::String(text) => printable(text),
         Value::Null => "none".to_owned(),
         other => other.to_string(),
     };

@@ -5,7 +5,7 @@ use super::stream::Stream;
 use crate::errors::Failure;
 use crate::formats::Format;
 use crate::signals::Interrupt;
-use crate::signature::{SIGNATURE_LEN_MAX, Start, UTF8_MARK, start_of};
+use crate::signature::{SIGNATURE_LEN_MAX, Start, UTF8_MARK, database, start_of};
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use std::fs::File;
 use std::io::{ErrorKind, Read, Result};
@@ -51,6 +51,10 @@ impl Input {
         let path = path.filter(|path| *path != Path::new("-"));
         let name =
             path.map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
+        if let Some(foreign) = path.filter(|path| path.is_dir()).and_then(database::at) {
+            let what = format!("{name} is not a file with rows, it is {}", foreign.name);
+            return Err(Failure::usage(what, foreign.help(Some(&name), Format::Tsv.name())));
+        }
         let opened = match path {
             Some(path) => File::open(path),
             None => std::io::stdin().as_fd().try_clone_to_owned().map(File::from),
@@ -104,7 +108,9 @@ impl Input {
             return Ok(false);
         }
         let head = &self.buffer[..self.end];
-        let start = start_of(head);
+        let by_end = self.file.as_ref().zip(self.size);
+        let by_end = by_end.and_then(|(file, size)| database::by_end(file, size));
+        let start = by_end.map_or_else(|| start_of(head), Start::Foreign);
         let (encoding, mark_len) = match (start, self.encoding) {
             (Start::Utf8Mark, _) => (None, UTF8_MARK.len()),
             (Start::Utf16Mark { big_endian: false }, _) => (Some(UTF_16LE), 2),

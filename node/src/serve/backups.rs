@@ -2,9 +2,12 @@
 
 use crate::backup;
 use crate::errors::Failure;
+use crate::signature::url;
 use crate::status::{Backup, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS, Progress};
+use crate::text::is_unprintable;
 use parking_lot::Mutex;
 use slotcask::Store;
+use slotcask_format::file_name::SUPERBLOCK;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,6 +48,9 @@ struct Ended {
 impl Backups {
     /// Uses `dir` for backups.
     pub fn new(dir: Option<PathBuf>) -> Self {
+        if let Some(what) = dir.as_deref().and_then(url::describe) {
+            tracing::warn!("--backups: {what}: {}", url::LOCAL_ONLY);
+        }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self { dir, began_s: now.as_secs(), last: Arc::default() }
     }
@@ -58,6 +64,11 @@ impl Backups {
         let Some(dir) = &self.dir else {
             return Err(format!("ERR {NO_BACKUPS}"));
         };
+        // A directory with the name of a URL may hold older backups.
+        let paths = [name.map(Path::new), Some(dir.as_path()).filter(|dir| !dir.exists())];
+        if let Some(what) = paths.into_iter().flatten().find_map(url::describe) {
+            return Err(format!("ERR {what}: {}", url::LOCAL_ONLY));
+        }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let to = match name {
             Some(name) => below(dir, name)?,
@@ -65,6 +76,10 @@ impl Backups {
         };
         if is_taken(&to) {
             return Err(format!("ERR {} exists already: {OTHER_NAME}", to.display()));
+        }
+        let mut parents = to.ancestors().skip(1).take_while(|parent| parent != dir);
+        if let Some(other) = parents.find(|parent| parent.join(SUPERBLOCK).is_file()) {
+            return Err(format!("ERR {} is a store: {OTHER_NAME}", other.display()));
         }
         let mut last = self.last.lock();
         if last.run.as_ref().is_some_and(|run| run.ended.is_none()) {
@@ -143,6 +158,9 @@ fn is_taken(to: &Path) -> bool {
 /// Returns the directory `name` in `dir`. Refuses paths outside, because clients must not choose where the server
 /// writes.
 fn below(dir: &Path, name: &str) -> Result<PathBuf, String> {
+    if name.contains(is_unprintable) {
+        return Err(format!("ERR the name has a control character: {OTHER_NAME}"));
+    }
     let path = dir.join(name);
     let inside = path.strip_prefix(dir).ok().filter(|rest| {
         let mut parts = rest.components();

@@ -1,6 +1,7 @@
 //! The changes of a table, read from a store's log or from a cluster's Raft log.
 
 use crate::events::Told;
+use crate::serve::reserved;
 use crate::serve::server::Server;
 use crate::serve::value;
 use slotcask::watch::{Event, EventKind, Watcher};
@@ -40,12 +41,19 @@ impl Changes {
     /// Starts to watch a table of a server.
     ///
     /// # Errors
-    /// If the table does not exist, or the position is not valid.
+    /// If the table does not exist or is reserved, or the position is not valid.
     pub fn start(
         server: &Server,
         name: &str,
         wanted: &Wanted<'_>,
     ) -> Result<Self, Box<dyn std::error::Error>> {
+        if let Some(owner) =
+            reserved::owner(name).filter(|_| name != server.keyspace.table().name())
+        {
+            return Err(
+                format!("the table {name} belongs to {owner}, and cannot be watched here").into()
+            );
+        }
         let table = crate::opening::AnyTable::open(server.keyspace.store(), name)?;
         macro_rules! start {
             ($watch:expr) => {{

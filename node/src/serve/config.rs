@@ -8,6 +8,7 @@ use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
 use crate::serve::secret::VARIABLE;
 use crate::shell::first_paragraphs;
+use crate::signature::options;
 use clap::FromArgMatches;
 use clap::parser::ValueSource;
 use std::ffi::OsString;
@@ -57,10 +58,15 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
     let text = std::fs::read_to_string(path)
         .map_err(|error| Failure::stream(&name.to_string(), &error))?;
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
-        Failure::usage(
-            format!("{name}: {error}"),
-            "the file is TOML: lines such as listen = \"127.0.0.1:6379\"",
-        )
+        let help = "the file is TOML: lines such as listen = \"127.0.0.1:6379\"";
+        if let Some((product, advice)) = options::of_file(&text) {
+            let what = format!("{name} is a configuration file of {product}");
+            return Failure::usage(what, format!("{help}; {advice}"));
+        }
+        // The error's own text quotes the line, which may hold a secret.
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        let line = before.matches('\n').count() + 1;
+        Failure::usage(format!("{name}, line {line}: {}", error.message()), help)
     })?;
     let serve = command.find_subcommand("serve").into_iter();
     let options = serve.flat_map(clap::Command::get_arguments).filter_map(|argument| {
@@ -75,7 +81,9 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
                 options.iter().map(|(option, _)| option.replace('_', "-")).collect();
             return Err(Failure::usage(
                 format!("{name}: there is no option {key:?}"),
-                suggest(&key.replace('_', "-"), names.iter().map(String::as_str)),
+                options::advice(&key).unwrap_or_else(|| {
+                    suggest(&key.replace('_', "-"), names.iter().map(String::as_str))
+                }),
             ));
         };
         let value = match value {

@@ -60,7 +60,7 @@ pub struct EtcdArgs {
     etcd_key_file: Option<PathBuf>,
     /// PEM file with the authorities that sign the certificates of clients. Clients without a certificate are refused
     #[arg(long, env = "SLOTCASK_ETCD_TRUSTED_CA_FILE", value_name = "FILE")]
-    etcd_trusted_ca_file: Option<PathBuf>,
+    pub etcd_trusted_ca_file: Option<PathBuf>,
     /// Accept clients without a certificate from other machines. They can read and write all keys, and change the members
     #[arg(long, env = "SLOTCASK_ETCD_NO_AUTH")]
     etcd_no_auth: bool,

@@ -1,9 +1,11 @@
 //! Checks the address of a leader before the server follows it.
 
 use crate::errors::Failure;
+use crate::serve::foreign_server;
 use crate::serve::request::{FOLLOWER, ProtocolError};
 use crate::serve::role::following;
 use crate::serve::secret::Secret;
+use crate::text::is_unprintable;
 use slotcask::{Follower, LeaderAnswer};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
@@ -26,7 +28,10 @@ pub fn check(
     replicate: Option<SocketAddr>,
     clients: Option<SocketAddr>,
 ) -> Result<(), String> {
-    let parts = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+    // The host appears in `INFO` and in the status.
+    let is_host =
+        |host: &str| !host.is_empty() && !host.contains(|it| it == ' ' || is_unprintable(it));
+    let parts = address.rsplit_once(':').filter(|(host, _)| is_host(host));
     let port = parts.and_then(|(_, port)| port.parse::<u16>().ok()).filter(|port| *port > 0);
     let (Some((host, _)), Some(port)) = (parts, port) else {
         return Err(format!(
@@ -67,11 +72,17 @@ pub fn check_and_ask(
             answer => Ok(answer),
         }
     };
-    if ask(address)? != LeaderAnswer::ForClients {
-        return Ok(address.to_owned());
+    match ask(address)? {
+        LeaderAnswer::ForClients => {}
+        LeaderAnswer::Away => {
+            return foreign_server::explain(address).map_or(Ok(address.to_owned()), Err);
+        }
+        _ => return Ok(address.to_owned()),
     }
     let named = for_followers(address).ok_or_else(|| {
-        format!("{address} is a port for clients, and names none for followers: give the address of that server's --replicate")
+        foreign_server::explain(address).unwrap_or_else(|| {
+            format!("{address} is a port for clients, and names none for followers: give the address of that server's --replicate")
+        })
     })?;
     ask(&named).map(|_| named)
 }

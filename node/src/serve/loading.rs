@@ -9,7 +9,7 @@ use crate::serve::clients::Clients;
 use crate::serve::cluster::Member;
 use crate::serve::commands::options::is;
 use crate::serve::commands::queue::Queue;
-use crate::serve::commands::{client_name, greet, link, shuts_down_now};
+use crate::serve::commands::{authenticate, client_name, greet, link, log_in, shuts_down_now};
 use crate::serve::drain::Drain;
 use crate::serve::leader_address;
 use crate::serve::reply::Replies;
@@ -140,11 +140,10 @@ impl Loading {
             return self.hello(arguments, session);
         }
         if is(name, "AUTH") {
-            if !self.knows(arguments.get(arguments.len() - 1)) {
-                return replies.error(WRONG_SECRET);
-            }
-            client.trusted.store(true, Ordering::Relaxed);
-            return replies.ok();
+            return match log_in(self.secret.as_deref(), client, arguments) {
+                Ok(()) => replies.ok(),
+                Err(error) => replies.error(&error.to_string()),
+            };
         }
         if !client.trusted.load(Ordering::Relaxed) {
             return replies.error("NOAUTH Authentication required.");
@@ -247,10 +246,6 @@ impl Loading {
         }
     }
 
-    fn knows(&self, given: &[u8]) -> bool {
-        self.secret.as_ref().is_none_or(|secret| secret.is(given))
-    }
-
     /// `REPLICAOF`: follows another leader as soon as possible.
     fn follow(&self, arguments: Arguments<'_>, replies: &mut Replies) {
         let text = |at| String::from_utf8_lossy(arguments.get(at)).into_owned();
@@ -290,10 +285,10 @@ impl Loading {
         let (mut at, mut name) = (2, None);
         while at < arguments.len() {
             if is(arguments.get(at), "AUTH") && at + 2 < arguments.len() {
-                if !self.knows(arguments.get(at + 2)) {
-                    return replies.error(WRONG_SECRET);
+                let credentials = (arguments.get(at + 1), arguments.get(at + 2));
+                if let Err(error) = authenticate(self.secret.as_deref(), client, credentials) {
+                    return replies.error(&error.to_string());
                 }
-                client.trusted.store(true, Ordering::Relaxed);
                 at += 3;
             } else if is(arguments.get(at), "SETNAME") && at + 1 < arguments.len() {
                 match client_name(arguments.get(at + 1)) {
@@ -316,8 +311,6 @@ impl Loading {
         greet(replies, client.id, self.role());
     }
 }
-
-const WRONG_SECRET: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
 /// A connection while there is no store.
 struct Session<'a> {

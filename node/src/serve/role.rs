@@ -264,6 +264,7 @@ impl Means<'_> {
         left: Option<Vec<Replica>>,
     ) -> Result<Role, Failure> {
         let follower = Arc::new(Follower::start(&self.args.dir, address, following)?);
+        crate::serve::foreign_server::examine(&follower, address);
         let (address, replicate) = (address.to_owned(), self.replicate);
         Ok(Role::Follows { follower, address, leader: None, replicate, left, trouble: None })
     }

@@ -20,6 +20,7 @@ use crate::serve::lanes::Lanes;
 use crate::serve::listeners::{Listeners, accepting};
 use crate::serve::loading::Loading;
 use crate::serve::replicas::Replicas;
+use crate::serve::reserved;
 use crate::serve::role::{NextRole, Role};
 use crate::serve::secret::{Secret, VARIABLE};
 use crate::serve::server::Server;
@@ -27,6 +28,7 @@ use crate::serve::settings::Settings;
 use crate::serve::socket::bind;
 use crate::serve::sync_queue::SyncQueue;
 use crate::serve::tls::Tls;
+use crate::signature::database;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use serde_json::json;
@@ -55,11 +57,14 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             format!("give --secret-file FILE or {VARIABLE}, or listen on 127.0.0.1"),
         ));
     }
-    if args.etcd.etcd.is_some() && args.table.starts_with("etcd.") {
-        return Err(Failure::usage(
-            format!("the table {} belongs to etcd's API", args.table),
-            "give --table a name that does not begin with \"etcd.\"",
-        ));
+    reserved::check_options(args)?;
+    let unguarded = [args.listen, tls_listen].into_iter().flatten().find(|_| secret.is_none());
+    if let Some(address) = unguarded.filter(|_| args.etcd.etcd_trusted_ca_file.is_some()) {
+        tracing::warn!(%address, "etcd's clients need a certificate, but every local process can stop this server, start backups and change members on the port for Redis clients: give --secret-file FILE, or --listen none");
+    }
+    // A member would add its own files before it notices.
+    if database::at(&args.dir) == Some(database::ETCD_DIRECTORY) {
+        Failure::foreign(&args.dir).map_or(Ok(()), Err)?;
     }
     let member = Member::of(args)?;
     if args.sync_replicas > 0 && args.replicate.is_none() {
@@ -132,6 +137,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         let turn = match keys {
             Err(turn) => turn,
             Ok((store, table)) => {
+                reserved::check_store(&args.table, &store)?;
                 if let Err(error) = part.serve_copy(&store, args, lasting.secret.as_deref()) {
                     match (&part, store.stats()) {
                         // The follower has replaced its copy meanwhile.

@@ -1,6 +1,6 @@
 //! Status of the served store, for `slotcask status`, `INFO`, `ROLE` and metrics.
 
-use crate::serve::role;
+use crate::serve::{foreign_server, role};
 use crate::status::{
     Epoch, Link, Progress, Replica, Role, Shard, State, Status, of_store, progress,
 };
@@ -178,7 +178,9 @@ fn of_follower(follower: &Follower) -> Result<Status, Error> {
         lag_seconds: lag.map(|lag| lag.as_secs_f64()),
         copy: now.copy.map(|copy| Progress::new(copy.bytes, None, copy.elapsed.as_secs_f64())),
         backup: None,
-        last_error: now.last_error.clone().or_else(|| leaderless(&now)),
+        last_error: foreign_server::found(follower)
+            .or(now.last_error.clone())
+            .or_else(|| leaderless(&now)),
         disk_full: now.is_full,
         loss: now.promotion_loss().map(|loss| loss.to_string()),
         aside: now.aside.as_ref().map(|dir| dir.display().to_string()),

@@ -1,7 +1,7 @@
 //! Formats a status for people.
 
 use super::{Backup, Link, Progress, Replica, Role, Shard, State, Status};
-use crate::text::{count, display_size};
+use crate::text::{count, display_size, printable};
 
 /// Advice for a follower on a full disk.
 const FULL_FOLLOWER: &str = "make room: beside its rows, each shard needs at least 100 MiB for its log and for merges. If the leader's store has shrunk since, stop this server, remove its directory and start it again";
@@ -9,7 +9,7 @@ const FULL_FOLLOWER: &str = "make room: beside its rows, each shard needs at lea
 /// Advice for a follower whose disk fills up while a new copy is made beside the old one.
 const FULL_OF_COPIES: &str = "make room for a second copy, or start this server with --replace-copy, which removes the old one first";
 
-/// Returns the lines that describe a store.
+/// Returns the lines that describe a store. Names and errors may hold a client's text, so each line is escaped.
 pub fn lines(status: &Status) -> Vec<String> {
     let mut lines = vec![headline(status)];
     if status.leader.is_some() {
@@ -28,7 +28,7 @@ pub fn lines(status: &Status) -> Vec<String> {
     lines.extend(status.shards.iter().map(shard));
     lines.extend(status.followers.iter().map(replica));
     lines.extend(status.backup.as_ref().map(backup));
-    lines
+    lines.iter().map(|line| printable(line)).collect()
 }
 
 /// Describes how far a follower is behind its leader.
@@ -195,6 +195,16 @@ mod tests {
         assert!(
             super::lines(&serde_json::from_str(&second).unwrap())[2].contains("--replace-copy")
         );
+    }
+
+    /// An older server accepts any name for a backup.
+    #[test]
+    fn texts_of_a_server_add_no_lines() {
+        let text = r#"{"role": "follower", "state": "failed", "epoch": 1, "leader": "a\nb:1",
+            "last_error": "c\u2028d", "shards": [], "followers": [], "epochs": [], "backup": {"to": "e\nf",
+            "running": false, "progress": {"bytes": 0, "elapsed_seconds": 0}, "sequences": []}}"#;
+        let all = lines(&serde_json::from_str(text).unwrap()).concat();
+        assert!([r"a\nb", r"c\xe2\x80\xa8d", r"e\nf"].iter().all(|it| all.contains(it)), "{all}");
     }
 
     #[test]

@@ -36,13 +36,22 @@ fn escape_byte(byte: u8, out: &mut Vec<u8>) {
     hex::encode(&[byte], out);
 }
 
-/// Escapes only control characters, for messages with names of tables and files.
+/// Returns whether a character can end a line, reorder it, or command a terminal.
+pub fn is_unprintable(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes only [unprintable](is_unprintable) characters, for messages with names of tables and files.
 pub fn printable(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() {
-            let mut bytes = Vec::new();
-            escape(character.encode_utf8(&mut [0; 4]).as_bytes(), &mut bytes);
+        if is_unprintable(character) {
+            let (mut bytes, mut buffer) = (Vec::new(), [0; 4]);
+            let encoded = character.encode_utf8(&mut buffer).as_bytes();
+            match character.is_control() {
+                true => escape(encoded, &mut bytes),
+                false => encoded.iter().for_each(|byte| escape_byte(*byte, &mut bytes)),
+            }
             out.extend(bytes.into_iter().map(char::from));
         } else {
             out.push(character);

@@ -11,7 +11,7 @@ mod size;
 
 pub use csv::append as append_csv;
 pub use duration::parse as parse_duration;
-pub use escape::{NOTICE as ESCAPES_NOTICE, printable, unescape};
+pub use escape::{NOTICE as ESCAPES_NOTICE, is_unprintable, printable, unescape};
 pub use field::{Style, argument, count, fit, number, shown, unpadded};
 pub use hex::decode as decode_hex;
 pub use json::{insert_stored, to_json};

@@ -23,6 +23,7 @@ mod exit_codes;
 mod few_threads;
 mod file_starts;
 mod file_systems;
+mod foreign;
 mod formats;
 mod help;
 mod idle_openings;

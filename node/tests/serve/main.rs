@@ -16,6 +16,8 @@ mod etcd;
 mod evicting;
 mod expiring;
 mod faults;
+mod foreign;
+mod forged_text;
 mod hostile;
 mod killed;
 mod lists;

@@ -38,6 +38,39 @@ fn commands_need_the_secret() {
 }
 
 #[test]
+fn the_slow_log_hides_secrets() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    assert_eq!(client.ask("CONFIG SET slowlog-log-slower-than 0"), "OK");
+    for command in [
+        "CONFIG SET requirepass X",
+        "config set maxmemory 0 MASTERAUTH X",
+        "CONFIG SET tls-key-file-pass X odd",
+        "AUTH default X",
+        "HELLO 2 AUTH default X",
+        "MULTI",
+        "CONFIG SET requirepass X",
+        "EXEC",
+    ] {
+        client.ask(&command.replace(" X", &format!(" {SECRET}")));
+    }
+    let log = client.ask("SLOWLOG GET -1");
+    assert!(log.contains("'0' 'MASTERAUTH' '(redacted)'") && !log.contains(SECRET), "{log}");
+}
+
+#[test]
+fn an_error_in_the_options_does_not_repeat_a_secret() {
+    let place = Place::new();
+    for line in ["requirepass ", "requirepass = ", "secret = "] {
+        let file = place.file("options", &format!("# Options\n{line}{SECRET}\n"));
+        let output = serve(&place.db(), &["--config", &file]).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(error.contains("the file is TOML") && !error.contains(SECRET), "{error}");
+    }
+}
+
+#[test]
 fn strangers_cost_little() {
     let place = Place::new();
     let mut command = serve(&place.db(), &[]);

@@ -275,11 +275,7 @@ fn finish(
     let is_slow =
         !is_rejected && command.name != "exec" && context.server.clients.slow_log.is_slow(took);
     let slow = is_slow.then(|| {
-        // The arguments of these commands may contain the secret.
-        let is_secret = matches!(command.name, "auth" | "hello");
-        let words = arguments.from(0).enumerate();
-        let words = words.map(|(at, word)| if is_secret && at > 0 { b"(redacted)" } else { word });
-        Entry::new(words, took, context.client.address, context.client.name.lock().clone())
+        Entry::new(arguments, took, context.client.address, context.client.name.lock().clone())
     });
     Some(Call { stats: command.stats, outcome, took, slow })
 }

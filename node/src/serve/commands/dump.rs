@@ -24,7 +24,7 @@ static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS)
 const VERSION: u16 = 10;
 
 /// Highest known version in which strings have this format.
-const VERSION_MAX: u16 = 13;
+const VERSION_MAX: u16 = 14;
 
 /// Bytes of version and checksum.
 const FOOTER: usize = 10;

@@ -40,7 +40,7 @@ pub use error::{CommandError, store_error};
 pub use glob::Pattern;
 pub use lists::block;
 pub use server::shuts_down_now;
-pub use session::{REDIS_VERSION, client_name, greet};
+pub use session::{REDIS_VERSION, authenticate, client_name, greet, log_in};
 pub use table::{Command, find, last_command};
 
 use crate::serve::blocked::Blocked;

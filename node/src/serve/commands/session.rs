@@ -9,6 +9,7 @@ use crate::serve::commands::{CommandError, Context};
 use crate::serve::reply::Replies;
 use crate::serve::request::Arguments;
 use crate::serve::role::Role;
+use crate::serve::secret::Secret;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -83,27 +84,34 @@ pub fn select(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `AUTH [username] password`.
 pub fn auth(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    match arguments.len() {
-        2 if context.server.secret.is_none() => {
-            return Err(CommandError::text(
-                "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
-            ));
-        }
-        2 => authenticate(context, b"default", arguments.get(1))?,
-        3 => authenticate(context, arguments.get(1), arguments.get(2))?,
-        _ => return Err(CommandError::Syntax),
-    }
+    log_in(context.server.secret.as_deref(), context.client, arguments)?;
     context.replies.ok();
     Ok(())
 }
 
-/// Checks the secret. If the server has none, the default user may give any password.
-fn authenticate(context: &Context<'_>, user: &[u8], given: &[u8]) -> Done {
-    let secret = context.server.secret.as_ref();
+/// Checks the arguments of `AUTH`, and trusts the client if they are right.
+pub fn log_in(secret: Option<&Secret>, client: &Client, arguments: Arguments<'_>) -> Done {
+    match arguments.len() {
+        1 => Err(CommandError::ArgumentCount { command: "auth".to_owned() }),
+        2 if secret.is_none() => Err(CommandError::text(
+            "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
+        )),
+        2 => authenticate(secret, client, (b"default", arguments.get(1))),
+        3 => authenticate(secret, client, (arguments.get(1), arguments.get(2))),
+        _ => Err(CommandError::Syntax),
+    }
+}
+
+/// Checks user and secret. If the server has no secret, the default user may give any password.
+pub fn authenticate(
+    secret: Option<&Secret>,
+    client: &Client,
+    (user, given): (&[u8], &[u8]),
+) -> Done {
     if user != b"default" || !secret.is_none_or(|secret| secret.is(given)) {
         return Err(CommandError::WrongSecret);
     }
-    context.client.trusted.store(true, Ordering::Relaxed);
+    client.trusted.store(true, Ordering::Relaxed);
     Ok(())
 }
 
@@ -139,8 +147,8 @@ pub fn hello(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             )));
         }
     }
-    if let Some((user, secret)) = credentials {
-        authenticate(context, user, secret)?;
+    if let Some(credentials) = credentials {
+        authenticate(context.server.secret.as_deref(), context.client, credentials)?;
     }
     if !context.client.trusted.load(Ordering::Relaxed) {
         return Err(CommandError::text(

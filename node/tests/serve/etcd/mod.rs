@@ -2,6 +2,7 @@
 
 mod calls;
 mod moving;
+mod other_port;
 mod ports;
 mod sequences;
 mod versus;

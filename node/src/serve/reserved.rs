@@ -1,0 +1,44 @@
+//! Keeps Redis clients away from the tables of etcd's API and of Raft, which share the store with their keys.
+
+use crate::commands::serve::ServeArgs;
+use crate::errors::Failure;
+use slotcask::Store;
+
+/// The tables that hold the keys of etcd's API.
+const ETCD: [&str; 3] = ["etcd.revisions", "etcd.latest", "etcd.meta"];
+
+/// The tables that a member of a cluster writes for itself.
+const RAFT: [&str; 2] = ["raft-state", "raft-rows"];
+
+/// Returns the owner of the tables with a name like this, unless they are the user's.
+pub fn owner(table: &str) -> Option<&'static str> {
+    let prefixes = [("etcd.", "etcd's API"), ("raft-", "the cluster"), ("\0", "the store")];
+    prefixes.into_iter().find(|(prefix, _)| table.starts_with(prefix)).map(|(_, owner)| owner)
+}
+
+fn refusal(table: &str) -> Failure {
+    Failure::usage(
+        format!("the table {table} belongs to {}", owner(table).unwrap_or_default()),
+        "give --table a name that does not begin with \"etcd.\" or \"raft-\"",
+    )
+}
+
+/// Checks `--table` against the other options.
+///
+/// # Errors
+/// If another part of this server would use the table too.
+pub fn check_options(args: &ServeArgs) -> Result<(), Failure> {
+    let table = args.table.as_str();
+    let is_taken = args.etcd.etcd.is_some() && table.starts_with("etcd.")
+        || !args.cluster.is_empty() && RAFT.contains(&table);
+    if is_taken { Err(refusal(table)) } else { Ok(()) }
+}
+
+/// Checks `--table` against the store, which another command line may have served with `--etcd`.
+///
+/// # Errors
+/// If the table holds the keys of etcd's API.
+pub fn check_store(table: &str, store: &Store) -> Result<(), Failure> {
+    let is_taken = ETCD.contains(&table) && ETCD.iter().all(|name| store.open_cask(name).is_ok());
+    if is_taken { Err(refusal(table)) } else { Ok(()) }
+}

@@ -1,0 +1,149 @@
+//! The options of redis-server and etcd, and their equivalents in `slotcask serve`.
+
+/// Names of options without dashes, and the advice for them.
+type Equivalents = &'static [(&'static [&'static str], &'static str)];
+
+const DIRECTORY: &str = "the directory is the first argument: slotcask serve DIR";
+const NO_USERS: &str = "there are no users; clients share the secret of --secret-file FILE";
+const MESSAGES: &str = "logs go to standard error; --log-format and --log-filter shape them";
+
+const REDIS: Equivalents = &[
+    (
+        &["requirepass"],
+        "use --secret-file FILE or SLOTCASK_SECRET; other users can read a command line",
+    ),
+    (
+        &["masterauth", "primaryauth", "masteruser"],
+        "a follower uses the same --secret-file FILE as its leader",
+    ),
+    (&["aclfile", "user"], NO_USERS),
+    (&["bind"], "use --listen ADDRESS:PORT"),
+    (&["unixsocket", "unixsocketperm"], "there are no Unix sockets; use --listen 127.0.0.1:PORT"),
+    (&["protected-mode"], "addresses other than loopback always need --secret-file FILE"),
+    (&["dir", "dbfilename", "appenddirname", "appendfilename"], DIRECTORY),
+    (&["appendonly", "appendfsync"], "leave it out: every write is durable before its answer"),
+    (&["save"], "leave it out: every write is durable; --backups DIR is the place for BGSAVE"),
+    (
+        &["replicaof", "slaveof"],
+        "use --leader-addr HOST:PORT, with the --replicate address of a slotcask leader",
+    ),
+    (&["replica-read-only", "slave-read-only"], "leave it out: followers are always read-only"),
+    (&["min-replicas-to-write", "min-slaves-to-write"], "use --sync-replicas N"),
+    (
+        &["cluster-enabled", "cluster-config-file", "cluster-node-timeout"],
+        "there is no Redis Cluster; --cluster HOST:PORT,.. replicates all keys with Raft",
+    ),
+    (&["maxclients"], "use --clients-max N"),
+    (&["timeout"], "use --idle-timeout TIME"),
+    (&["io-threads"], "use --threads N"),
+    (&["databases"], "there is only database 0; --table NAME selects its table"),
+    (&["lua-time-limit", "busy-reply-threshold"], "use --script-time TIME"),
+    (&["proto-max-bulk-len", "client-query-buffer-limit"], "use --request-max SIZE"),
+    (&["client-output-buffer-limit"], "use --answers-max SIZE"),
+    (
+        &["notify-keyspace-events", "slowlog-log-slower-than", "slowlog-max-len"],
+        "set it with CONFIG SET on the running server",
+    ),
+    (&["loglevel"], "use --log-filter LEVEL"),
+    (&["logfile", "syslog-enabled"], MESSAGES),
+    (
+        &["daemonize", "pidfile", "supervised"],
+        "the server stays in the foreground, and notifies systemd by itself",
+    ),
+    (&["include"], "use --config FILE, a TOML file"),
+    (&["loadmodule"], "there are no modules"),
+    (
+        &["tls-replication", "tls-cluster"],
+        "leave it out: followers and members encrypt with their secret",
+    ),
+];
+
+const ETCD: Equivalents = &[
+    (&["data-dir", "wal-dir"], DIRECTORY),
+    (&["listen-client-urls"], "use --etcd ADDRESS:PORT"),
+    (&["advertise-client-urls"], "use --etcd-advertise URL"),
+    (&["listen-peer-urls"], "use --cluster-listen ADDRESS:PORT"),
+    (
+        &["initial-advertise-peer-urls", "name"],
+        "use --advertise HOST:PORT: the address is the member's name",
+    ),
+    (&["initial-cluster", "discovery", "discovery-srv"], "use --cluster HOST:PORT,.."),
+    (
+        &["initial-cluster-state"],
+        "leave it out; `slotcask cluster add` adds a member to a running cluster",
+    ),
+    (&["force-new-cluster"], "use `slotcask cluster reset`"),
+    (
+        &[
+            "initial-cluster-token",
+            "peer-cert-file",
+            "peer-key-file",
+            "peer-trusted-ca-file",
+            "peer-client-cert-auth",
+            "peer-auto-tls",
+        ],
+        "members authenticate and encrypt with --cluster-secret-file FILE",
+    ),
+    (&["cert-file", "auto-tls"], "use --etcd-cert-file FILE"),
+    (&["key-file"], "use --etcd-key-file FILE"),
+    (&["trusted-ca-file", "client-cert-auth"], "use --etcd-trusted-ca-file FILE"),
+    (&["auth-token"], "there are no users; --etcd-trusted-ca-file FILE requires certificates"),
+    (&["listen-metrics-urls"], "use --metrics ADDRESS:PORT"),
+    (
+        &["heartbeat-interval", "election-timeout"],
+        "use --cluster-heartbeat TIME; the election timeout follows from it",
+    ),
+    (&["auto-compaction-retention", "auto-compaction-mode"], "use --etcd-keep-revisions N"),
+    (&["max-request-bytes"], "use --etcd-request-max SIZE"),
+    (&["max-txn-ops"], "use --etcd-txn-ops-max N"),
+    (
+        &["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"],
+        "use --etcd-progress-interval TIME",
+    ),
+    (&["snapshot-count", "max-wals", "max-snapshots"], "use --cluster-log-size SIZE"),
+    (&["quota-backend-bytes"], "leave it out: only the disk limits the size"),
+    (&["log-level"], "use --log-filter LEVEL"),
+    (&["logger", "log-outputs"], MESSAGES),
+    (&["config-file"], "use --config FILE, a TOML file"),
+];
+
+/// Returns the product that has the option `name`, and the advice for it.
+fn find(name: &str) -> Option<(&'static str, &'static str)> {
+    let name = name.trim_start_matches('-').replace('_', "-");
+    [("redis-server", REDIS), ("etcd", ETCD)].into_iter().find_map(|(product, options)| {
+        let (_, advice) = options.iter().find(|(names, _)| names.contains(&name.as_str()))?;
+        Some((product, *advice))
+    })
+}
+
+/// Returns the advice for an option that `serve` lacks, if redis-server or etcd has it.
+pub fn advice(name: &str) -> Option<String> {
+    find(name).map(|(product, advice)| format!("{name} is an option of {product}: {advice}"))
+}
+
+/// Returns the product whose configuration file has this text, and the advice for one of its options.
+pub fn of_file(text: &str) -> Option<(&'static str, String)> {
+    text.lines().find_map(|line| {
+        // A line of TOML has `=` after its name.
+        let (name, value) = line.trim().split_once([' ', '\t', ':'])?;
+        let (product, _) = find(name).filter(|_| !value.trim_start().starts_with('='))?;
+        Some((product, advice(name)?))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_names_options_that_exist_for_options_that_do_not() {
+        let definition = crate::args::definition();
+        let serve = definition.find_subcommand("serve").unwrap();
+        let exists = |name: &str| serve.get_arguments().any(|it| it.get_long() == Some(name));
+        for (names, advice) in REDIS.iter().chain(ETCD) {
+            assert!(!names.iter().any(|name| exists(name)), "{names:?}");
+            let named = advice.split([' ', ',', ';']).filter_map(|word| word.strip_prefix("--"));
+            named.for_each(|name| assert!(exists(name), "{advice}"));
+        }
+    }
+}
