@@ -276,7 +276,10 @@ impl Remote {
                 format!("`slotcask status {}` shows its role", self.address),
             ),
             _ if text.starts_with("unknown command") => Failure::usage(
-                format!("{} is not `slotcask serve`, or an older one", self.address),
+                format!(
+                    "{} is not `slotcask serve`, or an older one: it may be a Redis server",
+                    self.address
+                ),
                 "name the address of a slotcask server of this version",
             ),
             _ => Failure::new(Exit::Io, what, SEE_THE_LOG),

@@ -179,6 +179,20 @@ fn loops_outside_of_lua_end_at_the_time_limit() {
     check(&["--script-time", "100ms"], &cases);
 }
 
+/// Lua's hash skips the first bytes of these strings, so each new one is compared with all earlier ones.
+#[test]
+fn arguments_with_one_hash_end_at_the_time_limit() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--script-time", "50ms"]);
+    let arguments: Vec<String> = (0..40_000).map(|number| format!("{number:x<320}")).collect();
+    let mut words = vec![&b"EVAL"[..], b"return 1", b"0"];
+    words.extend(arguments.iter().map(String::as_bytes));
+    let mut client = server.client();
+    client.raw(&encode(&words));
+    let answer = client.text();
+    assert!(answer.contains("(--script-time)"), "{answer}");
+}
+
 #[test]
 fn long_scripts_are_compiled_within_the_memory_limit() {
     let long = |end: &str| format!("local n = 0 {} {end}", "n = n + 1 ".repeat(5000));

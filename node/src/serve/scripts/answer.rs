@@ -2,6 +2,7 @@
 
 use crate::serve::reply::Replies;
 use crate::serve::scripts::Guard;
+use crate::serve::scripts::limits::{StackBase, check_nth};
 use crate::serve::scripts::number::{number, shortest};
 use mlua::{Lua, LuaString, Table, Value};
 
@@ -10,12 +11,14 @@ const DEPTH_MAX: usize = 500;
 
 /// Converts an answer other than an error to a Lua value.
 pub fn read(lua: &Lua, answer: &[u8]) -> mlua::Result<Value> {
-    Reader { lua, rest: answer }.value()
+    Reader { lua, rest: answer, count: 0 }.value()
 }
 
 struct Reader<'a> {
     lua: &'a Lua,
     rest: &'a [u8],
+    /// Number of values read so far, at all depths.
+    count: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -42,6 +45,8 @@ impl<'a> Reader<'a> {
     }
 
     fn value(&mut self) -> mlua::Result<Value> {
+        self.count += 1;
+        check_nth(self.lua, self.count)?;
         let line = self.line();
         let (kind, text) = line.split_first().unwrap_or((&b'_', &[]));
         let number = || std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
@@ -103,7 +108,7 @@ pub fn write(
     guard: &Guard,
 ) -> mlua::Result<bool> {
     let end_max = replies.len() + max;
-    let mut writer = Writer { replies, resp3, end_max, guard };
+    let mut writer = Writer { replies, resp3, end_max, guard, stack: StackBase::here() };
     writer.value(result, 0)?;
     Ok(!writer.is_full())
 }
@@ -114,6 +119,7 @@ struct Writer<'a> {
     /// Maximum size of `replies`.
     end_max: usize,
     guard: &'a Guard,
+    stack: StackBase,
 }
 
 impl Writer<'_> {
@@ -135,7 +141,7 @@ impl Writer<'_> {
                 false => self.replies.integer((*value).into()),
             },
             Value::Boolean(true) => self.replies.integer(1),
-            Value::Table(_) if depth >= DEPTH_MAX => {
+            Value::Table(_) if depth >= DEPTH_MAX || self.stack.is_used_up() => {
                 self.replies.error("ERR reached lua stack limit")
             }
             Value::Table(table) => return self.table(table, depth + 1),

@@ -7,7 +7,8 @@ use crate::serve::scripts::api::{self, Random};
 use crate::serve::scripts::fault::{Fault, SANDBOX, check_error, place, show};
 pub use crate::serve::scripts::limits::{Guard, Stop};
 use crate::serve::scripts::limits::{
-    INSTRUCTIONS, MemoryMax, StackBase, check_time, end, out_of_memory, pace, room, switch, watch,
+    INSTRUCTIONS, MemoryMax, StackBase, check_nth, check_time, end, out_of_memory, pace, room,
+    switch, watch,
 };
 use crate::serve::scripts::number::shortest;
 use crate::serve::scripts::{Script, Sha, answer, bits, json, msgpack, packing, strings};
@@ -197,8 +198,9 @@ impl Interpreter {
         }
         let guard = Guard::new(Instant::now() + self.compile_time);
         self.limit(&guard)?;
-        let loaded =
-            self.load.call::<(Option<Function>, Value)>((Bytes(&&script.text[..]), SCRIPT));
+        let loaded = self
+            .load
+            .call::<(Option<Function>, Value)>((mlua::BString::from(&script.text[..]), SCRIPT));
         let stop = self.release(&guard);
         self.is_usable &= stop.is_none() && self.tidy();
         match stop {
@@ -270,8 +272,10 @@ impl Interpreter {
         let lua = &self.lua;
         lua.set_app_data(json::Settings::default());
         lua.set_app_data(Random::new());
-        self.globals.raw_set("KEYS", lua.create_sequence_from(keys.iter().map(Bytes))?)?;
-        self.globals.raw_set("ARGV", lua.create_sequence_from(arguments.iter().map(Bytes))?)?;
+        for (name, words) in [("KEYS", keys), ("ARGV", arguments)] {
+            let words = words.iter().enumerate().map(|(at, word)| Word(at + 1, word));
+            self.globals.raw_set(name, lua.create_sequence_from(words)?)?;
+        }
         if lua.used_memory() > MEMORY_KEPT { pace(lua) } else { Ok(()) }
     }
 
@@ -365,12 +369,13 @@ impl Interpreter {
     }
 }
 
-/// Bytes that convert to a Lua string.
-struct Bytes<'a>(&'a &'a [u8]);
+/// A key or argument of a script, and its number. It converts to a Lua string.
+struct Word<'a>(usize, &'a [u8]);
 
-impl mlua::IntoLua for Bytes<'_> {
+impl mlua::IntoLua for Word<'_> {
     fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
-        lua.create_string(self.0).map(Value::String)
+        check_nth(lua, self.0)?;
+        lua.create_string(self.1).map(Value::String)
     }
 }
 

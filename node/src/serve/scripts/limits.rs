@@ -29,8 +29,9 @@ const OVERRUN: Duration = Duration::from_secs(1);
 /// Time by which slow instructions may delay `SCRIPT KILL`.
 const KILL_WITHIN: Duration = Duration::from_secs(10);
 
-/// Number of values that a library function processes between two clock checks.
-const VALUES: usize = 1024;
+/// Number of values that a library function processes between two clock checks. Even the creation of a string can take
+/// long: Lua hashes only a sample of its bytes, and compares it with all strings of the same hash.
+const VALUES: usize = 64;
 
 /// Maximum number of results of a function, as for Lua's own functions.
 pub const RESULTS_MAX: usize = 8000;
@@ -144,13 +145,18 @@ impl StackBase {
         let local = 0_u8;
         Self(std::ptr::from_ref(std::hint::black_box(&local)).addr())
     }
+
+    /// Returns whether the stack has grown by [`STACK_MAX`] since this position.
+    pub fn is_used_up(self) -> bool {
+        self.0.abs_diff(Self::here().0) > STACK_MAX
+    }
 }
 
 /// Fails if the script has used up its share of the stack. Recursive functions call it. Each limits its own depth, but
 /// a script can run them on top of each other.
 pub fn check_stack(lua: &Lua) -> mlua::Result<()> {
-    let used = lua.app_data_ref::<StackBase>().map(|base| base.0.abs_diff(StackBase::here().0));
-    if used > Some(STACK_MAX) { Err(Fault::here(lua, "C stack overflow")) } else { Ok(()) }
+    let is_used_up = lua.app_data_ref::<StackBase>().is_some_and(|base| base.is_used_up());
+    if is_used_up { Err(Fault::here(lua, "C stack overflow")) } else { Ok(()) }
 }
 
 fn with_guard<T>(lua: &Lua, read: impl FnOnce(&Guard) -> T) -> Option<T> {
