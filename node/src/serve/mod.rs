@@ -26,6 +26,7 @@ mod error_codes;
 pub mod etcd;
 mod feed;
 mod figures;
+mod foreign_server;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod hand_over;
@@ -49,6 +50,7 @@ mod replicas;
 mod replication;
 mod reply;
 mod request;
+mod reserved;
 mod role;
 mod run;
 mod scripts;
