@@ -4,6 +4,7 @@
 //! revision are removed too. The events of the compacted revision itself stay, because a watch may begin there.
 
 use crate::error::{Error, Result};
+use crate::links::link_of;
 use crate::rows::{Position, Record};
 use crate::tables::Table;
 use crate::view::View;
@@ -46,6 +47,10 @@ impl View<'_> {
             let Record { previous, kv } = Record::decode(Bytes::copy_from_slice(row))?;
             // Long values take time to read.
             size += SWEEP_REST + kv.key.len() + kv.value.len() / 16;
+            if let Some(link) = link_of(position, &kv) {
+                size += SWEEP_REST;
+                removed.push((Table::Meta, link));
+            }
             if (1..upto).contains(&previous.revision) {
                 removed.push((Table::Revisions, previous.key()));
             }

@@ -61,6 +61,9 @@ pub enum Error {
     /// Rows were removed during a read, or the store was replaced. The read can be repeated.
     #[error("slotcask: the store is closed, or has changed during the read: repeat the request")]
     Changed,
+    /// The tables ended a read, because it was cancelled or has exceeded its budget.
+    #[error("etcdserver: request canceled")]
+    Interrupted,
     #[error("slotcask: {0}")]
     Store(String),
 }
@@ -70,6 +73,7 @@ impl Error {
     #[must_use]
     pub const fn code(&self) -> i32 {
         match self {
+            Self::Interrupted => 1,
             Self::EmptyKey
             | Self::KeyNotFound
             | Self::ValueProvided

@@ -40,6 +40,19 @@ impl View<'_> {
         Ok(leases)
     }
 
+    /// Lists the keys of a lease. They may be newer than the state of the view.
+    ///
+    /// # Errors
+    /// [`Error::ResponseTooLarge`], and errors of the tables.
+    pub fn attached(&self, id: i64) -> Result<Vec<Bytes>> {
+        let mut keys = Vec::new();
+        self.each_attached(id, &[], &mut |key| {
+            keys.push(Bytes::copy_from_slice(key));
+            self.collect(key.len()).map(|()| true)
+        })?;
+        Ok(keys)
+    }
+
     /// Visits the keys of a lease from `from` on, in order.
     pub(crate) fn each_attached(
         &self,

@@ -11,8 +11,10 @@ mod clocks;
 mod compact;
 mod error;
 mod lease;
+mod links;
 mod load;
 mod machine;
+mod past;
 mod range;
 mod rows;
 mod span;
@@ -25,11 +27,11 @@ mod write;
 
 pub use check::{KEY_LEN_MAX, check_delete, check_put, check_range, check_txn};
 pub use error::{Error, Result};
-pub use load::Loader;
+pub use load::{Loader, skip_to};
 pub use machine::{Circumstances, Machine};
 pub use rows::State;
 pub use span::Span;
-pub use tables::{Table, Tables, Visit, Writes};
+pub use tables::{RevisionKey, Table, Tables, Visit, Writes};
 pub use view::View;
 
 #[cfg(test)]

@@ -205,10 +205,7 @@ impl Batch<'_> {
         response.ttl = remaining.map_or(granted, |time| time.as_secs().cast_signed());
         response.granted_ttl = granted;
         if request.keys {
-            self.view.each_attached(id, &[], &mut |key| {
-                response.keys.push(Bytes::copy_from_slice(key));
-                self.view.collect(key.len()).map(|()| true)
-            })?;
+            response.keys = self.view.attached(id)?;
         }
         Ok(response)
     }

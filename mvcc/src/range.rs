@@ -1,11 +1,15 @@
 //! Reads of ranges.
 
 use crate::error::{Error, Result};
+use crate::past::Detail;
 use crate::rows::Entry;
 use crate::span::Span;
 use crate::view::View;
 use crate::wire::{KeyValue, RangeRequest, RangeResponse, ResponseHeader};
 use bytes::Bytes;
+
+/// Number of keys that a page looks up at once.
+const PAGE_STEP: usize = 256;
 
 impl View<'_> {
     /// Returns the revision that a request for `revision` reads.
@@ -36,31 +40,37 @@ impl View<'_> {
             _ => usize::MAX,
         };
         let by_value = request.sort_target == RangeRequest::BY_VALUE;
+        let by_number = !by_value && request.sort_target != RangeRequest::BY_KEY;
+        let needs_entries = request.keys_only || request.has_bounds() || by_number;
+        let detail = if wanted > 0 && needs_entries { Detail::Entry } else { Detail::Position };
         let (mut found, mut count) = (Vec::new(), 0);
-        self.each(&Span::new(&request.key, &request.range_end), revision, &mut |key, entry| {
+        let span = Span::new(&request.key, &request.range_end);
+        self.each(&span, revision, detail, &mut |key, entry| {
             count += 1;
             if found.len() < wanted && request.admits(&entry) {
-                let kv = if by_value {
-                    self.key_value(&entry)?
-                } else {
-                    // The record that holds the value also holds the key.
-                    let key = if request.keys_only { key } else { &[] };
-                    self.collect(key.len())?;
-                    entry.with(Bytes::copy_from_slice(key), Bytes::new())
-                };
-                found.push((entry, kv));
+                // The record that holds the value also holds the key.
+                let key = if request.keys_only { key } else { &[] };
+                self.collect(key.len())?;
+                found.push((entry, entry.with(Bytes::copy_from_slice(key), Bytes::new())));
             }
             Ok(true)
         })?;
+        let fetch = |found: &[(Entry, KeyValue)]| {
+            self.key_values(&found.iter().map(|(entry, _)| entry.position).collect::<Vec<_>>())
+        };
+        if by_value {
+            fetch(&found)?.into_iter().zip(&mut found).for_each(|(kv, found)| found.1 = kv);
+        }
         request.sort(&mut found);
         let more = limit.is_some_and(|limit| found.len() > limit);
-        let complete = |(entry, kv): (Entry, KeyValue)| match (request.keys_only, by_value) {
-            (true, _) => Ok(KeyValue { value: Bytes::new(), ..kv }),
-            (false, true) => Ok(kv),
-            (false, false) => self.key_value(&entry),
+        found.truncate(limit.unwrap_or(usize::MAX));
+        let kvs = match (request.keys_only, by_value) {
+            (true, _) => {
+                found.into_iter().map(|(_, kv)| KeyValue { value: Bytes::new(), ..kv }).collect()
+            }
+            (false, true) => found.into_iter().map(|(_, kv)| kv).collect(),
+            (false, false) => fetch(&found)?,
         };
-        let kvs = found.into_iter().take(limit.unwrap_or(usize::MAX)).map(complete);
-        let kvs = kvs.collect::<Result<_>>()?;
         Ok(RangeResponse { header: ResponseHeader::at(self.revision()), kvs, more, count })
     }
 
@@ -69,11 +79,31 @@ impl View<'_> {
     /// # Errors
     /// As [`View::range`].
     pub fn page(&self, from: &Bytes, revision: i64, len: usize) -> Result<Vec<KeyValue>> {
-        let (mut kvs, end) = (Vec::new(), self.collected.get() + len);
-        self.each(&Span::Range(from.clone(), None), self.readable(revision)?, &mut |_, entry| {
-            kvs.push(self.key_value(&entry)?);
+        let (revision, end) = (self.readable(revision)?, self.collected.get() + len.max(1));
+        let (mut kvs, mut positions) = (Vec::new(), Vec::new());
+        // Returns whether the page has room for more.
+        let mut fetch = |positions: &mut Vec<_>| -> Result<bool> {
+            while !positions.is_empty() && self.collected.get() < end {
+                let records =
+                    self.records(positions.iter().copied(), end - self.collected.get())?;
+                positions.drain(..records.len());
+                for record in records {
+                    self.collect(record.kv.key.len() + record.kv.value.len())?;
+                    kvs.push(record.kv);
+                }
+            }
             Ok(self.collected.get() < end)
-        })?;
+        };
+        self.each(
+            &Span::Range(from.clone(), None),
+            revision,
+            Detail::Position,
+            &mut |_, entry| {
+                positions.push(entry.position);
+                if positions.len() < PAGE_STEP { Ok(true) } else { fetch(&mut positions) }
+            },
+        )?;
+        fetch(&mut positions)?;
         Ok(kvs)
     }
 }

@@ -5,6 +5,7 @@
 //! | revisions | position | position of the key's previous change or zeros, then a `KeyValue`, of version 0 for a delete |
 //! | latest | the user's key | position, create revision, version (0 after a delete), lease |
 //! | meta | `a`, lease, the user's key | empty: the key is attached to the lease |
+//! | meta | `h`, hash of the user's key (16 bytes), position | a link: the row of `latest` that this change replaced, or zeros |
 //! | meta | `l`, lease | its time to live in seconds |
 //! | meta | `m`, id of a member | a `Member` |
 //! | meta | `s` | the [`State`] |
@@ -19,6 +20,7 @@ use prost::Message;
 const FORMAT: u32 = 1;
 
 pub(crate) const ATTACHED: u8 = b'a';
+pub(crate) const LINK: u8 = b'h';
 pub(crate) const LEASE: u8 = b'l';
 pub(crate) const MEMBER: u8 = b'm';
 pub(crate) const STATE: &[u8] = b"s";
@@ -171,7 +173,7 @@ pub struct State {
     /// Position at which the removal of compacted rows continues; empty if it is complete.
     #[prost(bytes = "bytes", tag = 6)]
     pub(crate) sweep: Bytes,
-    /// Revision of an import; 0 if there was none. Events up to this revision are unknown.
+    /// Revision of the last import or restore; 0 if there was none. Events up to this revision are unknown.
     #[prost(int64, tag = 7)]
     pub(crate) imported: i64,
     /// Number of leases.

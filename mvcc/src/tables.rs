@@ -15,7 +15,7 @@ pub enum Table {
     Revisions,
     /// The last change of each key.
     Latest,
-    /// The state, leases with their keys, and members.
+    /// The state, leases with their keys, members, and links between the changes of a key.
     Meta,
 }
 
@@ -34,6 +34,9 @@ impl Table {
     }
 }
 
+/// A key of [`Table::Revisions`].
+pub type RevisionKey = [u8; 12];
+
 /// Receives a key and its value, and returns whether the scan continues.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool>;
 
@@ -44,6 +47,24 @@ pub trait Tables {
     /// # Errors
     /// Errors of the store.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>>;
+
+    /// Returns the values of the first rows of [`Table::Revisions`] among `keys`: at least one, and about `size` bytes.
+    /// A store can fetch them with fewer reads than single gets need.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    fn revisions(&self, keys: &[RevisionKey], size: usize) -> Result<Vec<Option<Bytes>>> {
+        let (mut rows, mut found) = (Vec::new(), 0);
+        for key in keys {
+            let row = self.get(Table::Revisions, key)?;
+            found += row.as_ref().map_or(0, Bytes::len);
+            rows.push(row);
+            if found >= size {
+                break;
+            }
+        }
+        Ok(rows)
+    }
 
     /// Visits the rows in `from..to` in key order. `from` is less than `to`. `visit` may read the tables.
     ///
@@ -116,6 +137,11 @@ impl Writes {
             Some(row) => Ok(row.clone()),
             None => base.get(table, key),
         }
+    }
+
+    /// Returns whether these writes change a row.
+    pub(crate) fn has(&self, table: Table, key: &[u8]) -> bool {
+        self.rows[table as usize].contains_key(key)
     }
 
     /// As [`Tables::scan`], with these writes overlaid on `base`.

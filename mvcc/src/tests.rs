@@ -1,5 +1,7 @@
 //! The machine on tables in memory.
 
+mod costs;
+
 use crate::wire::*;
 use crate::{
     Circumstances, Error, Machine, Result, Span, State, Table, Tables, View, Visit, Writes,
@@ -90,7 +92,8 @@ impl Server {
 fn pair(key: u64, lease: i64) -> PutRequest {
     PutRequest {
         key: format!("{key:04}").into(),
-        value: "value".into(),
+        // Changes with a large value have links.
+        value: "value".repeat(if key < 12 && key % 3 == 1 { 250 } else { 1 }).into(),
         lease,
         ..Default::default()
     }

@@ -1,6 +1,7 @@
 //! Transactions. All comparisons, also nested ones, see the state before the transaction.
 
 use crate::error::{Error, Result};
+use crate::past::Detail;
 use crate::rows::Entry;
 use crate::span::Span;
 use crate::view::View;
@@ -91,7 +92,7 @@ impl View<'_> {
     fn holds(&self, compare: &Compare) -> Result<bool> {
         let mut holds = None;
         let span = Span::new(&compare.key, &compare.range_end);
-        self.each(&span, self.revision(), &mut |_, entry| {
+        self.each(&span, self.revision(), Detail::Entry, &mut |_, entry| {
             let order = match (compare.target, &compare.operand) {
                 (Compare::VALUE, Some(Operand::Value(value))) => {
                     self.record(entry.position)?.kv.value.cmp(value)

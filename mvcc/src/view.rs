@@ -7,7 +7,6 @@
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
 use crate::rows::{Entry, MEMBER, Position, Record, State, meta_key};
-use crate::span::Span;
 use crate::tables::{Table, Tables, Visit, Writes};
 use crate::wire::{KeyValue, Member};
 use bytes::Bytes;
@@ -18,6 +17,9 @@ use std::cell::Cell;
 const RESPONSE_MAX: usize = 1 << 30;
 /// Memory overhead of one key in a response, in bytes.
 const KEY_REST: usize = 128;
+/// Maximum number of records, and approximate number of bytes, that are fetched together.
+const FETCH_COUNT: usize = 4096;
+const FETCH_SIZE: usize = 8 << 20;
 
 /// The tables as of a [`State`], with the writes of a batch.
 pub struct View<'a> {
@@ -106,50 +108,63 @@ impl<'a> View<'a> {
         Ok(kv)
     }
 
+    /// Reads the records at the first of `positions`: at least one, and about `size` bytes.
+    pub(crate) fn records(
+        &self,
+        positions: impl Iterator<Item = Position>,
+        size: usize,
+    ) -> Result<Vec<Record>> {
+        let mut keys: Vec<_> = positions.take(FETCH_COUNT).map(Position::encode).collect();
+        let pending = keys.iter().position(|key| self.writes.has(Table::Revisions, key));
+        let rows = if keys.len() == 1 || pending == Some(0) {
+            vec![self.get(Table::Revisions, &keys[0])?]
+        } else {
+            keys.truncate(pending.unwrap_or(keys.len()));
+            self.base.revisions(&keys, size)?
+        };
+        rows.into_iter()
+            .map(|row| Record::decode(row.ok_or(Error::Damaged("a revision"))?))
+            .collect()
+    }
+
+    /// Visits the record at each position, with the tag of that position. Reads in the order of the revisions, in which
+    /// the records were written to disk.
+    pub(crate) fn each_record(
+        &self,
+        mut tagged: Vec<(Position, usize)>,
+        visit: &mut dyn FnMut(Position, usize, Record) -> Result<()>,
+    ) -> Result<()> {
+        tagged.sort_unstable();
+        let (mut rest, mut count) = (&tagged[..], FETCH_COUNT);
+        while !rest.is_empty() {
+            let records = self.records(rest.iter().take(count).map(|it| it.0), FETCH_SIZE)?;
+            let done;
+            (done, rest) = rest.split_at(records.len());
+            count = 2 * records.len();
+            for ((position, tag), record) in done.iter().zip(records) {
+                visit(*position, *tag, record)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads keys with their values for the response, in the order of `positions`.
+    pub(crate) fn key_values(&self, positions: &[Position]) -> Result<Vec<KeyValue>> {
+        let mut kvs = vec![KeyValue::default(); positions.len()];
+        self.each_record(positions.iter().copied().zip(0..).collect(), &mut |_, at, record| {
+            self.collect(record.kv.key.len() + record.kv.value.len())?;
+            kvs[at] = record.kv;
+            Ok(())
+        })?;
+        Ok(kvs)
+    }
+
     /// The last change of a key, which may be a delete.
     pub(crate) fn latest(&self, key: &[u8]) -> Result<Option<Entry>> {
         if key.len() > KEY_LEN_MAX {
             return Ok(None);
         }
         self.get(Table::Latest, key)?.map(|row| Entry::decode(&row)).transpose()
-    }
-
-    /// Walks back from a change to the put that was current at `revision`.
-    fn as_of(&self, mut entry: Entry, revision: i64) -> Result<Option<Entry>> {
-        let mut known: Option<Record> = None;
-        while entry.position.revision > revision {
-            let Record { previous, kv } = known.map_or_else(|| self.record(entry.position), Ok)?;
-            // The change before a creation is a delete, which a compaction may have removed.
-            if kv.version == 1 && previous.revision <= revision {
-                return Ok(None);
-            }
-            let record = self.record(previous)?;
-            entry = Entry::of(previous, &record.kv);
-            known = Some(record);
-        }
-        Ok(Some(entry).filter(|entry| entry.version > 0))
-    }
-
-    /// Visits the keys that existed at `revision`, in order, until `visit` returns false.
-    pub(crate) fn each(
-        &self,
-        span: &Span,
-        revision: i64,
-        visit: &mut dyn FnMut(&[u8], Entry) -> Result<bool>,
-    ) -> Result<()> {
-        self.reads(revision);
-        let mut found = |key: &[u8], entry| match self.as_of(entry, revision)? {
-            Some(entry) => visit(key, entry),
-            None => Ok(true),
-        };
-        match span {
-            Span::Key(key) => self.latest(key)?.map_or(Ok(()), |entry| found(key, entry).map(drop)),
-            Span::Range(from, to) => {
-                self.scan(Table::Latest, from, to.as_deref(), &mut |key, row| {
-                    found(key, Entry::decode(row)?)
-                })
-            }
-        }
     }
 
     /// Returns the name and the addresses that a member has announced.

@@ -2,6 +2,8 @@
 
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
+use crate::links::link_of;
+use crate::past::Detail;
 use crate::rows::{ATTACHED, Entry, LEASE, Position, Record, Removal, meta_key};
 use crate::span::Span;
 use crate::tables::Table;
@@ -38,6 +40,9 @@ impl View<'_> {
     fn change(&mut self, kv: KeyValue, before: Option<Entry>) -> Result<()> {
         let position = Position { revision: self.state.revision + 1, number: self.changes };
         self.changes += 1;
+        if let Some(link) = link_of(position, &kv) {
+            self.writes.set(Table::Meta, link, Some(before.unwrap_or_default().encode()));
+        }
         self.record_change(position, KeyValue { mod_revision: position.revision, ..kv }, before);
         if self.writes.size() > self.room {
             return Err(Error::TooManyWrites { max: self.room });
@@ -80,14 +85,14 @@ impl View<'_> {
         may_pause: bool,
     ) -> Result<DeleteRangeResponse> {
         let DeleteRangeRequest { key, range_end, prev_kv } = request.clone();
-        let mut response = DeleteRangeResponse::default();
-        self.each(&Span::new(&key, &range_end), self.revision(), &mut |_, entry| {
+        let (mut response, mut positions) = (DeleteRangeResponse::default(), Vec::new());
+        let span = Span::new(&key, &range_end);
+        self.each(&span, self.revision(), Detail::Position, &mut |_, entry| {
             response.deleted += 1;
-            if prev_kv {
-                response.prev_kvs.push(self.key_value(&entry)?);
-            }
+            positions.extend(prev_kv.then_some(entry.position));
             Ok(true)
         })?;
+        response.prev_kvs = self.key_values(&positions)?;
         // Truncate the range end to keep the state row small. The result is the same, because no key is that long.
         let range_end = range_end.slice(..range_end.len().min(KEY_LEN_MAX + 1));
         let mut rest = Some(Removal { key, range_end, lease: 0, count: self.changes });
@@ -117,7 +122,7 @@ impl View<'_> {
         };
         if removal.lease == 0 {
             let span = Span::new(&removal.key, &removal.range_end);
-            self.each(&span, self.revision(), &mut |key, _| take(key))?;
+            self.each(&span, self.revision(), Detail::Position, &mut |key, _| take(key))?;
         } else {
             self.each_attached(removal.lease, &removal.key, &mut take)?;
         }

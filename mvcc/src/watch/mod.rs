@@ -3,8 +3,10 @@
 
 mod history;
 mod index;
+mod plan;
 mod watchers;
 
 pub use history::{Change, Revision};
 pub use index::Index;
+pub use plan::Plan;
 pub use watchers::{Delivery, NO_WATCHER, Watchers};

@@ -1,6 +1,7 @@
 //! The watchers of one stream.
 
 use crate::error::Result;
+use crate::rows::Position;
 use crate::span::Span;
 use crate::tables::Tables;
 use crate::watch::{Change, Index, Revision};
@@ -14,6 +15,8 @@ pub const NO_WATCHER: i64 = -1;
 
 /// No further revision is added to a response that has reached this size in bytes.
 const RESPONSE_LEN: usize = 512 << 10;
+/// Maximum number of previous values that are fetched together.
+const FETCH_COUNT: usize = 256;
 /// No further revision is added to a delivery round that has reached this number of events.
 const EVENTS_MAX: usize = 1 << 18;
 
@@ -120,9 +123,8 @@ impl Watchers {
         self.behind.iter().filter(|(_, from)| **from < floor).map(|(id, _)| *id).collect()
     }
 
-    /// Distributes the events of `revisions` to the watchers. `revisions` are consecutive, and end at or before
-    /// `current`. They start at `from`; they may start later if the skipped revisions have no event for a lagging
-    /// watcher. Watchers that need older revisions are unaffected. May stop before the last revision.
+    /// Distributes the events of `revisions` to the watchers. `revisions` ascend from `from` on, and end at or before
+    /// `current`. They may lack changes that concern no lagging watcher. Watchers that need older revisions are unaffected. May stop before the last revision.
     pub fn deliver(
         &mut self,
         from: i64,
@@ -186,6 +188,12 @@ impl Watchers {
 }
 
 impl Delivery {
+    /// Number of previous values that the remaining responses read from the tables.
+    #[must_use]
+    pub fn reads(&self) -> usize {
+        if self.prev_kv { self.changes.len() } else { 0 }
+    }
+
     /// Returns the next response, made of whole revisions. If the watcher accepts fragments, a response is split at
     /// `fragment_len` bytes. Previous values older than `compacted` are left out.
     ///
@@ -199,15 +207,24 @@ impl Delivery {
     ) -> Result<Option<WatchResponse>> {
         let mut response = WatchResponse { watch_id: self.watch_id, ..WatchResponse::default() };
         let (mut len, mut last) = (0, None);
-        for change in &self.changes {
+        let mut fetched = Vec::new().into_iter();
+        let replaced = |change: &Arc<Change>| {
+            change.replaced.filter(|_| self.prev_kv && change.revision > compacted)
+        };
+        for (at, change) in self.changes.iter().enumerate() {
             let is_same_revision = last == Some(change.revision);
             if len >= RESPONSE_LEN && !is_same_revision {
                 break;
             }
-            let event = match self.prev_kv && change.revision > compacted {
-                true => change.with_previous(tables)?,
-                false => change.event.clone(),
-            };
+            let mut event = change.event.clone();
+            if replaced(change).is_some() {
+                if fetched.len() == 0 {
+                    let positions = self.changes.range(at..).take(FETCH_COUNT).filter_map(replaced);
+                    let keys: Vec<_> = positions.map(Position::encode).collect();
+                    fetched = tables.revisions(&keys, RESPONSE_LEN / 2)?.into_iter();
+                }
+                event = change.with_previous(tables, fetched.next().flatten())?;
+            }
             len += event.len() + 5;
             if last.is_some() && len >= fragment_len && (self.fragment || !is_same_revision) {
                 response.fragment = is_same_revision;

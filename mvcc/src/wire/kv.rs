@@ -137,6 +137,16 @@ impl From<Op> for RequestOp {
 }
 
 impl TxnRequest {
+    /// Returns whether no branch writes, also in nested transactions.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.ops().all(|op| match op {
+            Op::Range(_) => true,
+            Op::Txn(nested) => nested.is_read_only(),
+            Op::Put(_) | Op::Delete(_) => false,
+        })
+    }
+
     /// Operations of both branches, without those of nested transactions.
     pub fn ops(&self) -> impl Iterator<Item = &Op> {
         self.success.iter().chain(&self.failure).filter_map(|op| op.request.as_ref())
