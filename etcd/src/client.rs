@@ -9,6 +9,7 @@ use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -106,9 +107,32 @@ impl Client {
         path: &'static str,
         request: A,
     ) -> Result<B, Status> {
+        self.unary(path, tonic::Request::new(request)).await
+    }
+
+    /// As [`Client::call`], and asks the server to give up after `timeout`.
+    ///
+    /// # Errors
+    /// As [`Client::call`].
+    pub async fn call_within<A: Wire, B: Wire>(
+        &self,
+        path: &'static str,
+        request: A,
+        timeout: Duration,
+    ) -> Result<B, Status> {
+        let mut request = tonic::Request::new(request);
+        request.set_timeout(timeout);
+        self.unary(path, request).await
+    }
+
+    async fn unary<A: Wire, B: Wire>(
+        &self,
+        path: &'static str,
+        request: tonic::Request<A>,
+    ) -> Result<B, Status> {
         let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(path));
         grpc.ready().await.map_err(unavailable)?;
-        let response = grpc.unary(tonic::Request::new(request), path, ProstCodec::default()).await;
+        let response = grpc.unary(request, path, ProstCodec::default()).await;
         response.map(tonic::Response::into_inner).map_err(explained)
     }
 

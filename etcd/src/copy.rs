@@ -6,6 +6,7 @@
 //! expects.
 
 use crate::client::Client;
+use crate::restored::revision_after;
 use crate::stored::Stored;
 use bytes::Bytes;
 use prost::Message;
@@ -61,8 +62,10 @@ pub enum CopyError {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Copied {
-    /// Revision at which the copy was taken.
+    /// Revision of the new store.
     pub revision: i64,
+    /// Revision at which the copy was taken. A restored store continues at a later one.
+    pub source_revision: i64,
     /// Number of keys.
     pub keys: u64,
     /// Number of leases.
@@ -171,7 +174,7 @@ impl<'a> Target<'a> {
         if State::read(tables)? != State::first() {
             return Err(CopyError::NotEmpty);
         }
-        let copied = Copied { revision, ..Copied::default() };
+        let copied = Copied { revision, source_revision: revision, ..Copied::default() };
         Ok(Self { tables, loader: Loader::new(tables, revision), copied })
     }
 
@@ -194,7 +197,8 @@ impl<'a> Target<'a> {
 
 /// Writes a snapshot of slotcask to a new store. After an error, discard the store.
 ///
-/// The store continues `bump` revisions after the snapshot, and all earlier ones count as compacted.
+/// The store continues above all revisions that the source can have reached since, and at least `bump` revisions after
+/// the snapshot. All earlier revisions count as compacted.
 ///
 /// # Errors
 /// See [`CopyError`].
@@ -206,7 +210,9 @@ pub fn restore(file: impl Read, store: &Store, bump: u32) -> Result<Copied, Copy
         _ => return Err(CopyError::Foreign),
     }
     let (tables, revision) = (Stored::create(store)?, i64::from_le_bytes(reader.array()?));
-    let mut target = Target::new(&tables, revision.saturating_add(bump.into()))?;
+    let next = revision_after(revision).max(revision.saturating_add(bump.into()));
+    let mut target = Target::new(&tables, next)?;
+    target.copied.source_revision = revision;
     while let Some(item) = reader.next()? {
         target.add(item)?;
     }

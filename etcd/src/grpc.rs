@@ -1,20 +1,27 @@
 //! Serves gRPC calls with handler functions, and uses tonic to frame the messages. On the wire, a single request or
 //! response is a stream of length 1.
 
+use crate::metrics::Tally;
 use crate::service::{Service, no_leader};
+use bytes::{BufMut, Bytes};
 use futures_core::Stream;
-use hyper::body::Incoming;
+use hyper::body::{Frame, Incoming};
 use hyper::{Request, Response};
 use prost::Message;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::server::{Grpc, StreamingService};
 use tonic::{Code, Status, Streaming};
 use tonic_prost::ProstCodec;
+
+/// Bytes of an [`Encoded`] response that are handed to the connection at once. Other calls get their turn in between.
+const PIECE_LEN: usize = 256 << 10;
 
 pub(crate) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -26,6 +33,12 @@ impl<T: Message + Default + 'static> Wire for T {}
 pub(crate) struct Flow<T, E> {
     group: std::vec::IntoIter<T>,
     later: Option<mpsc::Receiver<Result<Vec<T>, E>>>,
+}
+
+impl<T, E> Flow<T, E> {
+    fn of(group: Vec<T>) -> Self {
+        Self { group: group.into_iter(), later: None }
+    }
 }
 
 impl<T, E> Unpin for Flow<T, E> {}
@@ -48,14 +61,53 @@ impl<T, E> Stream for Flow<T, E> {
     }
 }
 
+/// A response with its gRPC prefix. A long read encodes its response on its own thread, because tonic would do so on a
+/// thread that serves connections.
+#[derive(Debug, Clone)]
+pub(crate) struct Encoded(Bytes);
+
+impl Encoded {
+    pub fn of(response: impl Message) -> Self {
+        let len = response.encoded_len();
+        let mut bytes = Vec::with_capacity(5 + len);
+        // The message is not compressed, and shorter than 4 GiB because responses have a limit.
+        bytes.put_u8(0);
+        bytes.put_u32(len as u32);
+        response.encode_raw(&mut bytes);
+        Self(bytes.into())
+    }
+}
+
+/// An encoded response, followed by the trailers of tonic.
+struct Prefixed(Bytes, Body);
+
+impl hyper::body::Body for Prefixed {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        match self.0.len().min(PIECE_LEN) {
+            0 => Pin::new(&mut self.1).poll_frame(context),
+            len => Poll::Ready(Some(Ok(Frame::data(self.0.split_to(len))))),
+        }
+    }
+}
+
 /// Sending side of a response stream. It buffers one group of responses, so a client that stops reading blocks the
 /// sender.
 pub(crate) struct Responses<T>(mpsc::Sender<Result<Vec<T>, Status>>);
 
 impl<T> Responses<T> {
     pub async fn send(&self, group: Vec<T>) -> Result<(), Status> {
-        self.0.send(Ok(group)).await.map_err(|_| Status::cancelled("etcdserver: request canceled"))
+        self.0.send(Ok(group)).await.map_err(|_| cancelled())
     }
+}
+
+fn cancelled() -> Status {
+    Status::cancelled("etcdserver: request canceled")
 }
 
 /// The requests of a call.
@@ -85,23 +137,58 @@ impl<T> Requests<T> {
     }
 }
 
+type Answer<B> = Result<tonic::Response<Flow<B, Status>>, Status>;
+
 /// Adapts a handler to a service that is called once.
 struct Once<F>(Option<F>);
 
 impl<A, B, F, R> StreamingService<A> for Once<F>
 where
     F: FnOnce(Requests<A>) -> R,
-    R: Future<Output = Result<Flow<B, Status>, Status>> + Send + 'static,
+    R: Future<Output = Answer<B>> + Send + 'static,
 {
     type Response = B;
     type ResponseStream = Flow<B, Status>;
-    type Future = Boxed<Result<tonic::Response<Self::ResponseStream>, Status>>;
+    type Future = R;
 
-    fn call(&mut self, request: tonic::Request<Streaming<A>>) -> Self::Future {
-        let handler = self.0.take().expect("tonic calls a service once");
-        let flow = handler(Requests(request.into_inner()));
-        Box::pin(async move { flow.await.map(tonic::Response::new) })
+    fn call(&mut self, request: tonic::Request<Streaming<A>>) -> R {
+        self.0.take().expect("tonic calls a service once")(Requests(request.into_inner()))
     }
+}
+
+/// Parses the value of the header `grpc-timeout`: at most eight digits, and a unit.
+fn parse_timeout(value: &[u8]) -> Option<Duration> {
+    let (unit, digits) = value.split_last()?;
+    if digits.len() > 8 || !digits.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let count: u64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    Some(match unit {
+        b'H' => Duration::from_secs(count * 3600),
+        b'M' => Duration::from_secs(count * 60),
+        b'S' => Duration::from_secs(count),
+        b'm' => Duration::from_millis(count),
+        b'u' => Duration::from_micros(count),
+        b'n' => Duration::from_nanos(count),
+        _ => return None,
+    })
+}
+
+/// Runs `work` until the deadline of its call. Work that is late already does not begin.
+async fn before<T>(
+    deadline: Option<Instant>,
+    work: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let late = || Err(Status::deadline_exceeded("context deadline exceeded"));
+    match deadline {
+        None => work.await,
+        Some(deadline) if deadline <= Instant::now() => late(),
+        Some(deadline) => timeout_at(deadline, work).await.unwrap_or_else(|_| late()),
+    }
+}
+
+fn code_of<T>(result: &Result<T, Status>) -> Code {
+    result.as_ref().map_or_else(Status::code, |_| Code::Ok)
 }
 
 /// A call whose requests were not read yet.
@@ -110,33 +197,81 @@ pub(crate) struct Call {
     pub request: Request<Incoming>,
 }
 
+/// A call that the server has accepted.
+struct Accepted<A> {
+    service: Arc<Service>,
+    requests: Requests<A>,
+    deadline: Option<Instant>,
+    tally: Tally,
+}
+
 impl Call {
     /// Returns whether the client asked for an error if this member has no leader.
     fn needs_leader(&self) -> bool {
         self.request.headers().get("hasleader").is_some_and(|value| value == "true")
     }
 
+    fn deadline(&self) -> Result<Option<Instant>, Status> {
+        let Some(value) = self.request.headers().get("grpc-timeout") else { return Ok(None) };
+        let malformed = || Status::internal("malformed grpc-timeout");
+        Ok(Instant::now().checked_add(parse_timeout(value.as_bytes()).ok_or_else(malformed)?))
+    }
+
     fn serve<A: Wire, B: Wire, R>(
         self,
-        handler: impl FnOnce(Arc<Service>, Requests<A>) -> R + Send + 'static,
+        kind: &str,
+        handler: impl FnOnce(Accepted<A>) -> R + Send + 'static,
     ) -> Boxed<Response<Body>>
     where
-        R: Future<Output = Result<Flow<B, Status>, Status>> + Send + 'static,
+        R: Future<Output = Answer<B>> + Send + 'static,
     {
         let is_refused = self.needs_leader() && self.service.health.borrow().is_leaderless;
+        let deadline = if is_refused { Err(no_leader()) } else { self.deadline() };
         let Self { service, request } = self;
+        let tally = service.metrics.begin(request.uri().path(), kind);
         let mut grpc = Grpc::new(ProstCodec::<B, A>::default())
             .max_decoding_message_size(service.options.message_max());
         let handler = Once(Some(move |requests| async move {
-            service.calls[0].fetch_add(1, Ordering::Relaxed);
-            let flow = match is_refused {
-                true => Err(no_leader()),
-                false => handler(Arc::clone(&service), requests).await,
+            let answer = match deadline {
+                Ok(deadline) => {
+                    let service = Arc::clone(&service);
+                    handler(Accepted { service, requests, deadline, tally }).await
+                }
+                Err(refusal) => {
+                    tally.end(refusal.code());
+                    Err(refusal)
+                }
             };
-            service.calls[1].fetch_add(u64::from(flow.is_err()), Ordering::Relaxed);
-            flow
+            if answer.is_err() {
+                service.metrics.failed_calls.fetch_add(1, Ordering::Relaxed);
+            }
+            answer
         }));
-        Box::pin(async move { grpc.streaming(handler, request).await })
+        Box::pin(async move {
+            let mut response = grpc.streaming(handler, request).await;
+            match response.extensions_mut().remove() {
+                Some(Encoded(bytes)) => response.map(|rest| Body::new(Prefixed(bytes, rest))),
+                None => response,
+            }
+        })
+    }
+
+    /// Serves a call with one request. Its future is dropped when the client cancels it, or its deadline passes.
+    fn once<A: Wire, B: Wire, T: 'static, R>(
+        self,
+        handler: fn(Arc<Service>, A) -> R,
+        respond: fn(T) -> tonic::Response<Flow<B, Status>>,
+    ) -> Boxed<Response<Body>>
+    where
+        R: Future<Output = Result<T, Status>> + Send + 'static,
+    {
+        self.serve("unary", move |call: Accepted<A>| async move {
+            let Accepted { service, requests, deadline, tally } = call;
+            let work = async { handler(service, requests.only().await?).await };
+            let result = before(deadline, work).await;
+            tally.end(code_of(&result));
+            result.map(respond)
+        })
     }
 
     /// Serves a call with one request and one response.
@@ -147,13 +282,23 @@ impl Call {
     where
         R: Future<Output = Result<B, Status>> + Send + 'static,
     {
-        self.serve(move |service, requests: Requests<A>| async move {
-            let response = handler(service, requests.only().await?).await?;
-            Ok(Flow { group: vec![response].into_iter(), later: None })
+        self.once(handler, |response| tonic::Response::new(Flow::of(vec![response])))
+    }
+
+    /// As [`Call::unary`], for a handler that encodes its response.
+    pub fn encoded<A: Wire, R>(self, handler: fn(Arc<Service>, A) -> R) -> Boxed<Response<Body>>
+    where
+        R: Future<Output = Result<Encoded, Status>> + Send + 'static,
+    {
+        self.once(handler, |encoded| {
+            let mut response = tonic::Response::new(Flow::of(Vec::<()>::new()));
+            response.extensions_mut().insert(encoded);
+            response
         })
     }
 
-    /// Serves a call with a stream of responses, on a task that ends when the client leaves or the server stops.
+    /// Serves a call with a stream of responses, on a task that ends when the client leaves, the deadline passes or the
+    /// server stops.
     pub fn stream<A: Wire, B: Wire, R>(
         self,
         handler: fn(Arc<Service>, Requests<A>, Responses<B>) -> R,
@@ -162,21 +307,44 @@ impl Call {
         R: Future<Output = Result<(), Status>> + Send + 'static,
     {
         let needs_leader = self.needs_leader();
-        self.serve(move |service, requests| async move {
+        let kind = match self.request.uri().path() {
+            "/etcdserverpb.Watch/Watch" | "/etcdserverpb.Lease/LeaseKeepAlive" => "bidi_stream",
+            _ => "server_stream",
+        };
+        self.serve(kind, move |call: Accepted<A>| async move {
+            let Accepted { service, requests, deadline, tally } = call;
             let (sender, later) = mpsc::channel(1);
             let work = handler(Arc::clone(&service), requests, Responses(sender.clone()));
             tokio::spawn(async move {
                 let result = tokio::select! {
-                    result = work => result,
+                    result = before(deadline, work) => result,
                     error = service.ended(needs_leader) => Err(error),
-                    () = sender.closed() => Ok(()),
+                    () = sender.closed() => Err(cancelled()),
                 };
+                // A client that leaves may break its stream of requests first.
+                tally.end(if sender.is_closed() { Code::Cancelled } else { code_of(&result) });
                 if let Err(error) = result {
                     // The client may have left.
                     drop(sender.send(Err(error)).await);
                 }
             });
-            Ok(Flow { group: Vec::new().into_iter(), later: Some(later) })
+            Ok(tonic::Response::new(Flow { later: Some(later), ..Flow::of(Vec::new()) }))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_have_up_to_eight_digits_and_a_unit() {
+        let valid = [("2H", 7_200_000_000), ("1M", 60_000_000), ("3S", 3_000_000), ("5m", 5000)];
+        for (text, micros) in valid.into_iter().chain([("99999999u", 99_999_999), ("7000n", 7)]) {
+            assert_eq!(parse_timeout(text.as_bytes()), Some(Duration::from_micros(micros)));
+        }
+        for text in ["", "S", "5", "5s", "+5S", "-5S", "100000000n", "5 S", "\u{e9}S"] {
+            assert_eq!(parse_timeout(text.as_bytes()), None, "{text}");
+        }
     }
 }

@@ -11,8 +11,12 @@ pub mod copy;
 mod grpc;
 mod hub;
 pub mod load;
+mod metrics;
 mod options;
 mod pages;
+mod probes;
+mod readers;
+mod restored;
 mod routed;
 mod server;
 mod service;
@@ -23,10 +27,13 @@ mod writer;
 
 pub use client::Client;
 pub use options::EtcdOptions;
+pub use pages::Page;
+pub use restored::skip_revisions;
 pub use routed::Routed;
 pub use server::Etcd;
 pub use slotcask_mvcc::{Error, wire};
 pub use tonic::{Code, Status, Streaming};
 
-/// The release of etcd whose behaviour the server has. Clients such as Kubernetes select features by it.
-pub const VERSION: &str = "3.5.16";
+/// The release of etcd whose behaviour the server has. Clients such as Kubernetes select features by it, and
+/// kubeadm refuses releases before 3.5.24.
+pub const VERSION: &str = "3.5.24";

@@ -1,5 +1,7 @@
 //! Options of the server.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 /// Options of [`crate::Etcd`]. The defaults are those of etcd.
@@ -16,6 +18,8 @@ pub struct EtcdOptions {
     pub keep_revisions: u64,
     /// Interval of progress notifications for watchers that ask for them.
     pub progress_interval: Duration,
+    /// End of the port's current certificate in seconds since 1970, or 0 if it is unknown, for `/metrics`.
+    pub certificate_expiry: Arc<AtomicU64>,
 }
 
 impl EtcdOptions {
@@ -28,6 +32,7 @@ impl EtcdOptions {
             txn_ops_max: 128,
             keep_revisions: 0,
             progress_interval: Duration::from_secs(600),
+            certificate_expiry: Arc::default(),
         }
     }
 

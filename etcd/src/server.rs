@@ -2,8 +2,10 @@
 
 use crate::api;
 use crate::hub::{Hub, Published};
+use crate::metrics;
 use crate::options::EtcdOptions;
-use crate::pages;
+use crate::pages::{self, Page};
+use crate::restored::skip_if_restored;
 use crate::service::{Backend, Identity, Service};
 use crate::stored::Stored;
 use crate::writer::Writer;
@@ -26,6 +28,11 @@ use tokio::time::timeout;
 
 /// Maximum number of concurrent calls on one connection. Each waiting lock and each watch stream counts as a call.
 const STREAMS_MAX: u32 = 1 << 16;
+/// Maximum unread bytes of a call.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// Maximum unread bytes of a connection. The library h2 ends a connection whose unread small frames, at 256 bytes each,
+/// fill half of this window. At this size, a stream of the smallest messages is stopped by its own window first.
+const CONNECTION_WINDOW: u32 = 128 * STREAM_WINDOW;
 /// Interval of the pings that detect dead clients.
 const PING_EVERY: Duration = Duration::from_secs(120);
 /// Timeout for the answer to a ping, and for the headers of an HTTP/1 request.
@@ -48,11 +55,15 @@ fn random(env: &Env) -> u64 {
 
 impl Etcd {
     /// Serves the tables of `store`, which are created if they are missing. Must be called within a runtime of tokio.
+    /// A backup or a copy of a store continues at a later revision, as after [`crate::skip_revisions`].
     ///
     /// # Errors
     /// Errors of the store, and tables of a newer release.
     pub fn single(store: &Store, options: EtcdOptions) -> Result<Self> {
         let (env, tables) = (Env::system(OsOptions::default()), Stored::create(store)?);
+        // The history shows a restore only once the epoch has begun. If it cannot begin, no write succeeds either.
+        drop(store.begin_epoch());
+        skip_if_restored(&tables)?;
         let published = Published { state: State::read(&tables)?, tables: tables.clone() };
         let (hub, (queue, jobs)) = (Arc::new(Hub::new(published)), mpsc::unbounded_channel());
         let id = u128::from_le_bytes(store.id().0);
@@ -60,7 +71,8 @@ impl Etcd {
         let identity = Identity { cluster: id as u64, member, term: 1, leader: Some(member) };
         let service =
             Service::new(options, Arc::clone(&hub), Backend::Single(queue), identity, random(&env));
-        let writer = Writer { tables, hub, clock: env.clock, machine: Machine::default() };
+        let (machine, metrics) = (Machine::default(), Arc::clone(&service.metrics));
+        let writer = Writer { tables, hub, clock: env.clock, machine, metrics };
         Self::start(Arc::new(service), move || writer.serve(jobs))
     }
 
@@ -115,8 +127,8 @@ impl Etcd {
             .max_concurrent_streams(STREAMS_MAX)
             // Clients cancel many calls at once when a deadline passes.
             .max_pending_accept_reset_streams(STREAMS_MAX as usize)
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(8 << 20)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
             .keep_alive_interval(PING_EVERY)
             .keep_alive_timeout(PEER_TIMEOUT);
         let service = Arc::clone(&self.service);
@@ -137,7 +149,7 @@ impl Etcd {
     /// and calls fail with `no leader`.
     pub async fn refuse(connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
         let answer = service_fn(|request: hyper::Request<_>| async move {
-            Ok::<_, Infallible>(pages::starting(&request.into_parts().0))
+            Ok::<_, Infallible>(pages::answer(None, request.into_parts().0).await)
         });
         let builder = Builder::new(TokioExecutor::new());
         let mut served = pin!(builder.serve_connection(TokioIo::new(connection), answer));
@@ -145,6 +157,17 @@ impl Etcd {
             served.as_mut().graceful_shutdown();
             drop(timeout(REFUSE_FOR, served).await);
         }
+    }
+
+    /// Answers a probe or `/version` for another port; `None` for other paths. `etcd` is `None` until the store is open.
+    pub async fn probe(etcd: Option<&Self>, path: &str, query: &str) -> Option<Page> {
+        pages::probe(etcd.map(|etcd| &*etcd.service), path, query).await
+    }
+
+    /// Returns the metrics in the text format of Prometheus, for another port. `etcd` is `None` until the store is open.
+    #[must_use]
+    pub fn metrics(etcd: Option<&Self>) -> String {
+        metrics::render(etcd.map(|etcd| &*etcd.service))
     }
 
     /// Ends streams and waiting locks. Each connection answers the calls already read, and then closes.

@@ -1,7 +1,9 @@
 //! State shared by all requests. Commands go to the evaluator; reads run on this member.
 
 use crate::hub::{Hub, Published};
+use crate::metrics::Metrics;
 use crate::options::EtcdOptions;
+use crate::readers::Readers;
 use crate::routed;
 use crate::writer::Job;
 use parking_lot::RwLock;
@@ -22,8 +24,6 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(7);
 const WAITING_LEN_MAX: usize = 256 << 20;
 /// Overhead counted for each waiting command, in bytes.
 const COMMAND_REST: usize = 512;
-/// Maximum number of long reads at once.
-const READERS_MAX: usize = 16;
 
 pub(crate) fn status(failure: impl Into<Failure>) -> Status {
     let Failure { code, text } = failure.into();
@@ -49,7 +49,7 @@ pub(crate) fn mismatch() -> Status {
 /// The evaluator of commands.
 #[derive(Debug)]
 pub(crate) enum Backend {
-    Single(mpsc::UnboundedSender<Job>),
+    Single(mpsc::UnboundedSender<Option<Job>>),
     Cluster(Arc<Cluster>),
 }
 
@@ -79,13 +79,12 @@ pub(crate) struct Service {
     pub backend: Backend,
     pub identity: RwLock<Identity>,
     pub health: watch::Sender<Health>,
-    /// Numbers of calls, and of those that have failed.
-    pub calls: [AtomicU64; 2],
+    pub metrics: Arc<Metrics>,
+    pub readers: Arc<Readers>,
     /// The highest sequence on which an answer of this member was based.
     answered: AtomicU64,
     next_lease: AtomicU64,
-    waiting: Semaphore,
-    readers: Semaphore,
+    waiting: Arc<Semaphore>,
 }
 
 impl Service {
@@ -102,11 +101,11 @@ impl Service {
             backend,
             identity: RwLock::new(identity),
             health: watch::Sender::default(),
-            calls: Default::default(),
+            metrics: Arc::default(),
+            readers: Readers::new(),
             answered: AtomicU64::new(0),
             next_lease: AtomicU64::new(random),
-            waiting: Semaphore::new(WAITING_LEN_MAX),
-            readers: Semaphore::new(READERS_MAX),
+            waiting: Arc::new(Semaphore::new(WAITING_LEN_MAX)),
         }
     }
 
@@ -163,17 +162,22 @@ impl Service {
         sleep(Duration::from_millis(5)).await;
     }
 
-    /// Runs a command. Returns its reply, and the revision after it.
+    /// Runs a command. Returns its reply, and the revision after it. Dropping the future withdraws the command, unless
+    /// its evaluation has begun.
     pub async fn run(&self, command: Command) -> Result<(Reply, i64), Status> {
-        let len = command.encoded_len();
-        if len > self.options.request_max {
+        if command.encoded_len() > self.options.request_max {
             return Err(status(Error::RequestTooLarge));
         }
-        let Ok(_waits) = self.waiting.try_acquire_many((len + COMMAND_REST) as u32) else {
-            return Err(Status::resource_exhausted("etcdserver: too many requests"));
-        };
+        let is_proposal = !matches!(
+            command,
+            Command::Barrier(_) | Command::Renew(_) | Command::TimeToLive(_) | Command::Tick(_)
+        );
         loop {
-            let Outcome { reply, revision, is_unfinished, .. } = self.submit(&command).await?;
+            let (began, outcome) = (Instant::now(), self.submit(&command).await);
+            if is_proposal {
+                self.metrics.note_proposal(began.elapsed(), outcome.is_ok());
+            }
+            let Outcome { reply, revision, is_unfinished, .. } = outcome?;
             // Each barrier advances a large delete by one batch. If a barrier fails, later batches still complete the
             // delete.
             let next =
@@ -188,11 +192,16 @@ impl Service {
     }
 
     async fn submit(&self, command: &Command) -> Result<Outcome, Status> {
+        let size = (command.encoded_len() + COMMAND_REST) as u32;
+        let Ok(room) = Arc::clone(&self.waiting).try_acquire_many_owned(size) else {
+            return Err(Status::resource_exhausted("etcdserver: too many requests"));
+        };
         let cluster = match &self.backend {
             Backend::Cluster(cluster) => cluster,
             Backend::Single(queue) => {
                 let (answer, outcome) = oneshot::channel();
-                queue.send(Some((command.clone(), answer))).map_err(|_| stopped())?;
+                let job = Job { command: command.clone(), answer, room };
+                queue.send(Some(job)).map_err(|_| stopped())?;
                 return outcome.await.map_err(|_| stopped())?.map_err(status);
             }
         };
@@ -242,28 +251,21 @@ impl Service {
         }
     }
 
-    /// Runs slow work on a blocking thread.
-    pub async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> slotcask_mvcc::Result<T> + Send + 'static,
-    ) -> slotcask_mvcc::Result<T> {
-        let _reads = self.readers.acquire().await;
-        tokio::task::spawn_blocking(work).await.map_err(|error| Error::Store(error.to_string()))?
-    }
-
     /// Reads at `published`. Retries at a later state if a compaction or a replacement of the store invalidated the
-    /// read.
+    /// read. Unless `may_be_long` is set, the read runs on the calling thread.
     pub async fn read<T: Send + 'static>(
         &self,
         mut published: Arc<Published>,
-        is_long: bool,
+        may_be_long: bool,
         read: impl Fn(&mut View<'_>) -> slotcask_mvcc::Result<T> + Clone + Send + 'static,
     ) -> Result<T, Status> {
         let mut first_failure = None;
         loop {
-            let read = read.clone();
-            let read = move || published.read(read);
-            match if is_long { self.blocking(read).await } else { read() } {
+            let result = match may_be_long {
+                true => self.readers.read(published, read.clone()).await,
+                false => published.read(&read),
+            };
+            match result {
                 Err(Error::Changed)
                     if first_failure.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {}
                 result => return result.map_err(status),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use slotcask::{CaskOptions, CaskTable, Durability, Snapshot, Store, WriteOptions};
-use slotcask_mvcc::{Error, Result, State, Table, Tables, Visit, Writes};
+use slotcask_mvcc::{Error, Result, RevisionKey, State, Table, Tables, Visit, Writes};
 use std::ops::Bound;
 
 /// Converts an error of the store.
@@ -86,6 +86,46 @@ impl Stored {
         batch.commit_with(&WriteOptions::new().durability(Durability::Sync)).map_err(failed)
     }
 
+    /// Returns the sequence in the store's first shard with which the state was last written; 0 if it never was.
+    pub fn state_written_at(&self) -> Result<u64> {
+        let Some(meta) = &self.tables[Table::Meta as usize] else { return Ok(0) };
+        Ok(meta.version(State::KEY).map_err(failed)?.unwrap_or(0))
+    }
+
+    /// Returns whether the store has the tables.
+    pub fn exist(&self) -> bool {
+        self.tables.iter().all(Option::is_some)
+    }
+
+    /// Returns the first of `keys` whose records have about `size` bytes, and their size. Does not read the disk.
+    pub fn first_revisions<'k>(
+        &self,
+        keys: &'k [RevisionKey],
+        size: usize,
+    ) -> (&'k [RevisionKey], usize) {
+        let Some(table) = &self.tables[Table::Revisions as usize] else { return (keys, 0) };
+        let mut found = 0;
+        let last = keys.iter().position(|key| {
+            // Only a snapshot can have a row that the table lacks, and the size of that row is unknown.
+            found += Some(table.size_on_disk(key)).filter(|size| *size > 0).unwrap_or(size / 16);
+            found >= size
+        });
+        (&keys[..last.map_or(keys.len(), |last| last + 1)], found)
+    }
+
+    /// Reads rows of [`Table::Revisions`] together.
+    pub fn fetch_revisions(&self, keys: &[RevisionKey]) -> Result<Vec<Option<Bytes>>> {
+        let Some(table) = &self.tables[Table::Revisions as usize] else {
+            return Ok(vec![None; keys.len()]);
+        };
+        // These rows never change, so a snapshot is needed only for those that a compaction has removed.
+        let complete = |(row, key): (Option<Vec<u8>>, &RevisionKey)| match row {
+            None if self.snapshot.is_some() => self.get(Table::Revisions, key),
+            row => Ok(row.map(Bytes::from)),
+        };
+        table.get_many(keys).map_err(failed)?.into_iter().zip(keys).map(complete).collect()
+    }
+
     /// Returns the total size of the store's log and data files, and the size without known dead records, in bytes.
     pub fn sizes(&self) -> Result<(u64, u64)> {
         let shards = self.store.stats().map_err(failed)?.shards;
@@ -102,6 +142,10 @@ impl Tables for Stored {
             None => table.get(key),
         };
         Ok(value.map_err(failed)?.map(Bytes::from))
+    }
+
+    fn revisions(&self, keys: &[RevisionKey], size: usize) -> Result<Vec<Option<Bytes>>> {
+        self.fetch_revisions(self.first_revisions(keys, size).0)
     }
 
     fn scan(&self, table: Table, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {

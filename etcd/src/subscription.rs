@@ -2,9 +2,9 @@
 
 use crate::hub::{Published, Taken};
 use crate::service::{Service, status};
-use slotcask_mvcc::Error;
-use slotcask_mvcc::watch::{Delivery, NO_WATCHER, Watchers};
+use slotcask_mvcc::watch::{Delivery, NO_WATCHER, Plan, Revision, Watchers};
 use slotcask_mvcc::wire::{ResponseHeader, WatchCreateRequest, WatchResponse};
+use slotcask_mvcc::{Error, View};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -14,12 +14,25 @@ use tonic::Status;
 const ROUND_SIZE: usize = 1 << 20;
 /// Maximum number of watchers of a server.
 const WATCHERS_MAX: usize = 1_000_000;
+/// Maximum number of previous values that a stream reads on its own thread for one watcher in a round.
+const READS_MAX: usize = 8;
+
+/// How the lagging watchers get the events that the hub no longer has.
+enum Search {
+    /// The lagging watchers have changed, or have used up their plan.
+    Due,
+    /// They read only the changes of their keys.
+    Planned(Arc<Plan>),
+    /// They read all changes, because so many concern them. The search is repeated after this revision.
+    Whole(i64),
+}
 
 pub(crate) struct Subscription {
     service: Arc<Service>,
     stream: u64,
     bell: Arc<Notify>,
     watchers: Watchers,
+    search: Search,
     /// The state of the last round.
     seen: Arc<Published>,
     /// Responses without events. They are sent before the deliveries.
@@ -43,6 +56,7 @@ impl Subscription {
             stream,
             bell,
             watchers: Watchers::default(),
+            search: Search::Due,
             seen: service.hub.current(),
             notices: VecDeque::new(),
             deliveries: VecDeque::new(),
@@ -78,6 +92,7 @@ impl Subscription {
             start if start < state.watchable() => self.compacted(id, state.watchable()),
             start => {
                 self.watchers.fall_behind(id, start, state.revision);
+                self.search = Search::Due;
                 self.bell.notify_one();
             }
         }
@@ -117,15 +132,7 @@ impl Subscription {
             self.compacted(id, watchable);
         }
         if let Some(from) = self.watchers.oldest_from(i64::MIN).filter(|from| *from < floor) {
-            let spans = self.watchers.lagging_spans();
-            let read = move || {
-                published.read(|view| {
-                    // Ignore errors: the search is only a shortcut, and a concurrent compaction can make it fail.
-                    let next = view.next_change(spans.iter(), from).unwrap_or(from);
-                    view.history(next, ROUND_SIZE)
-                })
-            };
-            match self.service.blocking(read).await {
+            match self.history(published, from).await {
                 Ok(old) => self.deliveries.extend(self.watchers.deliver(from, &old, current)),
                 Err(Error::Changed) => Service::pause().await,
                 Err(error) => return Err(status(error)),
@@ -133,26 +140,64 @@ impl Subscription {
         }
         if self.watchers.oldest_from(i64::MIN).is_some() {
             self.bell.notify_one();
+        } else {
+            self.search = Search::Due;
         }
         Ok(())
     }
 
-    /// Returns the next response of the last round.
+    /// Reads the next revisions for the lagging watchers, the oldest of which continues at `from`.
+    async fn history(
+        &mut self,
+        published: Arc<Published>,
+        from: i64,
+    ) -> slotcask_mvcc::Result<Vec<Arc<Revision>>> {
+        let readers = &self.service.readers;
+        // A watcher that falls behind after a search needs only later revisions than the search has covered.
+        let is_due = match &self.search {
+            Search::Due => true,
+            Search::Planned(plan) => from > plan.upto(),
+            Search::Whole(upto) => from > *upto,
+        };
+        if is_due {
+            let spans = Arc::new(self.watchers.lagging_spans());
+            let search = move |view: &mut View<'_>| view.plan(spans.iter(), from);
+            self.search = match readers.read(Arc::clone(&published), search).await? {
+                Some(plan) => Search::Planned(Arc::new(plan)),
+                None => Search::Whole(published.state.revision),
+            };
+        }
+        let plan = if let Search::Planned(plan) = &self.search { Some(plan.clone()) } else { None };
+        let read = move |view: &mut View<'_>| match plan {
+            Some(plan) => view.planned(&plan, from, ROUND_SIZE),
+            None => view.history(from, ROUND_SIZE),
+        };
+        readers.page(move || published.read(read)).await
+    }
+
+    /// Returns the next response of the last round. Not cancel safe.
     pub async fn next(&mut self) -> Result<Option<WatchResponse>, Status> {
         if let Some(notice) = self.notices.pop_front() {
             return Ok(Some(notice));
         }
-        let (mut latest, fragment_len) = (None, self.service.options.message_max());
-        while let Some(delivery) = self.deliveries.front_mut() {
-            let Published { state, tables } = &**latest.as_ref().unwrap_or(&self.seen);
-            match delivery.next(tables, state.compacted, fragment_len) {
-                Ok(None) => drop(self.deliveries.pop_front()),
-                Err(Error::Changed) => {
-                    Service::pause().await;
-                    latest = Some(self.service.hub.current());
-                }
-                result => return result.map_err(status),
+        let (mut published, fragment_len) = (self.seen.clone(), self.service.options.message_max());
+        while let Some(mut delivery) = self.deliveries.pop_front() {
+            let (is_long, at) = (delivery.reads() > READS_MAX, Arc::clone(&published));
+            let read = move || {
+                let response = delivery.next(&at.tables, at.state.compacted, fragment_len);
+                Ok((response, delivery))
+            };
+            let read = if is_long { self.service.readers.page(read).await } else { read() };
+            let (response, delivery) = read.map_err(status)?;
+            if matches!(response, Ok(None)) {
+                continue;
             }
+            self.deliveries.push_front(delivery);
+            if !matches!(response, Err(Error::Changed)) {
+                return response.map_err(status);
+            }
+            Service::pause().await;
+            published = self.service.hub.current();
         }
         Ok(None)
     }

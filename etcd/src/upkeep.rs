@@ -7,6 +7,7 @@ use crate::stored::Stored;
 use slotcask_mvcc::wire::{Command, CompactionRequest, Empty};
 use slotcask_mvcc::{Error, Result, State};
 use slotcask_raft::cluster::{Cluster, ClusterStatus};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -52,12 +53,25 @@ impl Service {
         }
     }
 
-    /// Keeps the identity and the health up to date.
+    /// Keeps the identity, the health and the metrics of the cluster up to date.
     pub async fn follow_leader(&self, cluster: &Cluster) {
-        let mut led_at = Instant::now();
+        let (mut led_at, mut counted_at) = (Instant::now(), Instant::now());
+        let (mut last_leader, mut syncs) = (None, (0, Duration::ZERO));
         loop {
-            let identity = Identity::of(&cluster.status());
+            let status = cluster.status();
+            let identity = Identity::of(&status);
             *self.identity.write() = identity;
+            if let Some(leader) = identity.leader.map(|id| (id, identity.term))
+                && last_leader.replace(leader) != Some(leader)
+            {
+                self.metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
+            }
+            let (count, time) = std::mem::replace(&mut syncs, (status.syncs, status.sync_time));
+            self.metrics.syncs.add(syncs.1.saturating_sub(time), syncs.0.saturating_sub(count));
+            if counted_at.elapsed() >= Duration::from_secs(1) {
+                counted_at = Instant::now();
+                self.count_silences(&status);
+            }
             if identity.leader.is_some() {
                 led_at = Instant::now();
             }
@@ -66,6 +80,15 @@ impl Service {
                 std::mem::replace(&mut health.is_leaderless, is_leaderless) != is_leaderless
             });
             sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Counts a second for each member that does not answer.
+    fn count_silences(&self, status: &ClusterStatus) {
+        let mut silences = self.metrics.silences.lock();
+        silences.retain(|id, _| status.members.iter().any(|member| member.id == *id));
+        for member in status.members.iter().filter(|member| member.id != status.id) {
+            *silences.entry(member.id).or_default() += u64::from(!member.is_reachable);
         }
     }
 

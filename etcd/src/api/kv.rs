@@ -4,9 +4,11 @@ use crate::service::{Service, mismatch, status};
 use slotcask_mvcc::wire::AlarmMember;
 use slotcask_mvcc::wire::{
     Command, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, Empty, HeaderResponse, Op,
-    PutRequest, PutResponse, RangeRequest, RangeResponse, Reply, TxnRequest, TxnResponse,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, Reply, ResponseHeader, TxnRequest,
+    TxnResponse,
 };
-use slotcask_mvcc::{Error, State, check_delete, check_put, check_range, check_txn};
+use slotcask_mvcc::{Error, State, View, check_delete, check_put, check_range, check_txn};
+use std::convert::identity;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -14,14 +16,36 @@ fn check_alarm(state: &State) -> Result<(), Status> {
     if state.has_alarm(AlarmMember::CORRUPT) { Err(status(Error::Corrupt)) } else { Ok(()) }
 }
 
+/// Returns a function that adds the member's identity to a header, on any thread.
+fn signer(service: &Service) -> impl Fn(&mut Option<ResponseHeader>) + Clone + use<> {
+    let own = service.header(0).unwrap_or_default();
+    move |header| {
+        let revision = header.as_ref().map_or(0, |header| header.revision);
+        *header = Some(ResponseHeader { revision, ..own });
+    }
+}
+
 pub async fn range(service: Arc<Service>, request: RangeRequest) -> Result<RangeResponse, Status> {
+    range_as(service, request, identity).await
+}
+
+/// Reads a range, and calls `finish` on the thread of the read.
+pub async fn range_as<T: Send + 'static>(
+    service: Arc<Service>,
+    request: RangeRequest,
+    finish: fn(RangeResponse) -> T,
+) -> Result<T, Status> {
     check_range(&request).map_err(status)?;
     let published = service.state(!request.serializable).await?;
     check_alarm(&published.state)?;
-    let is_long = !request.range_end.is_empty() || request.revision > 0;
-    let mut response = service.read(published, is_long, move |view| view.range(&request)).await?;
-    service.sign(&mut response.header);
-    Ok(response)
+    let (may_be_long, sign) =
+        (!request.range_end.is_empty() || request.revision > 0, signer(&service));
+    let read = move |view: &mut View<'_>| {
+        let mut response = view.range(&request)?;
+        sign(&mut response.header);
+        Ok(finish(response))
+    };
+    service.read(published, may_be_long, read).await
 }
 
 pub async fn put(service: Arc<Service>, request: PutRequest) -> Result<PutResponse, Status> {
@@ -44,21 +68,34 @@ pub async fn delete(
 }
 
 pub async fn txn(service: Arc<Service>, request: TxnRequest) -> Result<TxnResponse, Status> {
+    txn_as(service, request, identity).await
+}
+
+/// Runs a transaction. If it only reads, calls `finish` on the thread of the read.
+pub async fn txn_as<T: Send + 'static>(
+    service: Arc<Service>,
+    request: TxnRequest,
+    finish: fn(TxnResponse) -> T,
+) -> Result<T, Status> {
     check_txn(&request, service.options.txn_ops_max).map_err(status)?;
-    let mut response = if request.ops().all(|op| matches!(op, Op::Range(_))) {
-        let may_be_stale = |op: &Op| matches!(op, Op::Range(range) if range.serializable);
-        let is_linearizable = request.ops().next().is_none() || !request.ops().all(may_be_stale);
-        let (published, request) = (service.state(is_linearizable).await?, Arc::new(request));
-        check_alarm(&published.state)?;
-        service.read(published, true, move |view| view.txn(&request)).await?
-    } else {
-        match service.run(Command::Txn(request)).await? {
-            (Reply::Txn(response), _) => response,
-            _ => return Err(mismatch()),
-        }
+    if !request.is_read_only() {
+        let (Reply::Txn(mut response), _) = service.run(Command::Txn(request)).await? else {
+            return Err(mismatch());
+        };
+        service.sign(&mut response.header);
+        return Ok(finish(response));
+    }
+    let may_be_stale = |op: &Op| matches!(op, Op::Range(range) if range.serializable);
+    let is_linearizable = request.ops().next().is_none() || !request.ops().all(may_be_stale);
+    let (published, request) = (service.state(is_linearizable).await?, Arc::new(request));
+    check_alarm(&published.state)?;
+    let sign = signer(&service);
+    let read = move |view: &mut View<'_>| {
+        let mut response = view.txn(&request)?;
+        sign(&mut response.header);
+        Ok(finish(response))
     };
-    service.sign(&mut response.header);
-    Ok(response)
+    service.read(published, true, read).await
 }
 
 pub async fn compact(

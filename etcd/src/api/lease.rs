@@ -8,10 +8,14 @@ use slotcask_mvcc::wire::{
 };
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tonic::Status;
 
-/// Maximum number of renewals of one stream that run at once. A client renews all its leases on one stream.
-const RENEWALS_MAX: usize = 256;
+/// Maximum number of renewals of one stream that wait. A client renews all its leases on one stream, and sends all
+/// that are due at once. Unread, each would take a frame of the connection instead of eight bytes.
+const WAITING_MAX: usize = 1 << 18;
+/// Maximum number of renewals of one stream that run at once.
+const RUNNING_MAX: usize = 2048;
 
 async fn ask(service: Arc<Service>, command: Command) -> Result<LeaseResponse, Status> {
     match service.run(command).await? {
@@ -38,30 +42,55 @@ pub async fn keep_alive(
     mut requests: Requests<LeaseId>,
     responses: Responses<LeaseResponse>,
 ) -> Result<(), Status> {
-    let (started, mut running) = mpsc::channel(RENEWALS_MAX);
-    let start = async move {
+    let (queue, mut waiting) = mpsc::channel(WAITING_MAX);
+    let read = async move {
         while let Some(request) = requests.next().await? {
-            let renewal = tokio::spawn(ask(Arc::clone(&service), Command::Renew(request)));
-            started.send(renewal).await.map_err(|_| stopped())?;
+            queue.send(request.id).await.map_err(|_| stopped())?;
         }
         Ok::<(), Status>(())
     };
     let answer = async move {
-        while let Some(renewal) = running.recv().await {
-            responses.send(vec![renewal.await.map_err(|_| stopped())??]).await?;
+        let mut ids = Vec::new();
+        while waiting.recv_many(&mut ids, RUNNING_MAX).await > 0 {
+            responses.send(renew(&service, &ids).await?).await?;
+            ids.clear();
         }
         Ok(())
     };
-    tokio::try_join!(start, answer).map(drop)
+    tokio::try_join!(read, answer).map(drop)
+}
+
+/// Renews leases together, and returns the responses in the order of `ids`.
+async fn renew(service: &Arc<Service>, ids: &[i64]) -> Result<Vec<LeaseResponse>, Status> {
+    // The set aborts its tasks when the stream ends.
+    let mut renewals = JoinSet::new();
+    for (at, &id) in ids.iter().enumerate() {
+        let renewal = ask(Arc::clone(service), Command::Renew(LeaseId { id }));
+        renewals.spawn(async move { (at, renewal.await) });
+    }
+    let mut responses = vec![LeaseResponse::default(); ids.len()];
+    while let Some(renewed) = renewals.join_next().await {
+        let (at, response) = renewed.map_err(|_| stopped())?;
+        responses[at] = response?;
+    }
+    Ok(responses)
 }
 
 pub async fn time_to_live(
     service: Arc<Service>,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Status> {
-    match service.run(Command::TimeToLive(request)).await? {
+    // A lease may have many keys, so this member lists them, and not the evaluator. The list may include changes that
+    // are not durable yet. The command waits until they are.
+    let (id, mut keys) = (request.id, Vec::new());
+    if request.keys {
+        keys =
+            service.read(service.state(true).await?, true, move |view| view.attached(id)).await?;
+    }
+    match service.run(Command::TimeToLive(LeaseTimeToLiveRequest { id, keys: false })).await? {
         (Reply::TimeToLive(lease), at) => {
-            Ok(LeaseTimeToLiveResponse { header: service.header(at), ..lease })
+            let keys = if lease.granted_ttl > 0 { keys } else { Vec::new() };
+            Ok(LeaseTimeToLiveResponse { header: service.header(at), keys, ..lease })
         }
         _ => Err(mismatch()),
     }

@@ -66,7 +66,7 @@ pub async fn alarm(service: Arc<Service>, request: AlarmRequest) -> Result<Alarm
 pub async fn defragment(service: Arc<Service>, _: Empty) -> Result<HeaderResponse, Status> {
     let store = service.hub.current().tables.store.clone();
     let merge = move || store.checkpoint().and_then(|()| store.merge()).map_err(failed);
-    service.blocking(merge).await.map_err(status)?;
+    service.readers.merge(merge).await.map_err(status)?;
     Ok(HeaderResponse { header: service.current_header() })
 }
 
@@ -93,7 +93,7 @@ impl Pages<'_> {
         let (published, revision, from) =
             (self.published.clone(), self.revision, self.from.clone());
         let read = move || published.read(|view| view.page(&from, revision, PAGE_LEN));
-        let page = self.service.blocking(read).await.map_err(status)?;
+        let page = self.service.readers.page(read).await.map_err(status)?;
         let Some(last) = page.last() else { return Ok(None) };
         self.from = Span::successor(&last.key);
         Ok(Some(page))

@@ -8,7 +8,7 @@ mod maintenance;
 mod members;
 mod watch;
 
-use crate::grpc::{Boxed, Call};
+use crate::grpc::{Boxed, Call, Encoded};
 use crate::pages;
 use crate::service::Service;
 use hyper::body::Incoming;
@@ -22,16 +22,18 @@ pub(crate) fn route(service: Arc<Service>, request: Request<Incoming>) -> Boxed<
     let kind = request.headers().get(hyper::header::CONTENT_TYPE);
     let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
     if request.method() != Method::POST || !is_grpc {
-        return Box::pin(pages::answer(service, request.into_parts().0));
+        return Box::pin(pages::answer(Some(service), request.into_parts().0));
     }
     let uri = request.uri().clone();
     let call = Call { service, request };
     let refuse = |status: Status| Box::pin(std::future::ready(status.into_http()));
     match uri.path() {
-        "/etcdserverpb.KV/Range" => call.unary(kv::range),
+        "/etcdserverpb.KV/Range" => {
+            call.encoded(|service, it| kv::range_as(service, it, Encoded::of))
+        }
         "/etcdserverpb.KV/Put" => call.unary(kv::put),
         "/etcdserverpb.KV/DeleteRange" => call.unary(kv::delete),
-        "/etcdserverpb.KV/Txn" => call.unary(kv::txn),
+        "/etcdserverpb.KV/Txn" => call.encoded(|service, it| kv::txn_as(service, it, Encoded::of)),
         "/etcdserverpb.KV/Compact" => call.unary(kv::compact),
         "/etcdserverpb.Watch/Watch" => call.stream(watch::watch),
         "/etcdserverpb.Lease/LeaseGrant" => call.unary(lease::grant),

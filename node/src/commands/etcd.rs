@@ -5,7 +5,7 @@ use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::serve::etcd::failure;
 use crate::text::{count, parse_duration, printable};
-use crate::tls::TlsArgs;
+use crate::tls::{TlsArgs, advice};
 use clap::Subcommand;
 use serde_json::json;
 use slotcask::{Options, Store};
@@ -52,12 +52,12 @@ enum Action {
         /// New or empty directory for the store
         dir: PathBuf,
     },
-    /// Create a store from a file that `etcdctl snapshot save` has saved from slotcask
+    /// Create a store from a file that `etcdctl snapshot save` has saved from slotcask. It continues at a later
+    /// revision than the source can have reached, so clients read all keys again
     Restore {
         /// The snapshot file
         file: PathBuf,
-        /// Continue this many revisions after the snapshot, so that clients which have seen later revisions read all
-        /// keys again
+        /// Continue at least this many revisions after the snapshot. Needed only if the clock is wrong
         #[arg(long, value_name = "N", default_value = "0")]
         bump_revision: u32,
         /// New or empty directory for the store
@@ -120,7 +120,11 @@ impl Server {
         };
         let connected = tokio::time::timeout(CONNECT_WITHIN, connect).await;
         let connected = connected.map_err(|_| self.lost("no answer within 10 seconds"))?;
-        connected.map_err(|error| self.lost(error))?.map_err(|error| self.lost(error.message()))
+        let refused = |error: std::io::Error| {
+            let help = advice(&error).unwrap_or(CONNECT_HELP).to_owned();
+            Failure { help, ..self.lost(error) }
+        };
+        connected.map_err(refused)?.map_err(|error| self.lost(error.message()))
     }
 }
 
@@ -185,21 +189,25 @@ fn fill(
         ));
     }
     let existed = dir.exists();
-    let Copied { revision, keys, leases, missed_revisions, .. } = into_place(dir, |dir| {
-        let store = Options::new().shards(1).open(dir)?;
-        let copied = copy(&store).map_err(|error| {
-            let mut failure = explain(&error, source);
-            if existed {
-                failure.help += &format!("; first remove the incomplete store in {name}");
-            }
-            failure
-        });
-        store.close()?;
-        copied
-    })?;
-    let object = json!({ "dir": name, "revision": revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions });
+    let Copied { revision, source_revision, keys, leases, missed_revisions, .. } =
+        into_place(dir, |dir| {
+            let store = Options::new().shards(1).open(dir)?;
+            let copied = copy(&store).map_err(|error| {
+                let mut failure = explain(&error, source);
+                if existed {
+                    failure.help += &format!("; first remove the incomplete store in {name}");
+                }
+                failure
+            });
+            store.close()?;
+            copied
+        })?;
+    let object = json!({ "dir": name, "revision": revision, "source_revision": source_revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions });
     let (keys, leases, name) = (count(keys, "key"), count(leases, "lease"), printable(&name));
     let mut text = format!("{keys} and {leases} in {name}, at revision {revision}");
+    if revision != source_revision {
+        text += &format!("; the snapshot was taken at revision {source_revision}");
+    }
     if missed_revisions > 0 {
         text += &format!(
             "\nwarning: the source has had {} since, which the copy lacks: stop its clients, and import again",

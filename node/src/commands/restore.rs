@@ -52,6 +52,7 @@ pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
         copy(&args.backup, to, &files, &bar)?;
         drop(bar);
         let store = open(to, output)?;
+        slotcask_etcd::skip_revisions(&store).map_err(|it| crate::serve::etcd::failure(&it))?;
         let (epoch, rows) = (store.history().last(), rows(&store)?);
         store.close()?;
         Ok((epoch, rows))
