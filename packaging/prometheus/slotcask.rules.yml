@@ -123,7 +123,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }}: the TLS certificate ends in {{ $value | humanizeDuration }}"
-          description: Clients refuse an expired certificate. Replace the files and send SIGHUP.
+          description: Clients refuse an expired certificate. Replace the files, which the server then reads again.
 
       - alert: SlotcaskWritesSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(slotcask_server_commit_seconds_bucket[5m]))) > 0.1

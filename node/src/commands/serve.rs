@@ -44,8 +44,8 @@ pub struct ServeArgs {
     /// Address and port for clients with TLS, as for --listen
     #[arg(long, visible_alias = "tls-port", env = "SLOTCASK_TLS_LISTEN", value_name = "ADDRESS", value_parser = parse_address)]
     pub tls_listen: Option<SocketAddr>,
-    /// PEM file with the server's certificate, followed by intermediate certificates. SIGHUP reloads the certificate,
-    /// key and CA files
+    /// PEM file with the server's certificate, followed by intermediate certificates. The TLS files are read again
+    /// when they change
     #[arg(long, env = "SLOTCASK_TLS_CERT_FILE", value_name = "FILE")]
     pub tls_cert_file: Option<PathBuf>,
     /// PEM file with the private key of the certificate
@@ -54,6 +54,9 @@ pub struct ServeArgs {
     /// PEM file with the authorities that sign the certificates of clients
     #[arg(long, env = "SLOTCASK_TLS_CA_CERT_FILE", value_name = "FILE")]
     pub tls_ca_cert_file: Option<PathBuf>,
+    /// File with revocation lists, in PEM or DER. Clients with a certificate in them are refused
+    #[arg(long, env = "SLOTCASK_TLS_CRL_FILE", value_name = "FILE")]
+    pub tls_crl_file: Option<PathBuf>,
     /// Whether clients need a certificate [default: yes with --tls-ca-cert-file, otherwise no]
     #[arg(long, env = "SLOTCASK_TLS_AUTH_CLIENTS", value_name = "WHEN", value_enum)]
     pub tls_auth_clients: Option<AuthClients>,

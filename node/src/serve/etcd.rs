@@ -7,7 +7,7 @@ use crate::serve::role::Role;
 use crate::serve::socket::{bind, clients_max, notice_loss};
 use crate::serve::tls::Tls;
 use crate::text::{parse_duration, parse_size};
-use crate::tls::PemFile;
+use crate::tls::{PemFile, advice_for_server};
 use parking_lot::Mutex;
 use slotcask_etcd::{Etcd, EtcdOptions};
 use socket2::SockRef;
@@ -51,8 +51,8 @@ pub struct EtcdArgs {
     /// URL of this port in the list of members; default: its address
     #[arg(long, env = "SLOTCASK_ETCD_ADVERTISE", value_name = "URL", value_parser = parse_url)]
     etcd_advertise: Option<String>,
-    /// PEM file with the certificate of this port, which then requires TLS. SIGHUP reloads the certificate, key and CA
-    /// files
+    /// PEM file with the certificate of this port, which then requires TLS. The TLS files are read again when they
+    /// change
     #[arg(long, env = "SLOTCASK_ETCD_CERT_FILE", value_name = "FILE")]
     etcd_cert_file: Option<PathBuf>,
     /// PEM file with the private key of that certificate
@@ -61,6 +61,9 @@ pub struct EtcdArgs {
     /// PEM file with the authorities that sign the certificates of clients. Clients without a certificate are refused
     #[arg(long, env = "SLOTCASK_ETCD_TRUSTED_CA_FILE", value_name = "FILE")]
     etcd_trusted_ca_file: Option<PathBuf>,
+    /// File with revocation lists, in PEM or DER. Clients with a certificate in them are refused
+    #[arg(long, env = "SLOTCASK_ETCD_CRL_FILE", value_name = "FILE")]
+    etcd_crl_file: Option<PathBuf>,
     /// Accept clients without a certificate from other machines. They can read and write all keys, and change the members
     #[arg(long, env = "SLOTCASK_ETCD_NO_AUTH")]
     etcd_no_auth: bool,
@@ -119,12 +122,14 @@ pub fn failure(error: &slotcask_etcd::Error) -> Failure {
 impl EtcdArgs {
     fn tls(&self) -> Result<Option<Arc<Tls>>, Failure> {
         let ca = self.etcd_trusted_ca_file.as_deref();
-        match (&self.etcd_cert_file, &self.etcd_key_file, ca) {
+        let revoked = self.etcd_crl_file.as_deref();
+        match (&self.etcd_cert_file, &self.etcd_key_file, ca.or(revoked)) {
             (None, None, None) => Ok(None),
             (Some(certificate), Some(key), _) => Tls::of_files(
                 PemFile::new("--etcd-cert-file", certificate),
                 PemFile::new("--etcd-key-file", key),
                 ca.map(|ca| PemFile::new("--etcd-trusted-ca-file", ca)),
+                revoked.map(|path| PemFile::new("--etcd-crl-file", path)),
             )
             .map(Some),
             _ => Err(Failure::usage(
@@ -140,7 +145,8 @@ pub struct Port<'a> {
     /// The bound address.
     pub address: SocketAddr,
     runtime: &'a Runtime,
-    has_tls: bool,
+    /// The port's certificate, if it has one.
+    pub tls: Option<Arc<Tls>>,
     /// The server, once there is a store.
     etcd: watch::Sender<Option<Etcd>>,
     acceptor: JoinHandle<()>,
@@ -184,7 +190,7 @@ impl<'a> Port<'a> {
             tracing::warn!(%address, "etcd's API accepts all clients without authentication (--etcd-no-auth)");
         }
         if let Some(tls) = &tls {
-            tls.reload_on_hangup(runtime)?;
+            tls.keep_current(runtime)?;
         }
         let listener = bind(address, "--etcd", wait)?;
         let address = listener.local_addr().map_err(|error| Failure::stream("--etcd", &error))?;
@@ -193,10 +199,10 @@ impl<'a> Port<'a> {
         let listener = listener.map_err(|error| Failure::stream("--etcd", &error))?;
         let count = clients_max(args.clients_max.get(), 0).min(1 << 24);
         let (slots, etcd) = (Arc::new(Semaphore::new(count)), watch::Sender::new(None));
-        let (has_tls, drain) = (tls.is_some(), args.drain_timeout.min(DRAIN_MAX));
-        let acceptor = tokio::spawn(accept(listener, etcd.subscribe(), tls, Arc::clone(&slots)));
+        let drain = args.drain_timeout.min(DRAIN_MAX);
+        let acceptor = tokio::spawn(accept(listener, etcd.subscribe(), tls.clone(), slots.clone()));
         let slots = (slots, count as u32);
-        Ok(Some(Self { address, runtime, has_tls, etcd, acceptor, slots, drain }))
+        Ok(Some(Self { address, runtime, tls, etcd, acceptor, slots, drain }))
     }
 
     /// Starts serving `member`, or the store of `role` if `member` is `None`. No-op if already serving.
@@ -238,13 +244,20 @@ impl<'a> Port<'a> {
             true => format!("{}:{port}", host.map_or("localhost", |(host, _)| host)),
             false => self.address.to_string(),
         };
-        let url = format!("{}://{address}", if self.has_tls { "https" } else { "http" });
+        let url = format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" });
         let mut options = EtcdOptions::new(args.etcd_advertise.clone().unwrap_or(url));
         options.keep_revisions = args.etcd_keep_revisions;
         options.request_max = args.etcd_request_max;
         options.txn_ops_max = args.etcd_txn_ops_max.get().min(1 << 20);
         options.progress_interval = args.etcd_progress_interval;
+        options.certificate_expiry =
+            self.tls.as_ref().map(|it| it.expiry.clone()).unwrap_or_default();
         options
+    }
+
+    /// Returns a channel that has the server once there is a store.
+    pub fn server(&self) -> watch::Receiver<Option<Etcd>> {
+        self.etcd.subscribe()
     }
 }
 
@@ -283,7 +296,8 @@ async fn accept(
                 && last.is_none_or(|at| at.elapsed() >= LOG_EVERY)
             {
                 *last = Some(Instant::now());
-                tracing::warn!(%client, %error, "a client of etcd's API failed its TLS handshake");
+                let help = advice_for_server(&error);
+                tracing::warn!(%client, %error, help, "a client of etcd's API failed its TLS handshake");
             } else {
                 tracing::debug!(%client, %error, "a connection for etcd's API did not begin");
             }

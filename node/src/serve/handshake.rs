@@ -65,7 +65,8 @@ impl Clients {
                 tracing::warn!(client = %address, "connection refused: the client does not use TLS, and --tls-listen is for TLS alone");
             }
             Refusal::Failed(error) => {
-                tracing::warn!(client = %address, %error, "connection refused: the TLS handshake failed");
+                let help = crate::tls::advice_for_server(error);
+                tracing::warn!(client = %address, %error, help, "connection refused: the TLS handshake failed");
             }
             Refusal::Unfinished if client.ended() == Ended::Secret => {
                 let limit = self.settings.patience.request;

@@ -1,9 +1,11 @@
-//! HTTP pages for monitoring: `/metrics` for Prometheus, `/healthz` and `/readyz`.
+//! HTTP pages for monitoring: `/metrics` for Prometheus, `/healthz` and `/readyz`. With `--etcd`, also etcd's probes
+//! and metrics, because clients without a certificate cannot reach them on its own port.
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
 use crate::serve::backups::Backups;
 use crate::serve::cluster::Member;
+use crate::serve::etcd::Port as EtcdPort;
 use crate::serve::figures::{Class, Figures, Refusal};
 use crate::serve::metrics::{self as names, Restarting};
 use crate::serve::process::{Memory, Space};
@@ -13,7 +15,7 @@ use crate::serve::server::Server;
 use crate::serve::tls::Tls;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -21,13 +23,14 @@ use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
 use parking_lot::RwLock;
+use slotcask_etcd::{Etcd, Page as Answer};
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 /// Maximum number of connections. Others wait.
 const CONNECTIONS_MAX: usize = 16;
@@ -60,6 +63,9 @@ pub struct Page {
     /// Whether `--backups` is set.
     has_backups: bool,
     tls: Option<Arc<Tls>>,
+    /// Set with `--etcd`. It has the server once there is a store.
+    etcd: Option<watch::Receiver<Option<Etcd>>>,
+    etcd_tls: Option<Arc<Tls>>,
     member: Option<Arc<Member>>,
     counters: Arc<Restarting>,
     server: Arc<RwLock<Option<Arc<Server>>>>,
@@ -97,11 +103,22 @@ impl Page {
             dir: args.dir.clone(),
             has_backups: args.backups.is_some(),
             tls,
+            etcd: None,
+            etcd_tls: None,
             member,
             counters: Arc::default(),
             server: Arc::default(),
             part: Arc::default(),
         })
+    }
+
+    /// Adds the probes and the metrics of etcd's API.
+    pub fn with_etcd(self, port: Option<&EtcdPort<'_>>) -> Self {
+        Self {
+            etcd: port.map(EtcdPort::server),
+            etcd_tls: port.and_then(|it| it.tls.clone()),
+            ..self
+        }
     }
 
     /// Sets the current role. A follower has metrics before it has a copy.
@@ -114,12 +131,37 @@ impl Page {
         *self.server.write() = Some(Arc::clone(server));
     }
 
+    async fn respond(&self, request: Request<Incoming>) -> Answer {
+        let (method, path) = (request.method(), request.uri().path());
+        // Reading the store's statistics takes locks.
+        let (status, mut text) = tokio::task::block_in_place(|| self.answer(method, path));
+        let Some(etcd) = self.etcd.as_ref().map(|etcd| etcd.borrow().clone()) else {
+            return Answer::text(status, text);
+        };
+        let query = request.uri().query().unwrap_or_default();
+        match (status, path) {
+            (StatusCode::OK, "/metrics") => {
+                text += &tokio::task::block_in_place(|| Etcd::metrics(etcd.as_ref()));
+            }
+            // The server is ready only if etcd's checks pass too.
+            (StatusCode::OK, "/readyz" | "/livez") | (StatusCode::NOT_FOUND, _) => {
+                if let Some(answer) = Etcd::probe(etcd.as_ref(), path, query).await
+                    && (answer.status != status || !query.is_empty())
+                {
+                    return answer;
+                }
+            }
+            _ => {}
+        }
+        Answer::text(status, text)
+    }
+
     fn answer(&self, method: &Method, path: &str) -> (StatusCode, String) {
         if method != Method::GET && method != Method::HEAD {
             return (StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".to_owned());
         }
         match path {
-            "/healthz" => (StatusCode::OK, "ok\n".to_owned()),
+            "/healthz" | "/livez" => (StatusCode::OK, "ok\n".to_owned()),
             "/readyz" => match self.obstacle() {
                 Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
                 None => (StatusCode::OK, "ready\n".to_owned()),
@@ -141,7 +183,7 @@ impl Page {
                 self.member.iter().for_each(|member| member.gather());
                 (StatusCode::OK, self.handle.render() + &latencies)
             }
-            _ => (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz\n".to_owned()),
+            _ => (StatusCode::NOT_FOUND, "/metrics, /healthz, /livez, /readyz\n".to_owned()),
         }
     }
 
@@ -166,6 +208,10 @@ impl Page {
         if let Some(expires) = self.tls.as_ref().and_then(|tls| tls.expires()) {
             gauge!("slotcask_tls_certificate_expiry_timestamp_seconds").set(expires as f64);
         }
+        if let Some(expires) = self.etcd_tls.as_ref().and_then(|tls| tls.expires()) {
+            gauge!("slotcask_tls_certificate_expiry_timestamp_seconds", "port" => "etcd")
+                .set(expires as f64);
+        }
     }
 }
 
@@ -187,16 +233,13 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
         };
         let page = page.clone();
         tokio::spawn(async move {
-            let service = service_fn(|request: Request<Incoming>| {
-                // Reading the store's statistics takes locks.
-                let (status, text) = tokio::task::block_in_place(|| {
-                    page.answer(request.method(), request.uri().path())
-                });
+            let page = &page;
+            let service = service_fn(|request: Request<Incoming>| async move {
+                let Answer { status, kind, text, .. } = page.respond(request).await;
                 let mut response = Response::new(Full::new(Bytes::from(text)));
                 *response.status_mut() = status;
-                let kind = hyper::header::HeaderValue::from_static("text/plain; charset=utf-8");
-                response.headers_mut().insert(CONTENT_TYPE, kind);
-                std::future::ready(Ok::<_, Infallible>(response))
+                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+                Ok::<_, Infallible>(response)
             });
             let mut builder = hyper::server::conn::http1::Builder::new();
             builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_WITHIN).keep_alive(false);

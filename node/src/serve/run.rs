@@ -73,7 +73,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     // Handle signals before clients can connect.
     let mut signals = Signals::new(runtime)?;
     if let Some(tls) = &tls {
-        tls.reload_on_hangup(runtime)?;
+        tls.keep_current(runtime)?;
     }
     let etcd = Port::open(args, runtime, output.wait())?;
     let etcd_address = etcd.as_ref().map(|port| port.address);
@@ -87,7 +87,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let args = &ServeArgs { replicate, sentinel: sentinel.transpose()?, ..listeners.bound(args)? };
     let page = args
         .metrics
-        .map(|at| open_page(at, args, (tls, member.clone()), runtime, wait))
+        .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
         .transpose()?;
     let settings = Settings::of(args);
     let figures = Arc::<Figures>::default();
@@ -303,12 +303,12 @@ fn runtime(args: &ServeArgs) -> Result<Runtime, Failure> {
 fn open_page(
     address: SocketAddr,
     args: &ServeArgs,
-    (tls, member): (Option<Arc<Tls>>, Option<Arc<Member>>),
+    (tls, member, etcd): (Option<Arc<Tls>>, Option<Arc<Member>>, Option<&Port<'_>>),
     runtime: &Runtime,
     wait: Duration,
 ) -> Result<Page, Failure> {
     let listener = bind(address, "--metrics", wait)?;
-    let page = Page::new(&listener, args, tls, member)?;
+    let page = Page::new(&listener, args, tls, member)?.with_etcd(etcd);
     let _inside = runtime.enter();
     let listener = tokio::net::TcpListener::from_std(listener);
     let listener = listener.map_err(|error| Failure::stream("--metrics", &error))?;

@@ -1,16 +1,20 @@
-//! Certificate and key for TLS clients. SIGHUP reloads them.
+//! Certificate and key for TLS clients. They are read again when their files change, and on SIGHUP.
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
-use crate::tls::{PemFile, provider, roots, validity};
+use crate::tls::{PemFile, Trust, identity, provider, validity};
 use parking_lot::RwLock;
+use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
-use rustls::server::WebPkiClientVerifier;
-use rustls::{Error, InconsistentKeys, ServerConfig};
+use rustls::sign::SingleCertAndKey;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
+
+/// Interval of checks for changed files.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Whether clients must have a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -30,16 +34,22 @@ struct Files {
     key: PemFile,
     /// CA certificates for verifying clients, and whether a client certificate is optional.
     clients: Option<(PemFile, bool)>,
+    /// Revocation lists for the certificates of clients.
+    revoked: Option<PemFile>,
 }
 
-/// Settings for new connections, and the certificate's expiry time as in [`Tls::expires`].
-type Loaded = (Arc<ServerConfig>, Option<u64>);
+/// The [`PemFile::stamp`] of each file.
+type Stamps = Vec<Option<[i64; 4]>>;
 
 /// Settings of TLS connections.
 #[derive(Debug)]
 pub struct Tls {
     files: Files,
-    current: RwLock<Loaded>,
+    /// The stamps before the files were first read.
+    first_stamps: Stamps,
+    config: RwLock<Arc<ServerConfig>>,
+    /// Expiry time of the certificate in seconds since 1970; 0 if it is unknown.
+    pub expiry: Arc<AtomicU64>,
 }
 
 impl Tls {
@@ -54,6 +64,7 @@ impl Tls {
                 ("--tls-cert-file", args.tls_cert_file.is_some()),
                 ("--tls-key-file", args.tls_key_file.is_some()),
                 ("--tls-ca-cert-file", ca.is_some()),
+                ("--tls-crl-file", args.tls_crl_file.is_some()),
                 ("--tls-auth-clients", args.tls_auth_clients.is_some()),
             ];
             let Some((option, _)) = given.iter().find(|(_, is_given)| *is_given) else {
@@ -85,9 +96,16 @@ impl Tls {
             certificate: PemFile::new("--tls-cert-file", certificate),
             key: PemFile::new("--tls-key-file", key),
             clients,
+            revoked: args.tls_crl_file.as_deref().map(|path| PemFile::new("--tls-crl-file", path)),
         };
-        let current = RwLock::new(files.load()?);
-        Ok(Some(Arc::new(Self { files, current })))
+        Self::new(files).map(Some)
+    }
+
+    fn new(files: Files) -> Result<Arc<Self>, Failure> {
+        let first_stamps = files.stamps();
+        let (config, expiry) = files.load()?;
+        let (config, expiry) = (RwLock::new(config), Arc::new(AtomicU64::new(expiry)));
+        Ok(Arc::new(Self { files, first_stamps, config, expiry }))
     }
 
     /// Reads the TLS files for a port other than `--tls-listen`. If `ca` is given, every client needs a certificate.
@@ -98,14 +116,14 @@ impl Tls {
         certificate: PemFile,
         key: PemFile,
         ca: Option<PemFile>,
+        revoked: Option<PemFile>,
     ) -> Result<Arc<Self>, Failure> {
-        let files = Files { certificate, key, clients: ca.map(|ca| (ca, false)) };
-        Ok(Arc::new(Self { current: RwLock::new(files.load()?), files }))
+        Self::new(Files { certificate, key, clients: ca.map(|ca| (ca, false)), revoked })
     }
 
     /// Settings for the next connection.
     pub fn config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.current.read().0)
+        Arc::clone(&self.config.read())
     }
 
     /// Returns whether client certificates are required.
@@ -115,79 +133,104 @@ impl Tls {
 
     /// Expiry time of the certificate in seconds since 1970, if it is known.
     pub fn expires(&self) -> Option<u64> {
-        self.current.read().1
+        Some(self.expiry.load(Ordering::Relaxed)).filter(|expiry| *expiry > 0)
     }
 
     /// Reads the files again for new connections. After an error, the old certificate stays in use.
-    fn reload(&self) {
-        match self.files.load() {
-            Ok(loaded) => {
-                *self.current.write() = loaded;
-                tracing::info!("the TLS files were reloaded for new connections (SIGHUP)");
-            }
-            Err(failure) => {
-                let Failure { what, help, .. } = failure;
-                tracing::error!(
-                    help,
-                    "the TLS files were not read again: {what}; the old certificate stays in use"
-                );
-            }
-        }
+    fn reload(&self, reason: &str) -> Result<(), Failure> {
+        let (config, expiry) = self.files.load()?;
+        *self.config.write() = config;
+        self.expiry.store(expiry, Ordering::Relaxed);
+        tracing::info!("the TLS files were reloaded for new connections ({reason})");
+        Ok(())
     }
 
-    /// Reads the files again whenever the process gets SIGHUP.
+    /// Reads the files again whenever they change, or the process gets SIGHUP.
     ///
     /// # Errors
     /// If the system refuses to handle the signal.
-    pub fn reload_on_hangup(self: &Arc<Self>, runtime: &Runtime) -> Result<(), Failure> {
+    pub fn keep_current(self: &Arc<Self>, runtime: &Runtime) -> Result<(), Failure> {
         let _inside = runtime.enter();
         let hangup = signal(SignalKind::hangup());
         let mut hangup = hangup.map_err(|error| Failure::stream("signals", &error))?;
-        let tls = Arc::clone(self);
+        let (tls, mut renewal) = (Arc::clone(self), Renewal::default());
+        renewal.loaded.clone_from(&self.first_stamps);
         runtime.spawn(async move {
-            while hangup.recv().await.is_some() {
-                tokio::task::block_in_place(|| tls.reload());
+            loop {
+                let is_asked = tokio::time::timeout(LOOK_EVERY, hangup.recv()).await.is_ok();
+                let tls = Arc::clone(&tls);
+                let look = tokio::task::spawn_blocking(move || renewal.look(&tls, is_asked));
+                let Ok(next) = look.await else { return };
+                renewal = next;
             }
         });
         Ok(())
     }
 }
 
+/// Tracks changes of the files.
+#[derive(Debug, Default)]
+struct Renewal {
+    /// The stamps of the files in use.
+    loaded: Stamps,
+    /// The stamps of the files that could not be used, and whether the log has the reason.
+    refused: (Stamps, bool),
+}
+
+impl Renewal {
+    /// Reads the files if they have changed, or if `is_asked` is set.
+    fn look(mut self, tls: &Tls, is_asked: bool) -> Self {
+        let stamps = tls.files.stamps();
+        if !is_asked && stamps == self.loaded {
+            return self;
+        }
+        match tls.reload(if is_asked { "SIGHUP" } else { "they have changed" }) {
+            Ok(()) => self.loaded = stamps,
+            // A renewal replaces one file after the other, so an error counts only if it lasts.
+            Err(_) if !is_asked && self.refused.0 != stamps => self.refused = (stamps, false),
+            Err(_) if !is_asked && self.refused.1 => {}
+            Err(Failure { what, help, .. }) => {
+                self.refused = (stamps, true);
+                tracing::error!(
+                    help,
+                    "the TLS files were not read again: {what}; the old certificate stays in use"
+                );
+            }
+        }
+        self
+    }
+}
+
 impl Files {
-    fn load(&self) -> Result<Loaded, Failure> {
-        let (chain, key) = (self.certificate.certificates()?, self.key.key()?);
-        let expires = chain.first().and_then(|first| self.end_of(first));
+    fn stamps(&self) -> Stamps {
+        let ca = self.clients.as_ref().map(|(ca, _)| ca);
+        let files = [Some(&self.certificate), Some(&self.key), ca, self.revoked.as_ref()];
+        files.into_iter().flatten().map(PemFile::stamp).collect()
+    }
+
+    /// Returns the settings for new connections, and the value for [`Tls::expiry`].
+    fn load(&self) -> Result<(Arc<ServerConfig>, u64), Failure> {
+        let identity = identity(&self.certificate, &self.key)?;
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider has these versions");
-        let builder = match &self.clients {
-            None => builder.with_no_client_auth(),
-            Some((ca, is_optional)) => {
-                let roots = Arc::new(roots(ca)?);
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-                let verifier =
-                    if *is_optional { verifier.allow_unauthenticated() } else { verifier };
-                let verifier = verifier.build().map_err(|error| {
-                    Failure::usage(format!("{ca}: {error}"), "name a PEM file with authorities")
-                })?;
-                builder.with_client_cert_verifier(verifier)
+        let builder = match (&self.clients, &self.revoked) {
+            (None, None) => builder.with_no_client_auth(),
+            (None, Some(revoked)) => {
+                return Err(Failure::usage(
+                    format!("{revoked} has no effect, because clients need no certificate"),
+                    "name the authorities of clients too: --tls-ca-cert-file FILE, or --etcd-trusted-ca-file FILE",
+                ));
+            }
+            (Some((ca, is_optional)), revoked) => {
+                let mut trust = Trust::of(ca)?.optional(*is_optional);
+                revoked.iter().try_for_each(|file| trust.revoke(file))?;
+                builder.with_client_cert_verifier(Arc::new(trust))
             }
         };
-        let config = builder.with_single_cert(chain, key).map_err(|error| match error {
-            Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => Failure::usage(
-                format!("{} is not the key of {}", self.key, self.certificate),
-                "name the key that was made with the certificate; in a file with several certificates, the server's comes first",
-            ),
-            Error::InvalidCertificate(_) => Failure::usage(
-                format!("{}: {error}", self.certificate),
-                "get the certificate again, in the format PEM",
-            ),
-            _ => Failure::usage(
-                format!("{} has a key of a kind that is not supported", self.key),
-                "make a key of a supported kind: RSA with 2048 bits or more, ECDSA P-256 or P-384, Ed25519",
-            ),
-        })?;
-        Ok((Arc::new(config), expires))
+        let expiry = identity.cert.first().and_then(|first| self.end_of(first));
+        let config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+        Ok((Arc::new(config), expiry.unwrap_or(0)))
     }
 
     /// Returns the expiry time of `certificate`. Warns if it is not valid now, because clients will refuse it.
@@ -197,9 +240,7 @@ impl Files {
         let file = &self.certificate;
         if now > end.seconds {
             let day = &end.day;
-            tracing::warn!(
-                "{file} expired on {day}, and clients refuse it: renew it, and send SIGHUP"
-            );
+            tracing::warn!("{file} expired on {day}, and clients refuse it: renew it");
         } else if now < begin.seconds {
             let day = &begin.day;
             tracing::warn!("{file} is valid from {day} on, and clients refuse it: check the clock");

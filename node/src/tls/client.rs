@@ -1,12 +1,10 @@
 //! Connections of commands to servers, with TLS or without.
 
-use super::pem::{PemFile, provider, roots};
+use super::{PemFile, Trust, advice, identity, provider};
 use crate::errors::{Exit, Failure};
 use rustls::pki_types::ServerName;
-use rustls::{
-    AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore,
-    StreamOwned,
-};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -65,28 +63,20 @@ impl TlsArgs {
         if let Some(config) = self.config.get() {
             return Ok(Arc::clone(config));
         }
-        let roots = match &self.ca_cert {
-            Some(path) => roots(&PemFile::new("--ca-cert", path))?,
-            None => {
-                let mut roots = RootCertStore::empty();
-                // Old authorities may have certificates that are not valid by today's rules.
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-                roots
-            }
+        let trust = match &self.ca_cert {
+            Some(path) => Trust::of(&PemFile::new("--ca-cert", path))?,
+            None => Trust::of_this_machine(),
         };
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider has these versions")
-            .with_root_certificates(roots);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(trust));
         let config = match (&self.cert, &self.key) {
             (Some(cert), Some(key)) => {
                 let (cert, key) = (PemFile::new("--cert", cert), PemFile::new("--key", key));
-                builder.with_client_auth_cert(cert.certificates()?, key.key()?).map_err(
-                    |error| {
-                        let help = "name the certificate and the key that was made for it";
-                        Failure::usage(format!("{cert}, {key}: {error}"), help)
-                    },
-                )?
+                let identity = SingleCertAndKey::from(identity(&cert, &key)?);
+                builder.with_client_cert_resolver(Arc::new(identity))
             }
             (None, None) => builder.with_no_client_auth(),
             _ => {
@@ -170,43 +160,6 @@ impl Write for Wire {
             Self::Tls(stream) => stream.flush(),
         }
     }
-}
-
-/// Returns the advice for an error of TLS. Servers report some of these errors only after the handshake.
-pub fn advice(error: &io::Error) -> Option<&'static str> {
-    use CertificateError as Certificate;
-    Some(match error.get_ref()?.downcast_ref::<Error>()? {
-        Error::InvalidCertificate(
-            Certificate::Expired
-            | Certificate::ExpiredContext { .. }
-            | Certificate::NotValidYet
-            | Certificate::NotValidYetContext { .. },
-        ) => "renew the server's certificate, or set the clock",
-        Error::InvalidCertificate(
-            Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
-        ) => "connect to a name or address that the server's certificate has (subjectAltName)",
-        Error::InvalidCertificate(Certificate::Other(error))
-            if format!("{error:?}").contains("CaUsedAsEndEntity") =>
-        {
-            "the server has the certificate of an authority: make one with basicConstraints=critical,CA:FALSE, as in docs/SERVING.md"
-        }
-        Error::InvalidCertificate(_) => {
-            "--ca-cert FILE names the authority that signed the server's certificate"
-        }
-        Error::InvalidMessage(_) => {
-            "that port does not use TLS: name the address of --tls-listen, or leave out --tls"
-        }
-        Error::AlertReceived(
-            AlertDescription::CertificateRequired
-            | AlertDescription::UnknownCA
-            | AlertDescription::BadCertificate
-            | AlertDescription::CertificateExpired
-            | AlertDescription::CertificateUnknown,
-        ) => {
-            "the server wants a certificate from an authority that it trusts: give --cert FILE and --key FILE"
-        }
-        _ => "see the log of the server",
-    })
 }
 
 fn refused(address: &str, error: &io::Error) -> Failure {

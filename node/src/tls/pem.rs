@@ -1,13 +1,18 @@
 //! Reads certificates and private keys from PEM files. Errors say how to convert files of other formats.
 
+use super::advice::OTHER_KEY;
+use super::curves::signing_key;
+use super::x509::{Leaf, Serial, revoked};
 use crate::errors::Failure;
 use crate::text::shell_word;
-use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use rustls::{Error, InconsistentKeys};
 use std::fmt;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -70,6 +75,31 @@ impl PemFile {
         PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| self.lacks("private key", &bytes))
     }
 
+    /// Reads the certificates that the revocation lists in the file name. The file may also be one list in DER.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or has no list.
+    pub fn revoked(&self) -> Result<Vec<Serial>, Failure> {
+        let bytes = self.read()?;
+        let lists = CertificateRevocationListDer::pem_slice_iter(&bytes);
+        let lists: Option<Vec<_>> = lists.map(|list| revoked(&list.ok()?)).collect();
+        let found = match lists {
+            Some(lists) if lists.is_empty() => revoked(&bytes),
+            lists => lists.map(|lists| lists.concat()),
+        };
+        found.ok_or_else(|| {
+            let help =
+                "name a file that `openssl ca -gencrl` or `cfssl gencrl | base64 -d` has written";
+            Failure::usage(format!("{self} has no complete revocation list"), help)
+        })
+    }
+
+    /// Returns a value that changes when the file is written or replaced; `None` if it is missing, or no regular file.
+    pub fn stamp(&self) -> Option<[i64; 4]> {
+        let file = self.path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+        Some([file.ino().cast_signed(), file.len().cast_signed(), file.ctime(), file.ctime_nsec()])
+    }
+
     fn read(&self) -> Result<Vec<u8>, Failure> {
         let mut bytes = Vec::new();
         std::fs::File::open(&self.path)
@@ -129,18 +159,29 @@ fn content(bytes: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// Reads the certificates of authorities.
+/// Reads a certificate with its chain, and its private key.
 ///
 /// # Errors
-/// If the file has none, or one of them is damaged.
-pub fn roots(file: &PemFile) -> Result<RootCertStore, Failure> {
-    let mut roots = RootCertStore::empty();
-    for certificate in file.certificates()? {
-        roots.add(certificate).map_err(|error| {
-            Failure::usage(format!("{file}: {error}"), "get the certificate of the authority again")
-        })?;
+/// If a file is unsuitable, or the key is not that of the certificate.
+pub fn identity(certificate: &PemFile, key: &PemFile) -> Result<CertifiedKey, Failure> {
+    let chain = certificate.certificates()?;
+    let signer = signing_key(&key.key()?).ok_or_else(|| {
+        Failure::usage(format!("{key} has a key of a kind that is not supported"), OTHER_KEY)
+    })?;
+    let leaf = Leaf::of(&chain[0]).der.into_owned();
+    match CertifiedKey::new(vec![leaf], Arc::clone(&signer)).keys_match() {
+        Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => {
+            Ok(CertifiedKey::new(chain, signer))
+        }
+        Err(Error::InconsistentKeys(_)) => Err(Failure::usage(
+            format!("{key} is not the key of {certificate}"),
+            "name the key that was made with the certificate; in a file with several certificates, that one comes first",
+        )),
+        Err(error) => Err(Failure::usage(
+            format!("{certificate}: {error}"),
+            "get the certificate again, without critical extensions of its own; `openssl x509 -noout -text -in FILE` shows them",
+        )),
     }
-    Ok(roots)
 }
 
 #[cfg(test)]
