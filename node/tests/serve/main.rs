@@ -47,6 +47,7 @@ mod status;
 mod switchover;
 mod tls;
 mod tls_files;
+mod tls_kinds;
 mod tls_refusals;
 mod tls_roles;
 mod tls_verbs;

@@ -1,10 +1,13 @@
 //! etcd's API on a single server and on a cluster.
 
 mod calls;
+mod monitoring;
 mod moving;
 mod ports;
+mod restores;
 mod sequences;
 mod versus;
+mod waits;
 mod watches;
 
 use crate::common::{PATIENCE, Place, slotcask};

@@ -30,7 +30,10 @@ async fn an_import_and_a_restored_snapshot_equal_their_source() {
         let place = Place::new();
         let dir = place.path("db-0").display().to_string();
         let copied = json(&["etcd", verb, from, &dir], 0);
-        assert_eq!([&copied["keys"], &copied["leases"], &copied["revision"]], [100, 1, 151]);
+        assert_eq!([&copied["keys"], &copied["leases"], &copied["source_revision"]], [100, 1, 151]);
+        // The source of a snapshot has gone on, for an unknown number of revisions.
+        let next = copied["revision"].as_i64().unwrap() + 1;
+        assert!(if verb == "import" { next == 152 } else { next > 1 << 50 }, "{next}");
         run(&["etcd", verb, from, &dir], 2);
         let target = Servers::start_in(place, 1, &[]);
         let copy = target.client(0).await;
@@ -40,12 +43,12 @@ async fn an_import_and_a_restored_snapshot_equal_their_source() {
         let mut watch = Watch::open(&copy, create).await.unwrap();
         assert_eq!(
             [watch.next().await, watch.next().await].map(|it| it.compact_revision),
-            [0, 152]
+            [0, next]
         );
         let revoked: HeaderResponse = copy.call(REVOKE, LeaseId { id }).await.unwrap();
         assert_eq!(
             (revoked.header.unwrap().revision, range(&copy, everything()).await.count),
-            (152, 50)
+            (next, 50)
         );
     }
     let dir = source.place.path("new");

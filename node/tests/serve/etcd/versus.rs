@@ -31,10 +31,9 @@ async fn compare(members: usize) {
         for number in 0..RECORDED.0 {
             lines.extend(Sequence::run(number, &clients).await);
         }
-        // Skip the comparison if an election made a call fail.
-        if !lines.iter().any(|line| line.contains("-> Unavailable") && members > 1) {
-            assert_eq!(hash(&lines), RECORDED.1, "SLOTCASK_TEST_ETCD=PATH shows the difference");
-        }
+        let failed: Vec<_> = lines.iter().filter(|line| line.contains("-> Unavailable")).collect();
+        assert!(failed.is_empty(), "{failed:#?}");
+        assert_eq!(hash(&lines), RECORDED.1, "SLOTCASK_TEST_ETCD=PATH shows the difference");
         return;
     };
     let address = address();

@@ -1,0 +1,135 @@
+//! Certificates that OpenSSL and Go accept work on both ports, and in our own clients. Others get their cause.
+
+use crate::certificates::{Authority, Files, Secure};
+use crate::common::{Place, Server, serve, slotcask, wait_for};
+use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+/// A file that `openssl/make.sh` has made.
+fn made(name: &str) -> String {
+    format!("{}/tests/serve/openssl/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
+/// A server with TLS on the ports for Redis and for etcd.
+struct Ports {
+    server: Server,
+    etcd: String,
+    place: Place,
+}
+
+impl Ports {
+    /// `own` has the certificate and the key.
+    fn open(own: &str, ca: &str, more: &[&str]) -> Self {
+        let place = Place::new();
+        let mut command =
+            serve(&place.db(), &["--listen", "none", "--tls-listen", "0", "--etcd", "0"]);
+        for option in ["--tls-cert-file", "--tls-key-file", "--etcd-cert-file", "--etcd-key-file"] {
+            command.args([option, own]);
+        }
+        command.args(["--tls-ca-cert-file", ca, "--etcd-trusted-ca-file", ca]).args(more);
+        let mut server = Server::of(command.stderr(Stdio::piped()));
+        let mut lines = (&mut server.output).lines().map(Result::unwrap);
+        let etcd =
+            lines.find_map(|it| Some(it.strip_prefix("etcd's API on ")?.to_owned())).unwrap();
+        Self { server, etcd, place }
+    }
+
+    /// Connects to both ports, which must agree. Returns the error of the first client.
+    fn connect(&self, own: &str, ca: &str) -> Result<(), String> {
+        let (redis, copy) = (self.server.address.to_string(), self.place.path("copy"));
+        let clients =
+            [&["status", &redis][..], &["etcd", "import", &self.etcd, copy.to_str().unwrap()]];
+        let [redis, etcd] = clients.map(|verb| {
+            slotcask(verb).args(["--ca-cert", ca, "--cert", own, "--key", own]).output().unwrap()
+        });
+        drop(std::fs::remove_dir_all(copy));
+        assert_eq!(redis.status.success(), etcd.status.success(), "{own}: {redis:?}, {etcd:?}");
+        redis.status.success().then_some(()).ok_or(String::from_utf8(redis.stderr).unwrap())
+    }
+
+    fn logs(&mut self, text: &str) {
+        let log = BufReader::new(self.server.child.stderr.as_mut().unwrap());
+        assert!(log.lines().any(|line| line.unwrap().contains(text)));
+    }
+}
+
+#[test]
+fn certificates_that_openssl_accepts() {
+    for (own, ca) in [
+        ("ca.pem", "ca.pem"),
+        ("marked.pem", "ca.pem"),
+        ("p521.pem", "ca.pem"),
+        ("below-p521.pem", "ca-p521.pem"),
+        ("sha512.pem", "ca.pem"),
+        ("bare-key.pem", "ca.pem"),
+        ("sha512.pem", "sha512.pem"),
+    ] {
+        let (own, ca) = (made(own), made(ca));
+        assert_eq!(Ports::open(&own, &ca, &[]).connect(&own, &ca), Ok(()), "{own}");
+    }
+}
+
+#[test]
+fn version_1_needs_a_true_signature_and_has_no_name() {
+    let (ca, old) = (made("ca.pem"), made("version1.pem"));
+    let mut ports = Ports::open(&made("marked.pem"), &ca, &[]);
+    assert_eq!(ports.connect(&old, &ca), Ok(()));
+    for forged in ["version1-forged.pem", "namesake.pem"] {
+        assert!(ports.connect(&made(forged), &ca).is_err(), "{forged}");
+    }
+    ports.logs("another authority of the same name");
+    let error = Ports::open(&old, &ca, &[]).connect(&old, &ca).unwrap_err();
+    assert!(error.contains("-extfile FILE, with subjectAltName="), "{error}");
+}
+
+#[test]
+fn an_unsupported_signature_gets_its_cause_and_a_command() {
+    let (ca, weak) = (made("ca.pem"), made("sha1.pem"));
+    let error = Ports::open(&weak, &ca, &[]).connect(&ca, &ca).unwrap_err();
+    assert!(error.contains("such as SHA-1") && error.contains("x509 -req -sha256"), "{error}");
+}
+
+#[test]
+fn a_listed_certificate_still_needs_its_dates_and_its_purpose() {
+    let (place, authority, own) = (Place::new(), Authority::new(), made("ca.pem"));
+    let identities = [
+        authority.sign(),
+        authority.sign_with(|it| it.not_after = date_time_ymd(2021, 1, 1)),
+        authority
+            .sign_with(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]),
+        authority.sign(),
+    ];
+    let listed: String = identities[..3].iter().map(|it| it.certificate.as_str()).collect();
+    let ports = Ports::open(&own, &place.file("listed.pem", &listed), &[]);
+    let accepted = identities.map(|it| {
+        ports.connect(&place.file("client.pem", &(it.certificate + &it.key)), &own).is_ok()
+    });
+    assert_eq!(accepted, [true, false, false, false]);
+}
+
+#[test]
+fn a_new_revocation_list_applies_without_a_signal() {
+    let (place, ca, client) = (Place::new(), made("ca.pem"), made("version1.pem"));
+    let list = |name| place.file("list.crl", &std::fs::read_to_string(made(name)).unwrap());
+    let file = list("none-revoked.crl");
+    let mut ports = Ports::open(&ca, &ca, &["--tls-crl-file", &file, "--etcd-crl-file", &file]);
+    assert_eq!(ports.connect(&client, &ca), Ok(()));
+    list("version1-revoked.crl");
+    let log = BufReader::new(ports.server.child.stderr.as_mut().unwrap()).lines();
+    assert_eq!(log.filter(|it| it.as_ref().unwrap().contains("were reloaded")).take(2).count(), 2);
+    assert!(ports.connect(&client, &ca).unwrap_err().contains("is revoked"));
+    assert_eq!(ports.connect(&made("marked.pem"), &ca), Ok(()));
+}
+
+#[test]
+fn a_renewed_certificate_is_used_without_a_signal() {
+    let place = Place::new();
+    let files = Files::new(&place);
+    let server = Server::start(&place.db(), &files.only());
+    let authority = Authority::new();
+    let renewed = authority.sign();
+    place.file("cert.pem", &renewed.certificate);
+    place.file("key.pem", &renewed.key);
+    wait_for("the new certificate", || Secure::to(server.address, &authority, None).ok());
+}
