@@ -1,11 +1,14 @@
 //! etcd's API on a single server and on a cluster.
 
 mod calls;
+mod monitoring;
 mod moving;
 mod other_port;
 mod ports;
+mod restores;
 mod sequences;
 mod versus;
+mod waits;
 mod watches;
 
 use crate::common::{PATIENCE, Place, slotcask};
