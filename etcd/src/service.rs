@@ -206,6 +206,9 @@ impl Service {
                 Ok(answer) => break answer,
                 Err(slotcask_raft::Error::NotLeader { .. }) => return Err(no_leader()),
                 Err(slotcask_raft::Error::DiskLow) => return Err(status(Error::NoSpace)),
+                Err(slotcask_raft::Error::LogFull) => {
+                    return Err(Status::resource_exhausted("etcdserver: too many requests"));
+                }
                 Err(slotcask_raft::Error::Closed | slotcask_raft::Error::Stopped) => {
                     return Err(stopped());
                 }

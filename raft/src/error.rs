@@ -185,6 +185,11 @@ pub enum Error {
         "the disk of the leader is nearly full, and the cluster takes no writes: free some space there, or delete keys"
     )]
     DiskLow,
+    /// The log of the leader is full until its oldest entries are purged. The request had no effect.
+    #[error(
+        "the Raft log of the leader is full, and the write was not applied: retry; if this lasts, check the leader's disk, or raise the size of the log (--cluster-log-size)"
+    )]
+    LogFull,
     /// This member's clock differs from the majority of members. The cluster uses the majority's time.
     #[error(
         "the clock of this member is {} s {} that of most members, whose time the cluster uses: set the clock",

@@ -102,8 +102,8 @@ pub struct ServeArgs {
     /// Maximum size of a member's log. When it is half full, the member removes old entries
     #[arg(long, env = "SLOTCASK_CLUSTER_LOG_SIZE", value_name = "SIZE", default_value = "2G", value_parser = parse_log_size)]
     pub cluster_log_size: u64,
-    /// Interval of the leader's heartbeats, from 10ms to 500ms. A round trip between members must take less. A failover
-    /// takes about 16 times as long
+    /// Interval of the leader's heartbeats, from 10ms to 500ms. A round trip between members must take less than 4
+    /// intervals. A failover takes about 16 times as long
     #[arg(long, env = "SLOTCASK_CLUSTER_HEARTBEAT", value_name = "TIME", default_value = "100ms", value_parser = parse_heartbeat)]
     pub cluster_heartbeat: Duration,
     /// Address and port for Redis Sentinel clients, which ask there for the current leader; no secret protects it

@@ -58,7 +58,7 @@ pub(crate) struct Member {
     /// Addresses of the founding members, in ascending order.
     pub founders: Vec<String>,
     pub labels: BTreeMap<String, String>,
-    /// Interval of heartbeats, which is also their timeout.
+    /// Longest round trip that needs no warning. Heartbeats fail if one takes a third longer.
     pub heartbeat: Duration,
     /// Ids of empty members that are currently replacing an old member.
     pub replacing: Mutex<BTreeSet<u64>>,
@@ -185,7 +185,7 @@ impl Member {
         while let Ok(Ok(frame)) = timeout(IDLE_TIME, channel.receive()).await {
             self.answering.fetch_add(1, Ordering::Relaxed);
             let answer = match Message::decode(&frame) {
-                Ok(message) => self.answer(message).await,
+                Ok(message) => self.node.guarded(self.answer(message)).await,
                 Err(reason) => Answer::Refused(reason.to_string()),
             };
             let sent = channel.send(&answer.encode()).await;

@@ -38,6 +38,7 @@ mod comparison;
 mod embedded;
 mod evaluator;
 mod founding;
+mod health;
 mod identity;
 mod member;
 mod message;
@@ -50,7 +51,7 @@ mod router;
 mod start;
 mod status;
 mod stores;
-mod upkeep;
+pub mod upkeep;
 pub mod watch;
 
 pub use change::Change;

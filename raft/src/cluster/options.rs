@@ -13,11 +13,21 @@ use std::time::Duration;
 /// Time allowed for a follower's sync. Its disk may be busy with a snapshot.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
-/// Default interval of heartbeats. openraft also uses it as their timeout, so it limits the round trip between members.
+/// Default interval of heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 
 /// Prefix of the labels that must be equal on all members.
 pub(crate) const SHARED: &str = "shared:";
+
+/// The default configuration of a member's node.
+#[must_use]
+pub fn node_config() -> NodeConfig {
+    // openraft's own snapshots could purge entries that are about to be applied. The upkeep triggers snapshots instead.
+    NodeConfig { sync_time: SYNC_TIME, ..NodeConfig::default() }
+        .snapshots(u64::MAX, u64::MAX)
+        .timing(HEARTBEAT, 4 * HEARTBEAT)
+        .pre_vote(true)
+}
 
 /// Options of a cluster's member.
 #[derive(Debug, Clone)]
@@ -50,12 +60,7 @@ impl ClusterOptions {
             secrets: vec![secret],
             store: Options::new().flush_interval(Duration::from_secs(1)),
             log: RaftLogConfig::default().size_max(2 << 30),
-            // openraft's own snapshots could purge entries that are about to be applied. The `purging` module triggers
-            // snapshots instead.
-            node: NodeConfig { sync_time: SYNC_TIME, ..NodeConfig::default() }
-                .snapshots(u64::MAX, u64::MAX)
-                .timing(HEARTBEAT, 4 * HEARTBEAT)
-                .pre_vote(true),
+            node: node_config(),
             labels: BTreeMap::new(),
             // Room for two entries of the maximum size, both in the log and in the store.
             disk_reserve: 128 << 20,
@@ -140,7 +145,7 @@ impl ClusterOptions {
     }
 
     /// Sets [`NodeConfig::heartbeat`] and [`NodeConfig::election`]. Defaults: 100 ms and 400 ms. A round trip between members
-    /// must take less than `heartbeat`.
+    /// must take less than `election`.
     #[must_use]
     pub fn timing(mut self, heartbeat: Duration, election: Duration) -> Self {
         self.node = self.node.timing(heartbeat, election);

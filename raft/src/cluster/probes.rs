@@ -195,6 +195,7 @@ impl Member {
         if self.evaluator.is_disk_low() {
             labels.insert(DISK_LOW.to_owned(), String::new());
         }
+        labels.extend(crate::cluster::health::Health::of(&self.node, 0).labels());
         // The log may be empty after a snapshot was installed.
         let last = self.node.log().state().last.max(self.node.handler().last_applied());
         labels.extend(last.map(|last| (LAST_INDEX.to_owned(), last.index.to_string())));

@@ -46,8 +46,8 @@ impl Router {
         let (waiting, bell) = (Mutex::default(), Notify::new());
         let router = Arc::new(Self { node, evaluator, peers, waiting, bell });
         for _ in 0..MESSAGES {
-            let router = Arc::clone(&router);
-            tokio::spawn(async move { router.send().await });
+            let sender = Arc::clone(&router);
+            tokio::spawn(router.node.guarded(async move { sender.send().await }));
         }
         router
     }
@@ -77,7 +77,7 @@ impl Router {
                 Outcome::DiskLow => return Err(Error::DiskLow),
                 Outcome::Unknown => return Err(unknown()),
                 Outcome::NotDone if Instant::now() >= until => {
-                    return Err(Error::NotLeader { leader: None });
+                    return Err(self.node.refusal());
                 }
                 Outcome::NotDone => sleep(PAUSE).await,
             }

@@ -149,7 +149,7 @@ pub(crate) fn start(
         dir,
         founders: options.founders.clone(),
         labels: options.labels.clone(),
-        heartbeat: options.node.heartbeat,
+        heartbeat: options.node.election * 3 / 4,
         identity: Mutex::new(identity),
         log,
         node,
@@ -172,25 +172,24 @@ pub(crate) fn start(
     listener.set_nonblocking(true).map_err(|error| failed("listen", error))?;
     let listener = tokio::net::TcpListener::from_std(listener);
     let listener = listener.map_err(|error| failed("listen", error))?;
-    tokio::spawn(Arc::clone(&member).accept(listener));
+    tokio::spawn(member.node.guarded(Arc::clone(&member).accept(listener)));
     let joining = Arc::clone(&member);
-    tokio::spawn(async move {
+    tokio::spawn(member.node.guarded(async move {
         if let Err(error) = joining.join().await {
             joining.trouble.send_replace(Some(error));
         }
-    });
-    tokio::spawn(Arc::clone(&member).probe());
-    tokio::spawn(Arc::clone(&member).keep());
-    tokio::spawn(Arc::clone(&member).keep_log_short());
+    }));
+    tokio::spawn(member.node.guarded(Arc::clone(&member).probe()));
+    member.start_upkeep(options.disk_reserve);
     drop(inside);
     let (ends, ended) = oneshot::channel();
-    let handle = runtime.handle().clone();
+    let (handle, node) = (runtime.handle().clone(), Arc::clone(&member.node));
     // The evaluator gets its own thread, because requests may read the disk.
     let evaluator =
         std::thread::Builder::new().name("cluster-leader".to_owned()).spawn(move || {
             handle.block_on(async {
                 tokio::select! {
-                    () = evaluator.serve() => {}
+                    () = node.guarded(evaluator.serve()) => {}
                     _ = ended => {}
                 }
             });

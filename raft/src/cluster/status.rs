@@ -116,6 +116,7 @@ impl Member {
         let mut warnings: Vec<_> = self.warnings.lock().values().cloned().collect();
         let full = members.iter().filter(|member| member.is_disk_low);
         warnings.extend(full.map(|member| format!("{}: its disk is nearly full", member.address)));
+        warnings.extend(members.iter().filter_map(crate::cluster::health::warning_of));
         ClusterStatus {
             id: identity.id,
             address: identity.address,

@@ -1,22 +1,125 @@
-//! Background work that runs every second and after each election. It logs elections, completes membership changes, and
-//! hands over the lead when the disk is nearly full.
+//! The background work of a member.
+//!
+//! [`run`] purges the Raft log, and hands over the lead of a troubled member. It needs no connections, so simulations
+//! run it too. A [`Cluster`](crate::Cluster) runs it by itself, and also logs elections, completes membership changes, and
+//! reports why its node has stopped.
 
 use crate::cluster::SILENCE_MAX;
 use crate::cluster::change::Change;
+use crate::cluster::health::{DAMAGE, keep_leader_healthy};
 use crate::cluster::member::{Election, Member};
-use crate::consensus::NodeState;
+use crate::cluster::purging::Purger;
+use crate::consensus::{Node, NodeState};
 use crate::error::{Error, Result};
+use crate::machine::{Images, StateMachine};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+
+pub use crate::cluster::health::Health;
+pub use crate::cluster::options::node_config;
 
 /// Interval between checks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval of checks that the node still runs.
+const RUNS_EVERY: Duration = Duration::from_millis(100);
+
+/// The other members, as the upkeep of a node sees them.
+pub trait Surroundings: Sync {
+    /// Returns the troubles that the member `id` has last reported; `None` if it does not answer.
+    fn health_of(&self, id: u64) -> Option<Health>;
+
+    /// Transfers leadership from this node to the voter `id`.
+    fn hand_over(&self, id: u64) -> impl Future<Output = Result<()>> + Send;
+}
+
+/// Does the upkeep of a node with the configuration [`node_config`], whose disk should keep `disk_reserve` bytes free.
+/// Returns when the node has stopped, with the reason.
+pub async fn run<M: StateMachine>(
+    node: &Node<M>,
+    surroundings: &impl Surroundings,
+    disk_reserve: u64,
+) -> String {
+    let work = async {
+        tokio::join!(
+            Purger::new(node, surroundings, disk_reserve).run(),
+            keep_leader_healthy(node, surroundings, disk_reserve),
+            remove_leftovers(node),
+        );
+        std::future::pending().await
+    };
+    tokio::select! {
+        reason = stop_of(node) => reason,
+        never = work => never,
+    }
+}
+
+/// Waits until the node has stopped, and returns the reason.
+async fn stop_of<M: StateMachine>(node: &Node<M>) -> String {
+    loop {
+        if let Some(reason) = node.state().stopped {
+            return reason;
+        }
+        sleep(RUNS_EVERY).await;
+    }
+}
+
+/// Removes the copies of the store that interrupted transfers have left. A leader keeps its image, with which a transfer
+/// resumes, until its next purge. Never returns.
+async fn remove_leftovers<M: StateMachine>(node: &Node<M>) {
+    let mut may_have_some = false;
+    loop {
+        sleep(LOOK_EVERY).await;
+        let leads = node.leads_in().is_some();
+        let had_some = std::mem::replace(&mut may_have_some, leads || node.handler().is_copying());
+        if had_some && !leads {
+            let handler = Arc::clone(node.handler());
+            let removed = node.blocking(move || {
+                handler.remove_spent_images();
+                Ok(())
+            });
+            // The only error is the end of the runtime.
+            drop(removed.await);
+        }
+    }
+}
+
+impl Surroundings for Member {
+    fn health_of(&self, id: u64) -> Option<Health> {
+        let heard = self.heard.lock();
+        let heard = heard.get(&id).filter(|heard| heard.is_reachable)?;
+        Some(Health::from_labels(&heard.labels, heard.is_disk_low))
+    }
+
+    async fn hand_over(&self, id: u64) -> Result<()> {
+        let Some(address) = self.node.state().members.remove(&id) else { return Ok(()) };
+        self.carry_out(&Change::Lead { address }).await
+    }
+}
 
 impl Member {
-    /// Runs until the node stops, and reports the reason.
-    pub(crate) async fn keep(self: Arc<Self>) {
+    /// Starts the tasks of the upkeep.
+    pub(crate) fn start_upkeep(self: &Arc<Self>, disk_reserve: u64) {
+        let member = Arc::clone(self);
+        let upkeep = async move { run(&member.node, &*member, disk_reserve).await };
+        tokio::spawn(self.node.guarded(upkeep));
+        tokio::spawn(self.node.guarded(Arc::clone(self).keep()));
+        // This task does nothing else, so no panic and no long wait can hide a stop.
+        tokio::spawn(Arc::clone(self).report_stop());
+    }
+
+    async fn report_stop(self: Arc<Self>) {
+        let reason = stop_of(&self.node).await;
+        if !self.is_stopping.load(Ordering::Relaxed) {
+            let error = self.explain_stop(reason);
+            tracing::error!(%error, "this member has stopped");
+            self.trouble.send_replace(Some(error));
+        }
+    }
+
+    /// Runs every second and after each election, until the node stops.
+    async fn keep(self: Arc<Self>) {
         let mut was_lost = false;
         loop {
             let known = {
@@ -36,17 +139,12 @@ impl Member {
             if state.leader == Some(self.node.id()) {
                 self.resume_replacing(&state);
             }
-            if let Some(reason) = state.stopped {
-                let error = self.explain_stop(reason);
-                tracing::error!(%error, "this member has stopped");
-                self.trouble.send_replace(Some(error));
+            if state.stopped.is_some() {
                 return;
             }
+            self.note_health(&state);
             if let Err(error) = self.finish_change().await {
                 tracing::info!(%error, "a change of the members could not be completed yet");
-            }
-            if let Err(error) = self.leave_full_disk(&state).await {
-                tracing::warn!(%error, "the lead could not be handed to a member with free space");
             }
         }
     }
@@ -58,24 +156,24 @@ impl Member {
         }
         if self.evaluator.is_disk_low() {
             reason = format!("the disk is full: free some space, and start it again ({reason})");
-        } else {
+        } else if !self.node.has_panicked() {
             reason += "; if its files are damaged, start it with an empty directory";
         }
         Error::Consensus { action: "take part in the cluster", reason }
     }
 
-    /// If this member leads and its disk is nearly full, transfers leadership to a voter with free space.
-    async fn leave_full_disk(&self, state: &NodeState) -> Result<()> {
-        if state.leader != Some(self.node.id()) || !self.evaluator.is_disk_low() {
-            return Ok(());
+    /// Warns of damage in this member's store, and notes whether the log of another leader is full.
+    fn note_health(&self, state: &NodeState) {
+        let leader = state.leader.and_then(|id| self.health_of(id));
+        let is_full = leader.is_some_and(|health| health.is_log_full);
+        self.node.is_leader_full.store(is_full, Ordering::Relaxed);
+        let Some(address) = state.members.get(&self.node.id()) else { return };
+        if self.node.handler().machine().is_damaged() {
+            self.note(address, DAMAGE, true);
+        } else {
+            // A copy from the leader has replaced the store.
+            self.warnings.lock().retain(|name, text| name != address || !text.ends_with(DAMAGE));
         }
-        let has_room = |id: &&u64| {
-            self.heard.lock().get(*id).is_some_and(|heard| heard.is_reachable && !heard.is_disk_low)
-        };
-        let heir = state.voters.iter().filter(has_room).max_by_key(|id| state.matched.get(*id));
-        let Some(address) = heir.and_then(|id| state.members.get(id)) else { return Ok(()) };
-        tracing::warn!(address, "the disk is nearly full: handing over the lead");
-        self.carry_out(&Change::Lead { address: address.clone() }).await
     }
 
     fn note_election(&self, state: &NodeState) {

@@ -4,10 +4,17 @@
 pub mod adapter;
 mod network;
 mod node;
+mod pulse;
+mod receiving;
 mod roster;
+mod sending;
+mod timing;
+mod vitals;
 mod wire;
 
 #[cfg(feature = "cluster")]
 pub(crate) use adapter::sole_member;
 pub use network::{Call, Transport};
+#[cfg(feature = "cluster")]
+pub(crate) use node::FILL_URGENT;
 pub use node::{Members, Node, NodeConfig, NodeState};

@@ -1,10 +1,10 @@
 //! Requests between nodes, over the application's transport.
 
-use crate::consensus::adapter::{SnapshotBody, TypeConfig, off_thread};
+use crate::consensus::adapter::{SnapshotBody, TypeConfig};
 use crate::consensus::roster::{Logs, Roster};
-use crate::consensus::wire::{Request, Response};
-use crate::error::Error;
-use crate::machine::{Images, SnapshotReader};
+use crate::consensus::vitals::{PanicGuard, Vitals};
+use crate::consensus::wire::{Request, Response, introduced};
+use crate::machine::Images;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -16,14 +16,13 @@ use openraft::raft::{
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use slotcask_format::mutants;
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// Pause after an image could not be created or was refused, because each attempt copies the whole state.
-const IMAGE_PAUSE: Duration = Duration::from_secs(3);
 
 /// Future response to a request.
 pub type Call = Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send>>;
@@ -39,6 +38,7 @@ pub trait Transport: Send + Sync + 'static {
 pub(crate) struct Network<T> {
     pub transport: Arc<T>,
     pub roster: Arc<Roster>,
+    pub vitals: Arc<Vitals>,
     /// See [`super::NodeConfig::sync_time`].
     pub sync_time: Duration,
     /// Set if snapshots get their images on demand.
@@ -49,12 +49,16 @@ pub(crate) struct Network<T> {
 pub(crate) struct Peer<T> {
     transport: Arc<T>,
     roster: Arc<Roster>,
+    vitals: Arc<Vitals>,
+    pub(super) guard: PanicGuard,
     target: u64,
-    address: String,
+    pub(super) address: String,
     sync_time: Duration,
-    images: Option<Arc<dyn Images>>,
+    pub(super) images: Option<Arc<dyn Images>>,
     /// The roster as last sent to the target.
     told: Option<Logs>,
+    /// True if the last append had no answer.
+    is_unanswered: bool,
 }
 
 impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
@@ -65,38 +69,49 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
         Peer {
             transport,
             roster,
+            vitals: Arc::clone(&self.vitals),
+            guard: self.vitals.guard(),
             target,
             address: node.addr.clone(),
             sync_time: self.sync_time,
             images: self.images.clone(),
             told: None,
+            is_unanswered: false,
         }
     }
 }
 
 impl<T: Transport> Peer<T> {
-    /// Sends a request and waits for the response. openraft's timeout assumes small messages, so one second per
-    /// megabyte and the time for syncing entries are added. Heartbeats are sent separately.
-    async fn ask(
-        &self,
-        request: &Request,
-        option: &RPCOption,
-    ) -> Result<Response, RPCError<TypeConfig>> {
-        match self.send(request, option).await? {
-            Response::Failed(reason) => Err(NetworkError::from_string(reason).into()),
-            response => Ok(response),
-        }
-    }
-
-    async fn send(
-        &self,
+    /// Sends a request and waits for the response. If the target may not know this node's roster, the two exchange their
+    /// rosters first: either node may learn that it has lost its log.
+    pub(super) async fn ask(
+        &mut self,
         request: &Request,
         option: &RPCOption,
     ) -> Result<Response, RPCError<TypeConfig>> {
         let syncs = matches!(request, Request::Append(append) if !append.entries.is_empty());
-        let (request, sync_time) =
-            (request.encode(), if syncs { self.sync_time } else { Duration::ZERO });
-        let timeout = option.hard_ttl() + sync_time + Duration::from_micros(request.len() as u64);
+        let timeout = option.hard_ttl() + if syncs { self.sync_time } else { Duration::ZERO };
+        let (known, request) = (self.roster.known(), request.encode());
+        let answer = match self.told.as_ref() == Some(&known) {
+            true => self.send(request, timeout).await,
+            false => self.introduce(known, request, timeout).await,
+        };
+        let error = match answer {
+            Ok(Response::Failed(reason)) => NetworkError::from_string(reason).into(),
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        self.told = None;
+        Err(error)
+    }
+
+    /// openraft's timeout assumes small messages, so one second per megabyte is added. Heartbeats are sent separately.
+    async fn send(
+        &self,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Response, RPCError<TypeConfig>> {
+        let timeout = timeout + Duration::from_micros(request.len() as u64);
         let call = self.transport.call(self.target, &self.address, request);
         let answer = match TypeConfig::timeout(timeout, call).await {
             Ok(answer) => answer.map_err(|error| Unreachable::new(&error))?,
@@ -105,15 +120,35 @@ impl<T: Transport> Peer<T> {
         Ok(Response::decode(&answer).map_err(|error| NetworkError::new(&error))?)
     }
 
-    /// Exchanges rosters with the target: either node may learn that it has lost its log.
-    async fn introduce(&mut self, option: &RPCOption) -> Result<(), RPCError<TypeConfig>> {
-        let known = self.roster.known();
-        // An older build does not know this request.
-        if let Response::Logs(told) = self.send(&Request::Logs(known.clone()), option).await? {
-            self.roster.learn(&told).map_err(|error| NetworkError::new(&error))?;
+    /// Sends a request together with the roster `known`. With two round trips, the vote of a distant node would come too
+    /// late.
+    async fn introduce(
+        &mut self,
+        known: Logs,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Response, RPCError<TypeConfig>> {
+        if !mutants::active("vote_takes_two_round_trips")
+            && let Response::Introduced(told, response) =
+                self.send(introduced(&known, &request), timeout).await?
+        {
+            self.learn(&told, known)?;
+            return Ok(*response);
         }
-        self.roster.check().map_err(|error| NetworkError::new(&error))?;
-        self.told = Some(known);
+        // An older build takes the roster in a request of its own, or not at all.
+        let told = match self.send(Request::Logs(known.clone()).encode(), timeout).await? {
+            Response::Logs(told) => told,
+            _ => Logs::new(),
+        };
+        self.learn(&told, known)?;
+        self.send(request, timeout).await
+    }
+
+    /// Merges the roster with which the target has answered the roster `sent`.
+    fn learn(&mut self, told: &Logs, sent: Logs) -> Result<(), NetworkError<TypeConfig>> {
+        let learned = self.roster.learn(told).and_then(|()| self.roster.check());
+        learned.map_err(|error| NetworkError::new(&error))?;
+        self.told = Some(sent);
         Ok(())
     }
 
@@ -123,75 +158,43 @@ impl<T: Transport> Peer<T> {
         request: VoteRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.introduce(option).await?;
+        self.told = None;
         match self.ask(&Request::Vote { pre, request }, option).await? {
             Response::Vote(response) => Ok(response),
             _ => Err(wrong("vote")),
         }
     }
 
-    async fn send_snapshot(
+    pub(super) async fn append(
         &mut self,
-        vote: VoteOf<TypeConfig>,
-        snapshot: SnapshotBody,
+        request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
-    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let SnapshotBody::Kept(reader) = snapshot else { return Err(wrong("snapshot").into()) };
-        let Some(images) = self.images.clone() else {
-            return self.send_image(vote, reader, option).await;
-        };
-        // No image is created for a node that is down.
-        self.introduce(option).await?;
-        let address = self.address.as_str();
-        tracing::info!(address, "a node lacks purged entries, and gets a copy of the state");
-        let (opening, last) = (Arc::clone(&images), reader.meta().applied.last);
-        drop(reader);
-        let sent = match off_thread(move || opening.image_with(last)).await {
-            Ok(reader) => self.send_image(vote, reader, option).await,
-            Err(error) => Err(NetworkError::new(&error).into()),
-        };
-        // An interrupted transfer resumes with the same image. A refused image may be damaged.
-        if !matches!(sent, Err(StreamingError::Unreachable(_))) {
-            drop(TypeConfig::spawn_blocking(move || images.remove_spent_images()).await);
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // openraft silences only the heartbeats of a leader without a majority. If only the answers are lost, its retries
+        // would still keep the followers from electing another leader.
+        if std::mem::replace(&mut self.is_unanswered, true)
+            && self.vitals.is_quiet.load(Ordering::Relaxed)
+            && !mutants::active("leader_without_majority_retries")
+        {
+            return Err(Unreachable::from_string("this leader has lost its majority").into());
         }
-        match &sent {
-            Ok(_) => tracing::info!(address, "a node has installed its copy of the state"),
-            Err(StreamingError::Unreachable(_)) => {}
-            Err(error) => {
-                tracing::warn!(address, %error, "a node did not get its copy of the state");
-                TypeConfig::sleep(IMAGE_PAUSE).await;
-            }
-        }
-        sent
-    }
-
-    async fn send_image(
-        &self,
-        vote: VoteOf<TypeConfig>,
-        reader: SnapshotReader,
-        option: &RPCOption,
-    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let reader = reader.with_term(vote.leader_id.term);
-        let offer = Request::Offer { vote, meta: reader.meta().clone() };
-        let mut answer = self.ask(&offer, option).await?;
-        loop {
-            let request = match answer {
-                Response::Installed(vote) => return Ok(SnapshotResponse::new(vote)),
-                Response::Ack(ack) if ack.complete => Request::Install { vote },
-                Response::Ack(ack) => {
-                    let chunk = reader
-                        .chunk(ack.next)
-                        .and_then(|chunk| chunk.ok_or(Error::UnknownSnapshot));
-                    Request::Chunk(chunk.map_err(|error| NetworkError::new(&error))?)
-                }
-                _ => return Err(wrong("snapshot").into()),
-            };
+        let (request, was_told) = (Request::Append(request), self.told.is_some());
+        let mut answer = self.ask(&request, option).await?;
+        if was_told && matches!(answer, Response::Append(AppendEntriesResponse::Conflict)) {
+            // A conflict may mean that the target has lost its log since the last request. Exchange rosters, so that
+            // such a target refuses the retry.
+            self.told = None;
             answer = self.ask(&request, option).await?;
+        }
+        self.is_unanswered = false;
+        match answer {
+            Response::Append(response) => Ok(response),
+            _ => Err(wrong("append")),
         }
     }
 }
 
-fn wrong(request: &str) -> RPCError<TypeConfig> {
+pub(super) fn wrong(request: &str) -> RPCError<TypeConfig> {
     NetworkError::from_string(format!("the answer does not match the request ({request})")).into()
 }
 
@@ -203,24 +206,14 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Peer<T> {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        if self.told.as_ref() != Some(&self.roster.known()) {
-            self.introduce(&option).await?;
-        }
-        let request = Request::Append(rpc);
-        let mut answer = self.ask(&request, &option).await;
-        if let Ok(Response::Append(AppendEntriesResponse::Conflict)) = answer {
-            // A conflict may mean that the target has lost its log since the last request. Exchange rosters, so that
-            // such a target refuses the retry.
-            self.introduce(&option).await?;
-            answer = self.ask(&request, &option).await;
-        }
-        match answer {
-            Ok(Response::Append(response)) => Ok(response),
-            Ok(_) => Err(wrong("append")),
-            Err(error) => {
-                self.told = None;
-                Err(error)
-            }
+        let Some(first) = rpc.entries.first().map(|entry| entry.log_id.index()) else {
+            return self.append(rpc, &option).await;
+        };
+        // Only an error makes openraft give up these entries, and purge them.
+        let vitals = Arc::clone(&self.vitals);
+        match select(pin!(vitals.purge_of(first)), pin!(self.append(rpc, &option))).await {
+            Either::Left(_) => Err(NetworkError::from_string("the entries are purged").into()),
+            Either::Right((answer, _)) => answer,
         }
     }
 

@@ -1,10 +1,13 @@
 //! One member of a group.
 
 use crate::consensus::adapter::{
-    Answer, LogStore, Machine, Proposal, SnapshotBody, TypeConfig, id_from, id_of, off_thread,
+    Answer, LogStore, Machine, Proposal, TypeConfig, id_from, off_thread,
 };
 use crate::consensus::network::{Network, Transport};
+use crate::consensus::pulse::{self, Pulse};
+use crate::consensus::receiving::Receiver;
 use crate::consensus::roster::Roster;
+use crate::consensus::vitals::Vitals;
 use crate::consensus::wire::{Request, Response};
 use crate::error::{Error, Result};
 use crate::ids::LogId;
@@ -15,30 +18,35 @@ use bytes::Bytes;
 #[cfg(feature = "cluster")]
 use openraft::Instant;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
-use openraft::storage::{Snapshot, SnapshotMeta};
 use openraft::type_config::TypeConfigExt;
-use openraft::type_config::alias::InstantOf;
+use openraft::type_config::alias::{InstantOf, OneshotSenderOf};
 use openraft::type_config::async_runtime::watch::WatchReceiver;
-use openraft::{BasicNode, ChangeMembers, Config, EntryPayload, Raft, ReadPolicy, SnapshotPolicy};
+use openraft::{BasicNode, ChangeMembers, EntryPayload, Raft, ReadPolicy};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+#[cfg(feature = "cluster")]
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Ids and addresses of a group's voters.
 pub type Members = BTreeMap<u64, String>;
 
-/// A new node counts as caught up when it lacks at most this number of entries.
-const LAG_MAX: u64 = 1000;
+/// Log usage in thousandths from which entries are purged even if a follower needs them. This is below the usage at which
+/// a follower refuses the largest entry.
+pub(crate) const FILL_URGENT: u32 = 680;
 
 /// Log usage in thousandths above which a cluster's leader proposes no more commands. The remaining space is for
 /// openraft's own entries.
 #[cfg(feature = "cluster")]
 const FILL_MAX: u32 = 800;
 
-/// Log usage in thousandths above which a follower refuses commands. A full log would stop the follower.
+/// Log usage in thousandths above which a node refuses commands. A full log would stop the node.
 const FILL_LAST: u32 = 950;
+
+/// The reason why a node has stopped after a panic.
+const PANICKED: &str = "one of its tasks has panicked, which is a bug: start it again";
 
 /// Configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +55,7 @@ pub struct NodeConfig {
     /// Interval of a leader's heartbeats. Default: 50 ms.
     pub heartbeat: Duration,
     /// Minimum time without a heartbeat before a node stands for election. The actual time is random, up to twice as
-    /// long. Default: 300 ms.
+    /// long. A round trip between nodes must take less. Default: 300 ms.
     pub election: Duration,
     /// Number of entries after which a node makes a snapshot and purges its log. Default: 100,000.
     pub snapshot_after: u64,
@@ -56,7 +64,7 @@ pub struct NodeConfig {
     /// Enables pre-vote: a node checks that it could win before it starts an election. A partitioned node then does not
     /// depose the leader when it returns. Default: false.
     pub pre_vote: bool,
-    /// Time allowed for a follower to sync entries, in addition to one `heartbeat`. After it, the leader abandons the
+    /// Time allowed for a follower to sync entries, in addition to one `election`. After it, the leader abandons the
     /// request, pauses, and resends the entries. Default: zero.
     pub sync_time: Duration,
 }
@@ -134,6 +142,13 @@ pub struct Node<M: StateMachine> {
     /// Time of the last request that this node accepted from a leader.
     heard: Mutex<Option<InstantOf<TypeConfig>>>,
     syncs: Arc<Mutex<(u64, Duration)>>,
+    vitals: Arc<Vitals>,
+    receiver: Arc<Receiver<M>>,
+    /// True if another node leads, and has reported a full log.
+    #[cfg(feature = "cluster")]
+    pub(crate) is_leader_full: AtomicBool,
+    /// Ends the pulse when it is dropped.
+    _pulse: OneshotSenderOf<TypeConfig, ()>,
 }
 
 fn failed(action: &'static str, reason: impl fmt::Display) -> Error {
@@ -168,27 +183,7 @@ impl<M: StateMachine> Node<M> {
         config: &NodeConfig,
     ) -> Result<Self> {
         let action = "start a node";
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let sync_time = config.sync_time;
-        let config = Config {
-            cluster_name: format!("group {}", log.id().0),
-            heartbeat_interval: ms(config.heartbeat),
-            enable_pre_vote: Some(config.pre_vote),
-            election_timeout_min: ms(config.election),
-            election_timeout_max: ms(config.election * 2),
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_after),
-            install_snapshot_timeout: 60_000,
-            max_in_snapshot_log_to_keep: config.keep_behind_snapshot,
-            replication_lag_threshold: config
-                .snapshot_after
-                .max(config.keep_behind_snapshot)
-                .min(LAG_MAX),
-            // Followers receive entries before they are durable on the leader. A leader that lost them in a crash and
-            // resumed its term would reuse their ids.
-            enable_leader_restore: Some(false),
-            ..Config::default()
-        };
-        let config = Arc::new(config.validate().map_err(|error| failed(action, error))?);
+        let of_openraft = Arc::new(config.of_openraft(format!("group {}", log.id().0))?);
         let (env, dir) = handler.place();
         let roster = Arc::new(Roster::open(env, dir, id, log.id_of_log())?);
         let (starting, last) = (Arc::clone(&handler), log.state().last);
@@ -201,14 +196,46 @@ impl<M: StateMachine> Node<M> {
             Ok(())
         });
         prepared.await.map_err(|error| failed(action, error))?;
-        let machine = Machine::new(Arc::clone(&handler));
-        let images = handler.is_on_demand().then(|| Arc::clone(&handler) as Arc<dyn Images>);
-        let network = Network { transport, roster: Arc::clone(&roster), sync_time, images };
-        let syncs = Arc::default();
-        let store = LogStore::timed(log.clone(), Arc::clone(&syncs));
-        let raft = Raft::new(id, config, network, store, machine);
+        let (vitals, syncs, sync_time) = (Vitals::new(), Arc::default(), config.sync_time);
+        let machine = Machine::guarded(Arc::clone(&handler), vitals.guard());
+        let network = Network {
+            transport,
+            roster: Arc::clone(&roster),
+            vitals: Arc::clone(&vitals),
+            sync_time,
+            images: handler.is_on_demand().then(|| Arc::clone(&handler) as Arc<dyn Images>),
+        };
+        let store = LogStore::of_node(log.clone(), Arc::clone(&syncs), vitals.guard());
+        let raft = Raft::new(id, of_openraft, network, store, machine);
         let raft = raft.await.map_err(|error| failed(action, error))?;
-        Ok(Self { raft, log, roster, handler, heard: Mutex::default(), syncs })
+        let receiver = Arc::new(Receiver {
+            raft: raft.clone(),
+            handler: Arc::clone(&handler),
+            vitals: Arc::clone(&vitals),
+            patience: config.lease() + sync_time,
+            installing: TypeConfig::mutex(()),
+        });
+        let pulse = Pulse {
+            raft: raft.clone(),
+            log: log.clone(),
+            vitals: Arc::clone(&vitals),
+            config: config.clone(),
+        };
+        let (ends_pulse, dropped) = TypeConfig::oneshot();
+        drop(TypeConfig::spawn(pulse.run(dropped)));
+        Ok(Self {
+            raft,
+            log,
+            roster,
+            handler,
+            heard: Mutex::default(),
+            syncs,
+            vitals,
+            receiver,
+            #[cfg(feature = "cluster")]
+            is_leader_full: AtomicBool::new(false),
+            _pulse: ends_pulse,
+        })
     }
 
     /// Creates a group with these members. Call it once, on one of the members, while all of them are new.
@@ -223,14 +250,24 @@ impl<M: StateMachine> Node<M> {
 
     /// Answers a request that another node's [`Transport`] sent.
     pub async fn handle(&self, request: &[u8]) -> Bytes {
+        let _guard = self.vitals.guard();
+        let refusal = |error: Error| Response::Failed(error.to_string());
         let response = match Request::decode(request) {
-            Ok(request) => self.answer(request).await,
-            Err(error) => Err(error),
+            Ok(Request::Introduced(logs, inner)) => {
+                let answer = match self.roster.learn(&logs) {
+                    Ok(()) => self.answer(*inner, request.len()).await,
+                    Err(error) => Err(error),
+                };
+                Response::Introduced(self.roster.known(), answer.unwrap_or_else(refusal).into())
+            }
+            Ok(decoded) => self.answer(decoded, request.len()).await.unwrap_or_else(refusal),
+            Err(error) => refusal(error),
         };
-        response.unwrap_or_else(|error| Response::Failed(error.to_string())).encode()
+        response.encode()
     }
 
-    async fn answer(&self, request: Request) -> Result<Response> {
+    /// Answers a request of `len` bytes.
+    async fn answer(&self, request: Request, len: usize) -> Result<Response> {
         let action = "answer another node";
         if let Request::Logs(logs) = &request {
             self.roster.learn(logs)?;
@@ -264,35 +301,18 @@ impl<M: StateMachine> Node<M> {
                 {
                     *self.heard.lock() = Some(TypeConfig::now());
                 }
-                let response = self.raft.append_entries(request).await;
-                Response::Append(response.map_err(|error| failed(action, error))?)
+                Response::Append(self.receiver.append(request, len).await?)
             }
-            Request::Offer { vote, meta } => {
-                match self.handler.offer_snapshot(vote.leader_id.term, &meta) {
-                    Ok(ack) => Response::Ack(ack),
-                    // The leader did not know yet that this node has all these entries.
-                    Err(Error::OldSnapshot { .. }) => Response::Installed(vote),
-                    Err(error) => return Err(error),
-                }
-            }
-            Request::Chunk(chunk) => Response::Ack(self.handler.receive_chunk(&chunk)?),
+            Request::Offer { vote, meta } => self.receiver.offer(vote, meta).await?,
+            Request::Chunk(chunk) => self.receiver.chunk(chunk).await?,
+            Request::Install { vote } => Arc::clone(&self.receiver).install(vote).await?,
+            Request::Introduced(..) => return Err(failed(action, "the request has two rosters")),
             Request::Transfer(request) => {
                 let taken = self.raft.handle_transfer_leader(request).await;
                 taken
                     .map_err(|error| failed(action, error))?
                     .map_err(|error| failed(action, error))?;
                 Response::Transferred
-            }
-            Request::Install { vote } => {
-                let received = self.handler.finish_receiving()?;
-                let applied = received.meta().applied.clone();
-                let meta = SnapshotMeta {
-                    last_log_id: applied.last.map(id_of),
-                    last_membership: crate::consensus::adapter::members_of(&applied)?,
-                };
-                let snapshot = Snapshot { meta, snapshot: SnapshotBody::Received(received) };
-                let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-                Response::Installed(installed.map_err(|error| failed(action, error))?.vote)
             }
         })
     }
@@ -307,7 +327,7 @@ impl<M: StateMachine> Node<M> {
     /// may leave the rest of a segment unused. The result is capped, so that a log of few segments still takes its
     /// largest entry.
     fn fill_of(&self, len: usize) -> u32 {
-        let capacity = self.log.log().core.log.config().capacity_of_writes();
+        let (_, capacity) = self.log.log().geometry();
         (2000 * len as u64 / capacity).min(250) as u32
     }
 
@@ -319,13 +339,52 @@ impl<M: StateMachine> Node<M> {
 
     /// Usage of the log in thousandths of its size limit.
     pub(crate) fn fill(&self) -> u32 {
-        self.log.log().core.log.fill_permille()
+        self.log.log().fill()
     }
 
     /// Returns whether a leader should stop proposing commands until the log is purged.
     #[cfg(feature = "cluster")]
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.fill() > FILL_MAX
+    }
+
+    /// The error for a request that no leader has accepted in time.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn refusal(&self) -> Error {
+        let is_full = match self.leader() {
+            Some((id, _)) if id == self.id() => self.is_nearly_full(),
+            Some(_) => self.is_leader_full.load(Ordering::Relaxed),
+            None => false,
+        };
+        if is_full { Error::LogFull } else { Error::NotLeader { leader: None } }
+    }
+
+    /// Wraps the future of a task, so that its panic stops this node.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn guarded<F: Future>(
+        &self,
+        task: F,
+    ) -> impl Future<Output = F::Output> + use<F, M> {
+        let guard = self.vitals.guard();
+        async move {
+            let _guard = guard;
+            task.await
+        }
+    }
+
+    /// Runs `work`, which waits for the disk, on a blocking thread. Its panic stops this node.
+    #[cfg(feature = "cluster")]
+    pub(crate) async fn blocking(
+        &self,
+        work: impl FnOnce() -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        self.receiver.blocking(move |_| work()).await?
+    }
+
+    /// Returns whether the node has stopped because of a panic.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn has_panicked(&self) -> bool {
+        self.vitals.has_panicked()
     }
 
     /// Maximum length of a command for [`Node::propose`] in bytes: [`Group::entry_len_max`] minus one. The logs of all
@@ -339,13 +398,16 @@ impl<M: StateMachine> Node<M> {
     /// majority. Concurrent callers share flushes.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] above [`Node::command_len_max`], and errors of [`StateMachine::validate`]: the command was
-    /// not proposed. [`Error::NotLeader`] names the node to ask. After [`Error::Consensus`] the command may have been
-    /// applied, or may still be.
+    /// [`Error::TooLarge`] above [`Node::command_len_max`], [`Error::LogFull`], and errors of
+    /// [`StateMachine::validate`]: the command was not proposed. [`Error::NotLeader`] names the node to ask. After
+    /// [`Error::Consensus`] the command may have been applied, or may still be.
     pub async fn propose(&self, command: Bytes) -> Result<Bytes> {
         self.check_len("a command", command.len())?;
         self.handler.machine().validate(&command)?;
         self.roster.check()?;
+        if self.fill() > FILL_LAST && self.raft.is_leader() {
+            return Err(Error::LogFull);
+        }
         let written = self.raft.client_write(Proposal(command)).await;
         let Answer(reply) = written.map_err(|error| of_write("write", &error))?.data;
         Ok(reply)
@@ -454,12 +516,13 @@ impl<M: StateMachine> Node<M> {
         self.raft.trigger().snapshot().await.map_err(|error| failed("make a snapshot", error))
     }
 
-    /// Purges log entries up to `index`, but only those that a snapshot covers.
+    /// Purges log entries up to `index`, but only those that a snapshot covers. A follower that still lacks some of them
+    /// gets the snapshot.
     ///
     /// # Errors
     /// If the node has stopped.
     pub async fn purge(&self, index: u64) -> Result<()> {
-        let purged = self.raft.trigger().purge_log(index).await;
+        let purged = pulse::purge(&self.raft, &self.vitals, index).await;
         purged.map_err(|error| failed("purge the log", error))
     }
 
@@ -559,6 +622,7 @@ impl<M: StateMachine> Node<M> {
                 .filter_map(|(id, last)| Some((*id, last.as_ref()?.index())))
                 .collect(),
             stopped: match self.roster.check() {
+                Ok(()) if self.vitals.has_panicked() => Some(PANICKED.to_owned()),
                 Ok(()) => metrics.running_state.as_ref().err().map(ToString::to_string),
                 Err(error) => Some(error.to_string()),
             },

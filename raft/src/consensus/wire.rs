@@ -37,6 +37,30 @@ pub(crate) enum Request {
     Logs(Logs),
     /// Transfers leadership.
     Transfer(TransferLeaderRequest<TypeConfig>),
+    /// The sender's roster and another request, in one round trip. The response is [`Response::Introduced`]; that of an
+    /// older build is [`Response::Failed`].
+    Introduced(Logs, Box<Self>),
+}
+
+/// Kinds of [`Request::Introduced`] and [`Response::Introduced`]. They cannot be nested.
+const INTRODUCED_REQUEST: u8 = 9;
+const INTRODUCED_RESPONSE: u8 = 11;
+
+/// An append without entries. It succeeds if the receiver accepts the leader, and has the entry `last` durably.
+pub(crate) fn probe(
+    vote: VoteOf<TypeConfig>,
+    last: Option<LogId>,
+) -> AppendEntriesRequest<TypeConfig> {
+    let (prev_log_id, entries) = (last.map(id_of), Vec::new());
+    AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None }
+}
+
+/// Encodes a [`Request::Introduced`] from an encoded request.
+pub(crate) fn introduced(logs: &Logs, request: &[u8]) -> Bytes {
+    let mut out = Writer::new();
+    roster::write(out.u8(INTRODUCED_REQUEST), logs);
+    out.raw(request);
+    out.finish().into()
 }
 
 /// The response to a [`Request`].
@@ -50,6 +74,8 @@ pub(crate) enum Response {
     Failed(String),
     Logs(Logs),
     Transferred,
+    /// The receiver's roster, and its response to the inner request.
+    Introduced(Logs, Box<Self>),
 }
 
 fn put_id(out: &mut Writer, id: Option<&LogIdOf<TypeConfig>>) {
@@ -117,13 +143,19 @@ impl Request {
                 out.u64(*request.to_node_id());
                 put_id(&mut out, request.last_log_id());
             }
+            Self::Introduced(logs, request) => return introduced(logs, &request.encode()),
         }
         out.finish().into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader::new(bytes);
-        let request = Self::read(&mut reader)?;
+        let request = if bytes.first() == Some(&INTRODUCED_REQUEST) {
+            let logs = reader.u8().and_then(|_| roster::read(&mut reader));
+            Self::Introduced(logs.map_err(|reason| bad(&reason))?, Self::read(&mut reader)?.into())
+        } else {
+            Self::read(&mut reader)?
+        };
         reader.finish().map_err(|reason| bad(&reason))?;
         Ok(request)
     }
@@ -195,13 +227,23 @@ impl Response {
             Self::Failed(reason) => drop(out.u8(8).bytes(reason.as_bytes())),
             Self::Logs(logs) => roster::write(out.u8(9), logs),
             Self::Transferred => drop(out.u8(10)),
+            Self::Introduced(logs, response) => {
+                roster::write(out.u8(INTRODUCED_RESPONSE), logs);
+                out.raw(&response.encode());
+            }
         }
         out.finish().into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader::new(bytes);
-        let response = Self::read(&mut reader).map_err(|reason| bad(&reason))?;
+        let response = if bytes.first() == Some(&INTRODUCED_RESPONSE) {
+            let logs = reader.u8().and_then(|_| roster::read(&mut reader));
+            logs.and_then(|logs| Ok(Self::Introduced(logs, Self::read(&mut reader)?.into())))
+        } else {
+            Self::read(&mut reader)
+        };
+        let response = response.map_err(|reason| bad(&reason))?;
         reader.finish().map_err(|reason| bad(&reason))?;
         Ok(response)
     }
@@ -251,7 +293,10 @@ mod tests {
             Request::Install { vote },
             Request::Logs(Logs::from([(1, [7; 16])])),
             Request::Transfer(TransferLeaderRequest::new(vote, 3, id(9))),
+            Request::Introduced(Logs::from([(1, [7; 16])]), Request::Install { vote }.into()),
         ];
+        let nested = introduced(&Logs::new(), &requests[7].encode());
+        assert!(Request::decode(&nested).is_err());
         for request in requests {
             let bytes = request.encode();
             let again = Request::decode(&bytes).unwrap();
@@ -269,6 +314,7 @@ mod tests {
             Response::Failed("no".to_owned()),
             Response::Logs(Logs::from([(1, [7; 16])])),
             Response::Transferred,
+            Response::Introduced(Logs::from([(1, [7; 16])]), Response::Transferred.into()),
         ] {
             let again = Response::decode(&response.encode()).unwrap();
             assert_eq!(format!("{again:?}"), format!("{response:?}"));

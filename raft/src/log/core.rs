@@ -140,6 +140,36 @@ impl RaftLog {
         &self.core.config
     }
 
+    /// Usage of the log in thousandths of its capacity.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn fill(&self) -> u32 {
+        self.core.log.fill_permille()
+    }
+
+    /// Size of a segment, and the capacity for entries, in bytes.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn geometry(&self) -> (u64, u64) {
+        let config = self.core.log.config();
+        (config.segment_size, config.capacity_of_writes())
+    }
+
+    /// Returns whether a thread of the log has panicked.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn has_lost_thread(&self) -> bool {
+        self.workers.has_lost_thread()
+    }
+
+    /// Frees the segments of purged entries now. Unless `keeps_spares` is set, also deletes the files that are kept for
+    /// reuse.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn free_purged(&self, keeps_spares: bool) -> Result<()> {
+        self.core.reclaim(false)?;
+        if !keeps_spares {
+            self.core.log.drop_spares(0)?;
+        }
+        Ok(())
+    }
+
     /// Calls `callback` when all earlier writes are durable, or with the error that prevents it. Returns at once. Callbacks run once each, in the order of the calls.
     ///
     /// If `sync` is true, the flush starts now. Otherwise it may wait for [`RaftLogConfig::flush_interval`], which

@@ -105,11 +105,18 @@ impl Workers {
         Ok(())
     }
 
+    /// Returns whether a thread has ended before [`Workers::stop`], which only a panic causes.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn has_lost_thread(&self) -> bool {
+        self.threads.try_lock().is_some_and(|threads| threads.iter().any(JoinHandle::is_finished))
+    }
+
     /// Stops the threads and waits for their end.
     pub(crate) fn stop(&self) {
+        let mut threads = self.threads.lock();
         self.core.flush_bell.stop();
         self.core.upkeep_bell.stop();
-        for thread in std::mem::take(&mut *self.threads.lock()) {
+        for thread in threads.drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a thread of the Raft log panicked");
             }

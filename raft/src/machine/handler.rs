@@ -324,6 +324,15 @@ impl<M: StateMachine> Handler<M> {
         }
     }
 
+    /// Gives up an interrupted transfer whose entries the machine has applied by now.
+    #[cfg(feature = "openraft")]
+    pub(super) fn drop_needless_transfer(&self) {
+        let last = self.last_applied();
+        if let Some(mut receiving) = self.incoming.try_lock() {
+            receiving.incoming.take_if(|incoming| incoming.last() <= last);
+        }
+    }
+
     /// Completes the transfer of a snapshot, and verifies the checksums of its files.
     ///
     /// # Errors

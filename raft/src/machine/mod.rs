@@ -81,6 +81,12 @@ pub trait StateMachine: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Returns whether the machine has found damage in its files, so that queries or images may fail. The leader of a
+    /// cluster then hands over. Called about once a second. The default returns false.
+    fn is_damaged(&self) -> bool {
+        false
+    }
+
     /// Writes an image of the state to the empty directory `dir`, while entries continue to be applied. Returns the
     /// position of the image.
     ///

@@ -13,7 +13,8 @@ pub(crate) trait Images: Send + Sync {
     /// Opens a snapshot that includes the entry `last`, creating the snapshot if necessary.
     fn image_with(&self, last: Option<LogId>) -> Result<SnapshotReader>;
 
-    /// Removes the images that are neither in use nor ahead of the machine. No-op if the machine needs snapshots.
+    /// Removes the remains of interrupted transfers. If images are created on demand, also removes those that are neither
+    /// in use nor ahead of the machine.
     fn remove_spent_images(&self);
 }
 
@@ -72,6 +73,10 @@ impl<M: StateMachine> Images for Handler<M> {
     }
 
     fn remove_spent_images(&self) {
+        self.drop_needless_transfer();
+        if let Err(error) = self.snapshots.remove_unfinished() {
+            tracing::warn!(%error, "an unfinished copy of the store could not be removed");
+        }
         // Skip the removal while `making` is locked: its holder may have created an image and not opened it yet.
         let (true, Some(_one)) = (self.is_on_demand(), self.making.try_lock()) else { return };
         let last = self.last_applied();

@@ -45,6 +45,12 @@ impl Incoming {
         self.meta.id
     }
 
+    /// Last entry in the snapshot.
+    #[cfg(feature = "openraft")]
+    pub(crate) const fn last(&self) -> Option<crate::ids::LogId> {
+        self.meta.applied.last
+    }
+
     pub(crate) fn ack(&self) -> Ack {
         Ack { next: self.next, complete: self.file == self.meta.files.len() }
     }

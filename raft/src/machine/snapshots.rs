@@ -61,9 +61,7 @@ impl Snapshots {
     /// later snapshots replace them.
     pub(crate) fn list(&self) -> Result<Vec<(SnapshotMeta, u32)>> {
         let mut found = Vec::new();
-        for entry in self.env.disk.list(&self.dir)? {
-            let number = entry.name.strip_prefix("image-").and_then(|number| number.parse().ok());
-            let Some(number) = number else { continue };
+        for number in self.numbers()? {
             let dir = self.dir_of(number);
             let Some(bytes) = files::read_small(&self.env, &dir, META)? else { continue };
             match SnapshotMeta::decode(&bytes) {
@@ -88,8 +86,35 @@ impl Snapshots {
         slot
     }
 
-    fn is_held(&self, number: u32) -> bool {
-        self.held.lock().get(&number).is_some_and(|slot| slot.strong_count() > 0)
+    /// As [`Snapshots::hold`]; `None` if the directory is in use.
+    fn hold_unused(&self, number: u32) -> Option<Arc<Slot>> {
+        let mut held = self.held.lock();
+        if held.get(&number).is_some_and(|slot| slot.strong_count() > 0) {
+            return None;
+        }
+        let slot = Arc::new(Slot { dir: self.dir_of(number) });
+        held.insert(number, Arc::downgrade(&slot));
+        Some(slot)
+    }
+
+    /// Numbers of all directories.
+    fn numbers(&self) -> Result<Vec<u32>> {
+        let entries = self.env.disk.list(&self.dir)?;
+        let number = |name: &str| name.strip_prefix("image-")?.parse().ok();
+        Ok(entries.iter().filter_map(|entry| number(&entry.name)).collect())
+    }
+
+    /// Removes the files of snapshots that were never completed, except for those in use.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn remove_unfinished(&self) -> Result<()> {
+        for slot in self.numbers()?.into_iter().filter_map(|number| self.hold_unused(number)) {
+            if self.env.disk.stat(&slot.dir.join(META))?.is_none()
+                && !files::files_below(&self.env, &slot.dir)?.is_empty()
+            {
+                files::empty(&self.env, &slot.dir)?;
+            }
+        }
+        Ok(())
     }
 
     /// Reserves an empty directory for a new snapshot.
@@ -134,14 +159,13 @@ impl Snapshots {
     pub(crate) fn remove(&self, snapshots: &[(SnapshotMeta, u32)]) -> Result<usize> {
         let mut gone = 0;
         for (_, number) in snapshots {
-            if self.is_held(*number) {
-                continue;
-            }
-            let dir = self.dir_of(*number);
+            // The reservation keeps a new snapshot out of the directory until it is empty.
+            let Some(slot) = self.hold_unused(*number) else { continue };
+            let dir = &slot.dir;
             // Remove `META` first: a directory without that file holds no snapshot, and can be reused.
             self.env.disk.remove(&dir.join(META))?;
-            self.env.disk.sync_dir(&dir)?;
-            files::empty(&self.env, &dir)?;
+            self.env.disk.sync_dir(dir)?;
+            files::empty(&self.env, dir)?;
             gone += 1;
         }
         Ok(gone)

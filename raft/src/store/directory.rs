@@ -73,6 +73,12 @@ impl<L: LiveStore> Directory<L> {
         self.live().store().close().map_err(Error::machine)
     }
 
+    /// As [`crate::machine::StateMachine::is_damaged`].
+    pub(crate) fn is_damaged(&self) -> bool {
+        let stats = self.store().stats();
+        stats.is_ok_and(|stats| stats.shards.iter().any(|shard| shard.damaged_records > 0))
+    }
+
     /// As [`crate::machine::StateMachine::image`].
     pub(crate) fn image(&self, dir: &Path) -> Result<Applied> {
         let live = self.live();

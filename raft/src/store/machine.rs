@@ -103,6 +103,10 @@ impl StateMachine for StoreMachine {
         self.0.live().get(&query)
     }
 
+    fn is_damaged(&self) -> bool {
+        self.0.is_damaged()
+    }
+
     fn image(&self, dir: &Path) -> Result<Applied> {
         self.0.image(dir)
     }

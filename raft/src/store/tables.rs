@@ -422,6 +422,10 @@ impl StateMachine for TableMachine {
         self.directory.sync().map(|()| true)
     }
 
+    fn is_damaged(&self) -> bool {
+        self.directory.is_damaged()
+    }
+
     fn image(&self, dir: &Path) -> Result<Applied> {
         // A copy that fills the disk would stop this member.
         let (env, store) = (&self.directory.env, self.store());

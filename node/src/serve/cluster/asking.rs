@@ -207,13 +207,14 @@ impl Member {
                     replied.rest = (commands.split_off(begin), ends);
                 }
             }
-            Err(error @ (Error::NotLeader { .. } | Error::DiskLow)) => {
+            Err(error @ (Error::NotLeader { .. } | Error::DiskLow | Error::LogFull)) => {
                 // An empty transaction has no commands, and one answer.
                 let count = if head.kind == Kind::Each { ends.len() } else { 1 };
                 // Clients look for another member only when their connection closes.
                 replied.is_lost = matches!(error, Error::NotLeader { .. });
                 let error = match error {
                     Error::DiskLow => format!("-ERR {error}\r\n"),
+                    Error::LogFull => format!("-TRYAGAIN {error}\r\n"),
                     _ => "-TRYAGAIN the cluster has no leader, and did not run the command\r\n"
                         .to_owned(),
                 };

@@ -184,7 +184,7 @@ impl Lock {
                     return Err(slotcask::Error::TimedOut { accepted: false }.into());
                 }
                 Ok(None) => {}
-                Err(Error::NotLeader { .. }) if !left.is_zero() => {}
+                Err(Error::NotLeader { .. } | Error::LogFull) if !left.is_zero() => {}
                 Err(error) => return Err(error),
             }
             // The first event is the start of the watch.

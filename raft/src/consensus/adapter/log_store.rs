@@ -3,9 +3,11 @@
 use crate::consensus::adapter::types::{
     TypeConfig, entry_from, entry_of, id_from, id_of, to_io, vote_from, vote_of,
 };
+use crate::consensus::vitals::PanicGuard;
 use crate::error::Error;
 use crate::ids::Entry;
 use crate::log::{Group, size_of_entry};
+use futures_util::{Stream, StreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
@@ -17,15 +19,15 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum bytes of entries in one read for a follower.
-const READ_LEN: usize = 1 << 20;
+/// Maximum bytes of entries in one read for a follower or for the state machine.
+pub(super) const READ_LEN: usize = 1 << 20;
 
 /// The log of one group. Appends return at once, and the callback reports when they are durable. Many may be in flight, and share syncs with the other groups of the log.
 ///
 /// openraft stops a node if its log refuses an entry, so compare commands with [`Group::entry_len_max`] before they are
 /// proposed.
 #[derive(Debug, Clone)]
-pub struct LogStore(Group, Option<Syncs>);
+pub struct LogStore(Group, Option<(Syncs, PanicGuard)>);
 
 /// Number and total time of the syncs of appended entries.
 pub(crate) type Syncs = Arc<Mutex<(u64, Duration)>>;
@@ -37,9 +39,9 @@ impl LogStore {
         Self(group, None)
     }
 
-    /// Creates a log store that records the number and duration of its syncs in `syncs`.
-    pub(crate) const fn timed(group: Group, syncs: Syncs) -> Self {
-        Self(group, Some(syncs))
+    /// Creates the log store of a node. It records the number and duration of its syncs in `syncs`.
+    pub(crate) const fn of_node(group: Group, syncs: Syncs, guard: PanicGuard) -> Self {
+        Self(group, Some((syncs, guard)))
     }
 
     /// The indexes of a range that exist in the log.
@@ -57,6 +59,22 @@ impl LogStore {
             Bound::Unbounded => u64::MAX,
         };
         start.max(first)..stop.min(end).max(start.max(first))
+    }
+
+    /// Reads the entries of a range that exist in the log, up to `max` bytes. A purge or a truncation during the read
+    /// shortens the result, and is no error.
+    fn read_present(&self, range: &impl RangeBounds<u64>, max: usize) -> io::Result<Vec<Entry>> {
+        let mut present = self.present(range);
+        loop {
+            let read = self.0.read_up_to(present.clone(), max);
+            if !matches!(read, Err(Error::IndexNotFound { .. })) {
+                return read.map_err(to_io);
+            }
+            let before = std::mem::replace(&mut present, self.present(range));
+            if before == present {
+                return read.map_err(to_io);
+            }
+        }
     }
 
     /// Waits until all earlier writes are durable.
@@ -77,7 +95,27 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        entries_of(&self.0.read(self.present(&range)).map_err(to_io)?)
+        entries_of(&self.read_present(&range, usize::MAX)?)
+    }
+
+    /// Reads the entries in parts, because a backlog may be as large as the log.
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<EntryOf<TypeConfig>>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (group, mut left) = (self.0.clone(), self.present(&range));
+        let parts = std::iter::from_fn(move || {
+            let read = (!left.is_empty()).then(|| group.read_up_to(left.clone(), READ_LEN))?;
+            left.start = read.as_ref().map_or(left.end, |read| left.start + read.len() as u64);
+            Some(match read {
+                Ok(read) => read.iter().map(|entry| entry_of(entry).map_err(to_io)).collect(),
+                Err(error) => vec![Err(to_io(error))],
+            })
+        });
+        stream::iter(parts).flat_map(stream::iter)
     }
 
     async fn limited_get_log_entries(
@@ -85,7 +123,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> io::Result<Vec<EntryOf<TypeConfig>>> {
-        entries_of(&self.0.read_up_to(self.present(&(start..end)), READ_LEN).map_err(to_io)?)
+        let mut entries = self.read_present(&(start..end), READ_LEN)?;
+        // A purge does not wait for the stream to a removed member. Later entries would leave a gap in its log.
+        if entries.first().is_some_and(|first| first.id.index != start) {
+            entries.clear();
+        }
+        entries_of(&entries)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {
@@ -147,7 +190,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             batch.push(entry);
         }
         self.0.append(&batch).map_err(to_io)?;
-        let (syncs, began) = (self.1.clone(), TypeConfig::now());
+        let (syncs, began) =
+            (self.1.as_ref().map(|(syncs, _)| Arc::clone(syncs)), TypeConfig::now());
         self.0.log().flush(true, move |result| {
             callback.io_completed(result.map_err(to_io));
             if let Some(syncs) = syncs {

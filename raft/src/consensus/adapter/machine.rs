@@ -1,10 +1,12 @@
 //! A [`Handler`] as openraft's state machine.
 
+use crate::consensus::adapter::log_store::READ_LEN;
 use crate::consensus::adapter::members::decode_members;
 use crate::consensus::adapter::types::{Answer, TypeConfig, entry_from, id_of, to_io};
+use crate::consensus::vitals::PanicGuard;
 use crate::error::Error;
 use crate::machine::{Applied, Handler, Images, Received, SnapshotReader, StateMachine};
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
@@ -13,7 +15,7 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-/// Number of entries that are applied in one batch.
+/// Maximum number of entries that are applied in one batch. A batch also ends at [`READ_LEN`] bytes.
 const APPLIED_AT_ONCE: usize = 256;
 
 /// Content of a snapshot, for the sender or the receiver.
@@ -26,16 +28,21 @@ pub enum SnapshotBody {
 }
 
 /// The state machine of one group.
-pub struct Machine<M>(Arc<Handler<M>>);
+pub struct Machine<M>(Arc<Handler<M>>, Option<PanicGuard>);
 
 /// Makes snapshots while the machine applies entries.
-pub struct SnapshotMaker<M>(Arc<Handler<M>>);
+pub struct SnapshotMaker<M>(Arc<Handler<M>>, Option<PanicGuard>);
 
 impl<M> Machine<M> {
     /// Creates the state machine over a handler.
     #[must_use]
     pub const fn new(handler: Arc<Handler<M>>) -> Self {
-        Self(handler)
+        Self(handler, None)
+    }
+
+    /// Creates the state machine of a node.
+    pub(crate) const fn guarded(handler: Arc<Handler<M>>, guard: PanicGuard) -> Self {
+        Self(handler, Some(guard))
     }
 }
 
@@ -70,8 +77,9 @@ impl<M: StateMachine> RaftSnapshotBuilder<TypeConfig> for SnapshotMaker<M> {
     type SnapshotData = SnapshotBody;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotBody>> {
-        let handler = Arc::clone(&self.0);
+        let (handler, guard) = (Arc::clone(&self.0), self.1.clone());
         let reader = off_thread(move || {
+            let _guard = guard;
             if handler.is_on_demand() && handler.make_durable()? {
                 return handler.current_snapshot()?.ok_or(Error::UnknownSnapshot);
             }
@@ -97,12 +105,20 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut chunks = entries.ready_chunks(APPLIED_AT_ONCE);
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.into_iter().collect::<io::Result<Vec<_>>>()?;
-            let entries: Vec<_> = chunk.iter().map(|(entry, _)| entry_from(entry)).collect();
+        let mut stream = entries.fuse();
+        while let Some(first) = stream.next().await {
+            let (mut entries, mut responders, mut len) = (Vec::new(), Vec::new(), 0);
+            let mut next = Some(first);
+            while let Some((entry, responder)) = next.transpose()? {
+                let entry = entry_from(&entry);
+                len += entry.payload.len();
+                entries.push(entry);
+                responders.push(responder);
+                let has_room = entries.len() < APPLIED_AT_ONCE && len < READ_LEN;
+                next = if has_room { stream.next().now_or_never().flatten() } else { None };
+            }
             let results = self.0.apply_vouched(&entries).map_err(to_io)?;
-            for ((_, responder), result) in chunk.into_iter().zip(results) {
+            for (responder, result) in responders.into_iter().zip(results) {
                 if let Some(responder) = responder {
                     responder.send(Answer(result.unwrap_or_default()));
                 }
@@ -112,7 +128,7 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotMaker<M> {
-        SnapshotMaker(Arc::clone(&self.0))
+        SnapshotMaker(Arc::clone(&self.0), self.1.clone())
     }
 
     async fn install_snapshot(
@@ -120,8 +136,9 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
         _meta: &SnapshotMetaOf<TypeConfig>,
         snapshot: SnapshotBody,
     ) -> io::Result<()> {
-        let handler = Arc::clone(&self.0);
+        let (handler, guard) = (Arc::clone(&self.0), self.1.clone());
         off_thread(move || {
+            let _guard = guard;
             let received = match snapshot {
                 SnapshotBody::Received(received) => received,
                 // The snapshot belongs to another handler of this process.
