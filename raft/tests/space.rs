@@ -102,3 +102,16 @@ fn a_log_keeps_the_segments_that_it_was_made_with() {
     let log = RaftLog::open_in(env, common::DIR, config().segment_size(32 << 10)).unwrap();
     assert_eq!(log.group(BUSY).read(1..2).unwrap(), [entry(1, 1, 10)]);
 }
+
+#[test]
+fn a_log_that_rewriting_cannot_shrink_is_full() {
+    let (_, log) = fresh();
+    let busy = log.group(BUSY);
+    // Each segment takes one entry, which is small enough to be rewritten.
+    let error = (1..100).find_map(|index| {
+        let appended = busy.append(&[entry(1, index, SEGMENT as usize * 45 / 100)]);
+        log.sync().unwrap();
+        appended.err()
+    });
+    assert!(matches!(error, Some(Error::Full { holder: BUSY, from: 1, .. })), "{error:?}");
+}

@@ -126,6 +126,8 @@ impl Core {
         mut check: impl FnMut(&GroupState) -> Result<(usize, T)>,
     ) -> Result<(Guard<'_, Logs>, T)> {
         let empty = GroupState::default();
+        // Rewriting large entries may take as many segments as it frees. One pass over the log shows that.
+        let mut reclaims_left = self.log.config().segment_count;
         loop {
             let mut guard = self.log.lock();
             if guard.state_ref().closed {
@@ -143,14 +145,14 @@ impl Core {
                 }
                 Err(refusal) => {
                     drop(guard);
-                    self.make_room(refusal)?;
+                    self.make_room(refusal, &mut reclaims_left)?;
                 }
             }
         }
     }
 
     /// Removes the cause of a refusal, so that the write can be retried.
-    fn make_room(&self, refusal: Refusal) -> Result<()> {
+    fn make_room(&self, refusal: Refusal, reclaims_left: &mut u32) -> Result<()> {
         if let Refusal::Poisoned(cause) = refusal {
             return Err(Error::Poisoned { cause });
         }
@@ -161,11 +163,18 @@ impl Core {
             self.call_back();
             return Ok(result?);
         }
+        let mut reclaim = || match reclaims_left.checked_sub(1) {
+            Some(left) => {
+                *reclaims_left = left;
+                self.reclaim(true)
+            }
+            None => Ok(false),
+        };
         match self.log.prepare() {
             Ok(Preparation::Made | Preparation::Enough) => Ok(()),
-            Ok(Preparation::AtLimit) if self.reclaim(true)? => Ok(()),
+            Ok(Preparation::AtLimit) if reclaim()? => Ok(()),
             Ok(Preparation::AtLimit) => Err(self.full()),
-            Err(error) if error.is_out_of_resources() && self.reclaim(true)? => Ok(()),
+            Err(error) if error.is_out_of_resources() && reclaim()? => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
