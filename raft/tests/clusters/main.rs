@@ -3,6 +3,7 @@
 mod bad_input;
 mod embedded;
 mod failures;
+mod health;
 mod members;
 #[expect(dead_code, reason = "the tests of the server use the rest")]
 mod relays;
