@@ -207,6 +207,29 @@ pub const RAFT: &[(&str, &str)] = &[
     ("raft_believes_chunks", "a damaged chunk of a snapshot is taken"),
 ];
 
+/// Planted bugs of Raft nodes and of their upkeep. The simulation of clusters catches them (`raft/tests/simulation`).
+pub const CONSENSUS: &[(&str, &str)] = &[
+    (
+        "offer_answered_without_openraft",
+        "a follower answers a needless snapshot with the sender's vote",
+    ),
+    ("lost_log_votes", "a node that has lost its log takes part under its old id"),
+    ("node_ignores_panics", "a node goes on after a panic of one of its tasks"),
+    ("backlog_read_at_once", "all entries that wait to be applied are read into memory at once"),
+    ("purge_waits_for_slow_member", "a purge waits until a slow follower has the entries"),
+    ("purge_ignores_disk", "the log grows to its size limit on a smaller disk"),
+    ("full_log_stops_node", "a leader proposes commands until its log refuses them"),
+    ("leader_without_majority_goes_on", "a leader without a majority keeps sending heartbeats"),
+    ("leader_without_majority_retries", "a leader without a majority keeps resending entries"),
+    ("damaged_leader_stays", "a leader with a damaged store does not hand over"),
+    ("copy_sent_during_install", "a follower gets another snapshot while it installs the first"),
+    (
+        "heartbeat_interval_is_its_timeout",
+        "a heartbeat fails if its answer comes after the next is due",
+    ),
+    ("vote_takes_two_round_trips", "a candidate exchanges rosters before it asks for a vote"),
+];
+
 /// Planted bugs of transactions. `tests/transactions.rs` catches them, not the explorer.
 pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_trusts_reads", "a transaction does not compare what it read"),
@@ -320,6 +343,7 @@ pub fn active(name: &str) -> bool {
         [CORE, CASK, REPLICATION, LEASE, RAFT, TRANSACT, SNAPSHOT, MEMORY, AHEAD, PAGES, WATCH]
             .concat()
             .iter()
+            .chain(CONSENSUS)
             .any(|(known, _)| *known == name),
         "unknown mutant {name}"
     );

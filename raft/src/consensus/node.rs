@@ -23,6 +23,7 @@ use openraft::type_config::alias::{InstantOf, OneshotSenderOf};
 use openraft::type_config::async_runtime::watch::WatchReceiver;
 use openraft::{BasicNode, ChangeMembers, EntryPayload, Raft, ReadPolicy};
 use parking_lot::Mutex;
+use slotcask_format::mutants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -405,7 +406,10 @@ impl<M: StateMachine> Node<M> {
         self.check_len("a command", command.len())?;
         self.handler.machine().validate(&command)?;
         self.roster.check()?;
-        if self.fill() > FILL_LAST && self.raft.is_leader() {
+        if self.fill() > FILL_LAST
+            && self.raft.is_leader()
+            && !mutants::active("full_log_stops_node")
+        {
             return Err(Error::LogFull);
         }
         let written = self.raft.client_write(Proposal(command)).await;

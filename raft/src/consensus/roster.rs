@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::machine::files;
 use parking_lot::Mutex;
 use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::mutants;
 use slotcask_format::{Reason, Seed, StoreId};
 use slotcask_io::Env;
 use std::collections::BTreeMap;
@@ -52,7 +53,7 @@ impl Roster {
 
     /// Returns [`Error::LostLog`] if this member had another log before.
     pub(crate) fn check(&self) -> Result<()> {
-        match self.known.lock()[&self.id] == self.own {
+        match self.known.lock()[&self.id] == self.own || mutants::active("lost_log_votes") {
             true => Ok(()),
             false => Err(Error::LostLog { id: self.id }),
         }

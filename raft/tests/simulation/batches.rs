@@ -2,7 +2,6 @@
 //! may be lost or applied twice, and all members must have the same counters at the end.
 
 use crate::network::{Network, Port};
-use crate::number;
 use crate::random::Random;
 use bytes::Bytes;
 use slotcask::{Options, Store};
@@ -276,20 +275,9 @@ async fn agree(world: &World, sums: &[Sum]) -> Result<u64, String> {
 
 #[test]
 fn no_addition_is_lost_or_done_twice() {
-    let first = number("SLOTCASK_SEED", 1);
-    let seeds = number("SLOTCASK_SEEDS", 6);
-    let mut all = 0;
-    for seed in first..first + seeds {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build()
-            .unwrap();
-        match runtime.block_on(live(seed)) {
-            Ok(done) => all += done,
-            Err(what) => panic!("SLOTCASK_SEED={seed} SLOTCASK_SEEDS=1 repeats it: {what}"),
-        }
-    }
+    let _shared = crate::PLANTING.read();
+    let sums = crate::for_seeds(6, live);
+    let (seeds, all) = (sums.len() as u64, sums.iter().sum::<u64>());
     println!("{seeds} clusters: {all} additions");
     assert!(all > 100 * seeds, "clients got through: {all}");
 }

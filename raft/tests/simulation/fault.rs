@@ -11,7 +11,7 @@ impl Cluster {
     /// Begins or ends a random fault.
     pub async fn step(&mut self) -> Result<(), String> {
         let number = self.random.below(MACHINES) as usize;
-        match self.random.below(12) {
+        match self.random.below(14) {
             0 | 1 => {
                 self.tally.deaths += u64::from(self.machines[number].is_up());
                 self.note(&format!("node {} is killed", number + 1));
@@ -44,6 +44,18 @@ impl Cluster {
                     drop(node.snapshot().await);
                 }
             }
+            11 => {
+                self.note("two nodes lose their link");
+                let (one, other) = (number as u64 + 1, 1 + self.random.below(MACHINES));
+                self.network.wires().cut.extend([(one, other), (other, one)]);
+            }
+            12 => {
+                self.note("the network gets slow");
+                let (rate, distance_ms) = (self.random.below(200_000), self.random.below(130));
+                let mut wires = self.network.wires();
+                wires.rates.insert(number as u64 + 1, 5000 + rate);
+                wires.distance_ms = distance_ms;
+            }
             _ => self.change_members().await,
         }
         Ok(())
@@ -66,7 +78,9 @@ impl Cluster {
     pub fn mend(&self) {
         let mut wires = self.network.wires();
         wires.cut.clear();
-        (wires.loss, wires.delay_ms) = (0, 3);
+        wires.rates.clear();
+        (wires.loss, wires.delay_ms, wires.distance_ms) = (0, 3, 0);
+        wires.loses_heartbeats_of = None;
     }
 
     /// Cuts some nodes off from the others, sometimes in one direction only.

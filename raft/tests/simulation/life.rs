@@ -2,13 +2,14 @@
 
 use crate::client::{Client, KEPT, KEYS, SHARED, Seen, query};
 use crate::history::is_linearizable;
-use crate::machine::{Machine, Member};
+use crate::machine::{Machine, Member, Setup};
 use crate::network::Network;
 use crate::random::Random;
 use slotcask_raft::consensus::Members;
 use slotcask_raft::machine::StateMachine;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinHandle;
 
 pub const MACHINES: u64 = 5;
 const CLIENTS: u64 = 4;
@@ -50,9 +51,57 @@ pub struct Cluster {
     /// Log of all events, to find the cause of a violation.
     pub story: Vec<String>,
     pub since: tokio::time::Instant,
+    pub setup: Setup,
+    seed: u64,
+    seen: Arc<Seen>,
+    clients: Vec<JoinHandle<()>>,
 }
 
 impl Cluster {
+    pub fn new(seed: u64, setup: Setup) -> Self {
+        let (network, ledger) = (Network::new(seed), Arc::default());
+        let machine = |id| Machine::new((id, seed << 3 | id), setup, &network, &ledger);
+        Self {
+            machines: (1..=setup.machines).map(machine).collect(),
+            network,
+            random: Random(seed << 8 | 1),
+            tally: Tally::default(),
+            story: Vec::new(),
+            since: tokio::time::Instant::now(),
+            setup,
+            seed,
+            seen: Arc::default(),
+            clients: Vec::new(),
+        }
+    }
+
+    /// Starts all machines, and makes the first ones a group.
+    pub async fn found(&mut self) -> Result<(), String> {
+        self.start_all().await?;
+        let members: Members =
+            (1..=self.setup.voters).map(|id| (id, format!("node-{id}"))).collect();
+        let first = self.network.wires().nodes[&1].clone();
+        first.initialize(&members).await.map_err(|error| error.to_string())
+    }
+
+    pub fn start_clients(&mut self) {
+        for number in 0..CLIENTS {
+            let (network, seen) = (self.network.clone(), self.seen.clone());
+            let random = Random(self.seed << 16 | number << 4 | 1);
+            self.clients.push(tokio::spawn(Client { network, seen, random, leader: 1 }.run()));
+        }
+    }
+
+    pub async fn stop_clients(&mut self) -> Result<(), String> {
+        for client in self.clients.drain(..) {
+            client.abort();
+            if client.await.is_err_and(|error| error.is_panic()) {
+                return Err("a client panicked".to_owned());
+            }
+        }
+        Ok(())
+    }
+
     /// Records an event with the state of all nodes.
     pub fn note(&mut self, what: &str) {
         let wires = self.network.wires();
@@ -87,7 +136,7 @@ impl Cluster {
     }
 
     /// Waits until a leader accepts writes and all voters have applied them.
-    async fn heal(&mut self) -> Result<Vec<Arc<Member>>, String> {
+    pub async fn heal(&mut self) -> Result<Vec<Arc<Member>>, String> {
         let start = tokio::time::Instant::now();
         loop {
             let stands: Vec<_> = {
@@ -119,53 +168,32 @@ impl Cluster {
 
 /// Runs the simulation for one seed.
 pub async fn live(seed: u64) -> Result<Tally, String> {
-    let (network, ledger) = (Network::new(seed), Arc::default());
-    let random = Random(seed << 8 | 1);
-    let machines =
-        (1..=MACHINES).map(|id| Machine::new(id, seed << 3 | id, &network, &ledger)).collect();
-    let mut cluster = Cluster {
-        network,
-        machines,
-        random,
-        tally: Tally::default(),
-        story: Vec::new(),
-        since: tokio::time::Instant::now(),
-    };
-    let lived = play(&mut cluster, seed).await;
+    let setup = if seed.is_multiple_of(2) { Setup::members(MACHINES, 3) } else { Setup::NODES };
+    let mut cluster = Cluster::new(seed, setup);
+    let lived = play(&mut cluster).await;
     lived.map_err(|what| format!("{what}\n{}", cluster.story.join("\n")))?;
     Ok(cluster.tally)
 }
 
-async fn play(cluster: &mut Cluster, seed: u64) -> Result<(), String> {
-    let seen = Arc::new(Seen::default());
-    cluster.start_all().await?;
-    let members: Members = (1..=3).map(|id| (id, format!("node-{id}"))).collect();
-    let first = cluster.network.wires().nodes[&1].clone();
-    first.initialize(&members).await.map_err(|error| error.to_string())?;
-    drop(first);
-
-    let clients: Vec<_> = (0..CLIENTS)
-        .map(|number| {
-            let (network, seen) = (cluster.network.clone(), seen.clone());
-            let random = Random(seed << 16 | number << 4 | 1);
-            tokio::spawn(Client { network, seen, random, leader: 1 }.run())
-        })
-        .collect();
+async fn play(cluster: &mut Cluster) -> Result<(), String> {
+    cluster.found().await?;
+    cluster.start_clients();
     tokio::time::sleep(Duration::from_secs(1)).await;
     for _ in 0..STEPS {
         cluster.step().await?;
         let pause = cluster.random.below(800);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
+    finish(cluster).await
+}
+
+/// Ends all faults, and checks the cluster and the answers to its clients.
+pub async fn finish(cluster: &mut Cluster) -> Result<(), String> {
+    let seen = cluster.seen.clone();
     cluster.mend();
     cluster.start_all().await?;
     cluster.heal().await?;
-    for client in clients {
-        client.abort();
-        if client.await.is_err_and(|error| error.is_panic()) {
-            return Err("a client panicked".to_owned());
-        }
-    }
+    cluster.stop_clients().await?;
     // Requests in flight end within this time.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let voters = cluster.heal().await?;

@@ -2,7 +2,8 @@
 //!
 //! Nodes are killed, lose power and restart; messages are lost, duplicated and delayed; nodes are cut off, take
 //! snapshots and change the voters, while clients read and write. Answers must be linearizable, acknowledged writes
-//! must survive, and all voters must agree soon after the last fault.
+//! must survive, and all voters must agree soon after the last fault. Links also get slow and distant, and partitions
+//! one-way or partial. With even seeds, nodes run the upkeep of real members, which purges their logs.
 //!
 //! A seed decides the faults and the requests. openraft's election timeouts are random, so two runs of a seed can differ.
 
@@ -13,41 +14,61 @@ mod history;
 mod life;
 mod machine;
 mod network;
+#[cfg(slotcask_mutants)]
+mod planted;
 #[path = "../common/random.rs"]
 mod random;
+mod troubles;
 mod witness;
 
 use life::{Tally, live};
-use std::sync::Mutex;
+use std::ops::Range;
+use std::sync::{Mutex, RwLock};
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
+
+/// The seeds that the environment selects; by default, `count` of them.
+fn seeds(count: u64) -> Range<u64> {
+    let first = number("SLOTCASK_SEED", 1);
+    first..first + number("SLOTCASK_SEEDS", count)
+}
+
+/// Runs a future with simulated time.
+fn simulate<T>(life: impl Future<Output = T>) -> T {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true).build().unwrap().block_on(life)
+}
+
+/// Simulates a life for each seed, and returns their results. Panics if one fails.
+fn for_seeds<T>(count: u64, live: impl AsyncFn(u64) -> Result<T, String>) -> Vec<T> {
+    let lived = |seed| {
+        simulate(live(seed)).unwrap_or_else(|what| {
+            panic!("SLOTCASK_SEED={seed} SLOTCASK_SEEDS=1 repeats it: {what}")
+        })
+    };
+    seeds(count).map(lived).collect()
+}
+
+/// Locked for writing while a bug is planted, which affects all tests of the process.
+static PLANTING: RwLock<()> = RwLock::new(());
 
 /// Messages of panics in the tasks of nodes.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 #[test]
 fn clusters_are_linearizable_and_heal() {
-    let first = number("SLOTCASK_SEED", 1);
-    let seeds = number("SLOTCASK_SEEDS", 6);
+    let _shared = PLANTING.read();
     let mut all = Tally::default();
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         PANICS.lock().unwrap().push(info.to_string());
         usual(info);
     }));
-    for seed in first..first + seeds {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build()
-            .unwrap();
-        match runtime.block_on(live(seed)) {
-            Ok(tally) => all.add(&tally),
-            Err(what) => panic!("SLOTCASK_SEED={seed} SLOTCASK_SEEDS=1 repeats it: {what}"),
-        }
-    }
+    let tallies = for_seeds(6, live);
+    tallies.iter().for_each(|tally| all.add(tally));
+    let seeds = tallies.len() as u64;
     println!("{seeds} clusters: {all:?}");
     assert!(all.writes > 100 * seeds, "clients got through: {all:?}");
     assert!(all.reads > 0 && all.deaths > 0 && all.power_losses > 0, "{all:?}");

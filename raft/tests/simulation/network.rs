@@ -1,4 +1,4 @@
-//! The simulated network: delayed, lost and duplicated messages, and nodes that are cut off from each other.
+//! The simulated network: delayed, lost and duplicated messages, slow links, and nodes that are cut off from each other.
 
 use crate::random::Random;
 use crate::witness::Witness;
@@ -10,6 +10,30 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+/// The first bytes of messages between nodes.
+pub mod kind {
+    pub const APPEND: u8 = 3;
+    pub const OFFER: u8 = 4;
+    /// The request begins with a roster.
+    pub const INTRODUCED: u8 = 9;
+    /// An answer: the node has the entries of a snapshot, or a higher vote.
+    pub const INSTALLED: u8 = 7;
+}
+
+/// Returns a request without the roster before it.
+fn without_roster(request: &[u8]) -> &[u8] {
+    match request {
+        [kind::INTRODUCED, count, 0, 0, 0, rest @ ..] => &rest[24 * usize::from(*count)..],
+        request => request,
+    }
+}
+
+/// Returns whether a request is an append with a committed id, as each heartbeat of an established leader is.
+fn is_heartbeat(request: &[u8]) -> bool {
+    // The kind, the vote and the previous id come first.
+    request[0] == kind::APPEND && request[1 + 17 + 17] != 0
+}
+
 pub struct Wires<M: StateMachine> {
     /// Nodes that run.
     pub nodes: BTreeMap<u64, Arc<Node<M>>>,
@@ -19,15 +43,41 @@ pub struct Wires<M: StateMachine> {
     pub loss: u64,
     /// Maximum delay of a message.
     pub delay_ms: u64,
+    /// Minimum delay of a message.
+    pub distance_ms: u64,
+    /// Bytes per second of each request to these nodes.
+    pub rates: BTreeMap<u64, u64>,
+    pub loses_heartbeats_of: Option<u64>,
+    /// The next call of this node panics.
+    pub panics_in: Option<u64>,
+    /// Number of delivered requests, by kind.
+    delivered: BTreeMap<u8, u64>,
     random: Random,
+}
+
+impl<M: StateMachine> Wires<M> {
+    /// Number of delivered requests of a [`kind`].
+    pub fn count(&self, kind: u8) -> u64 {
+        self.delivered.get(&kind).copied().unwrap_or(0)
+    }
 }
 
 pub struct Network<M: StateMachine = Witness>(Mutex<Wires<M>>);
 
 impl<M: StateMachine> Network<M> {
     pub fn new(seed: u64) -> Arc<Self> {
-        let (nodes, cut) = (BTreeMap::new(), BTreeSet::new());
-        Arc::new(Self(Mutex::new(Wires { nodes, cut, loss: 0, delay_ms: 3, random: Random(seed) })))
+        Arc::new(Self(Mutex::new(Wires {
+            nodes: BTreeMap::new(),
+            cut: BTreeSet::new(),
+            loss: 0,
+            delay_ms: 3,
+            distance_ms: 0,
+            rates: BTreeMap::new(),
+            loses_heartbeats_of: None,
+            panics_in: None,
+            delivered: BTreeMap::new(),
+            random: Random(seed),
+        })))
     }
 
     pub fn wires(&self) -> MutexGuard<'_, Wires<M>> {
@@ -39,7 +89,9 @@ impl<M: StateMachine> Network<M> {
         let mut wires = self.wires();
         let is_lost = wires.random.below(1000) < wires.loss;
         let delay = wires.delay_ms;
-        let delay = Duration::from_micros(100 + wires.random.below(delay * 1000));
+        let delay = Duration::from_micros(
+            100 + 1000 * wires.distance_ms + wires.random.below(delay * 1000),
+        );
         (!is_lost && !wires.cut.contains(&(from, to))).then_some(delay)
     }
 
@@ -47,7 +99,20 @@ impl<M: StateMachine> Network<M> {
     async fn ask(&self, from: u64, to: u64, request: &Bytes) -> io::Result<Bytes> {
         let lost = || io::Error::from(io::ErrorKind::ConnectionReset);
         tokio::time::sleep(self.fate(from, to).ok_or_else(lost)?).await;
-        let node = self.wires().nodes.get(&to).cloned().ok_or_else(lost)?;
+        let rate = self.wires().rates.get(&to).copied();
+        if let Some(rate) = rate {
+            tokio::time::sleep(Duration::from_micros(request.len() as u64 * 1_000_000 / rate))
+                .await;
+        }
+        let node = {
+            let (mut wires, request) = (self.wires(), without_roster(request));
+            if wires.loses_heartbeats_of == Some(from) && is_heartbeat(request) {
+                return Err(lost());
+            }
+            let node = wires.nodes.get(&to).cloned().ok_or_else(lost)?;
+            *wires.delivered.entry(request[0]).or_default() += 1;
+            node
+        };
         let answer = node.handle(request).await;
         let is_up =
             |wires: &Wires<M>| wires.nodes.get(&to).is_some_and(|now| Arc::ptr_eq(now, &node));
@@ -68,6 +133,9 @@ pub struct Port<M: StateMachine> {
 impl<M: StateMachine> Transport for Port<M> {
     fn call(&self, target: u64, _address: &str, request: Bytes) -> Call {
         let (from, network) = (self.from, self.network.clone());
+        if network.wires().panics_in.take_if(|id| *id == from).is_some() {
+            std::panic::resume_unwind(Box::new("a planned panic"));
+        }
         Box::pin(async move {
             let is_doubled = {
                 let mut wires = network.wires();

@@ -9,7 +9,10 @@ use slotcask_raft::store::{Command, Expected, Operation, Payload, StoreMachine};
 use slotcask_raft::{Entry, Error, Result};
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
+use tokio::sync::Notify;
 
 type Ready = <StoreMachine as StateMachine>::Ready;
 
@@ -86,17 +89,42 @@ fn violation(reason: String) -> Error {
     Error::Consensus { action: "violation", reason }
 }
 
+/// Faults of a machine's store.
+#[derive(Default)]
+pub struct Quirks {
+    /// Reads and images fail.
+    pub is_damaged: AtomicBool,
+    /// The next entry causes a panic.
+    pub panics: AtomicBool,
+    /// The next installation notifies `installs`, and waits until the sender of this channel is dropped.
+    pub install_waits_for: Mutex<Option<Receiver<()>>>,
+    pub installs: Notify,
+}
+
 pub struct Witness {
     pub machine: StoreMachine,
+    /// True if a sync of the store replaces a snapshot, as for the members of a cluster.
+    is_durable: bool,
+    quirks: Arc<Quirks>,
     ledger: Arc<Ledger>,
     env: Env,
 }
 
 impl Witness {
-    pub fn new(env: &Env, machine: StoreMachine, ledger: &Arc<Ledger>) -> Result<Self> {
-        let witness = Self { machine, ledger: ledger.clone(), env: env.clone() };
+    pub fn new(
+        env: &Env,
+        (machine, is_durable): (StoreMachine, bool),
+        ledger: &Arc<Ledger>,
+        quirks: &Arc<Quirks>,
+    ) -> Result<Self> {
+        let (quirks, ledger, env) = (quirks.clone(), ledger.clone(), env.clone());
+        let witness = Self { machine, is_durable, quirks, ledger, env };
         witness.check("the machine that was opened", &witness.machine.applied()?)?;
         Ok(witness)
+    }
+
+    fn check_damage(&self) -> Result<()> {
+        if self.is_damaged() { Err(Error::machine("a record is damaged")) } else { Ok(()) }
     }
 
     /// Compares the store with the contents that the entries yield.
@@ -113,15 +141,28 @@ impl StateMachine for Witness {
     }
 
     fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
+        if self.quirks.panics.swap(false, Ordering::Relaxed) {
+            std::panic::resume_unwind(Box::new("a planned panic"));
+        }
         self.ledger.note(entries)?;
         self.machine.apply(entries)
     }
 
     fn read(&self, query: &[u8]) -> Result<Option<Bytes>> {
+        self.check_damage()?;
         self.machine.read(query)
     }
 
+    fn make_durable(&self) -> Result<bool> {
+        if self.is_durable { self.machine.sync().map(|()| true) } else { Ok(false) }
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.quirks.is_damaged.load(Ordering::Relaxed)
+    }
+
     fn image(&self, dir: &Path) -> Result<Applied> {
+        self.check_damage()?;
         let applied = self.machine.image(dir)?;
         let image = Options::new().read_only(true).background(false);
         let image = image.open_in(self.env.clone(), dir).map_err(Error::machine)?;
@@ -138,6 +179,11 @@ impl StateMachine for Witness {
     }
 
     fn prepare(&self, image: &Path) -> Result<Ready> {
+        let released = self.quirks.install_waits_for.lock().unwrap().take();
+        if let Some(released) = released {
+            self.quirks.installs.notify_one();
+            released.iter().for_each(drop);
+        }
         self.machine.prepare(image)
     }
 

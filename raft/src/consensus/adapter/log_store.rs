@@ -13,6 +13,7 @@ use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{Instant, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
+use slotcask_format::mutants;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -107,8 +108,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (group, mut left) = (self.0.clone(), self.present(&range));
+        let max = if mutants::active("backlog_read_at_once") { usize::MAX } else { READ_LEN };
         let parts = std::iter::from_fn(move || {
-            let read = (!left.is_empty()).then(|| group.read_up_to(left.clone(), READ_LEN))?;
+            let read = (!left.is_empty()).then(|| group.read_up_to(left.clone(), max))?;
             left.start = read.as_ref().map_or(left.end, |read| left.start + read.len() as u64);
             Some(match read {
                 Ok(read) => read.iter().map(|entry| entry_of(entry).map_err(to_io)).collect(),

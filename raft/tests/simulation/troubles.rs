@@ -1,0 +1,403 @@
+//! Troubles of a minority, of the network and of disks, under which a cluster must go on.
+//!
+//! The nodes have the configuration and the upkeep of real members. A seed decides the history before each trouble, its
+//! victim and its severity. After the trouble, the cluster is checked as after random faults.
+
+use crate::client::{SHARED, query};
+use crate::life::{Cluster, finish};
+use crate::machine::{Member, Setup};
+use crate::network::kind;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use openraft::RaftLogReader;
+use slotcask_raft::Error;
+use slotcask_raft::consensus::adapter::LogStore;
+use slotcask_raft::machine::SnapshotMeta;
+use slotcask_raft::store::{Command, Expected, Operation};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+type Checked<T = ()> = Result<T, String>;
+
+/// Time for which a client of a real member waits.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Maximum time until a connected majority has a working leader.
+const ELECTED_WITHIN: Duration = Duration::from_secs(20);
+/// Bytes of each entry that fills the log.
+const BALLAST: usize = 30_000;
+/// A key that the clients do not use.
+const KEY: u64 = 1000;
+
+#[derive(Debug, Clone, Copy)]
+pub enum Trouble {
+    SlowMember,
+    PartialPartition,
+    OneWayPartition,
+    Distance,
+    DamagedLeader,
+    SmallDisk,
+    FullLog,
+    DeposedSender,
+    SlowInstall,
+    LostDisk,
+    Panic,
+    Backlog,
+}
+
+impl Trouble {
+    pub async fn live(self, seed: u64) -> Checked {
+        let setup = match self {
+            Self::SlowMember | Self::LostDisk => Setup::members(4, 3),
+            Self::PartialPartition => Setup::members(5, 5),
+            Self::SmallDisk => {
+                Setup { log_size: 64 << 20, disk_size: Some(6 << 20), ..Setup::members(3, 3) }
+            }
+            Self::FullLog => Setup::members(1, 1),
+            Self::Backlog => Setup { log_size: 64 << 20, ..Setup::members(1, 1) },
+            _ => Setup::members(3, 3),
+        };
+        let mut cluster = Cluster::new(seed, setup);
+        let lived = self.play(&mut cluster).await;
+        lived.map_err(|what| format!("{what}\n{}", cluster.story.join("\n")))
+    }
+
+    async fn play(self, cluster: &mut Cluster) -> Checked {
+        cluster.found().await?;
+        cluster.heal().await?;
+        cluster.start_clients();
+        sleep(Duration::from_millis(cluster.random.below(500))).await;
+        if cluster.random.below(2) == 0 {
+            let at = cluster.random.below(cluster.setup.voters) as usize;
+            cluster.machines[at].die(Some(cluster.random.word())).await;
+            cluster.start_all().await?;
+        }
+        cluster.heal().await?;
+        let leader = cluster.leader().ok_or("the leader is lost")?;
+        let mut others: Vec<u64> =
+            (1..=cluster.setup.voters).filter(|id| *id != leader.id()).collect();
+        let turn = cluster.random.below(others.len().max(1) as u64);
+        others.rotate_left(turn as usize);
+        cluster.note(&format!("{self:?} begins"));
+        let played = match self {
+            Self::SlowMember => cluster.slow_member(&leader, others[0]).await,
+            Self::PartialPartition => cluster.partial_partition(&leader, &others).await,
+            Self::OneWayPartition => cluster.one_way_partition(&leader, &others).await,
+            Self::Distance => cluster.distance(&leader, &others).await,
+            Self::DamagedLeader => cluster.damaged_leader(&leader, &others).await,
+            Self::SmallDisk => flood(&leader, 5 << 20).await,
+            Self::FullLog => cluster.full_log(&leader).await,
+            Self::DeposedSender => cluster.deposed_sender(&leader, others[0], others[1]).await,
+            Self::SlowInstall => cluster.slow_install(&leader, others[0]).await,
+            Self::LostDisk => cluster.lost_disk(&leader, others[0], others[1]).await,
+            Self::Panic => cluster.panic(&leader).await,
+            Self::Backlog => backlog(&leader).await,
+        };
+        drop(leader);
+        cluster.note(&format!("{self:?} ends"));
+        played?;
+        finish(cluster).await
+    }
+}
+
+fn ensure(holds: bool, otherwise: impl Into<String>) -> Checked {
+    if holds { Ok(()) } else { Err(otherwise.into()) }
+}
+
+fn text(error: Error) -> String {
+    error.to_string()
+}
+
+async fn write(node: &Member, operation: Operation) -> Result<(), Error> {
+    let command = Command { time_ms: 0, operations: vec![operation] };
+    let late = || Error::Consensus { action: "write", reason: "no answer in time".to_owned() };
+    timeout(PATIENCE, node.write(&command)).await.map_err(|_| late())?.map(drop)
+}
+
+fn put(value: &'static str) -> Operation {
+    let (table, key) = (SHARED.to_owned(), query(SHARED, KEY).key);
+    Operation::Put { table, key, value: value.into(), expires_ms: None }
+}
+
+/// A large swap that fails. It fills the log, but not the store.
+fn ballast() -> Operation {
+    let (table, key) = (SHARED.to_owned(), query(SHARED, KEY).key);
+    let (expected, value) = (Expected::Value("never".into()), Some(vec![7; BALLAST].into()));
+    Operation::CompareAndSwap { table, key, expected, value }
+}
+
+/// Writes `bytes` to the log, at about 1.5 MB a second. No write may fail.
+async fn flood(leader: &Member, bytes: usize) -> Checked {
+    for number in 0..bytes / BALLAST {
+        let (written, ()) =
+            tokio::join!(write(leader, ballast()), sleep(Duration::from_millis(20)));
+        written.map_err(|error| format!("write {number} has failed: {error}"))?;
+    }
+    Ok(())
+}
+
+async fn read(node: &Member) -> Option<Option<Bytes>> {
+    timeout(PATIENCE, node.read(&query(SHARED, KEY))).await.ok()?.ok()
+}
+
+/// The state machine gets a backlog in parts, and a follower gets no entries after a gap.
+async fn backlog(leader: &Member) -> Checked {
+    flood(leader, 3 << 20).await?;
+    let (log, mut store) = (leader.log().log(), LogStore::new(leader.log().clone()));
+    let count = || log.accesses().hits + log.accesses().misses;
+    let (before, end) = (count(), leader.log().state().last.ok_or("no entry")?.index + 1);
+    {
+        let mut entries = std::pin::pin!(store.entries_stream(..end).await);
+        entries.next().await;
+        ensure(count() - before < end, "the whole backlog was read at once")?;
+        let indexes: Vec<_> = entries.map(|entry| entry.unwrap().log_id.index()).collect().await;
+        ensure(indexes.into_iter().eq(1..end), "the stream lacks entries")?;
+    }
+    purge_all(leader).await?;
+    write(leader, put("later")).await.map_err(text)?;
+    let entries = store.limited_get_log_entries(1, u64::MAX).await;
+    ensure(entries.is_ok_and(|entries| entries.is_empty()), "entries were read after a gap")
+}
+
+async fn purge_all(node: &Member) -> Checked {
+    let applied = node.state().applied;
+    node.snapshot().await.map_err(text)?;
+    node.wait_until(PATIENCE, |state| state.snapshot >= applied).await.map_err(text)?;
+    node.purge(applied.map_or(0, |last| last.index)).await.map_err(text)?;
+    node.wait_until(PATIENCE, |state| state.purged >= applied).await.map(drop).map_err(text)
+}
+
+impl Cluster {
+    fn machine(&mut self, id: u64) -> &mut crate::machine::Machine {
+        &mut self.machines[id as usize - 1]
+    }
+
+    fn node(&self, id: u64) -> Arc<Member> {
+        self.network.wires().nodes[&id].clone()
+    }
+
+    fn cut(&self, one: u64, other: u64) {
+        self.network.wires().cut.extend([(one, other), (other, one)]);
+    }
+
+    /// Waits until one of these nodes takes a write and answers a read, and returns that node.
+    async fn leader_among(&self, ids: &[u64]) -> Checked<Arc<Member>> {
+        let start = Instant::now();
+        while start.elapsed() < ELECTED_WITHIN {
+            for node in ids.iter().map(|id| self.node(*id)) {
+                if write(&node, put("new")).await.is_ok() && read(&node).await.is_some() {
+                    return Ok(node);
+                }
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        Err(format!("none of the nodes {ids:?} works as a leader after {ELECTED_WITHIN:?}"))
+    }
+
+    /// Purges entries that the node `late` lacks.
+    async fn leave_behind(&mut self, leader: &Member, late: u64) -> Checked {
+        flood(leader, 2 << 20).await?;
+        let has = self.node(late).log().state().last;
+        leader.wait_until(PATIENCE, |state| state.purged > has).await.map(drop).map_err(text)
+    }
+
+    /// A voter or a learner gets a fraction of the written bytes.
+    async fn slow_member(&mut self, leader: &Member, voter: u64) -> Checked {
+        leader.add_learner(4, "node-4").await.map_err(text)?;
+        let slow = if self.random.below(2) == 0 { voter } else { 4 };
+        let rate = 330_000 + self.random.below(100_000);
+        self.network.wires().rates.insert(slow, rate);
+        flood(leader, 4 << 20).await?;
+        ensure(self.network.wires().count(kind::OFFER) > 0, "the slow member needed no copy")
+    }
+
+    /// The leader reaches only one node. That node and two others are a majority.
+    async fn partial_partition(&mut self, leader: &Member, others: &[u64]) -> Checked {
+        self.machine(others[0]).die(None).await;
+        others[2..].iter().for_each(|id| self.cut(leader.id(), *id));
+        self.leader_among(&others[1..]).await.map(drop)
+    }
+
+    /// The requests of the leader arrive, and their answers do not.
+    async fn one_way_partition(&mut self, leader: &Member, others: &[u64]) -> Checked {
+        self.network.wires().cut.extend(others.iter().map(|id| (*id, leader.id())));
+        let (written, elected) = tokio::join!(write(leader, put("old")), self.leader_among(others));
+        ensure(written.is_err(), "a write needed no answer")?;
+        elected.map(drop)
+    }
+
+    /// A round trip takes more than two heartbeat intervals.
+    async fn distance(&mut self, leader: &Member, others: &[u64]) -> Checked {
+        self.network.wires().distance_ms = 100 + self.random.below(40);
+        for _ in 0..5 {
+            sleep(Duration::from_millis(self.random.below(1000))).await;
+            ensure(read(leader).await.is_some(), "a read has failed")?;
+            write(leader, put("far")).await.map_err(text)?;
+        }
+        self.machine(leader.id()).die(None).await;
+        self.leader_among(others).await.map(drop)
+    }
+
+    async fn damaged_leader(&mut self, leader: &Member, others: &[u64]) -> Checked {
+        let damaged = [leader.id(), others[0]];
+        for id in &damaged[..1 + self.random.below(2) as usize] {
+            self.machine(*id).quirks.is_damaged.store(true, Relaxed);
+        }
+        let heir = self.leader_among(others).await?;
+        let term = heir.state().term;
+        sleep(Duration::from_secs(3)).await;
+        self.machines.iter().for_each(|machine| machine.quirks.is_damaged.store(false, Relaxed));
+        ensure(heir.state().term == term, "the lead has left a healthy member")
+    }
+
+    /// No upkeep purges the log.
+    async fn full_log(&mut self, leader: &Member) -> Checked {
+        self.machine(leader.id()).upkeep.take().inspect(tokio::task::JoinHandle::abort);
+        let error = loop {
+            if let Err(error) = write(leader, ballast()).await {
+                break error;
+            }
+        };
+        ensure(matches!(error, Error::LogFull), text(error))?;
+        self.stop_clients().await?;
+        purge_all(leader).await?;
+        sleep(Duration::from_millis(100)).await;
+        write(leader, put("again")).await.map_err(text)
+    }
+
+    /// A deposed leader offers a copy to a node that has caught up with the new leader.
+    async fn deposed_sender(&mut self, old: &Member, new: u64, late: u64) -> Checked {
+        self.cut(old.id(), late);
+        self.cut(new, late);
+        self.leave_behind(old, late).await?;
+        write(old, put("old")).await.map_err(text)?;
+        self.network.wires().cut.clear();
+        self.cut(old.id(), late);
+        self.cut(old.id(), new);
+        self.leader_among(&[new, late]).await?;
+        // The node forgets the terms of earlier offers.
+        self.machine(late).die(None).await;
+        self.start_all().await?;
+        self.leader_among(&[new, late]).await?;
+        let term = old.state().term;
+        {
+            let mut wires = self.network.wires();
+            wires.loses_heartbeats_of = Some(old.id());
+            wires.cut.retain(|(from, to)| *from != late && *to != late);
+        }
+        // A read is always waiting when the answer of `late` arrives.
+        let start = Instant::now();
+        while start.elapsed() < Duration::from_secs(6) && old.state().term == term {
+            let found = read(old).await.flatten();
+            ensure(found.is_none_or(|found| found == "new"), "the old leader gave a stale value")?;
+            tokio::task::yield_now().await;
+        }
+        ensure(old.state().term > term, "the old leader has not learned of the new one")?;
+        // An older build offers its copy without asking first.
+        let meta = SnapshotMeta::default().encode();
+        let vote = [&term.to_le_bytes()[..], &old.id().to_le_bytes(), &[1]].concat();
+        let offer = [&[kind::OFFER][..], &vote, &(meta.len() as u32).to_le_bytes(), &meta].concat();
+        let answer = self.node(late).handle(&offer).await;
+        let theirs = u64::from_le_bytes(answer[1..9].try_into().unwrap());
+        ensure(answer[0] == kind::INSTALLED && theirs > term, format!("an offer got {answer:?}"))
+    }
+
+    /// An installation takes longer than the sender waits for an answer.
+    async fn slow_install(&mut self, leader: &Member, late: u64) -> Checked {
+        (1..=3).for_each(|id| self.cut(id, late));
+        self.leave_behind(leader, late).await?;
+        self.stop_clients().await?;
+        let quirks = self.machine(late).quirks.clone();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        *quirks.install_waits_for.lock().unwrap() = Some(released);
+        self.mend();
+        timeout(PATIENCE, quirks.installs.notified()).await.map_err(|_| "no copy has arrived")?;
+        // The simulated time stands still while a thread blocks.
+        let until = Instant::now() + Duration::from_secs(65 + self.random.below(5));
+        while Instant::now() < until {
+            tokio::time::advance(Duration::from_millis(50)).await;
+            for _ in 0..8 {
+                tokio::task::yield_now().await;
+            }
+        }
+        drop(release);
+        self.heal().await?;
+        sleep(Duration::from_secs(3)).await;
+        let offers = self.network.wires().count(kind::OFFER);
+        ensure(offers == 1, format!("{offers} copies were offered"))?;
+        let files = self.machines.iter().flat_map(|machine| machine.disk.files());
+        let left: Vec<_> = files
+            .filter(|(path, len)| *len > 0 && path.to_string_lossy().contains("/image-"))
+            .collect();
+        ensure(left.is_empty(), format!("copies were left: {left:?}"))
+    }
+
+    /// A voter returns with an empty disk, while the only other node with the latest writes is down.
+    async fn lost_disk(&mut self, leader: &Member, wiped: u64, late: u64) -> Checked {
+        self.cut(leader.id(), late);
+        self.leave_behind(leader, late).await?;
+        self.machine(leader.id()).die(None).await;
+        self.machine(wiped).lose_disk().await;
+        self.machine(wiped).start().await.map_err(text)?;
+        self.mend();
+        let upkeep = self.machine(wiped).upkeep.take().ok_or("no upkeep")?;
+        let reason = timeout(ELECTED_WITHIN, upkeep).await.map_err(|_| "it takes part")?;
+        ensure(reason.is_ok_and(|reason| reason.contains("another log")), "another reason")?;
+        ensure(self.leader().is_none(), "a node without the latest writes leads")?;
+        self.machine(wiped).die(None).await;
+        self.machine(leader.id()).start().await.map_err(text)?;
+        let heir = self.leader_among(&[leader.id(), late]).await?;
+        heir.add_learner(4, "node-4").await.map_err(text)?;
+        heir.set_voters([leader.id(), late, 4].into()).await.map_err(text)?;
+        self.machine(wiped).lose_disk().await;
+        Ok(())
+    }
+
+    /// A task that sends entries or heartbeats panics, and then the task that applies entries.
+    async fn panic(&mut self, leader: &Member) -> Checked {
+        self.network.wires().panics_in = Some(leader.id());
+        let heir = self.restart_after_panic(leader.id()).await?;
+        self.machine(heir.id()).quirks.panics.store(true, Relaxed);
+        drop(write(&heir, put("fatal")).await);
+        self.restart_after_panic(heir.id()).await.map(drop)
+    }
+
+    /// Checks that the upkeep reports a panic, as it does to end a server, and starts the node again. Returns the new
+    /// leader.
+    async fn restart_after_panic(&mut self, id: u64) -> Checked<Arc<Member>> {
+        let upkeep = self.machine(id).upkeep.take().ok_or("no upkeep")?;
+        let reason = timeout(PATIENCE, upkeep).await.map_err(|_| "a panic went unnoticed")?;
+        let reason = reason.map_err(|error| error.to_string())?;
+        ensure(reason.contains("panicked"), reason)?;
+        let others: Vec<u64> = (1..=3).filter(|other| *other != id).collect();
+        let heir = self.leader_among(&others).await?;
+        self.machine(id).die(None).await;
+        self.start_all().await.map(|()| heir)
+    }
+}
+
+macro_rules! tests {
+    ($($name:ident: $trouble:ident,)*) => {$(
+        #[test]
+        fn $name() {
+            let _shared = crate::PLANTING.read();
+            crate::for_seeds(1, async |seed| Trouble::$trouble.live(seed).await);
+        }
+    )*};
+}
+
+tests! {
+    a_slow_member_stops_no_write: SlowMember,
+    a_half_connected_leader_lets_the_majority_elect_another: PartialPartition,
+    a_leader_that_gets_no_answers_lets_the_majority_elect_another: OneWayPartition,
+    distant_members_serve_and_elect: Distance,
+    a_damaged_leader_hands_over: DamagedLeader,
+    logs_fit_small_disks: SmallDisk,
+    a_full_log_has_its_own_error: FullLog,
+    the_offer_of_a_copy_confirms_no_deposed_leader: DeposedSender,
+    a_slow_installation_needs_one_copy: SlowInstall,
+    a_node_with_a_lost_disk_elects_no_leader: LostDisk,
+    a_panic_stops_its_node: Panic,
+    a_backlog_is_read_in_parts: Backlog,
+}
