@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | its store is damaged, so some reads and all copies fail | a voter without troubles |
 //! | its disk is nearly full, or its log stays full, so writes fail | a voter that can take writes, if possible an undamaged one |
+//! | its store applies no entries, as on a disk that hangs, so all requests wait | any voter whose store does |
 //!
 //! A successor always has lesser troubles, so the lead never goes back and forth.
 
@@ -14,19 +15,27 @@ use crate::machine::StateMachine;
 use slotcask_format::mutants;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Interval between checks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A leader hands over when its log has been full for this time without a purge.
 const FULL_FOR: Duration = Duration::from_secs(3);
+/// A member reports a stall after this time.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// A leader hands over after a stall of this time. If a large entry stalls all members, they have reported it by then.
+const STALLED_FOR: Duration = Duration::from_secs(3);
+/// Interval of checks for damage.
+const DAMAGE_EVERY: Duration = Duration::from_millis(500);
 /// Timeout for a hand-over.
 const HAND_OVER_TIME: Duration = Duration::from_secs(15);
 
 /// Labels in the answer to a probe. Each is present while the member has that trouble.
 const DAMAGED: &str = "raft-damaged";
 const LOG_FULL: &str = "raft-log-full";
+const STALLED: &str = "raft-stalled";
 
 /// The warning about a damaged member, after its address.
 pub(crate) const DAMAGE: &str = "its store is damaged: start it with an empty directory, and the other members bring it up to date";
@@ -46,6 +55,8 @@ pub struct Health {
     pub is_disk_low: bool,
     /// True if the member's log takes no more commands until it is purged.
     pub is_log_full: bool,
+    /// True if the member has committed entries, and has applied none for a second.
+    pub is_stalled: bool,
 }
 
 impl Health {
@@ -54,9 +65,10 @@ impl Health {
     pub fn of<M: StateMachine>(node: &Node<M>, disk_reserve: u64) -> Self {
         let (env, dir) = node.handler().place();
         Self {
-            is_damaged: node.handler().machine().is_damaged(),
+            is_damaged: node.is_damaged.load(Ordering::Relaxed),
             is_disk_low: env.disk.free_bytes(dir).is_some_and(|free| free < disk_reserve),
             is_log_full: node.is_nearly_full(),
+            is_stalled: node.stalled_for() >= STALLED_AFTER,
         }
     }
 
@@ -64,22 +76,35 @@ impl Health {
     pub(crate) fn from_labels(labels: &BTreeMap<String, String>, is_disk_low: bool) -> Self {
         let (is_damaged, is_log_full) =
             (labels.contains_key(DAMAGED), labels.contains_key(LOG_FULL));
-        Self { is_damaged, is_disk_low, is_log_full }
+        Self { is_damaged, is_disk_low, is_log_full, is_stalled: labels.contains_key(STALLED) }
     }
 
     /// The labels for [`Health::from_labels`].
     pub(crate) fn labels(self) -> impl Iterator<Item = (String, String)> {
-        let labels = [(self.is_damaged, DAMAGED), (self.is_log_full, LOG_FULL)].into_iter();
+        let labels =
+            [(self.is_damaged, DAMAGED), (self.is_log_full, LOG_FULL), (self.is_stalled, STALLED)]
+                .into_iter();
         labels.filter(|(is_set, _)| *is_set).map(|(_, name)| (name.to_owned(), String::new()))
     }
 
     /// The worst trouble: its weight, and its description.
     fn trouble(self) -> Option<(u8, &'static str)> {
         match self {
+            Self { is_stalled: true, .. } => Some((3, "the store applies no entries")),
             Self { is_disk_low: true, .. } => Some((2, "the disk is nearly full")),
             Self { is_log_full: true, .. } => Some((2, "the Raft log is full")),
             Self { is_damaged: true, .. } => Some((1, "the store is damaged")),
             _ => None,
+        }
+    }
+}
+
+/// Asks the state machine whether it is damaged. Never returns.
+pub(super) async fn watch_for_damage<M: StateMachine>(node: &Node<M>) {
+    loop {
+        sleep(DAMAGE_EVERY).await;
+        if let Ok(is_damaged) = node.blocking(|handler| handler.machine().is_damaged()).await {
+            node.is_damaged.store(is_damaged, Ordering::Relaxed);
         }
     }
 }
@@ -103,6 +128,8 @@ pub(super) async fn keep_leader_healthy<M: StateMachine>(
         }
         let mut own = Health::of(node, disk_reserve);
         own.is_log_full &= relieved.1.elapsed() >= FULL_FOR;
+        own.is_stalled =
+            node.stalled_for() >= STALLED_FOR && !mutants::active("stalled_leader_stays");
         own.is_damaged &= !mutants::active("damaged_leader_stays");
         let Some((weight, trouble)) = own.trouble() else { continue };
         let voters = state.voters.iter().filter(|id| **id != node.id());
@@ -112,7 +139,15 @@ pub(super) async fn keep_leader_healthy<M: StateMachine>(
         });
         let Some((.., heir)) = heirs.min() else { continue };
         tracing::warn!(address = state.members.get(&heir), "{trouble}: handing over the lead");
-        match timeout(HAND_OVER_TIME, surroundings.hand_over(heir)).await {
+        let handed = async {
+            // A stalled leader cannot finish its running requests first.
+            if own.is_stalled {
+                node.hand_over(heir).await
+            } else {
+                surroundings.hand_over(heir).await
+            }
+        };
+        match timeout(HAND_OVER_TIME, handed).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the lead could not be handed over"),
             Err(_) => tracing::warn!("the lead could not be handed over in time"),

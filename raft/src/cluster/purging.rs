@@ -64,9 +64,14 @@ impl<'a, M: StateMachine, S: Surroundings> Purger<'a, M, S> {
     async fn shorten(&mut self) -> Result<()> {
         let (node, state) = (self.node, self.node.state());
         let Some(applied) = state.applied.map(|last| last.index) else { return Ok(()) };
-        let ((env, dir), log) = (node.handler().place(), node.log().log());
-        let (status, (segment_size, capacity)) = (log.stat().log, log.geometry());
-        let free = env.disk.free_bytes(dir).filter(|_| !mutants::active("purge_ignores_disk"));
+        let (log, (segment_size, capacity)) = (node.log().log(), node.log().log().geometry());
+        let measured = log.clone();
+        let measured = node.blocking(move |handler| {
+            let (env, dir) = handler.place();
+            (measured.stat().log, env.disk.free_bytes(dir))
+        });
+        let (status, free) = measured.await?;
+        let free = free.filter(|_| !mutants::active("purge_ignores_disk"));
         let room = free.map_or(u64::MAX, |free| {
             status.used_bytes.saturating_add(free).saturating_sub(self.disk_reserve)
         });
@@ -91,7 +96,7 @@ impl<'a, M: StateMachine, S: Surroundings> Purger<'a, M, S> {
         if upto > purged && self.purge(upto).await? {
             // Free the segments before the next check, which would otherwise purge more.
             let (log, keeps_spares) = (log.clone(), budget == capacity && !is_cramped);
-            node.blocking(move || log.free_purged(keeps_spares)).await?;
+            node.blocking(move |_| log.free_purged(keeps_spares)).await??;
         }
         Ok(())
     }

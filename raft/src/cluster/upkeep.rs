@@ -6,12 +6,12 @@
 
 use crate::cluster::SILENCE_MAX;
 use crate::cluster::change::Change;
-use crate::cluster::health::{DAMAGE, keep_leader_healthy};
+use crate::cluster::health::{DAMAGE, keep_leader_healthy, watch_for_damage};
 use crate::cluster::member::{Election, Member};
 use crate::cluster::purging::Purger;
 use crate::consensus::{Node, NodeState};
 use crate::error::{Error, Result};
-use crate::machine::{Images, StateMachine};
+use crate::machine::{Handler, Images, StateMachine};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub trait Surroundings: Sync {
     /// Returns the troubles that the member `id` has last reported; `None` if it does not answer.
     fn health_of(&self, id: u64) -> Option<Health>;
 
-    /// Transfers leadership from this node to the voter `id`.
+    /// Transfers leadership from this node to the voter `id`, after the running requests.
     fn hand_over(&self, id: u64) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -45,6 +45,7 @@ pub async fn run<M: StateMachine>(
         tokio::join!(
             Purger::new(node, surroundings, disk_reserve).run(),
             keep_leader_healthy(node, surroundings, disk_reserve),
+            watch_for_damage(node),
             remove_leftovers(node),
         );
         std::future::pending().await
@@ -74,13 +75,8 @@ async fn remove_leftovers<M: StateMachine>(node: &Node<M>) {
         let leads = node.leads_in().is_some();
         let had_some = std::mem::replace(&mut may_have_some, leads || node.handler().is_copying());
         if had_some && !leads {
-            let handler = Arc::clone(node.handler());
-            let removed = node.blocking(move || {
-                handler.remove_spent_images();
-                Ok(())
-            });
             // The only error is the end of the runtime.
-            drop(removed.await);
+            drop(node.blocking(Handler::remove_spent_images).await);
         }
     }
 }
@@ -168,7 +164,7 @@ impl Member {
         let is_full = leader.is_some_and(|health| health.is_log_full);
         self.node.is_leader_full.store(is_full, Ordering::Relaxed);
         let Some(address) = state.members.get(&self.node.id()) else { return };
-        if self.node.handler().machine().is_damaged() {
+        if self.node.is_damaged.load(Ordering::Relaxed) {
             self.note(address, DAMAGE, true);
         } else {
             // A copy from the leader has replaced the store.

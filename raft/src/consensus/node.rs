@@ -148,6 +148,9 @@ pub struct Node<M: StateMachine> {
     /// True if another node leads, and has reported a full log.
     #[cfg(feature = "cluster")]
     pub(crate) is_leader_full: AtomicBool,
+    /// The last answer of [`StateMachine::is_damaged`], which may wait for the disk.
+    #[cfg(feature = "cluster")]
+    pub(crate) is_damaged: AtomicBool,
     /// Ends the pulse when it is dropped.
     _pulse: OneshotSenderOf<TypeConfig, ()>,
 }
@@ -235,6 +238,8 @@ impl<M: StateMachine> Node<M> {
             receiver,
             #[cfg(feature = "cluster")]
             is_leader_full: AtomicBool::new(false),
+            #[cfg(feature = "cluster")]
+            is_damaged: AtomicBool::new(false),
             _pulse: ends_pulse,
         })
     }
@@ -375,11 +380,17 @@ impl<M: StateMachine> Node<M> {
 
     /// Runs `work`, which waits for the disk, on a blocking thread. Its panic stops this node.
     #[cfg(feature = "cluster")]
-    pub(crate) async fn blocking(
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<()> + Send + 'static,
-    ) -> Result<()> {
-        self.receiver.blocking(move |_| work()).await?
+        work: impl FnOnce(&Handler<M>) -> T + Send + 'static,
+    ) -> Result<T> {
+        self.receiver.blocking(work).await
+    }
+
+    /// Time for which committed entries have waited, and none was applied.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn stalled_for(&self) -> Duration {
+        self.vitals.stalled_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Returns whether the node has stopped because of a panic.

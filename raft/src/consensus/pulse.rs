@@ -1,10 +1,11 @@
 //! The task that runs beside openraft, once per heartbeat interval. It triggers a leader's heartbeats, keeps a slow
-//! follower from filling the leader's log, and stops the node after a panic.
+//! follower from filling the leader's log, notices a stalled state machine, and stops the node after a panic.
 
 use crate::consensus::NodeConfig;
-use crate::consensus::adapter::{Machine, TypeConfig};
+use crate::consensus::adapter::{Machine, TypeConfig, id_from};
 use crate::consensus::node::FILL_URGENT;
 use crate::consensus::vitals::Vitals;
+use crate::ids::LogId;
 use crate::log::Group;
 use crate::machine::StateMachine;
 use futures_util::FutureExt;
@@ -45,7 +46,7 @@ impl<M: StateMachine> Pulse<M> {
     /// Runs until the node stops, or the sender of `dropped` is dropped.
     pub(super) async fn run(self, mut dropped: OneshotReceiverOf<TypeConfig, ()>) {
         let _guard = self.vitals.guard();
-        let mut elected = None;
+        let (mut elected, mut applied) = (None, None);
         while TypeConfig::timeout(self.config.heartbeat, &mut dropped).await.is_err() {
             // openraft's core reports an error in its metrics before it closes their channel, but not a panic.
             let mut metrics = self.raft.metrics();
@@ -61,9 +62,18 @@ impl<M: StateMachine> Pulse<M> {
                 drop(self.raft.shutdown().await);
                 return;
             }
+            let now = metrics.borrow_watched().last_applied.as_ref().map(id_from);
+            self.note_stall(std::mem::replace(&mut applied, now), now);
             // An error means that openraft has stopped, which the next round sees.
             drop(self.lead(&mut elected).await);
         }
+    }
+
+    /// Notes whether the state machine stands still, given its last applied entry in the previous round and now.
+    fn note_stall(&self, before: Option<LogId>, now: Option<LogId>) {
+        let waits = before == now && self.log.state().committed > now;
+        let mut since = self.vitals.stalled_since.lock();
+        *since = waits.then(|| since.unwrap_or_else(TypeConfig::now));
     }
 
     /// Does the work of a leader. `elected` has the last term that this node led, and the time of its election.

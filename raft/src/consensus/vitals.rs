@@ -2,8 +2,9 @@
 
 use crate::consensus::adapter::TypeConfig;
 use openraft::type_config::TypeConfigExt;
-use openraft::type_config::alias::{WatchReceiverOf, WatchSenderOf};
+use openraft::type_config::alias::{InstantOf, WatchReceiverOf, WatchSenderOf};
 use openraft::type_config::async_runtime::watch::{WatchReceiver, WatchSender};
+use parking_lot::Mutex;
 use slotcask_format::mutants;
 use std::fmt;
 use std::sync::Arc;
@@ -13,6 +14,8 @@ pub(crate) struct Vitals {
     has_panicked: AtomicBool,
     /// True while a leader without a majority stays silent, so that the other nodes can elect a new leader.
     pub is_quiet: AtomicBool,
+    /// Time since which committed entries have waited, and none was applied.
+    pub stalled_since: Mutex<Option<InstantOf<TypeConfig>>>,
     /// Index after the last entry that this node has asked openraft to purge.
     purge_end: (WatchSenderOf<TypeConfig, u64>, WatchReceiverOf<TypeConfig, u64>),
 }
@@ -26,8 +29,13 @@ pub(crate) struct PanicGuard(Arc<Vitals>);
 
 impl Vitals {
     pub(crate) fn new() -> Arc<Self> {
-        let (has_panicked, is_quiet) = Default::default();
-        Arc::new(Self { has_panicked, is_quiet, purge_end: TypeConfig::watch_channel(0) })
+        let (has_panicked, is_quiet, stalled_since) = Default::default();
+        Arc::new(Self {
+            has_panicked,
+            is_quiet,
+            stalled_since,
+            purge_end: TypeConfig::watch_channel(0),
+        })
     }
 
     pub(crate) fn guard(self: &Arc<Self>) -> PanicGuard {

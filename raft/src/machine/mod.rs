@@ -82,7 +82,7 @@ pub trait StateMachine: Send + Sync + 'static {
     }
 
     /// Returns whether the machine has found damage in its files, so that queries or images may fail. The leader of a
-    /// cluster then hands over. Called about once a second. The default returns false.
+    /// cluster then hands over. Called twice a second, and may block. The default returns false.
     fn is_damaged(&self) -> bool {
         false
     }

@@ -276,7 +276,7 @@ async fn agree(world: &World, sums: &[Sum]) -> Result<u64, String> {
 #[test]
 fn no_addition_is_lost_or_done_twice() {
     let _shared = crate::PLANTING.read();
-    let sums = crate::for_seeds(6, live);
+    let sums = crate::for_seeds(6, |seed| crate::simulate(live(seed)));
     let (seeds, all) = (sums.len() as u64, sums.iter().sum::<u64>());
     println!("{seeds} clusters: {all} additions");
     assert!(all > 100 * seeds, "clients got through: {all}");

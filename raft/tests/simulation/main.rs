@@ -42,9 +42,9 @@ fn simulate<T>(life: impl Future<Output = T>) -> T {
 }
 
 /// Simulates a life for each seed, and returns their results. Panics if one fails.
-fn for_seeds<T>(count: u64, live: impl AsyncFn(u64) -> Result<T, String>) -> Vec<T> {
+fn for_seeds<T>(count: u64, live: impl Fn(u64) -> Result<T, String>) -> Vec<T> {
     let lived = |seed| {
-        simulate(live(seed)).unwrap_or_else(|what| {
+        live(seed).unwrap_or_else(|what| {
             panic!("SLOTCASK_SEED={seed} SLOTCASK_SEEDS=1 repeats it: {what}")
         })
     };
@@ -66,7 +66,7 @@ fn clusters_are_linearizable_and_heal() {
         PANICS.lock().unwrap().push(info.to_string());
         usual(info);
     }));
-    let tallies = for_seeds(6, live);
+    let tallies = for_seeds(6, |seed| simulate(live(seed)));
     tallies.iter().for_each(|tally| all.add(tally));
     let seeds = tallies.len() as u64;
     println!("{seeds} clusters: {all:?}");

@@ -15,6 +15,7 @@ fn trouble_of(name: &str) -> Trouble {
         "leader_without_majority_goes_on" => Trouble::PartialPartition,
         "leader_without_majority_retries" => Trouble::OneWayPartition,
         "damaged_leader_stays" => Trouble::DamagedLeader,
+        "stalled_leader_stays" => Trouble::StalledLeader,
         "copy_sent_during_install" => Trouble::SlowInstall,
         "heartbeat_interval_is_its_timeout" | "vote_takes_two_round_trips" => Trouble::Distance,
         "lost_log_votes" => Trouble::LostDisk,
@@ -28,8 +29,7 @@ fn every_planted_bug_is_caught() {
     let mut missed = Vec::new();
     for (name, what) in CONSENSUS {
         pick(Some(name));
-        let caught =
-            crate::seeds(3).find_map(|seed| crate::simulate(trouble_of(name).live(seed)).err());
+        let caught = crate::seeds(3).find_map(|seed| trouble_of(name).run(seed).err());
         pick(None);
         match caught {
             Some(how) => println!("{name}: {}", how.lines().next().unwrap_or_default()),

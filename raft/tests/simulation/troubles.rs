@@ -37,6 +37,7 @@ pub enum Trouble {
     OneWayPartition,
     Distance,
     DamagedLeader,
+    StalledLeader,
     SmallDisk,
     FullLog,
     DeposedSender,
@@ -47,7 +48,18 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    pub async fn live(self, seed: u64) -> Checked {
+    /// Simulates a cluster with this trouble.
+    pub fn run(self, seed: u64) -> Checked {
+        match self {
+            // A store that hangs blocks its thread, which would stop the simulated time.
+            Self::StalledLeader => {
+                tokio::runtime::Runtime::new().unwrap().block_on(self.live(seed))
+            }
+            _ => crate::simulate(self.live(seed)),
+        }
+    }
+
+    async fn live(self, seed: u64) -> Checked {
         let setup = match self {
             Self::SlowMember | Self::LostDisk => Setup::members(4, 3),
             Self::PartialPartition => Setup::members(5, 5),
@@ -86,6 +98,7 @@ impl Trouble {
             Self::OneWayPartition => cluster.one_way_partition(&leader, &others).await,
             Self::Distance => cluster.distance(&leader, &others).await,
             Self::DamagedLeader => cluster.damaged_leader(&leader, &others).await,
+            Self::StalledLeader => cluster.stalled_leader(&leader, &others).await,
             Self::SmallDisk => flood(&leader, 5 << 20).await,
             Self::FullLog => cluster.full_log(&leader).await,
             Self::DeposedSender => cluster.deposed_sender(&leader, others[0], others[1]).await,
@@ -251,6 +264,16 @@ impl Cluster {
         ensure(heir.state().term == term, "the lead has left a healthy member")
     }
 
+    /// The store of the leader hangs, and its heartbeats go on.
+    async fn stalled_leader(&mut self, leader: &Member, others: &[u64]) -> Checked {
+        let (_release, released) = std::sync::mpsc::channel::<()>();
+        *self.machine(leader.id()).quirks.apply_waits_for.lock().unwrap() = Some(released);
+        tokio::select! {
+            elected = self.leader_among(others) => elected.map(drop),
+            Ok(()) = write(leader, put("old")) => Err("the store does not hang".to_owned()),
+        }
+    }
+
     /// No upkeep purges the log.
     async fn full_log(&mut self, leader: &Member) -> Checked {
         self.machine(leader.id()).upkeep.take().inspect(tokio::task::JoinHandle::abort);
@@ -382,7 +405,7 @@ macro_rules! tests {
         #[test]
         fn $name() {
             let _shared = crate::PLANTING.read();
-            crate::for_seeds(1, async |seed| Trouble::$trouble.live(seed).await);
+            crate::for_seeds(1, |seed| Trouble::$trouble.run(seed));
         }
     )*};
 }
@@ -393,6 +416,7 @@ tests! {
     a_leader_that_gets_no_answers_lets_the_majority_elect_another: OneWayPartition,
     distant_members_serve_and_elect: Distance,
     a_damaged_leader_hands_over: DamagedLeader,
+    a_leader_whose_store_hangs_hands_over: StalledLeader,
     logs_fit_small_disks: SmallDisk,
     a_full_log_has_its_own_error: FullLog,
     the_offer_of_a_copy_confirms_no_deposed_leader: DeposedSender,

@@ -96,6 +96,8 @@ pub struct Quirks {
     pub is_damaged: AtomicBool,
     /// The next entry causes a panic.
     pub panics: AtomicBool,
+    /// The next entry waits until the sender of this channel is dropped.
+    pub apply_waits_for: Mutex<Option<Receiver<()>>>,
     /// The next installation notifies `installs`, and waits until the sender of this channel is dropped.
     pub install_waits_for: Mutex<Option<Receiver<()>>>,
     pub installs: Notify,
@@ -143,6 +145,10 @@ impl StateMachine for Witness {
     fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
         if self.quirks.panics.swap(false, Ordering::Relaxed) {
             std::panic::resume_unwind(Box::new("a planned panic"));
+        }
+        let released = self.quirks.apply_waits_for.lock().unwrap().take();
+        if let Some(released) = released {
+            tokio::task::block_in_place(|| released.iter().for_each(drop));
         }
         self.ledger.note(entries)?;
         self.machine.apply(entries)
