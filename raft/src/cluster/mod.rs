@@ -38,6 +38,7 @@ mod comparison;
 pub(crate) mod embedded;
 mod evaluator;
 mod founding;
+mod health;
 pub(crate) mod identity;
 mod member;
 pub(crate) mod message;
@@ -50,7 +51,7 @@ mod router;
 mod start;
 mod status;
 mod stores;
-mod upkeep;
+pub mod upkeep;
 pub mod watch;
 
 pub use change::Change;

@@ -4,10 +4,17 @@
 pub mod adapter;
 mod network;
 mod node;
+mod pulse;
+mod receiving;
 pub(crate) mod roster;
+mod sending;
+mod timing;
+mod vitals;
 pub(crate) mod wire;
 
 #[cfg(feature = "cluster")]
 pub(crate) use adapter::sole_member;
 pub use network::{Call, Transport};
+#[cfg(feature = "cluster")]
+pub(crate) use node::FILL_URGENT;
 pub use node::{Members, Node, NodeConfig, NodeState};
