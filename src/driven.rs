@@ -1,5 +1,9 @@
 //! Stores whose time comes from the entries of a replicated log, and not from a clock. For `slotcask-raft`.
 
+mod conversion;
+
+pub use conversion::{begin_epoch_above, is_restored, move_maps_to_casks};
+
 use crate::options::{Expiration, Options, WriteOptions};
 use crate::store::Store;
 use slotcask_format::LeaseId;

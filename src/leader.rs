@@ -24,12 +24,13 @@ pub struct LeaderOptions {
     secret: Option<Secret>,
     sync_replicas: Option<(usize, Duration)>,
     client_port: u16,
+    connections_max: usize,
 }
 
 impl LeaderOptions {
     /// Listens on `address` for followers. With port 0, the system chooses a port.
     pub const fn new(address: SocketAddr) -> Self {
-        Self { address, secret: None, sync_replicas: None, client_port: 0 }
+        Self { address, secret: None, sync_replicas: None, client_port: 0, connections_max: 1024 }
     }
 
     /// The secret shared by leader and followers, which also encrypts their connections. Required if other machines can
@@ -43,6 +44,13 @@ impl LeaderOptions {
     /// ([`crate::FollowerStatus::leader_client_port`]).
     pub const fn client_port(mut self, port: u16) -> Self {
         self.client_port = port;
+        self
+    }
+
+    /// Maximum number of connections. A follower needs one for each shard, and each takes two descriptors. Default:
+    /// 1024.
+    pub const fn connections_max(mut self, count: usize) -> Self {
+        self.connections_max = count;
         self
     }
 
@@ -86,6 +94,8 @@ impl Leader {
         store.inner.check_followable()?;
         let mut server = ServerOptions::new(options.address);
         (server.secret, server.client_port) = (options.secret, options.client_port);
+        server.connections_max = options.connections_max;
+        server.greetings_max = server.greetings_max.min(options.connections_max.div_ceil(2));
         let (source, images) = Counted::new(ReplicaReader::new(store)?, store);
         let env = store.inner.outside.clone();
         let server = ReplicationServer::start(env, Arc::new(source), server)

@@ -1,0 +1,72 @@
+//! Changes to a store that joins or leaves a cluster. No other thread may use the store meanwhile.
+
+use crate::cask::CaskOptions;
+use crate::map::{Map, MapTable, TYPES};
+use crate::options::WriteOptions;
+use crate::store::Store;
+use slotcask_format::history::{Epoch, EpochKind};
+use slotcask_format::schema::TableKind;
+use slotcask_shard::Result;
+
+/// Returns whether the store began as a backup or another copy, so that its original may have had later writes.
+///
+/// # Errors
+/// If the history of epochs cannot be written.
+pub fn is_restored(store: &Store) -> Result<bool> {
+    // Only the first opening recognises a backup, so record it for later ones.
+    if store.inner.epoch.lock().pending == Some(EpochKind::Restored) {
+        store.begin_epoch()?;
+    }
+    Ok(store.history().epochs.iter().any(|epoch| epoch.kind == EpochKind::Restored))
+}
+
+/// Begins an epoch above `number`. Later fencing tokens of the store are higher than all tokens of that epoch.
+///
+/// # Errors
+/// If the history of epochs cannot be written.
+pub fn begin_epoch_above(store: &Store, number: u32) -> Result<()> {
+    let inner = &store.inner;
+    let mut state = inner.epoch.lock();
+    if state.history.last() < number {
+        let mut id = [0; 16];
+        inner.env.entropy.fill(&mut id);
+        let cuts = inner.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
+        let (kind, time_ms) = (EpochKind::Restored, inner.env.clock.wall_ms());
+        // This epoch has no records. It becomes durable together with the next one.
+        state.history.epochs.push(Epoch { number, kind, id, time_ms, cuts });
+    }
+    state.pending.get_or_insert(EpochKind::Restored);
+    drop(state);
+    store.begin_epoch()
+}
+
+/// Replaces the fixed table of each map with an ordered cask table that has the same rows, expiry times and types.
+/// Rows lose their leases. After an error or a crash, discard the store.
+///
+/// # Errors
+/// Errors of the store.
+pub fn move_maps_to_casks(store: &Store) -> Result<()> {
+    for table in store.tables()?.into_iter().filter(|table| table.kind == TableKind::Fixed) {
+        let Some((key_type, value_type)) = store.map_types(&table.name)? else { continue };
+        // Tables cannot be renamed, so the rows wait in memory, where they take less than the fixed table did.
+        let (mut rows, mut deadlines) = (Vec::new(), Vec::new());
+        let mut pairs = store.open_table(&table.name)?.iter();
+        while let Some((key, value)) = pairs.next_ref()? {
+            rows.extend_from_slice(key);
+            rows.extend_from_slice(value);
+            deadlines.push(pairs.expiry().deadline_ms());
+        }
+        drop(pairs);
+        store.drop_table(&table.name)?;
+        let cask = store.create_cask(&table.name, &CaskOptions::new().ordered(true))?;
+        for (row, deadline) in rows.chunks(table.key_len + table.value_len).zip(deadlines) {
+            let (key, value) = row.split_at(table.key_len);
+            let options = WriteOptions::new();
+            cask.put_with(key, value, &deadline.map_or(options, |at| options.deadline_ms(at)))?;
+        }
+        let types: Map<String, (u32, String, String)> =
+            Map::new(MapTable::Cask(store.cask(TYPES)?));
+        types.put(&table.name, &(cask.info().id, key_type, value_type))?;
+    }
+    Ok(())
+}
