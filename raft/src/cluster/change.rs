@@ -1,21 +1,26 @@
 //! Membership changes. The leader applies them one at a time.
 
+use crate::cluster::adding::ids_at;
 use crate::cluster::member::Member;
-use crate::cluster::message::{Answer, Hello, Message};
+use crate::cluster::message::{Answer, Message};
 use crate::consensus::NodeState;
 use crate::error::{Error, Result};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::sync::MutexGuard;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Timeout for a leadership transfer.
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
-/// Timeout for each remaining voter to answer the check that precedes the removal of a voter.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// Timeout for a new member to get its copy of the store.
-const CATCH_UP_TIME: Duration = Duration::from_secs(24 * 3600);
+/// Timeout for each step of a change that needs a majority.
+pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(15);
+/// Pause before a change is offered to the next leader.
+const AGAIN_AFTER: Duration = Duration::from_millis(100);
+
+/// The refusal of a member that has ceased to lead.
+const MOVED: &str = "the leader has changed: repeat this";
 
 /// A membership change. Members are named by their peer addresses. Every change is idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,34 +49,69 @@ pub enum Change {
 /// The remedy for a cluster without a majority.
 pub(crate) const NO_MAJORITY: &str = "start the other members; if most of them are lost for good, `slotcask cluster reset` makes a new cluster from a survivor";
 
-fn refused(reason: impl Into<String>) -> Error {
+pub(crate) fn refused(reason: impl Into<String>) -> Error {
     Error::Consensus { action: "change the members", reason: reason.into() }
 }
 
-fn id_of(state: &NodeState, address: &str) -> Option<u64> {
-    state.members.iter().find(|(_, known)| *known == address).map(|(id, _)| *id)
+pub(crate) fn moved() -> Error {
+    refused(MOVED)
+}
+
+fn has_moved(result: &Result<()>) -> bool {
+    matches!(result, Err(Error::Consensus { reason, .. }) if reason == MOVED)
+}
+
+/// Limits a step of a change. openraft waits for a majority without a limit.
+pub(crate) async fn in_time(step: impl Future<Output = Result<()>>) -> Result<()> {
+    match timeout(CHANGE_TIME, step).await {
+        Ok(Err(Error::NotLeader { .. })) => Err(moved()),
+        Ok(done) => done,
+        Err(_) => Err(refused(format!(
+            "a majority has not confirmed the change, which may still take effect: {NO_MAJORITY}"
+        ))),
+    }
 }
 
 impl Member {
-    /// Carries out a change, or asks the leader to do so.
+    /// Carries out a change, or asks the leader to do so. If that member ceases to lead, asks the next leader.
     pub(crate) async fn change(self: Arc<Self>, change: Change) -> Result<()> {
-        let Some(cluster) = self.peers.cluster.get().copied() else {
+        if self.peers.cluster.get().is_none() {
             return Err(refused("this member belongs to no cluster yet"));
-        };
+        }
         let Some((id, address)) = self.node.leader() else {
             return Err(refused(format!(
                 "the cluster has no leader now: repeat this in a moment, or {NO_MAJORITY}"
             )));
         };
-        if id == self.node.id() {
-            return self.carry_out(&change).await;
+        let mut result = self.change_at(id, &address, &change).await;
+        let (until, mut turn) = (Instant::now() + self.failover_time, 0);
+        while has_moved(&result) && Instant::now() < until {
+            sleep(AGAIN_AFTER).await;
+            turn += 1;
+            // A removed member never hears of the next leader, so it tries one member after another.
+            let members = self.node.state().members;
+            let next = match members.contains_key(&self.node.id()) {
+                true => self.node.leader(),
+                false => members.clone().into_iter().nth(turn % members.len().max(1)),
+            };
+            if let Some((id, address)) = next.filter(|(id, _)| self.reaches(*id)) {
+                result = self.change_at(id, &address, &change).await;
+            }
         }
-        match self.peers.ask(&address, &Message::Change { cluster, change }).await {
+        result
+    }
+
+    async fn change_at(&self, id: u64, address: &str, change: &Change) -> Result<()> {
+        if id == self.node.id() {
+            return self.carry_out(change).await;
+        }
+        let cluster = self.peers.cluster.get().copied().unwrap_or_default();
+        let message = Message::Change { cluster, change: change.clone() };
+        match self.peers.ask_patiently(address, &message).await {
             Ok(Answer::Done) => Ok(()),
             Ok(Answer::Refused(why)) => Err(refused(why)),
             Ok(_) => Err(refused("the answer of the leader does not match the request")),
-            Err(silence) => {
-                let error = std::io::Error::from(silence);
+            Err(error) => {
                 Err(refused(format!("the leader was lost: repeat this ({address}: {error})")))
             }
         }
@@ -80,90 +120,73 @@ impl Member {
     /// Applies a membership change on the leader.
     pub(crate) async fn carry_out(&self, change: &Change) -> Result<()> {
         // A leader may change the membership only after committing an entry of its own term.
-        self.node.confirm().await.map_err(|error| match error {
-            Error::Consensus { reason, .. } => refused(format!("{reason}: {NO_MAJORITY}")),
-            error => error,
-        })?;
-        if let Change::Add { address, .. } = change {
-            let state = self.node.state();
-            if state.members.values().filter(|known| *known == address).count() > 1 {
-                return Err(refused(format!(
-                    "the member at {address} is being replaced: wait for that"
-                )));
-            }
-            let id = match id_of(&state, address) {
-                Some(id) => id,
-                None => self.find(address).await?.id,
-            };
-            if !state.voters.contains(&id) {
-                self.add_learner(id, address).await?;
-            }
-        }
-        // Take the lock only now, because the wait for a new member to catch up may never end.
-        let _one = self.changing.lock().await;
-        let state = self.node.state();
+        let confirmed = async {
+            self.node.confirm().await.map_err(|error| match error {
+                Error::Consensus { reason, .. } => refused(format!("{reason}: {NO_MAJORITY}")),
+                error => error,
+            })
+        };
+        in_time(confirmed).await?;
         match change {
-            Change::Add { address, votes } => match id_of(&state, address) {
-                Some(id) if *votes && !state.voters.contains(&id) => {
-                    self.node.set_voters(&state.voters | &BTreeSet::from([id])).await
-                }
-                Some(id) if !*votes && state.voters.contains(&id) => Err(refused(format!(
-                    "the member at {address} votes: to make it a learner, remove it, and add it with an empty directory"
-                ))),
-                Some(_) => Ok(()),
-                None => Err(stranger(&state, address)),
-            },
-            Change::Remove { address } => {
-                let Some(id) = id_of(&state, address) else {
-                    return Err(stranger(&state, address));
-                };
-                let voters = &state.voters - &BTreeSet::from([id]);
-                match state.voters.contains(&id) {
-                    true if voters.is_empty() => Err(refused("the last voter cannot be removed")),
-                    true => {
-                        self.check_majority(&state, &voters).await?;
-                        self.node.set_voters(voters).await
-                    }
-                    false => self.node.remove_learner(id).await,
-                }
-            }
-            Change::Lead { address } => match id_of(&state, address) {
-                Some(id) if self.heard.lock().get(&id).is_some_and(|heard| heard.is_disk_low) => {
-                    Err(refused(format!("the disk of the member at {address} is nearly full")))
-                }
-                Some(id) if state.voters.contains(&id) => self.hand_over(id).await,
-                Some(_) => Err(refused(format!("the member at {address} does not vote"))),
-                None => Err(stranger(&state, address)),
-            },
+            Change::Add { address, votes } => self.add(address, *votes).await,
+            Change::Remove { address } => self.remove(address).await,
+            Change::Lead { address } => self.lead(address).await,
         }
     }
 
-    /// Adds a learner, and waits until it has the entry that added it. openraft alone accepts a lag of many entries, even
-    /// for a node that still needs its copy of the store.
-    async fn add_learner(&self, id: u64, address: &str) -> Result<()> {
-        self.node.add_learner(id, address).await?;
-        let added = self.node.state().applied.map(|last| last.index);
-        let has_it = |state: &NodeState| state.matched.get(&id).copied() >= added;
-        let is_over = |state: &NodeState| {
-            has_it(state)
-                || state.leader != Some(self.node.id())
-                || !state.members.contains_key(&id)
-        };
-        match self.node.wait_until(CATCH_UP_TIME, is_over).await {
-            Ok(state) if has_it(&state) => Ok(()),
-            _ => Err(refused(format!("the member at {address} has not caught up: repeat this"))),
+    /// Waits for the running change to end. Returns the lock, and the state from which the next change begins.
+    pub(crate) async fn begin_change(&self) -> Result<(MutexGuard<'_, ()>, NodeState)> {
+        let one = timeout(2 * CHANGE_TIME, self.changing.lock()).await;
+        let one = one.map_err(|_| refused("another change is still running: repeat this"))?;
+        // A leader that has removed itself leads on for a moment, but must not change the members again.
+        let (state, own) = (self.node.state(), self.node.id());
+        match state.leader == Some(own) && state.voters.contains(&own) {
+            true => Ok((one, state)),
+            false => Err(moved()),
+        }
+    }
+
+    /// Removes all members at an address.
+    async fn remove(&self, address: &str) -> Result<()> {
+        let (_one, state) = self.begin_change().await?;
+        let ids = ids_at(&state, address);
+        let voters = &state.voters - &ids;
+        if ids.is_empty() {
+            return Err(stranger(&state, address));
+        }
+        if voters.is_empty() {
+            return Err(refused("the last voter cannot be removed"));
+        }
+        if voters != state.voters {
+            self.check_majority(&state, &voters).await?;
+            in_time(self.node.set_voters(voters)).await?;
+        }
+        for learner in ids.difference(&state.voters) {
+            in_time(self.node.remove_learner(*learner)).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the voter at an address the leader.
+    async fn lead(&self, address: &str) -> Result<()> {
+        let (_one, state) = self.begin_change().await?;
+        let ids = ids_at(&state, address);
+        match ids.intersection(&state.voters).next() {
+            Some(id) if self.heard.lock().get(id).is_some_and(|heard| heard.is_disk_low) => {
+                Err(refused(format!("the disk of the member at {address} is nearly full")))
+            }
+            Some(id) => self.hand_over(*id).await,
+            None if ids.is_empty() => Err(stranger(&state, address)),
+            None => Err(refused(format!("the member at {address} does not vote"))),
         }
     }
 
     /// Refuses new voters of which no majority runs. The change could not be committed, and would stop all writes.
     async fn check_majority(&self, state: &NodeState, voters: &BTreeSet<u64>) -> Result<()> {
-        let hello = Message::Hello(self.hello());
         let silent = join_all(voters.iter().map(async |id| {
             let address = state.members.get(id).filter(|_| *id != self.node.id())?;
-            match timeout(ANSWER_TIME, self.peers.ask(address, &hello)).await {
-                Ok(Ok(Answer::Hello(hello))) if hello.id == *id => None,
-                _ => Some(address.as_str()),
-            }
+            let answers = self.hello_of(address).await.is_ok_and(|hello| hello.id == *id);
+            (!answers).then_some(address.as_str())
         }));
         let silent: Vec<_> = silent.await.into_iter().flatten().collect();
         if 2 * silent.len() < voters.len() {
@@ -175,86 +198,13 @@ impl Member {
         )))
     }
 
-    /// Finds a new member at its address.
-    async fn find(&self, address: &str) -> Result<Hello> {
-        let hello = match self.peers.ask(address, &Message::Hello(self.hello())).await {
-            Ok(Answer::Hello(hello)) => hello,
-            Ok(_) => return Err(refused(format!("{address} is no member"))),
-            Err(silence) => {
-                let error = std::io::Error::from(silence);
-                return Err(refused(format!(
-                    "no new member answers at {address}: start it first, with the address of another member in its list ({error})"
-                )));
-            }
-        };
-        if hello.address != address {
-            let known = &hello.address;
-            return Err(refused(format!("the member at {address} has the address {known}")));
-        }
-        match hello.cluster {
-            None if !hello.has_store => Ok(hello),
-            _ => Err(refused(format!(
-                "the member at {address} has a store, or belongs to a cluster, or did before: start it with an empty directory"
-            ))),
-        }
-    }
-
-    /// Starts replacing a member with the empty member that now has its address.
-    pub(crate) fn begin_replacing(self: &Arc<Self>, id: u64, address: String) {
-        if !self.replacing.lock().insert(id) {
-            return;
-        }
-        let member = Arc::clone(self);
-        tokio::spawn(async move {
-            if let Err(error) = member.replace(id, &address).await
-                && member.may_tell_refusal()
-            {
-                tracing::warn!(address, %error, "a member was not replaced yet");
-            }
-            member.replacing.lock().remove(&id);
-        });
-    }
-
-    /// Resumes replacements that failed, or that an earlier leader began. A replacement is unfinished while a learner
-    /// has the same address as a voter.
-    pub(crate) fn resume_replacing(self: &Arc<Self>, state: &NodeState) {
-        let is_voter = |(id, _): &(&u64, &String)| state.voters.contains(*id);
-        for (id, address) in state.members.iter().filter(|member| !is_voter(member)) {
-            if state.members.iter().filter(is_voter).any(|(_, voter)| voter == address) {
-                self.begin_replacing(*id, address.clone());
-            }
-        }
-    }
-
-    async fn replace(&self, id: u64, address: &str) -> Result<()> {
-        self.node.confirm().await?;
-        self.add_learner(id, address).await?;
-        let _one = self.changing.lock().await;
-        let state = self.node.state();
-        let had = |member: &(&u64, &String)| *member.0 != id && member.1 == address;
-        let old: BTreeSet<u64> = state.members.iter().filter(had).map(|(id, _)| *id).collect();
-        // Another task has finished the replacement, or a newer member has taken over the address.
-        if old.is_empty() || !state.members.contains_key(&id) {
-            return Ok(());
-        }
-        if !old.is_disjoint(&state.voters) {
-            let voters = &(&state.voters - &old) | &BTreeSet::from([id]);
-            self.node.set_voters(voters).await?;
-        }
-        for learner in old.difference(&state.voters) {
-            self.node.remove_learner(*learner).await?;
-        }
-        tracing::info!(address, "a member was replaced by an empty one");
-        Ok(())
-    }
-
     /// Completes a change that an earlier leader began.
     pub(crate) async fn finish_change(&self) -> Result<()> {
         let state = self.node.state();
         if state.is_changing && state.leader == Some(self.node.id()) {
             let Ok(_one) = self.changing.try_lock() else { return Ok(()) };
-            self.node.confirm().await?;
-            self.node.finish_change().await?;
+            in_time(self.node.confirm()).await?;
+            in_time(self.node.finish_change()).await?;
         }
         Ok(())
     }

@@ -26,8 +26,8 @@ const MESSAGE_LEN_MAX: usize = 65_535;
 const TAG_LEN: usize = 16;
 /// Length of a frame's length prefix in bytes.
 const LEN_LEN: usize = 4;
-/// Maximum time for a connection and its key exchange.
-const GREETING_TIME: Duration = Duration::from_secs(2);
+/// Timeout for the key exchange.
+const GREETING_TIME: Duration = Duration::from_secs(3);
 
 /// The secrets of a cluster. A member offers the first, and accepts all.
 pub(crate) type Secrets = Vec<Secret>;
@@ -61,7 +61,7 @@ async fn receive_format(stream: &mut BufReader<TcpStream>) -> io::Result<()> {
     }
 }
 
-async fn in_time<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+pub(crate) async fn in_time<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(GREETING_TIME, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
@@ -88,9 +88,9 @@ impl Channel {
         (address, source): (&str, Option<IpAddr>),
         secrets: &Secrets,
     ) -> io::Result<Self> {
+        let stream = address::connect(address, source).await?;
         in_time(async {
-            let stream = address::connect(address, source).await?;
-            stream.set_nodelay(true)?;
+            address::configure(&stream)?;
             let mut stream = BufReader::new(stream);
             let mut exchange =
                 secrets[0].exchange_for(PROTOCOL, &env.entropy, true).map_err(failed)?;
@@ -113,7 +113,7 @@ impl Channel {
         secrets: &Secrets,
     ) -> io::Result<Self> {
         in_time(async {
-            stream.set_nodelay(true)?;
+            address::configure(&stream)?;
             let mut stream = BufReader::new(stream);
             stream.write_u8(FORMAT).await?;
             receive_format(&mut stream).await?;

@@ -9,11 +9,6 @@ use crate::error::Result;
 use crate::store::Digest;
 use futures_util::future::join_all;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::timeout;
-
-/// Interval of reachability checks while a member computes its digest.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Result of [`Cluster::compare`](crate::Cluster::compare).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +37,7 @@ impl Member {
         let digests = state.members.into_iter().map(|(id, address)| async move {
             let digest = match id == member.node.id() {
                 true => Arc::clone(member).digest(index).await,
-                false => member.ask_for_digest(id, &address, index).await,
+                false => member.ask_for_digest(&address, index).await,
             };
             (address, digest)
         });
@@ -51,19 +46,14 @@ impl Member {
         Ok(Comparison { index, members })
     }
 
-    async fn ask_for_digest(&self, id: u64, address: &str, index: u64) -> Result<Digest, String> {
+    async fn ask_for_digest(&self, address: &str, index: u64) -> Result<Digest, String> {
         let cluster = self.peers.cluster.get().copied().unwrap_or_default();
         let message = Message::Digest { cluster, index };
-        let mut asked = std::pin::pin!(self.peers.ask(address, &message));
-        loop {
-            match timeout(LOOK_EVERY, &mut asked).await {
-                Ok(Ok(Answer::Digest(digest))) => return Ok(digest),
-                Ok(Ok(Answer::Refused(why))) => return Err(why),
-                Ok(Ok(_)) => return Err("it sent an unexpected answer".to_owned()),
-                Ok(Err(silence)) => return Err(std::io::Error::from(silence).to_string()),
-                Err(_) if self.heard.lock().get(&id).is_some_and(|heard| heard.is_reachable) => {}
-                Err(_) => return Err("it does not answer".to_owned()),
-            }
+        match self.peers.ask_patiently(address, &message).await {
+            Ok(Answer::Digest(digest)) => Ok(digest),
+            Ok(Answer::Refused(why)) => Err(why),
+            Ok(_) => Err("it sent an unexpected answer".to_owned()),
+            Err(error) => Err(error.to_string()),
         }
     }
 

@@ -4,11 +4,13 @@ use crate::cluster::SILENCE_MAX;
 use crate::cluster::broadcast::{Listener, Outbox};
 use crate::cluster::change::NO_MAJORITY;
 use crate::cluster::channel::Channel;
+use crate::cluster::claims::Claims;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::evaluator::Evaluator;
+use crate::cluster::gate::{Gate, Place, Standing};
 use crate::cluster::identity::Identity;
 use crate::cluster::message::{Answer, ClusterId, Hello, Message, Outcome};
-use crate::cluster::peers::Peers;
+use crate::cluster::peers::{ANSWER_TIME, Peers};
 use crate::cluster::probes::Heard;
 use crate::cluster::router::Router;
 use crate::consensus::Node;
@@ -62,6 +64,16 @@ pub(crate) struct Member {
     pub heartbeat: Duration,
     /// Ids of empty members that are currently replacing an old member.
     pub replacing: Mutex<BTreeSet<u64>>,
+    /// See [`crate::ClusterOptions::founding_delay`].
+    pub founding_delay: Duration,
+    /// Time within which a majority normally replaces a lost leader.
+    pub failover_time: Duration,
+    /// The member's address was a host name that did not lead to this machine at the start.
+    pub has_unresolved_name: bool,
+    /// Locked after `identity`.
+    pub claims: Mutex<Claims>,
+    /// The places for connections of other members.
+    pub gate: Arc<Gate>,
     pub identity: Mutex<Identity>,
     pub log: RaftLog,
     pub node: Arc<Node<TableMachine>>,
@@ -94,9 +106,11 @@ impl Member {
         self.identity.lock().hello(&self.founders)
     }
 
-    /// Returns whether this member started with an existing store and is still adding the other founders.
+    /// Returns whether this member has a store that it must not serve yet: it is still adding the other founders, or
+    /// listening for the claims of another cluster.
     pub(crate) fn is_gathering(&self) -> bool {
-        self.identity.lock().has_store
+        let identity = self.identity.lock();
+        identity.has_store || self.claims.lock().is_unconfirmed
     }
 
     /// The time of the cluster in milliseconds since 1970, as far as this member knows it.
@@ -126,6 +140,7 @@ impl Member {
             // Cannot fail: the cluster id is set only under the identity lock.
             let _ = self.peers.cluster.set(cluster);
             tracing::info!(address = identity.address, "this member belongs to a cluster now");
+            self.confirm_address()?;
         }
         Ok(())
     }
@@ -135,9 +150,9 @@ impl Member {
         loop {
             match listener.accept().await {
                 Ok((stream, from)) => {
-                    let member = Arc::clone(&self);
+                    let (member, place) = (Arc::clone(&self), self.gate.admit().await);
                     tokio::spawn(async move {
-                        match Arc::clone(&member).serve(stream).await {
+                        match Arc::clone(&member).serve(stream, place).await {
                             // The other member ended, or gave up.
                             Err(error) if error.kind() != ErrorKind::Other => {
                                 tracing::debug!(%from, %error, "a member did not connect");
@@ -179,10 +194,14 @@ impl Member {
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream) -> std::io::Result<()> {
-        let mut channel = Channel::accept(&self.env, stream, &self.peers.secrets).await?;
+    async fn serve(self: Arc<Self>, stream: TcpStream, place: Place) -> std::io::Result<()> {
+        let accepted = place.keep_for(Channel::accept(&self.env, stream, &self.peers.secrets));
+        let Some(mut channel) = accepted.await.transpose()? else { return Ok(()) };
+        place.set(Standing::Idle);
         // After the handshake, a closed connection is not an error.
-        while let Ok(Ok(frame)) = timeout(IDLE_TIME, channel.receive()).await {
+        while let Some(Ok(Ok(frame))) = place.keep_for(timeout(IDLE_TIME, channel.receive())).await
+        {
+            place.set(Standing::Busy);
             self.answering.fetch_add(1, Ordering::Relaxed);
             let answer = match Message::decode(&frame) {
                 Ok(message) => self.answer(message).await,
@@ -193,23 +212,34 @@ impl Member {
             if sent.is_err() {
                 break;
             }
+            place.set(Standing::Idle);
         }
         Ok(())
     }
 
     async fn answer(self: &Arc<Self>, message: Message) -> Answer {
         match message {
-            Message::Hello(_) => Answer::Hello(self.hello()),
+            Message::Hello(asker) => {
+                let mut hello = self.hello();
+                // Empty members must not found a cluster with one that another cluster is waiting for.
+                if asker.cluster.is_none() && !asker.has_store {
+                    hello.cluster = hello.cluster.or(self.claims.lock().cluster);
+                }
+                Answer::Hello(hello)
+            }
+            Message::Claim(claim) => self.claimed(&claim),
             Message::Raft { cluster, target, request } => match self.check(cluster, target) {
                 Ok(()) => Answer::Raft(self.node.handle(&request).await),
                 Err(why) => Answer::Refused(why),
             },
             // A member answers probes with its time even before it belongs to a cluster.
-            Message::Probe { from, .. } if self.peers.cluster.get().is_none() => {
+            Message::Probe { cluster, from } if self.peers.cluster.get().is_none() => {
+                self.contacted_by(cluster);
                 Answer::Probed(self.probed(from).await)
             }
             Message::Run { cluster, .. }
             | Message::Change { cluster, .. }
+            | Message::Copies { cluster, .. }
             | Message::Probe { cluster, .. }
             | Message::Tell { cluster, .. }
             | Message::Digest { cluster, .. }
@@ -218,6 +248,11 @@ impl Member {
                 Answer::Refused(OTHER_CLUSTER.to_owned())
             }
             Message::Probe { from, .. } => Answer::Probed(self.probed(from).await),
+            Message::Copies { index, wanted, within_ms, .. } => {
+                let within = Duration::from_millis(within_ms.into());
+                let copies = self.count_copies(index, wanted, within).await;
+                copies.map_or_else(|| Answer::Later("it does not lead".to_owned()), Answer::Copies)
+            }
             Message::Tell { messages, .. } => {
                 messages.iter().for_each(|message| (self.listener.0)(message));
                 Answer::Done
@@ -254,6 +289,7 @@ impl Member {
             (identity.id, identity.cluster)
         };
         if target != id {
+            self.contacted_by(cluster);
             return Err(format!(
                 "node {target} has lost its directory: the member at this address is node {id}"
             ));
@@ -271,7 +307,10 @@ impl Member {
         let (state, address) = (self.node.state(), &hello.address);
         let cluster = self.peers.cluster.get().filter(|_| !state.members.is_empty());
         let Some(cluster) = cluster.filter(|_| !self.is_gathering()) else {
-            return later("the cluster is being founded");
+            return later(match self.claims.lock().cluster {
+                Some(_) => "it has an empty directory too, and waits for its cluster",
+                None => "the cluster is being founded",
+            });
         };
         if state.members.contains_key(&hello.id) {
             return Answer::Joins(*cluster);
@@ -287,7 +326,9 @@ impl Member {
             }
             Some((_, leader)) => {
                 let (peers, join) = (Arc::clone(&self.peers), Message::Join(hello.clone()));
-                tokio::spawn(async move { drop(peers.ask(&leader, &join).await) });
+                tokio::spawn(
+                    async move { drop(peers.ask_within(&leader, &join, ANSWER_TIME).await) },
+                );
             }
             None => {
                 return later(&format!(

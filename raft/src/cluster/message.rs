@@ -1,6 +1,7 @@
 //! Messages between members: a kind, the cluster, and fields.
 
 use crate::cluster::change::Change;
+use crate::cluster::copies::Copies;
 use crate::cluster::evaluator::Kind;
 use crate::store::Digest;
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 pub(crate) type ClusterId = [u8; 16];
 
 /// The message with which a member introduces itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub id: u64,
     pub address: String,
@@ -22,6 +23,17 @@ pub(crate) struct Hello {
     pub cluster: Option<ClusterId>,
     /// True if the sender started with an existing store and is still founding a cluster on it.
     pub has_store: bool,
+}
+
+/// The statement that the receiver's address belongs to a member of the sender's cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub cluster: ClusterId,
+    /// Id and address of the sender.
+    pub from: u64,
+    pub address: String,
+    /// True if the sender leads a majority.
+    pub leads: bool,
 }
 
 /// A member's answer to a probe.
@@ -45,6 +57,10 @@ pub(crate) enum Message {
     Run { cluster: ClusterId, requests: Vec<(Kind, Bytes)> },
     /// An empty member asks to take part. The answer is [`Answer::Joins`].
     Join(Hello),
+    /// The answer is [`Answer::Done`] or [`Answer::Replaced`].
+    Claim(Claim),
+    /// Asks the leader how many followers have the entry `index`. The answer is [`Answer::Copies`].
+    Copies { cluster: ClusterId, index: u64, wanted: u32, within_ms: u32 },
     /// A change for the leader. The answer is [`Answer::Done`].
     Change { cluster: ClusterId, change: Change },
     /// Asks for a member's time and labels. The answer is [`Answer::Probed`].
@@ -63,6 +79,9 @@ pub(crate) enum Answer {
     Ran(Vec<Outcome>),
     /// The member belongs to this cluster, or soon will.
     Joins(ClusterId),
+    /// The receiver's cluster was made from the store of the sender's cluster, and has taken its place.
+    Replaced,
+    Copies(Copies),
     Done,
     Refused(String),
     /// The request should be retried shortly.
@@ -127,6 +146,12 @@ impl Message {
                 }
             }
             Self::Join(hello) => hello.write(out.u8(4)),
+            Self::Claim(Claim { cluster, from, address, leads }) => {
+                out.u8(32).raw(cluster).u64(*from).bytes(address.as_bytes()).u8(u8::from(*leads));
+            }
+            Self::Copies { cluster, index, wanted, within_ms } => {
+                out.u8(33).raw(cluster).u64(*index).u32(*wanted).u32(*within_ms);
+            }
             Self::Change { cluster, change } => {
                 let (kind, address) = match change {
                     Change::Add { address, votes: true } => (1, address),
@@ -168,6 +193,18 @@ impl Message {
                 Self::Run { cluster, requests }
             }
             4 => Self::Join(Hello::read(&mut reader)?),
+            32 => Self::Claim(Claim {
+                cluster: reader.array()?,
+                from: reader.u64()?,
+                address: text(&mut reader)?,
+                leads: reader.u8()? != 0,
+            }),
+            33 => Self::Copies {
+                cluster: reader.array()?,
+                index: reader.u64()?,
+                wanted: reader.u32()?,
+                within_ms: reader.u32()?,
+            },
             5 => {
                 let (cluster, kind, address) = (reader.array()?, reader.u8()?, text(&mut reader)?);
                 let change = match kind {
@@ -210,6 +247,10 @@ impl Answer {
                 }
             }
             Self::Joins(cluster) => drop(out.u8(4).raw(cluster)),
+            Self::Replaced => drop(out.u8(32)),
+            Self::Copies(Copies { index, count, coming }) => {
+                out.u8(33).u64(*index).u32(*count).u32(*coming);
+            }
             Self::Refused(why) => drop(out.u8(5).bytes(why.as_bytes())),
             Self::Later(why) => drop(out.u8(9).bytes(why.as_bytes())),
             Self::Done => drop(out.u8(6)),
@@ -251,6 +292,12 @@ impl Answer {
                 Self::Ran((0..count).map(outcome).collect::<Result<_, _>>()?)
             }
             4 => Self::Joins(reader.array()?),
+            32 => Self::Replaced,
+            33 => Self::Copies(Copies {
+                index: reader.u64()?,
+                count: reader.u32()?,
+                coming: reader.u32()?,
+            }),
             5 => Self::Refused(text(&mut reader)?),
             9 => Self::Later(text(&mut reader)?),
             6 => Self::Done,
@@ -297,6 +344,8 @@ mod tests {
             Message::Tell { cluster, messages: vec![request.clone()] },
             Message::Digest { cluster, index: 5 },
             Message::Join(hello(Some(cluster))),
+            Message::Claim(Claim { cluster, from: 4, address: "a:1".to_owned(), leads: true }),
+            Message::Copies { cluster, index: 5, wanted: 2, within_ms: 9 },
             Message::Change {
                 cluster,
                 change: Change::Add { address: "d:1".to_owned(), votes: false },
@@ -326,6 +375,8 @@ mod tests {
             }),
             Answer::Digest(Digest { rows: 3, hash: 4 }),
             Answer::Joins(cluster),
+            Answer::Replaced,
+            Answer::Copies(Copies { index: 5, count: 2, coming: 1 }),
             Answer::Refused("no".to_owned()),
             Answer::Done,
             Answer::Later("soon".to_owned()),

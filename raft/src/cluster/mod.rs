@@ -29,15 +29,20 @@
 //! # }
 //! ```
 
+mod adding;
 mod address;
 mod broadcast;
 mod change;
 mod channel;
+mod claims;
 mod clocks;
 mod comparison;
+mod copies;
 mod embedded;
 mod evaluator;
 mod founding;
+#[doc(hidden)]
+pub mod gate;
 mod identity;
 mod member;
 mod message;
@@ -59,7 +64,7 @@ pub use embedded::{ClusterTable, Held, Leases, Lock, Map, Transaction};
 pub use evaluator::{Application, Evaluated, Evaluator};
 pub use options::ClusterOptions;
 pub use status::{ClusterStatus, MemberStatus};
-pub use stores::{leave, reset};
+pub use stores::{leave, reset, reset_with};
 
 use crate::cluster::embedded::link::Link;
 use crate::cluster::evaluator::Kind;
@@ -176,6 +181,13 @@ impl Cluster {
         self.spawn("compare the members", Arc::clone(&self.link.member).compare_members())
     }
 
+    /// Returns the number of members besides the leader that have all writes that were answered so far. Waits up to
+    /// `within` until there are `wanted` of them, but not for members that do not answer.
+    pub fn copies(&self, wanted: usize, within: Duration) -> Running<usize> {
+        let member = Arc::clone(&self.link.member);
+        self.spawn("count copies", async move { Ok(member.copies(wanted, within).await) })
+    }
+
     /// Sends a message to [`ClusterOptions::on_broadcast`] of all other members, bypassing the log. Returns at once. A
     /// sender's messages arrive in order. An unreachable member misses them.
     pub fn broadcast(&self, message: impl Into<Bytes>) {
@@ -206,7 +218,7 @@ impl Cluster {
         is_listed && !member.is_gathering() && member.node.handler().last_applied().is_some()
     }
 
-    /// Waits until this member belongs to a cluster with a leader.
+    /// Waits until this member belongs to a cluster with a leader that it can reach.
     ///
     /// # Errors
     /// [`Error::Founding`] if it cannot take part, for example if the members were started with different lists.
@@ -220,11 +232,14 @@ impl Cluster {
             if member.is_stopping.load(Ordering::Relaxed) {
                 return Err(Error::Stopped);
             }
-            if member.leader(self.silence_max).is_some() && self.is_member() {
+            let leader = member.leader(self.silence_max);
+            if leader.is_some_and(|id| member.reaches(id)) && self.is_member() {
                 return Ok(());
             }
             if self.link.now() >= until {
-                let mut reasons = vec!["it knows no leader".to_owned()];
+                let mut reasons = vec![
+                    leader.map_or("it knows no leader", |_| "it cannot use its leader").to_owned(),
+                ];
                 reasons.extend(member.warnings.lock().values().cloned());
                 return Err(Error::NotReady { reason: reasons.join("; ") });
             }

@@ -1,9 +1,11 @@
 //! Options of a member.
 
 use crate::cluster::broadcast::Listener;
+use crate::cluster::stores::OnRestore;
 use crate::consensus::NodeConfig;
+use crate::error::Result;
 use crate::log::RaftLogConfig;
-use slotcask::{Options, Secret};
+use slotcask::{Options, Secret, Store};
 use slotcask_io::Clock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,6 +17,9 @@ const SYNC_TIME: Duration = Duration::from_secs(2);
 
 /// Default interval of heartbeats. openraft also uses it as their timeout, so it limits the round trip between members.
 const HEARTBEAT: Duration = Duration::from_millis(100);
+
+/// Default of [`ClusterOptions::founding_delay`]. Members probe each other once a second.
+const FOUNDING_DELAY: Duration = Duration::from_millis(2500);
 
 /// Prefix of the labels that must be equal on all members.
 pub(crate) const SHARED: &str = "shared:";
@@ -34,6 +39,9 @@ pub struct ClusterOptions {
     pub(crate) listener: Listener,
     pub(crate) disk_reserve: u64,
     pub(crate) clock: Option<Arc<dyn Clock>>,
+    pub(crate) founding_delay: Duration,
+    pub(crate) connections_max: usize,
+    pub(crate) on_restore: OnRestore,
 }
 
 impl ClusterOptions {
@@ -60,6 +68,9 @@ impl ClusterOptions {
             // Room for two entries of the maximum size, both in the log and in the store.
             disk_reserve: 128 << 20,
             clock: None,
+            founding_delay: FOUNDING_DELAY,
+            connections_max: 256,
+            on_restore: |_| Ok(()),
             listener: Listener(Arc::new(|_| {})),
         }
     }
@@ -129,6 +140,30 @@ impl ClusterOptions {
     #[must_use]
     pub const fn disk_reserve(mut self, bytes: u64) -> Self {
         self.disk_reserve = bytes;
+        self
+    }
+
+    /// Sets the time for which the only founder, or the member that [`reset`](super::reset) has made, waits before it
+    /// serves a new cluster. Several founders wait half as long. A running cluster with a member at the same address
+    /// makes contact meanwhile, which prevents a second cluster after a lost disk. Default: 2.5 seconds.
+    #[must_use]
+    pub const fn founding_delay(mut self, delay: Duration) -> Self {
+        self.founding_delay = delay;
+        self
+    }
+
+    /// Sets the maximum number of connections that this member accepts. At the limit, it closes the oldest one that has
+    /// not authenticated, or else the one that has been idle longest. Default: 256.
+    #[must_use]
+    pub const fn connections_max(mut self, count: usize) -> Self {
+        self.connections_max = count;
+        self
+    }
+
+    /// Sets the function that [`reset_with`](super::reset_with) describes, for a founder that starts with a backup.
+    #[must_use]
+    pub const fn on_restore(mut self, advance: fn(&Store) -> Result<()>) -> Self {
+        self.on_restore = advance;
         self
     }
 

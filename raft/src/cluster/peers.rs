@@ -1,11 +1,15 @@
 //! Calls to other members. Each connection carries one call at a time, so a long transfer never delays a heartbeat.
 //! Idle connections are reused.
+//!
+//! A name may lead to the wrong member for a while, for example when members have exchanged their IP addresses. So each
+//! new connection first asks for the member's address, and is kept only if that is the one that was dialled.
 
-use crate::cluster::channel::{Channel, Secrets};
-use crate::cluster::message::{Answer, ClusterId, Message};
+use crate::cluster::channel::{Channel, Secrets, in_time};
+use crate::cluster::message::{Answer, ClusterId, Hello, Message};
 use crate::consensus::{Call, Transport};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use slotcask_format::mutants;
 use slotcask_io::Env;
 use std::collections::HashMap;
 use std::io;
@@ -13,7 +17,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Timeout for a message that the other member answers at once, including a new connection.
+pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(5);
+
+/// Interval of checks that a member is still there, while it works on a long request.
+const ALIVE_EVERY: Duration = Duration::from_secs(2);
 
 /// Maximum number of unused connections to one member.
 const IDLE_MAX: usize = 8;
@@ -38,6 +48,20 @@ impl From<Silence> for io::Error {
         let (Silence::Unreachable(error) | Silence::Lost(error)) = silence;
         error
     }
+}
+
+/// A new connection.
+struct Reached {
+    channel: Channel,
+    /// The address of the member that has answered, if it is not the one that was dialled.
+    other: Option<String>,
+}
+
+fn wrong_member(other: &str) -> io::Error {
+    io::Error::other(format!(
+        "this address leads to the member at {}: check the name, or wait for its DNS record",
+        other.escape_debug()
+    ))
 }
 
 /// The connections to other members.
@@ -69,23 +93,88 @@ impl Peers {
         address: &str,
         message: &Message,
     ) -> Result<Answer, Silence> {
-        let mut channel = match self.take(address) {
-            Some(channel) => channel,
+        let Reached { mut channel, other } = match self.take(address) {
+            Some(channel) => Reached { channel, other: None },
             None => self.connect(address).await.map_err(Silence::Unreachable)?,
         };
+        // A new member may know the cluster by any name, such as that of a load balancer.
+        let suits_all = matches!(message, Message::Hello(_) | Message::Join(_));
+        if let Some(other) = other.as_ref().filter(|_| !suits_all) {
+            return Err(Silence::Unreachable(wrong_member(other)));
+        }
         let called = async {
             channel.send(&message.encode()).await?;
             channel.receive().await
         };
         let answer = called.await.map_err(Silence::Lost)?;
-        self.keep(address, channel);
+        if other.is_none() {
+            self.keep(address, channel);
+        }
         Answer::decode(&answer)
             .map_err(|reason| Silence::Lost(io::Error::other(reason.to_string())))
     }
 
+    /// As [`Peers::ask`], with a timeout.
+    pub(crate) async fn ask_within(
+        self: &Arc<Self>,
+        address: &str,
+        message: &Message,
+        within: Duration,
+    ) -> io::Result<Answer> {
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "it does not answer");
+        Ok(timeout(within, self.ask(address, message)).await.map_err(late)??)
+    }
+
+    /// As [`Peers::ask`], for a request that may take hours. Gives up when the member answers no other message either.
+    pub(crate) async fn ask_patiently(
+        self: &Arc<Self>,
+        address: &str,
+        message: &Message,
+    ) -> io::Result<Answer> {
+        let lost = async {
+            let (hello, mut was_silent) = (Message::Hello(Hello::default()), false);
+            loop {
+                sleep(ALIVE_EVERY).await;
+                match self.ask_within(address, &hello, ANSWER_TIME).await {
+                    Err(error) if was_silent => break error,
+                    asked => was_silent = asked.is_err(),
+                }
+            }
+        };
+        tokio::select! {
+            answer = self.ask(address, message) => Ok(answer?),
+            error = lost => Err(error),
+        }
+    }
+
+    /// Closes the idle connections to an address, so that the next call resolves it again.
+    pub(crate) fn forget(&self, address: &str) {
+        self.idle.lock().remove(address);
+    }
+
+    /// Closes the idle connections to all addresses that `is_needed` rejects.
+    pub(crate) fn retain(&self, is_needed: impl Fn(&String) -> bool) {
+        self.idle.lock().retain(|address, _| is_needed(address));
+    }
+
+    /// Opens a connection, and asks the member there for its address.
+    async fn reach(&self, address: &str) -> io::Result<Reached> {
+        let mut channel =
+            Channel::connect(&self.env, (address, self.source), &self.secrets).await?;
+        let greeted = in_time(async {
+            channel.send(&Message::Hello(Hello::default()).encode()).await?;
+            channel.receive().await
+        });
+        let Ok(Answer::Hello(hello)) = Answer::decode(&greeted.await?) else {
+            return Err(io::Error::other("it sent an unexpected answer"));
+        };
+        let is_other = hello.address != address && !mutants::active("connection_trusts_name");
+        Ok(Reached { channel, other: is_other.then_some(hello.address) })
+    }
+
     /// Connects to a member. If the caller times out, as heartbeats do quickly, the attempt continues and later calls
     /// use the connection.
-    async fn connect(self: &Arc<Self>, address: &str) -> io::Result<Channel> {
+    async fn connect(self: &Arc<Self>, address: &str) -> io::Result<Reached> {
         let attempts = {
             let mut attempts = self.attempts.lock();
             let new = || Arc::new(Semaphore::new(ATTEMPTS_MAX));
@@ -93,15 +182,16 @@ impl Peers {
         };
         let permit = attempts.acquire_owned().await.map_err(io::Error::other)?;
         if let Some(channel) = self.take(address) {
-            return Ok(channel);
+            return Ok(Reached { channel, other: None });
         }
         let (peers, address) = (Arc::clone(self), address.to_owned());
         let (caller, connected) = oneshot::channel();
         tokio::spawn(async move {
-            let connected =
-                Channel::connect(&peers.env, (&address, peers.source), &peers.secrets).await;
-            peers.note(&address, connected.as_ref().err());
-            if let Err(Ok(channel)) = caller.send(connected) {
+            let connected = peers.reach(&address).await;
+            let wrong =
+                connected.as_ref().ok().and_then(|it| it.other.as_deref()).map(wrong_member);
+            peers.note(&address, connected.as_ref().err().or(wrong.as_ref()));
+            if let Err(Ok(Reached { channel, other: None })) = caller.send(connected) {
                 peers.keep(&address, channel);
             }
             drop(permit);
@@ -174,7 +264,16 @@ mod tests {
     use super::*;
     use slotcask_io::OsOptions;
     use slotcask_replication::secret::Secret;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
+
+    /// Accepts a connection as the member at `address`.
+    async fn introduce(env: &Env, stream: TcpStream, secrets: &Secrets, address: &str) -> Channel {
+        let mut channel = Channel::accept(env, stream, secrets).await.unwrap();
+        channel.receive().await.unwrap();
+        let hello = Hello { address: address.to_owned(), ..Hello::default() };
+        channel.send(&Answer::Hello(hello).encode()).await.unwrap();
+        channel
+    }
 
     /// Without this, heartbeats with their short timeout could never reach a distant member.
     #[tokio::test]
@@ -188,7 +287,7 @@ mod tests {
             _ = peers.connect(&address) => panic!("the other member has not answered yet"),
             accepted = listener.accept() => accepted.unwrap().0,
         };
-        let _other = Channel::accept(&env, stream, &secrets).await.unwrap();
+        let _other = introduce(&env, stream, &secrets, &address).await;
         let kept = async {
             while peers.take(&address).is_none() {
                 tokio::task::yield_now().await;

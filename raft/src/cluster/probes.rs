@@ -5,17 +5,24 @@ use crate::cluster::member::Member;
 use crate::cluster::message::{Answer, ClusterId, Message, Probed};
 use crate::cluster::options::SHARED;
 use crate::error::Error;
+use slotcask_format::mutants;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// Interval of checks for new members, and of probes to members that have never answered.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Probe interval and probe timeout.
+/// Probe interval.
 const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Interval of probes to a leader that has not answered, which this member needs for all requests.
+const LEADER_EVERY: Duration = Duration::from_millis(200);
+/// Probe timeout. A new connection and a probe take four round trips.
+const PROBE_TIME: Duration = Duration::from_secs(3);
+/// Number of consecutive answers after which a member is reported as unable to reach this one.
+const ONE_WAY_ANSWERS: u32 = 3;
 /// Number of consecutive answers that must report this member as removed. The delay lets this member answer a client
 /// that requested the removal through it.
 const VERDICTS: u32 = 2;
@@ -31,6 +38,9 @@ const AHEAD_MS: u64 = 5000;
 /// index of the log's last entry.
 const DISK_LOW: &str = "raft-disk-low";
 const LAST_INDEX: &str = "raft-last-index";
+/// Internal labels with a reason: why the member takes no part, and why it cannot reach the member that asks.
+const TROUBLE: &str = "raft-trouble";
+const NO_WAY_BACK: &str = "raft-no-way-back";
 
 /// Another member, as of its last answer.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +50,14 @@ pub(crate) struct Heard {
     pub is_reachable: bool,
     /// True if the member's free disk space is below the reserve.
     pub is_disk_low: bool,
+    /// Reason why the member takes no part.
+    pub trouble: Option<String>,
+    /// Id of another member that has answered the last probe in its place.
+    pub occupant: Option<u64>,
+    /// Reason why the last probe has failed.
+    failure: Option<String>,
+    /// Number of consecutive answers in which the member could not reach this one.
+    one_way_answers: u32,
     verdicts: u32,
     /// Number of consecutive answers that took longer than the heartbeat timeout.
     late_answers: u32,
@@ -61,11 +79,14 @@ impl Member {
                 self.heard.lock().retain(|id, _| state.members.contains_key(id));
                 let is_member = |name: &String| state.members.values().any(|known| known == name);
                 self.warnings.lock().retain(|name, _| name == CLOCK || is_member(name));
+                self.peers.retain(is_member);
                 for (id, address) in
                     state.members.into_iter().filter(|(id, _)| *id != self.node.id())
                 {
                     let is_due = |(at, task): &(Instant, JoinHandle<()>)| {
-                        task.is_finished() && (at.elapsed() >= ASK_EVERY || self.is_awaited(id))
+                        let is_needed = state.leader == Some(id) && !self.reaches(id);
+                        let interval = if is_needed { LEADER_EVERY } else { ASK_EVERY };
+                        task.is_finished() && (at.elapsed() >= interval || self.is_awaited(id))
                     };
                     if asked.get(&id).is_none_or(is_due) {
                         let task = tokio::spawn(Arc::clone(&self).ask(*cluster, id, address));
@@ -76,6 +97,18 @@ impl Member {
             self.check_clock();
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// Returns whether the member `id` is this one, or has answered its last probe.
+    pub(crate) fn reaches(&self, id: u64) -> bool {
+        id == self.node.id() || self.heard.lock().get(&id).is_some_and(|heard| heard.is_reachable)
+    }
+
+    /// Returns whether the member at `address` answers, and has no entry.
+    pub(crate) async fn has_no_entry(&self, cluster: ClusterId, address: &str) -> bool {
+        let probe = Message::Probe { cluster, from: self.node.id() };
+        let answer = self.peers.ask_within(address, &probe, PROBE_TIME).await;
+        matches!(answer, Ok(Answer::Probed(probed)) if !probed.labels.contains_key(LAST_INDEX))
     }
 
     /// Returns whether requests are blocked until the member `id` reports its time.
@@ -113,57 +146,83 @@ impl Member {
     async fn ask(self: Arc<Self>, cluster: ClusterId, id: u64, address: String) {
         let (message, began) = (Message::Probe { cluster, from: self.node.id() }, Instant::now());
         let matched = self.node.state().matched.get(&id).copied();
-        let answer = timeout(ASK_EVERY, self.peers.ask(&address, &message)).await;
-        let mut heard = self.heard.lock();
-        let heard = heard.entry(id).or_default();
-        heard.is_reachable = false;
-        let why = match answer {
-            Ok(Ok(Answer::Probed(mut probed))) if probed.id == id => {
-                // Ignore a late answer: if this process was paused, the reported time is stale.
-                if began.elapsed() <= ASK_EVERY {
-                    self.clocks.note(id, probed.wall_ms);
-                }
-                let verdicts = if probed.is_stranger { heard.verdicts + 1 } else { 0 };
-                let is_late = began.elapsed() > self.heartbeat;
-                let late_answers = if is_late { heard.late_answers + 1 } else { 0 };
-                let is_disk_low = probed.labels.remove(DISK_LOW).is_some();
-                let last = probed.labels.remove(LAST_INDEX).and_then(|last| last.parse().ok());
-                *heard = Heard {
-                    labels: probed.labels,
-                    is_reachable: true,
-                    is_disk_low,
-                    verdicts,
-                    late_answers,
-                };
-                if verdicts >= VERDICTS {
-                    self.end_as_stranger();
-                }
-                if last.is_some() && last < matched {
-                    let why = "it lacks entries that it had acknowledged, as an old copy of its directory does: start it with an empty directory";
-                    return self.note(&address, why, true);
-                }
-                if let Some(why) = self.difference(&heard.labels) {
-                    return self.note(&address, &why, true);
-                }
-                if late_answers >= LATE_ANSWERS {
-                    let why = format!(
-                        "a round trip takes more than {} ms: raise the heartbeat interval of all members (--cluster-heartbeat)",
-                        self.heartbeat.as_millis()
-                    );
-                    return self.note(&address, &why, true);
-                }
-                self.warnings.lock().remove(&address);
-                return;
+        let answer = self.peers.ask_within(&address, &message, PROBE_TIME).await;
+        let (is_occupied, is_refused) = (answer.is_ok(), matches!(answer, Ok(Answer::Refused(_))));
+        let (why, occupant) = match answer {
+            Ok(Answer::Probed(probed)) if probed.id == id => {
+                return self.note_answer(&address, probed, began.elapsed(), matched);
             }
             // A new, empty member answered at this address, and is waiting to replace the old one.
-            Ok(Ok(Answer::Probed(_))) => "it has an empty directory, and no vote yet".to_owned(),
-            Ok(Ok(Answer::Refused(why))) => return self.note(&address, &why, true),
-            Ok(Ok(_)) => "it sent an unexpected answer".to_owned(),
-            Ok(Err(silence)) => std::io::Error::from(silence).to_string(),
-            Err(_) => "it does not answer".to_owned(),
+            Ok(Answer::Probed(probed)) => {
+                ("it has an empty directory, and no vote yet".to_owned(), Some(probed.id))
+            }
+            Ok(Answer::Refused(why)) => (why, None),
+            Ok(_) => ("it sent an unexpected answer".to_owned(), None),
+            Err(error) => (error.to_string(), None),
         };
-        // Failed connections are logged where they are made.
-        self.warnings.lock().insert(address.clone(), format!("{address}: {why}"));
+        if is_refused {
+            self.note(&address, &why, true);
+        } else {
+            // Failed connections are logged where they are made.
+            self.warnings.lock().insert(address.clone(), format!("{address}: {why}"));
+        }
+        {
+            let mut heard = self.heard.lock();
+            let heard = heard.entry(id).or_default();
+            (heard.is_reachable, heard.occupant, heard.failure) = (false, occupant, Some(why));
+        }
+        if occupant.is_some_and(|occupant| self.node.state().members.contains_key(&occupant)) {
+            return;
+        }
+        if is_occupied {
+            self.claim(cluster, &address).await;
+        }
+        // The name may have moved to another machine.
+        if !mutants::active("connection_trusts_name") {
+            self.peers.forget(&address);
+        }
+    }
+
+    /// Records the answer to a probe, which `took` this long. The member had acknowledged the entry `matched` before.
+    fn note_answer(&self, address: &str, mut probed: Probed, took: Duration, matched: Option<u64>) {
+        // Ignore a late answer: if this process was paused, the reported time is stale.
+        if took <= ASK_EVERY {
+            self.clocks.note(probed.id, probed.wall_ms);
+        }
+        let last = probed.labels.remove(LAST_INDEX).and_then(|last| last.parse().ok());
+        let no_way_back = probed.labels.remove(NO_WAY_BACK);
+        let mut heard = self.heard.lock();
+        let heard = heard.entry(probed.id).or_default();
+        let in_a_row = |holds: bool, before: u32| if holds { before.saturating_add(1) } else { 0 };
+        *heard = Heard {
+            is_reachable: true,
+            is_disk_low: probed.labels.remove(DISK_LOW).is_some(),
+            trouble: probed.labels.remove(TROUBLE),
+            occupant: None,
+            failure: None,
+            one_way_answers: in_a_row(no_way_back.is_some(), heard.one_way_answers),
+            verdicts: in_a_row(probed.is_stranger, heard.verdicts),
+            late_answers: in_a_row(took > self.heartbeat, heard.late_answers),
+            labels: probed.labels,
+        };
+        if heard.verdicts >= VERDICTS {
+            self.end_as_stranger();
+        }
+        let why = if last.is_some() && last < matched {
+            "it lacks entries that it had acknowledged, as an old copy of its directory does: start it with an empty directory".to_owned()
+        } else if let Some(why) = self.difference(&heard.labels) {
+            why
+        } else if let Some(why) = no_way_back.filter(|_| heard.one_way_answers >= ONE_WAY_ANSWERS) {
+            format!("it cannot connect to this member, and reports: {why}")
+        } else if heard.late_answers >= LATE_ANSWERS {
+            format!(
+                "a round trip takes more than {} ms: raise the heartbeat interval of all members (--cluster-heartbeat)",
+                self.heartbeat.as_millis()
+            )
+        } else {
+            return drop(self.warnings.lock().remove(address));
+        };
+        self.note(address, &why, true);
     }
 
     /// Describes the first shared setting that has another value in the labels of a member.
@@ -178,20 +237,20 @@ impl Member {
     }
 
     fn end_as_stranger(&self) {
-        let reason = format!(
+        self.end_with(format!(
             "it was removed from its cluster. To bring it back, start it with an empty directory and run `slotcask cluster add`; `slotcask cluster leave` copies the data in {}",
             self.dir.display()
-        );
-        let error = Error::Founding { reason };
-        if self.trouble.send_replace(Some(error.clone())).is_none() {
-            tracing::error!("{error}");
-        }
+        ));
     }
 
     /// Builds the answer to a probe from the member `from`.
     pub(crate) async fn probed(&self, from: u64) -> Probed {
         let is_stranger = self.node.knows_as_stranger(from).await;
         let (wall_ms, mut labels) = (self.env.clock.wall_ms(), self.labels.clone());
+        let trouble = self.trouble.borrow().as_ref().map(ToString::to_string);
+        labels.extend(trouble.map(|trouble| (TROUBLE.to_owned(), trouble)));
+        let failure = self.heard.lock().get(&from).and_then(|heard| heard.failure.clone());
+        labels.extend(failure.map(|failure| (NO_WAY_BACK.to_owned(), failure)));
         if self.evaluator.is_disk_low() {
             labels.insert(DISK_LOW.to_owned(), String::new());
         }

@@ -1,8 +1,11 @@
 //! Opens the files of a member, and starts its tasks.
 
+use crate::cluster::address::Listening;
+use crate::cluster::claims::Claims;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::embedded::link::Link;
 use crate::cluster::evaluator::{Application, Evaluator};
+use crate::cluster::gate::Gate;
 use crate::cluster::identity::Identity;
 use crate::cluster::member::Member;
 use crate::cluster::options::ClusterOptions;
@@ -20,7 +23,6 @@ use crate::store::TableMachine;
 use parking_lot::Mutex;
 use slotcask_io::{Env, OsOptions};
 use std::fmt;
-use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -44,14 +46,12 @@ pub(crate) fn failed(action: &'static str, reason: impl fmt::Display) -> Error {
 
 /// Locks the directory, and listens at the address of its member. A plain store in the directory becomes the state of a
 /// new member.
-fn open(
-    env: &Env,
-    dir: &Path,
-    options: &ClusterOptions,
-) -> Result<(RaftLog, Identity, TcpListener)> {
+fn open(env: &Env, dir: &Path, options: &ClusterOptions) -> Result<(RaftLog, Identity, Listening)> {
     let listen_at = |address: &String| match options.listen {
-        Some(local) => Ok((address::listen(&[local.to_string()])?.0, address.clone())),
-        None => address::listen(std::slice::from_ref(address)),
+        Some(local) => {
+            Ok(Listening { address: address.clone(), ..address::listen_on(&local.to_string())? })
+        }
+        None => address::listen_on(address),
     };
     let listen = |known: Option<&Identity>| match (known, &options.advertise) {
         (Some(known), Some(address)) if known.address != *address => {
@@ -68,11 +68,11 @@ fn open(
             let reason = "it listens at an address that is not on the list: advertise the one by which the others reach it";
             Err(Error::Founding { reason: reason.to_owned() })
         }
-        (None, None) => address::listen(&options.founders),
+        (None, None) => address::listen_on_any(env, &options.founders),
     };
     let mut listening = None;
     if stores::is_plain(env, dir)? {
-        let (_, address) = listening.insert(listen(None)?);
+        let Listening { address, .. } = listening.insert(listen(None)?);
         if !options.founders.contains(address) {
             let reason = format!(
                 "{} holds a store, which only a founding member can bring: put {address} on the list, or name an empty directory",
@@ -80,7 +80,7 @@ fn open(
             );
             return Err(Error::Founding { reason });
         }
-        stores::convert(env, dir, address, &options.log)?;
+        stores::convert(env, dir, address, options.on_restore)?;
     }
     stores::finish_conversion(env, dir)?;
     let log = RaftLog::open_in(env.clone(), dir.join("log"), options.log.clone())?;
@@ -88,16 +88,16 @@ fn open(
     if known.is_none() {
         stores::check_new(env, dir)?;
     }
-    let (listener, address) = listening.map_or_else(|| listen(known.as_ref()), Ok)?;
+    let listening = listening.map_or_else(|| listen(known.as_ref()), Ok)?;
     let identity = match known {
         Some(known) => known,
         None => {
-            let new = Identity::new(env, address);
+            let new = Identity::new(env, listening.address.clone());
             new.save(env, dir)?;
             new
         }
     };
-    Ok((log, identity, listener))
+    Ok((log, identity, listening))
 }
 
 pub(crate) fn start(
@@ -109,12 +109,16 @@ pub(crate) fn start(
     env.clock = options.clock.clone().unwrap_or(env.clock);
     let dir = env.disk.absolute(dir)?;
     create_dir(&env, &dir)?;
-    let (log, identity, listener) = open(&env, &dir, options)?;
+    let (log, identity, Listening { listener, is_unresolved, .. }) = open(&env, &dir, options)?;
+    let claims = Mutex::new(Claims::read(&env, &dir)?);
     let machine = TableMachine::open(&env, dir.join("data"), options.store.clone());
     let machine = machine.map_err(|error| match error {
         Error::Store(slotcask::Error::CopiedDirectory { .. }) => stores::copied(&env, &dir),
         error => error,
     })?;
+    if identity.has_store || claims.lock().is_unconfirmed {
+        stores::begin_log(&log, &machine, identity.id)?;
+    }
     let policy = SnapshotPolicy::never().keep(1);
     let handler = Arc::new(Handler::new(&env, machine, dir.join("snapshots"), policy)?);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -160,6 +164,11 @@ pub(crate) fn start(
         listener: options.listener.clone(),
         election: Mutex::default(),
         replacing: Mutex::default(),
+        founding_delay: options.founding_delay,
+        failover_time: options.node.election * 10,
+        has_unresolved_name: is_unresolved,
+        claims,
+        gate: Gate::new(options.connections_max),
         heard: Mutex::default(),
         warnings: Mutex::default(),
         outboxes: Mutex::default(),

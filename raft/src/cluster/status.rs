@@ -68,6 +68,13 @@ impl ClusterStatus {
         self.members.iter().any(|member| Some(member.id) == self.leader && member.is_disk_low)
     }
 
+    /// Returns whether this member leads, or can connect to the leader. If not, it cannot run requests, although it may
+    /// still receive the leader's entries.
+    #[must_use]
+    pub fn reaches_leader(&self) -> bool {
+        self.members.iter().any(|member| Some(member.id) == self.leader && member.is_reachable)
+    }
+
     /// Returns whether this member leads.
     #[must_use]
     pub fn is_leader(&self) -> bool {

@@ -2,17 +2,23 @@
 //!
 //! Both conversions copy the store and leave the source unchanged. An interrupted copy is never mistaken for a complete
 //! one.
+//!
+//! The source may lack the last terms of its cluster, whose fencing tokens are still in use. So the copy continues with
+//! a term or epoch of at least the seconds since 1970, which no cluster outruns with its elections.
 
-use crate::cluster::embedded::lessor;
+use crate::cluster::claims::mark_unconfirmed;
+use crate::cluster::embedded::{adoption, lessor};
 use crate::cluster::identity::{self, Identity};
 use crate::consensus::sole_member;
 use crate::error::{Error, Result};
 use crate::ids::{GroupId, Vote};
 use crate::log::directory::create_dir;
 use crate::log::{RaftLog, RaftLogConfig};
+use crate::machine::StateMachine;
 use crate::store::{self, TableMachine};
-use slotcask::{Options, Store, driven};
+use slotcask::{Durability, Options, Store, driven};
 use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, parse_shard_dir};
+use slotcask_format::mutants;
 use slotcask_io::{Env, OsOptions};
 use std::path::{Path, PathBuf};
 
@@ -24,6 +30,48 @@ const STAGED: &str = "member.new";
 const PARTS: [&str; 2] = ["data", "log"];
 /// Size limit for opening the log of a member whose options are unknown.
 const LOG_SIZE_MAX: u64 = 1 << 42;
+/// Highest term that a clock can cause. The epoch of a fencing token has 32 bits, and later terms need room.
+const CLOCK_TERM_MAX: u64 = 0xf000_0000;
+
+/// A function that advances the application's own counters in a store; see [`reset_with`].
+pub(crate) type OnRestore = fn(&Store) -> Result<()>;
+
+/// Facts about the source of a copy that the copy does not keep.
+#[derive(Debug, Clone, Copy)]
+struct Source {
+    /// The highest epoch of the store, or term in which the member has voted.
+    term: u64,
+    /// True if clients may have seen writes that the source lacks.
+    may_lag: bool,
+}
+
+impl Source {
+    /// Reads the facts of a plain store or a member. Refuses one that is in use.
+    fn of(env: &Env, dir: &Path) -> Result<Self> {
+        let store = open(env, &store_in(env, dir)?)?;
+        let may_lag = Identity::read(env, dir)?.is_some() || driven::is_restored(&store)?;
+        let mut term = u64::from(store.history().last());
+        store.close()?;
+        if let Some(log) = log_of(env, dir)? {
+            term = term.max(log.group(GroupId(0)).state().vote.map_or(0, |vote| vote.term));
+            log.close()?;
+        }
+        Ok(Self { term, may_lag })
+    }
+
+    /// Ends the membership that the copy of this source records. Returns a term above all that clients may have seen.
+    fn retire(self, env: &Env, copy: &Store, on_restore: OnRestore) -> Result<u64> {
+        let past = store::retire_members(copy)?;
+        if self.may_lag || past.term > 0 {
+            on_restore(copy)?;
+        }
+        if mutants::active("reset_continues_term") {
+            return Ok(past.term + 1);
+        }
+        let seconds = env.clock.wall_ms().max(past.time_ms) / 1000;
+        Ok(seconds.min(CLOCK_TERM_MAX).max(self.term).max(past.term) + 1)
+    }
+}
 
 fn check_empty(env: &Env, dir: &Path) -> Result<()> {
     if env.disk.stat(dir)?.is_some() && !env.disk.list(dir)?.is_empty() {
@@ -62,22 +110,26 @@ fn copy(env: &Env, from: &Path, to: &Path) -> Result<()> {
 /// Copies a plain store, or the store of a member together with the entries that only its Raft log has.
 fn copy_whole(env: &Env, from: &Path, to: &Path) -> Result<()> {
     copy(env, &store_in(env, from)?, to)?;
-    if Identity::read(env, from)?.is_none() || env.disk.stat(&from.join("log"))?.is_none() {
-        return Ok(());
-    }
-    let config = RaftLogConfig::default().size_max(LOG_SIZE_MAX).background(false);
-    let log = RaftLog::open_in(env.clone(), from.join("log"), config)?;
+    let Some(log) = log_of(env, from)? else { return Ok(()) };
     TableMachine::replay(env, to, &log.group(GroupId(0)))?;
     log.close()
 }
 
-/// Opens a store with expiry suspended.
+/// Opens the Raft log in `dir`, if that belongs to a member and has one.
+fn log_of(env: &Env, dir: &Path) -> Result<Option<RaftLog>> {
+    if Identity::read(env, dir)?.is_none() || env.disk.stat(&dir.join("log"))?.is_none() {
+        return Ok(None);
+    }
+    let config = RaftLogConfig::default().size_max(LOG_SIZE_MAX).background(false);
+    RaftLog::open_in(env.clone(), dir.join("log"), config).map(Some)
+}
+
+/// Opens a store with the expiry of values and leases suspended. Writes are durable once the store is closed.
 fn open(env: &Env, dir: &Path) -> Result<Store> {
-    driven::options(Options::new().create(false)).open_in(env.clone(), dir).map_err(|error| {
-        match error {
-            slotcask::Error::Locked { .. } => Error::Locked { path: dir.to_owned() },
-            error => error.into(),
-        }
+    let options = Options::new().create(false).background(false).durability(Durability::Buffered);
+    driven::options(options).open_in(env.clone(), dir).map_err(|error| match error {
+        slotcask::Error::Locked { .. } => Error::Locked { path: dir.to_owned() },
+        error => error.into(),
     })
 }
 
@@ -92,8 +144,11 @@ pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
         return Err(refused(format!("{} belongs to no member of a cluster", from.display())));
     }
     check_empty(&env, &to)?;
+    let source = Source::of(&env, &from)?;
     copy_whole(&env, &from, &to)?;
     let store = open(&env, &to)?;
+    let term = source.retire(&env, &store, |_| Ok(()))?;
+    driven::begin_epoch_above(&store, u32::try_from(term).unwrap_or(u32::MAX))?;
     store::forget_entries(&store)?;
     lessor::leave(&store)?;
     store.close().map_err(Error::machine)
@@ -103,9 +158,25 @@ pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
 /// added later. `from` is a plain store, or the directory of a surviving member. `address` is the address of the new
 /// member. Returns the index of the last entry that `from` applied in an earlier cluster, or 0.
 ///
+/// Fencing tokens of the new cluster are higher than all of the earlier one, if this machine's clock is right.
+///
 /// # Errors
 /// If `dir` is not empty, or `from` is in use; errors of the store.
 pub fn reset(from: impl AsRef<Path>, dir: impl AsRef<Path>, address: &str) -> Result<u64> {
+    reset_with(from, dir, address, |_| Ok(()))
+}
+
+/// As [`reset`]. If `from` is a member or a backup, clients may have seen writes that it lacks. `advance` is then called
+/// with the copy, to move the application's own counters beyond all values that those writes may have had.
+///
+/// # Errors
+/// As [`reset`], and errors of `advance`.
+pub fn reset_with(
+    from: impl AsRef<Path>,
+    dir: impl AsRef<Path>,
+    address: &str,
+    advance: fn(&Store) -> Result<()>,
+) -> Result<u64> {
     let env = Env::system(OsOptions::default());
     let (from, dir) = (env.disk.absolute(from.as_ref())?, env.disk.absolute(dir.as_ref())?);
     if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
@@ -114,23 +185,24 @@ pub fn reset(from: impl AsRef<Path>, dir: impl AsRef<Path>, address: &str) -> Re
         )));
     }
     // Refuses a store that is in use before the directory is created.
-    open(&env, &store_in(&env, &from)?)?.close()?;
+    let source = Source::of(&env, &from)?;
     check_empty(&env, &dir)?;
     create_dir(&env, &dir)?;
-    let (mut identity, index) = create(&env, &from, &dir, address, &RaftLogConfig::default())?;
+    let (mut identity, index) = create(&env, (&from, source), &dir, address, advance)?;
+    mark_unconfirmed(&env, &dir)?;
     let mut cluster = [0; 16];
     env.entropy.fill(&mut cluster);
     identity.cluster = Some(cluster);
     identity.save(&env, &dir).map(|()| index)
 }
 
-/// Creates the store and the log of a sole voter in `dir`. Returns its identity, and the last entry of `from`.
+/// Creates the store of a sole voter in `dir`. Its first start creates the log, with the member's own options. Returns its identity, and the last entry of `from`.
 fn create(
     env: &Env,
-    from: &Path,
+    (from, source): (&Path, Source),
     dir: &Path,
     address: &str,
-    config: &RaftLogConfig,
+    on_restore: OnRestore,
 ) -> Result<(Identity, u64)> {
     let data = dir.join("data");
     create_dir(env, &data)?;
@@ -139,14 +211,22 @@ fn create(
     let copied = store::first_dir(&data);
     copy_whole(env, from, &copied)?;
     let store = open(env, &copied)?;
-    let last = TableMachine::begin_anew(&store, members)?;
+    adoption::adopt(&store)?;
+    let term = source.retire(env, &store, on_restore)?;
+    let last = TableMachine::begin_anew(&store, members, term)?;
     store.close()?;
     store::select_first(env, &data)?;
-    // Later terms must be higher than that of the last entry in the store.
-    let log = RaftLog::open_in(env.clone(), dir.join("log"), config.clone())?;
-    log.group(GroupId(0)).save_vote(Vote::new(last.term, identity.id))?;
-    log.close()?;
     Ok((identity, last.index - 1))
+}
+
+/// Gives the new log of a member that was made from a store its first vote. Later terms must be higher than that of the
+/// store's last entry. No-op for a log that has a vote.
+pub(crate) fn begin_log(log: &RaftLog, machine: &TableMachine, id: u64) -> Result<()> {
+    let group = log.group(GroupId(0));
+    match (group.state().vote, machine.applied()?.last) {
+        (None, Some(last)) => group.save_vote(Vote::new(last.term, id)).and_then(|_| log.sync()),
+        _ => Ok(()),
+    }
 }
 
 /// Returns whether a directory holds a plain store.
@@ -156,7 +236,7 @@ pub(crate) fn is_plain(env: &Env, dir: &Path) -> Result<bool> {
 
 /// Makes a founding member from the plain store in `dir`. The store stays usable until the last step, which moves its
 /// superblock; [`finish_conversion`] moves the rest.
-pub(crate) fn convert(env: &Env, dir: &Path, address: &str, config: &RaftLogConfig) -> Result<()> {
+pub(crate) fn convert(env: &Env, dir: &Path, address: &str, on_restore: OnRestore) -> Result<()> {
     let (original, staged) = (dir.join(ORIGINAL), dir.join(STAGED));
     let is_own =
         |name: &str| PARTS.contains(&name) || [identity::FILE, "snapshots"].contains(&name);
@@ -171,13 +251,13 @@ pub(crate) fn convert(env: &Env, dir: &Path, address: &str, config: &RaftLogConf
         )));
     }
     // Refuses a store that is in use, also by another conversion.
-    open(env, dir)?.close()?;
+    let source = Source::of(env, dir)?;
     if env.disk.stat(&staged)?.is_some() {
         env.disk.remove_dir_all(&staged)?;
     }
     tracing::info!(dir = %dir.display(), "copying the store, which becomes the first state of the cluster");
     create_dir(env, &staged)?;
-    let (identity, _) = create(env, dir, &staged, address, config)?;
+    let (identity, _) = create(env, (dir, source), &staged, address, on_restore)?;
     Identity { has_store: true, ..identity }.save(env, &staged)?;
     let _alone = env.disk.lock(&dir.join(LOCK))?;
     create_dir(env, &original)?;

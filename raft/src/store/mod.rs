@@ -5,6 +5,8 @@ mod command;
 mod deadlines;
 mod digest;
 mod directory;
+#[cfg(feature = "cluster")]
+mod lineage;
 mod live;
 mod machine;
 mod progress;
@@ -14,6 +16,8 @@ mod writes;
 
 #[cfg(feature = "cluster")]
 pub(crate) use directory::{current_dir, first_dir, select_first};
+#[cfg(feature = "cluster")]
+pub(crate) use lineage::{former_members, retire_members};
 #[cfg(feature = "cluster")]
 pub(crate) use row::forget_entries;
 

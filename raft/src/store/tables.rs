@@ -182,12 +182,12 @@ impl TableMachine {
     }
 
     /// Makes a store the initial state of a new cluster with these members. Returns the store's new last entry id,
-    /// whose term and index are one higher than before.
+    /// whose index is one higher than before.
     #[cfg(feature = "cluster")]
-    pub(crate) fn begin_anew(store: &Store, members: Bytes) -> Result<LogId> {
+    pub(crate) fn begin_anew(store: &Store, members: Bytes, term: u64) -> Result<LogId> {
         let (state, mut row): (_, Row) = RowTable::open(store, true)?;
         let before = row.applied.last.unwrap_or_default();
-        let last = LogId::new(before.term + 1, before.index + 1);
+        let last = LogId::new(term, before.index + 1);
         row.applied = Applied { last: Some(last), members: Some((last, members)) };
         let mut batch = store.batch();
         state.put(&mut batch, &row)?;

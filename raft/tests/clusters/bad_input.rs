@@ -74,8 +74,14 @@ fn a_second_cluster_on_the_same_address_is_named() {
     let error = start(&trio.dir.path().join("second"), &own, &own[0]).unwrap_err();
     assert!(error.to_string().contains("end other processes that listen there"), "{error}");
     trio.stop(taken);
-    let second = start(&trio.dir.path().join("second"), &own, &own[0]).unwrap();
+    // The second cluster begins with a store while the first one is down. An empty one would give way.
+    let store = trio.dir.path().join("store");
+    slotcask::Options::new().log_size(8 << 20).open(&store).unwrap().close().unwrap();
+    let others = [leader, 3 - leader - taken];
+    others.into_iter().for_each(|at| trio.stop(at));
+    let second = start(&store, &own, &own[0]).unwrap();
     second.wait_ready(PATIENCE).unwrap();
+    others.into_iter().for_each(|at| trio.start(at));
     wait_for("a warning", || {
         let warnings = trio.member(leader).status().warnings.concat();
         warnings.contains("belongs to another cluster").then_some(())

@@ -1,9 +1,13 @@
 //! Members of a cluster in this process, connected over TCP.
 
 mod bad_input;
+mod conversion;
 mod embedded;
 mod failures;
 mod members;
-#[expect(dead_code, reason = "the tests of the server use the rest")]
+mod networks;
+#[path = "../common/random.rs"]
+mod random;
+mod recovery;
 mod relays;
 mod trio;

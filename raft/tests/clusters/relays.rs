@@ -24,6 +24,10 @@ struct State {
     links: Vec<Vec<Link>>,
     /// Both ends of each connection, with the member that began it.
     streams: Vec<(usize, Weak<[TcpStream; 2]>)>,
+    /// Number of places by which each relay is off; see [`Relays::redirect`].
+    shift: usize,
+    /// The addresses on which the members listen.
+    targets: Vec<SocketAddr>,
     is_over: bool,
 }
 
@@ -57,7 +61,8 @@ impl Relays {
             let listener = TcpListener::bind((host, 0)).unwrap();
             let own = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
             let (shared, address) = (Arc::clone(&shared), listener.local_addr().unwrap());
-            spawn(move || shared.accept(&listener, to, own));
+            shared.state.lock().unwrap().targets.push(own);
+            spawn(move || shared.accept(&listener, to));
             (address, own)
         };
         Self { addresses: (0..count).map(relay).collect(), shared }
@@ -84,6 +89,11 @@ impl Relays {
         self.set(Link::Open, |_, _| true);
     }
 
+    /// Leads new connections for each member to the member `shift` places after it, like stale DNS records.
+    pub fn redirect(&self, shift: usize) {
+        self.shared.state.lock().unwrap().shift = shift;
+    }
+
     /// Closes the connections that a member has opened.
     pub fn reset(&self, member: usize) {
         let state = self.shared.state.lock().unwrap();
@@ -102,7 +112,7 @@ impl Drop for Relays {
 }
 
 impl Shared {
-    fn accept(self: Arc<Self>, listener: &TcpListener, to: usize, target: SocketAddr) {
+    fn accept(self: Arc<Self>, listener: &TcpListener, to: usize) {
         while let Ok((near, peer)) = listener.accept() {
             let mut state = self.state.lock().unwrap();
             if state.is_over {
@@ -110,6 +120,7 @@ impl Shared {
             }
             let IpAddr::V4(host) = peer.ip() else { continue };
             let from = usize::from(host.octets()[3]).wrapping_sub(2);
+            let target = state.targets[(to + state.shift) % state.targets.len()];
             let far = (from < state.links.len()).then(|| TcpStream::connect(target));
             let Some(Ok(far)) = far else { continue };
             let streams = Arc::new([near, far]);

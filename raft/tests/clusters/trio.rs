@@ -75,6 +75,7 @@ pub fn options_with(founders: &[String], own: &str, secret: Secret) -> ClusterOp
     let log = RaftLogConfig::default().segment_size(SEGMENT).size_max(24 * SEGMENT);
     ClusterOptions::new(founders, secret)
         .advertise(own)
+        .founding_delay(Duration::ZERO)
         .log(log)
         .store(Options::new().log_size(8 << 20))
 }

@@ -1,5 +1,6 @@
 //! A cluster as the store of a program: maps, transactions, leases and locks on any member.
 
+pub(crate) mod adoption;
 pub(crate) mod leader;
 mod leases;
 pub(crate) mod lessor;
