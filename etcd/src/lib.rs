@@ -13,6 +13,7 @@ mod hub;
 pub mod load;
 mod options;
 mod pages;
+mod restored;
 mod routed;
 mod server;
 mod service;
@@ -23,6 +24,7 @@ mod writer;
 
 pub use client::Client;
 pub use options::EtcdOptions;
+pub use restored::skip_revisions;
 pub use routed::Routed;
 pub use server::Etcd;
 pub use slotcask_mvcc::{Error, wire};

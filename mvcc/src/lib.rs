@@ -25,7 +25,7 @@ mod write;
 
 pub use check::{KEY_LEN_MAX, check_delete, check_put, check_range, check_txn};
 pub use error::{Error, Result};
-pub use load::Loader;
+pub use load::{Loader, skip_to};
 pub use machine::{Circumstances, Machine};
 pub use rows::State;
 pub use span::Span;

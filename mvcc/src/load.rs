@@ -1,4 +1,4 @@
-//! Fills empty tables with the keys and leases of another server.
+//! Fills empty tables with the keys and leases of another server, and continues restored tables at a later revision.
 
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
@@ -75,4 +75,19 @@ impl<'a> Loader<'a> {
         self.view.writes.set(Table::Meta, Bytes::from_static(STATE), Some(state.into()));
         self.view.writes
     }
+}
+
+/// Returns the writes that continue `tables` at `revision`, which is above their own. Keys keep their revisions. All
+/// earlier revisions count as compacted, so a client that has seen any of them reads the keys again.
+///
+/// # Errors
+/// Errors of the tables.
+pub fn skip_to(tables: &dyn Tables, revision: i64) -> Result<Writes> {
+    let (mut state, mut writes) = (State::read(tables)?, Writes::default());
+    // An incomplete delete has rows in the revision after the last one.
+    let revision = revision.max(state.revision.saturating_add(1));
+    (state.revision, state.compacted, state.imported) = (revision, revision, revision);
+    state.sequence += 1;
+    writes.set(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
+    Ok(writes)
 }
