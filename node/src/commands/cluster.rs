@@ -5,13 +5,15 @@ use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::remote::{ANSWER_WITHIN, Remote, SEE_THE_LOG, SecretArgs, ask_again};
-use crate::serve::StoredValue;
+use crate::serve::{StoredValue, advance_counters};
 use crate::signals::Interrupt;
 use crate::text::{count, printable};
 use clap::Subcommand;
 use serde_json::{Value, json};
-use slotcask_raft::cluster::{leave, reset};
+use slotcask_raft::cluster::{leave, reset_with};
 use std::path::PathBuf;
+use std::sync::mpsc;
+use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Members run with `slotcask serve DIR --cluster ..`. Any of them can be asked, at its address for clients. MEMBER is an address \
@@ -31,6 +33,9 @@ const ROWS_MAX: usize = 1024;
 
 /// Approximate maximum size of these rows in bytes.
 const ROWS_SIZE: usize = 1 << 20;
+
+/// Interval of checks that a member still answers, while it works on a change.
+const ALIVE_EVERY: Duration = Duration::from_secs(5);
 
 /// Arguments of `cluster`.
 #[derive(Debug, clap::Args)]
@@ -120,7 +125,8 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
         Action::Reset { from, dir, member } => {
-            let entry = reset(from, dir, member).map_err(|error| failure(&error))?;
+            let entry =
+                reset_with(from, dir, member, advance_counters).map_err(|error| failure(&error))?;
             let name = dir.display().to_string();
             let mut text = format!("{} has the first member, at {member}", printable(&name));
             if entry > 0 {
@@ -195,11 +201,28 @@ fn parse(answer: &str) -> Result<Value, Failure> {
     })
 }
 
+/// Sends a request that may take hours. Gives up when the member answers no other request either.
 fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, Failure> {
     let mut remote = Remote::connect(address, secret)?;
     remote.be_patient();
-    let words = ["SLOTCASK", "CLUSTER"].iter().chain(words).map(|word| word.as_bytes());
-    remote.ask(&words.collect::<Vec<_>>()).map_err(|mut failure| {
+    let words = ["SLOTCASK", "CLUSTER"].iter().chain(words).map(|word| word.as_bytes().to_vec());
+    let (words, (sender, answer)) = (words.collect::<Vec<_>>(), mpsc::channel());
+    // The thread ends with the process if the member never answers.
+    let asking = std::thread::Builder::new().spawn(move || {
+        drop(sender.send(remote.ask(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())));
+    });
+    asking.map_err(|error| Failure::stream("threads", &error))?;
+    let mut was_silent = false;
+    let answer = loop {
+        match answer.recv_timeout(ALIVE_EVERY) {
+            Ok(answer) => break answer,
+            Err(_) => match status(address, secret).err().filter(|it| it.is_unanswered) {
+                Some(failure) if was_silent => break Err(failure),
+                failure => was_silent = failure.is_some(),
+            },
+        }
+    };
+    answer.map_err(|mut failure| {
         if failure.help == SEE_THE_LOG {
             failure.help = format!("`slotcask cluster status {address}` shows the members");
         }

@@ -8,6 +8,7 @@ use crate::serve::buffers::Buffers;
 use crate::serve::channels::Channels;
 use crate::serve::client::{Client, Ended, Phase};
 use crate::serve::commands::{Session, last_command};
+use crate::serve::descriptors::{self, Port};
 use crate::serve::figures::Figures;
 use crate::serve::listeners::Accepting;
 use crate::serve::maxmemory::MaxMemory;
@@ -111,7 +112,7 @@ impl Clients {
             now_ms: 0.into(),
             next_id: 1.into(),
             settings,
-            max: settings.clients_max.into(),
+            max: descriptors::connections_max(Port::Clients).into(),
             spare: Mutex::default(),
             is_open,
             figures,
@@ -132,8 +133,8 @@ impl Clients {
 
     /// Lowers the maximum number of connections to fit the descriptors left after opening the store.
     pub fn fit_descriptors(&self) {
-        let max = socket::clients_max(self.settings.clients_max, self.len());
-        self.max.store(max, Ordering::Relaxed);
+        descriptors::fit(self.len());
+        self.max.store(descriptors::connections_max(Port::Clients), Ordering::Relaxed);
     }
 
     /// Maximum number of connections.

@@ -3,13 +3,15 @@
 use crate::commands::serve::{ServeArgs, parse_address, parse_count};
 use crate::errors::{Exit, Failure};
 use crate::serve::cluster::Member;
+use crate::serve::descriptors;
 use crate::serve::role::Role;
-use crate::serve::socket::{bind, clients_max, notice_loss};
+use crate::serve::socket::{bind, notice_loss};
 use crate::serve::tls::Tls;
 use crate::text::{parse_duration, parse_size};
 use crate::tls::PemFile;
 use parking_lot::Mutex;
 use slotcask_etcd::{Etcd, EtcdOptions};
+use slotcask_raft::cluster::gate::{Gate, Place, Standing};
 use socket2::SockRef;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -20,7 +22,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -144,8 +146,7 @@ pub struct Port<'a> {
     /// The server, once there is a store.
     etcd: watch::Sender<Option<Etcd>>,
     acceptor: JoinHandle<()>,
-    /// One permit for each connection, and their number.
-    slots: (Arc<Semaphore>, u32),
+    gate: Arc<Gate>,
     drain: Duration,
 }
 
@@ -191,12 +192,10 @@ impl<'a> Port<'a> {
         let _inside = runtime.enter();
         let listener = tokio::net::TcpListener::from_std(listener);
         let listener = listener.map_err(|error| Failure::stream("--etcd", &error))?;
-        let count = clients_max(args.clients_max.get(), 0).min(1 << 24);
-        let (slots, etcd) = (Arc::new(Semaphore::new(count)), watch::Sender::new(None));
+        let (gate, etcd) = (descriptors::gate(descriptors::Port::Etcd), watch::Sender::new(None));
         let (has_tls, drain) = (tls.is_some(), args.drain_timeout.min(DRAIN_MAX));
-        let acceptor = tokio::spawn(accept(listener, etcd.subscribe(), tls, Arc::clone(&slots)));
-        let slots = (slots, count as u32);
-        Ok(Some(Self { address, runtime, has_tls, etcd, acceptor, slots, drain }))
+        let acceptor = tokio::spawn(accept(listener, etcd.subscribe(), tls, Arc::clone(&gate)));
+        Ok(Some(Self { address, runtime, has_tls, etcd, acceptor, gate, drain }))
     }
 
     /// Starts serving `member`, or the store of `role` if `member` is `None`. No-op if already serving.
@@ -253,30 +252,29 @@ impl Drop for Port<'_> {
         self.acceptor.abort();
         let Some(etcd) = self.etcd.send_replace(None) else { return };
         etcd.drain();
-        let (slots, count) = &self.slots;
-        self.runtime
-            .block_on(async { drop(timeout(self.drain, slots.acquire_many(*count)).await) });
+        self.runtime.block_on(async { drop(timeout(self.drain, self.gate.emptied()).await) });
         etcd.stop();
     }
 }
 
-/// Accepts connections. Connections beyond the limit wait.
+/// Accepts connections. At the limit, a new one takes the place of one that has not begun, or waits.
 async fn accept(
     listener: tokio::net::TcpListener,
     etcd: watch::Receiver<Option<Etcd>>,
     tls: Option<Arc<Tls>>,
-    slots: Arc<Semaphore>,
+    gate: Arc<Gate>,
 ) {
     let logged_at = Arc::new(Mutex::new(None::<Instant>));
-    while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
+    loop {
         let Ok((stream, client)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let place = gate.admit().await;
         let (etcd, tls, logged_at) = (etcd.clone(), tls.clone(), Arc::clone(&logged_at));
         tokio::spawn(async move {
-            let connected = connect(stream, etcd, tls.as_deref()).await;
-            drop(slot);
+            let connected = connect(stream, etcd, tls.as_deref(), &place).await;
+            drop(place);
             let (Err(error), mut last) = (connected, logged_at.lock()) else { return };
             // Errors of TLS have this kind. A refused client tries again at once.
             if error.kind() == ErrorKind::InvalidData
@@ -295,6 +293,7 @@ async fn connect(
     stream: TcpStream,
     etcd: watch::Receiver<Option<Etcd>>,
     tls: Option<&Tls>,
+    place: &Place,
 ) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     notice_loss(&SockRef::from(&stream), Duration::ZERO);
@@ -302,12 +301,22 @@ async fn connect(
         let mut config = Arc::unwrap_or_clone(tls.config());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let handshake = TlsAcceptor::from(Arc::new(config)).accept(stream);
-        serve(timeout(BEGIN_WITHIN, handshake).await??, etcd).await;
+        serve(begin(place, handshake).await?, etcd).await;
     } else {
-        timeout(BEGIN_WITHIN, stream.peek(&mut [0])).await??;
+        begin(place, stream.peek(&mut [0])).await?;
         serve(stream, etcd).await;
     }
     Ok(())
+}
+
+/// Waits for the first step of a connection, which keeps its place from then on.
+async fn begin<T>(
+    place: &Place,
+    step: impl Future<Output = std::io::Result<T>>,
+) -> std::io::Result<T> {
+    let begun = place.keep_for(timeout(BEGIN_WITHIN, step)).await;
+    place.set(Standing::Busy);
+    begun.ok_or(ErrorKind::ConnectionAborted)??
 }
 
 async fn serve(

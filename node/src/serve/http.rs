@@ -4,6 +4,7 @@ use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
 use crate::serve::backups::Backups;
 use crate::serve::cluster::Member;
+use crate::serve::descriptors::{self, Port};
 use crate::serve::figures::{Class, Figures, Refusal};
 use crate::serve::metrics::{self as names, Restarting};
 use crate::serve::process::{Memory, Space};
@@ -21,16 +22,13 @@ use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
 use parking_lot::RwLock;
+use slotcask_raft::cluster::gate::Standing;
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::Semaphore;
-
-/// Maximum number of connections. Others wait.
-const CONNECTIONS_MAX: usize = 16;
 
 /// Maximum duration of a connection.
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
@@ -178,15 +176,19 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
             handle.run_upkeep();
         }
     });
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let gate = descriptors::gate(Port::Pages);
     loop {
-        let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let page = page.clone();
+        let (page, place) = (page.clone(), gate.admit().await);
         tokio::spawn(async move {
+            // A connection that sends nothing gives way to a new one.
+            let mut first = [0];
+            let begun = tokio::time::timeout(REQUEST_WITHIN, stream.peek(&mut first));
+            let Some(Ok(Ok(_))) = place.keep_for(begun).await else { return };
+            place.set(Standing::Idle);
             let service = service_fn(|request: Request<Incoming>| {
                 // Reading the store's statistics takes locks.
                 let (status, text) = tokio::task::block_in_place(|| {
@@ -202,8 +204,7 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
             builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_WITHIN).keep_alive(false);
             // The client may disconnect at any time.
             let connection = builder.serve_connection(TokioIo::new(stream), service);
-            let _ = tokio::time::timeout(REQUEST_WITHIN, connection).await;
-            drop(slot);
+            let _ = place.keep_for(tokio::time::timeout(REQUEST_WITHIN, connection)).await;
         });
     }
 }

@@ -19,6 +19,7 @@ mod config;
 mod connected;
 mod connection;
 mod connections;
+mod descriptors;
 mod door;
 mod drain;
 mod ending;
@@ -63,6 +64,7 @@ mod value;
 mod view;
 mod words;
 
+pub use cluster::advance_counters;
 pub use config::with_file;
 pub use connected::Connected;
 pub use handshake::TLS_ONLY;

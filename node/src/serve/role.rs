@@ -3,6 +3,7 @@
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::serve::descriptors;
 use crate::serve::hand_over::await_leader;
 use crate::serve::leader_address;
 use crate::serve::secret::{Secret, shared};
@@ -358,6 +359,7 @@ fn followed(
 ) -> Result<Option<Arc<Leader>>, Failure> {
     let Some(address) = replicate else { return Ok(None) };
     let mut leading = LeaderOptions::new(address).client_port(args.address_for_others().port());
+    leading = leading.connections_max(descriptors::connections_max(descriptors::Port::Followers));
     if let Some(secret) = shared(secret)? {
         leading = leading.secret(secret);
     }

@@ -61,6 +61,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             "give --table a name that does not begin with \"etcd.\"",
         ));
     }
+    crate::serve::descriptors::plan(args);
     let member = Member::of(args)?;
     if args.sync_replicas > 0 && args.replicate.is_none() {
         return Err(Failure::usage(
@@ -82,7 +83,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         args.replicate.map(|address| port_for_followers(address, output.wait())).transpose()?;
     let (secret, wait) = (secret.map(Arc::new), output.wait());
     let sentinel = member.as_ref().zip(args.sentinel).map(|(member, address)| {
-        member.open_sentinel((address, &args.sentinel_name), secret.clone(), runtime, wait)
+        member.open_sentinel((address, &args.sentinel_name), runtime, wait)
     });
     let args = &ServeArgs { replicate, sentinel: sentinel.transpose()?, ..listeners.bound(args)? };
     let page = args

@@ -1,7 +1,6 @@
-//! Sockets of clients: listening, detecting lost clients, and the limit on descriptors.
+//! Sockets of clients: listening, and detecting lost clients.
 
 use crate::errors::{Exit, Failure};
-use rustix::process::{Resource, getrlimit};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
@@ -83,27 +82,4 @@ pub fn notice_loss(socket: &SockRef<'_>, unsent: Duration) {
     if !unsent.is_zero() {
         let _ = socket.set_tcp_user_timeout(Some(unsent));
     }
-}
-
-/// Descriptors that the store may open later, in addition to a quarter of the limit for data files.
-const STORE_MORE: usize = 16;
-
-/// Returns `wanted`, or less if the descriptor limit requires it. At least half of the descriptors are reserved for the
-/// store. `connected` is the number of connections that are already open.
-pub fn clients_max(wanted: usize, connected: usize) -> usize {
-    let Some(limit) = getrlimit(Resource::Nofile).current else { return wanted };
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
-    let of_store = open.saturating_sub(connected) + (limit / 4).max(STORE_MORE) + STORE_MORE;
-    let left = limit.saturating_sub(of_store);
-    let possible = left.min(limit / 2).max(1);
-    if possible < wanted {
-        tracing::warn!(
-            clients_max = possible,
-            wanted,
-            descriptors = limit,
-            "fewer clients than --clients-max may connect: raise the limit on descriptors (ulimit -n)"
-        );
-    }
-    wanted.min(possible)
 }

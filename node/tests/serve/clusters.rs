@@ -164,7 +164,7 @@ fn any_member_takes_any_command() {
     for command in ["CLIENT REPLY SKIP", "WAIT 0 0"] {
         first.send(command);
     }
-    assert_eq!(first.ask("WAIT 1 0"), ":1");
+    assert!([":1", ":2"].contains(&&*first.ask("WAIT 1 0")));
     assert!(first.ask("REPLICAOF NO ONE").starts_with("-ERR this server is a member"));
 }
 

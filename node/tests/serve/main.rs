@@ -7,6 +7,7 @@ mod circles;
 mod client_modes;
 mod cluster_clients;
 mod cluster_histories;
+mod cluster_ports;
 mod clusters;
 mod cold;
 mod common;
@@ -30,6 +31,7 @@ mod ports;
 mod promotion;
 mod protocol;
 mod random_commands;
+#[expect(dead_code, reason = "the tests of the Raft library use the rest")]
 #[path = "../../../raft/tests/clusters/relays.rs"]
 mod relays;
 mod replicated;

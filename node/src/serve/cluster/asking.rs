@@ -87,7 +87,10 @@ impl Member {
         let is_busy = session.asked.has_commands();
         let Some(command) = command else { return if is_busy { Taken::Later } else { Taken::No } };
         let is_queued = session.queue.is_some();
-        if let Some(change) = self.change_of(arguments).filter(|_| !is_queued && !is_busy) {
+        // A `WAIT` whose answer is muted returns at once.
+        let is_heard = |order: &Order| session.wants_answers() || !matches!(order, Order::Wait(..));
+        let order = self.change_of(arguments).filter(is_heard);
+        if let Some(change) = order.filter(|_| !is_queued && !is_busy) {
             session.asked.change = Some(change);
             return Taken::Yes;
         }
@@ -176,6 +179,12 @@ impl Member {
         let done = match (self.cluster.get(), order) {
             (Some(cluster), Order::Change(change)) => cluster.change(change).await.map(|()| None),
             (Some(cluster), Order::Compare) => cluster.compare().await.map(Some),
+            (Some(cluster), Order::Wait(wanted, within)) => {
+                match cluster.copies(wanted, within).await {
+                    Ok(count) => return Replied::with(format!(":{count}\r\n").as_bytes()),
+                    Err(error) => Err(error),
+                }
+            }
             (None, _) => Err(Error::Stopped),
         };
         Replied { bytes: report::done(done), ..Replied::default() }

@@ -6,17 +6,20 @@
 mod asking;
 mod format;
 mod report;
+mod restored;
 mod running;
 mod sentinel;
 mod watching;
 
 pub use asking::{Asked, Replied, Taken};
+pub use restored::advance_counters;
 
 use crate::commands::raft_dump::failure;
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
 use crate::serve::channels::Kind;
 use crate::serve::cluster::running::Commands;
+use crate::serve::descriptors::{self, Port};
 use crate::serve::role::Role;
 use crate::serve::server::Server;
 use slotcask::{Options, Store};
@@ -122,6 +125,8 @@ impl Member {
         if let Some(address) = args.cluster_listen {
             options = options.listen(address);
         }
+        let options = options.connections_max(descriptors::connections_max(Port::Members));
+        let options = options.on_restore(advance_counters);
         let options = secrets.fold(options, ClusterOptions::other_secret);
         let (commands, cluster) = (Arc::<Commands>::default(), OnceLock::new());
         let hearing = Arc::clone(&commands);

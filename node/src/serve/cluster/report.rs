@@ -2,6 +2,7 @@
 
 use crate::serve::cluster::Member;
 use crate::serve::commands::options::{is, text};
+use crate::serve::commands::wait_arguments;
 use crate::serve::reply::Replies;
 use crate::serve::request::Arguments;
 use metrics::{counter, gauge};
@@ -10,16 +11,19 @@ use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, ClusterStatus, Comparison, MemberStatus};
 use std::fmt::Write;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 /// Names of the labels that hold a member's client address and Sentinel address.
 pub(super) const CLIENTS: &str = "clients";
 pub(super) const SENTINEL: &str = "sentinel";
 
-/// A long-running request of `slotcask cluster`.
+/// A long-running request: one of `slotcask cluster`, or `WAIT`.
 #[derive(Debug)]
 pub(super) enum Order {
     Change(Change),
     Compare,
+    /// The wanted number of followers, and the timeout.
+    Wait(usize, Duration),
 }
 
 /// Host and port from a member's label. If the member listens on all interfaces, the host of its peer address is used.
@@ -33,7 +37,7 @@ pub(super) fn address_of(member: &MemberStatus, label: &str) -> Option<(String, 
 }
 
 /// Host and port of the leader for clients.
-pub(super) fn leader_of(status: &ClusterStatus) -> Option<(String, u16)> {
+fn leader_of(status: &ClusterStatus) -> Option<(String, u16)> {
     address_of(status.members.iter().find(|member| status.leader == Some(member.id))?, CLIENTS)
 }
 
@@ -75,7 +79,10 @@ impl Member {
         if is(name, "WAIT") {
             // A write is acknowledged by a majority, so half of the voters (rounded down) have it besides the leader.
             let voters = status.members.iter().filter(|member| member.votes).count();
-            replies.count(voters as u64 / 2);
+            match wait_arguments(arguments) {
+                Ok(_) => replies.count(voters as u64 / 2),
+                Err(error) => replies.error(&error.to_string()),
+            }
         } else if is(name, "REPLICAOF") || is(name, "SLAVEOF") {
             replies.error(MEMBER);
         } else if is(name, "SLOTCASK") && is(word, "CLUSTER") {
@@ -199,6 +206,7 @@ impl Member {
             _ if status.trouble.is_some() => return status.trouble,
             _ if !cluster.is_member() => "this member waits to join its cluster",
             None => "the cluster has no leader",
+            Some(_) if !status.reaches_leader() => "this member cannot connect to the leader",
             Some(_) if status.refuses_writes() => "the cluster refuses writes",
             Some(_) => return None,
         };
@@ -207,8 +215,13 @@ impl Member {
     }
 
     /// Parses a cluster request: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD` (makes this
-    /// member the leader), or `SLOTCASK CLUSTER CHECK`.
+    /// member the leader), `SLOTCASK CLUSTER CHECK`, or a valid `WAIT`.
     pub(super) fn change_of(&self, arguments: Arguments<'_>) -> Option<Order> {
+        if arguments.len() == 3 && is(arguments.get(0), "WAIT") {
+            return wait_arguments(arguments)
+                .ok()
+                .map(|(wanted, within)| Order::Wait(wanted, within));
+        }
         let is_change = is(arguments.get(0), "SLOTCASK")
             && (3..=4).contains(&arguments.len())
             && is(arguments.get(1), "CLUSTER");

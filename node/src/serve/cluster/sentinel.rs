@@ -1,18 +1,22 @@
 //! The `--sentinel` port, which tells Redis Sentinel clients which member leads. A leader is reported only while this
 //! member hears from it.
 
+mod events;
+mod view;
+
 use crate::errors::Failure;
 use crate::serve::cluster::Member;
-use crate::serve::cluster::report::{CLIENTS, SENTINEL, address_of, leader_of};
-use crate::serve::commands::REDIS_VERSION;
 use crate::serve::commands::options::{is, text};
+use crate::serve::commands::{Pattern, REDIS_VERSION};
+use crate::serve::descriptors::{self, Port};
 use crate::serve::reply::Replies;
 use crate::serve::request::{Arguments, Next, Reader, RequestLimits};
-use crate::serve::secret::Secret;
-use crate::serve::socket::bind;
+use crate::serve::socket::{bind, notice_loss};
 use bytes::{Buf, BytesMut};
-use slotcask_raft::cluster::{ClusterStatus, MemberStatus};
-use socket2::{SockRef, TcpKeepalive};
+use events::Event;
+use parking_lot::Mutex;
+use slotcask_raft::cluster::gate::{Place, Standing};
+use socket2::SockRef;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,32 +24,36 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::broadcast;
 use tokio::time::{sleep, timeout};
+use view::{Fields, View};
 
-/// Interval of checks for a new leader.
+/// Interval of checks for changes of the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Maximum number of connections.
-const CLIENTS_MAX: usize = 4096;
 /// Maximum number of channels and patterns of a connection.
 const SUBSCRIPTIONS_MAX: usize = 64;
-/// Timeout for a client to read an answer, and idle time before TCP keepalive probes.
+/// Limits of a command.
+const LIMITS: RequestLimits =
+    RequestLimits { arguments: 1 + SUBSCRIPTIONS_MAX, ..RequestLimits::STRANGER };
+/// Number of changes that a connection may lag behind before it is closed. Clients ask anew when they reconnect.
+const CHANGES_MAX: usize = 64;
+/// Timeout for a client to read an answer.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The channel for changes of the leader.
-const SWITCH: &[u8] = b"+switch-master";
 
 struct Sentinel {
     member: Arc<Member>,
     /// Name of the cluster for clients.
     name: String,
-    secret: Option<Arc<Secret>>,
-    /// The last message of [`SWITCH`].
-    switched: watch::Sender<String>,
+    /// The state that the published events describe.
+    view: Mutex<Arc<View>>,
+    /// The events of each change.
+    changes: broadcast::Sender<Arc<[Event]>>,
 }
 
 /// A connection.
 struct Session {
     sentinel: Arc<Sentinel>,
+    id: u64,
     replies: Replies,
     /// Subscriptions: whether each is a pattern, and its name.
     subscribed: BTreeSet<(bool, Vec<u8>)>,
@@ -60,7 +68,6 @@ impl Member {
     pub fn open_sentinel(
         self: &Arc<Self>,
         (address, name): (SocketAddr, &str),
-        secret: Option<Arc<Secret>>,
         runtime: &Runtime,
         wait: Duration,
     ) -> Result<SocketAddr, Failure> {
@@ -68,9 +75,9 @@ impl Member {
         let _inside = runtime.enter();
         let listener = TcpListener::from_std(bind(address, "--sentinel", wait)?).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        let (member, name, switched) =
-            (Arc::clone(self), name.to_owned(), watch::Sender::default());
-        let sentinel = Arc::new(Sentinel { member, name, secret, switched });
+        let (member, name) = (Arc::clone(self), name.to_owned());
+        let (view, changes) = (Mutex::default(), broadcast::Sender::new(CHANGES_MAX));
+        let sentinel = Arc::new(Sentinel { member, name, view, changes });
         runtime.spawn(Arc::clone(&sentinel).announce());
         runtime.spawn(sentinel.accept(listener));
         Ok(address)
@@ -78,62 +85,82 @@ impl Member {
 }
 
 impl Sentinel {
-    /// Publishes each change of the leader.
-    async fn announce(self: Arc<Self>) {
-        let mut known = None;
-        loop {
-            if let Some(new) = self.member.status().and_then(|status| leader_of(&status))
-                && known.as_ref() != Some(&new)
-            {
-                let old = known.replace(new.clone()).unwrap_or_else(|| new.clone());
-                self.switched
-                    .send_replace(format!("{} {} {} {} {}", self.name, old.0, old.1, new.0, new.1));
+    /// Returns the current state of the cluster, and publishes its changes.
+    fn look(&self) -> Arc<View> {
+        let mut view = self.view.lock();
+        if let Some(status) = self.member.status() {
+            let new = View::of(&self.name, &status, view.master.as_ref());
+            let events = events::between(&view, &new);
+            if !events.is_empty() {
+                // There may be no connection.
+                let _ = self.changes.send(events.into());
             }
+            *view = Arc::new(new);
+        }
+        Arc::clone(&view)
+    }
+
+    async fn announce(self: Arc<Self>) {
+        loop {
+            self.look();
             sleep(LOOK_EVERY).await;
         }
     }
 
     async fn accept(self: Arc<Self>, listener: TcpListener) {
-        let places = Arc::new(Semaphore::new(CLIENTS_MAX));
-        loop {
+        let gate = descriptors::gate(Port::Sentinel);
+        for id in 1.. {
             let Ok((stream, _)) = listener.accept().await else {
                 // Accepting failed, for example for lack of descriptors. Retry after a pause.
                 sleep(LOOK_EVERY).await;
                 continue;
             };
-            let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
-                drop(stream.try_write(b"-ERR max number of clients reached\r\n"));
-                continue;
-            };
+            let place = gate.admit().await;
             let (sentinel, replies) = (Arc::clone(&self), Replies::new(usize::MAX));
             let session =
-                Session { sentinel, replies, subscribed: BTreeSet::new(), is_closing: false };
-            tokio::spawn(async move {
-                // The client has left.
-                drop(session.serve(stream).await);
-                drop(place);
-            });
+                Session { sentinel, id, replies, subscribed: BTreeSet::new(), is_closing: false };
+            // An error means that the client has left.
+            tokio::spawn(async move { drop(place.keep_for(session.serve(stream, &place)).await) });
         }
+    }
+
+    /// The answer to `INFO`.
+    fn info(&self) -> String {
+        let view = self.look();
+        let master = view.master.as_ref().map_or(String::new(), |master| {
+            let status = if master.is_up { "ok" } else { "odown" };
+            let (replicas, sentinels) = (view.replicas.len(), view.sentinels.len() + 1);
+            let (name, address) = (&self.name, master.address());
+            format!("master0:name={name},status={status},address={address},slaves={replicas},sentinels={sentinels}\r\n")
+        });
+        format!(
+            "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n{master}"
+        )
     }
 }
 
 impl Session {
-    async fn serve(mut self, mut stream: TcpStream) -> std::io::Result<()> {
+    async fn serve(mut self, mut stream: TcpStream, place: &Place) -> std::io::Result<()> {
         stream.set_nodelay(true)?;
-        SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(PATIENCE))?;
+        notice_loss(&SockRef::from(&stream), PATIENCE);
         let (mut input, mut reader) = (BytesMut::new(), Reader::default());
-        let mut switched = self.sentinel.switched.subscribe();
+        let mut changes = self.sentinel.changes.subscribe();
         while !self.is_closing {
-            match reader.next(&input, &RequestLimits::STRANGER) {
+            match reader.next(&input, &LIMITS) {
                 Ok(Next::Command(arguments, len)) => {
                     self.replies.begin();
                     self.answer(arguments);
                     input.advance(len);
+                    let listens = !self.subscribed.is_empty();
+                    place.set(if listens { Standing::Listening } else { Standing::Idle });
                 }
                 Ok(Next::Nothing(len)) => input.advance(len),
                 Ok(Next::Incomplete(_)) => tokio::select! {
                     read = stream.read_buf(&mut input) => self.is_closing = read? == 0,
-                    Ok(()) = switched.changed() => self.publish(&switched.borrow_and_update()),
+                    events = changes.recv() => match events {
+                        Ok(events) => events.iter().for_each(|event| self.publish(event)),
+                        Err(_) => self.is_closing = true,
+                    },
                 },
                 Err(error) => {
                     self.replies.error(&format!("ERR Protocol error: {error}"));
@@ -145,12 +172,13 @@ impl Session {
         Ok(())
     }
 
-    fn publish(&mut self, message: &str) {
+    fn publish(&mut self, (channel, message): &Event) {
+        let (channel, message) = (channel.as_bytes(), message.as_bytes());
         for (is_pattern, name) in &self.subscribed {
             let words: &[&[u8]] = match is_pattern {
-                false if name == SWITCH => &[b"message", SWITCH, message.as_bytes()],
-                true if crate::serve::commands::Pattern::new(name).matches(SWITCH) => {
-                    &[b"pmessage", name, SWITCH, message.as_bytes()]
+                false if name == channel => &[b"message", channel, message],
+                true if Pattern::new(name).matches(channel) => {
+                    &[b"pmessage", name, channel, message]
                 }
                 _ => continue,
             };
@@ -179,15 +207,11 @@ impl Session {
                 replies.array(1);
                 replies.bulk(self.sentinel.name.as_bytes());
             }
-            ("info", _) => replies.text(&format!(
-                "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n"
-            )),
+            ("info", _) => replies.text(&self.sentinel.info()),
             ("hello", _) => self.hello(arguments),
-            ("auth", 2 | 3) => {
-                if self.accepts(arguments.get(arguments.len() - 1)) {
-                    self.replies.ok();
-                }
-            }
+            // Any password passes. A check would let strangers test guesses of the clients' secret.
+            ("auth", 2 | 3) => replies.ok(),
+            ("client", 2) if is(arguments.get(1), "ID") => replies.count(self.id),
             ("client", 3 | 4) if is(arguments.get(1), "SETNAME") || is(arguments.get(1), "SETINFO") => replies.ok(),
             ("quit", _) => {
                 replies.ok();
@@ -197,41 +221,30 @@ impl Session {
         }
     }
 
-    /// Checks a secret that a client sends. This port requires no secret, but an early error about a wrong secret helps
-    /// the user.
-    fn accepts(&mut self, given: &[u8]) -> bool {
-        let is_right = self.sentinel.secret.as_ref().is_none_or(|secret| secret.is(given));
-        if !is_right {
-            self.replies.error("WRONGPASS invalid username-password pair or user is disabled.");
-        }
-        is_right
-    }
-
     fn hello(&mut self, arguments: Arguments<'_>) {
         let resp3 = match arguments.from(1).next() {
             None => self.replies.resp3,
             Some(version @ (b"2" | b"3")) => version == b"3",
             Some(_) => return self.replies.error("NOPROTO unsupported protocol version"),
         };
-        if arguments.len() >= 5 && is(arguments.get(2), "AUTH") && !self.accepts(arguments.get(4)) {
-            return;
-        }
         let replies = &mut self.replies;
         replies.resp3 = resp3;
-        replies.map(4);
+        replies.map(6);
         for word in ["server", "redis", "version", REDIS_VERSION, "mode", "sentinel", "proto"] {
             replies.bulk(word.as_bytes());
         }
         replies.integer(if resp3 { 3 } else { 2 });
+        replies.bulk(b"id");
+        replies.count(self.id);
+        replies.bulk(b"modules");
+        replies.array(0);
     }
 
     fn subscribe(&mut self, word: &str, arguments: Arguments<'_>) {
         let (is_pattern, adds) = (word.starts_with('p'), !word.contains("un"));
         let mut names: Vec<_> = arguments.from(1).map(|name| Some(name.to_vec())).collect();
         if adds && self.subscribed.len() + names.len() > SUBSCRIPTIONS_MAX {
-            return self
-                .replies
-                .error("ERR too many subscriptions: only +switch-master has messages");
+            return self.replies.error("ERR too many subscriptions: use a pattern, such as *");
         }
         if names.is_empty() {
             let all = self.subscribed.iter().filter(|(kind, _)| *kind == is_pattern);
@@ -252,88 +265,54 @@ impl Session {
     }
 
     fn sentinel(&mut self, arguments: Arguments<'_>) {
-        let (name, replies) = (&self.sentinel.name, &mut self.replies);
-        let status = self.sentinel.member.status();
-        let is_known = arguments.len() == 3 && arguments.get(2) == name.as_bytes();
-        let list = |label, wanted: fn(&ClusterStatus, &MemberStatus) -> bool| {
-            let Some(status) = &status else { return Vec::new() };
-            let members = status.members.iter().filter(|member| wanted(status, member));
-            members.filter_map(|member| describe(name, status, member, label)).collect()
-        };
-        let leaders = || list(CLIENTS, |status, member| status.leader == Some(member.id));
-        let all = match (text(arguments.get(1)).to_lowercase().as_str(), arguments.len()) {
+        let (view, replies) = (self.sentinel.look(), &mut self.replies);
+        let is_known = arguments.len() == 3 && arguments.get(2) == self.sentinel.name.as_bytes();
+        let all: Vec<Fields> = match (
+            text(arguments.get(1)).to_lowercase().as_str(),
+            arguments.len(),
+        ) {
             ("get-master-addr-by-name", 3) => {
-                let leader = status.as_ref().and_then(leader_of).filter(|_| is_known);
-                let Some((host, port)) = leader else { return replies.null_array() };
+                let Some(leader) = view.leader().filter(|_| is_known) else {
+                    return replies.null_array();
+                };
                 replies.array(2);
-                replies.bulk(host.as_bytes());
-                return replies.bulk(port.to_string().as_bytes());
+                replies.bulk(leader.host.as_bytes());
+                return replies.bulk(leader.port.to_string().as_bytes());
             }
-            ("master" | "replicas" | "slaves" | "sentinels", 3) if !is_known => {
+            ("master" | "replicas" | "slaves" | "sentinels" | "ckquorum", 3) if !is_known => {
                 return replies.error("ERR No such master with that name");
             }
             ("master", 3) => {
-                return match leaders().first() {
-                    Some(fields) => write_fields(replies, fields),
+                return match view.master_fields() {
+                    Some(fields) => write_fields(replies, &fields),
                     None => replies.error("NOQUORUM the cluster has no leader"),
                 };
             }
-            ("masters", 2) => leaders(),
-            ("replicas" | "slaves", 3) => {
-                list(CLIENTS, |status, member| status.leader != Some(member.id))
+            ("ckquorum", 3) => {
+                let (usable, quorum) = (view.voters_up, view.quorum);
+                return match usable >= quorum.max(1) {
+                    true => replies.simple(&format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached")),
+                    false => replies.error(&format!("NOQUORUM {usable} usable Sentinels. An election needs {quorum}")),
+                };
             }
-            ("sentinels", 3) => list(SENTINEL, |status, member| status.id != member.id),
+            ("myid", 2) => {
+                let id = self.sentinel.member.status().map(|status| format!("{:040x}", status.id));
+                return replies.bulk_or_null(id.as_ref().map(String::as_bytes));
+            }
+            ("masters", 2) => view.master_fields().into_iter().collect(),
+            ("replicas" | "slaves", 3) => {
+                view.replicas.iter().map(|one| view.replica_fields(one)).collect()
+            }
+            ("sentinels", 3) => {
+                view.sentinels.iter().map(|one| view.sentinel_fields(one)).collect()
+            }
             _ => {
-                return replies.error("ERR SENTINEL takes GET-MASTER-ADDR-BY-NAME, MASTER, REPLICAS or SENTINELS with a name, or MASTERS; `slotcask switchover` changes the leader");
+                return replies.error("ERR SENTINEL takes GET-MASTER-ADDR-BY-NAME, MASTER, REPLICAS, SENTINELS or CKQUORUM with a name, or MASTERS or MYID; `slotcask switchover` changes the leader");
             }
         };
         replies.array(all.len());
         all.iter().for_each(|fields| write_fields(replies, fields));
     }
-}
-
-type Fields = Vec<(&'static str, String)>;
-
-/// Describes a member for Sentinel clients: as leader or replica, or as a sentinel if `label` is [`SENTINEL`].
-fn describe(
-    name: &str,
-    status: &ClusterStatus,
-    member: &MemberStatus,
-    label: &str,
-) -> Option<Fields> {
-    let (host, port) = address_of(member, label)?;
-    let leads = label == CLIENTS && status.leader == Some(member.id);
-    let role = match label {
-        SENTINEL => "sentinel",
-        _ if leads => "master",
-        _ => "slave",
-    };
-    let down = if leads || member.is_reachable { "" } else { ",s_down,disconnected" };
-    let mut fields = vec![
-        ("name", if leads { name.to_owned() } else { format!("{host}:{port}") }),
-        ("ip", host),
-        ("port", port.to_string()),
-        ("runid", format!("{:040x}", member.id)),
-        ("flags", format!("{role}{down}")),
-    ];
-    if leads {
-        let count = |has: &dyn Fn(&MemberStatus) -> bool| {
-            status.members.iter().filter(|one| has(one)).count()
-        };
-        let sentinels = count(&|one| one.id != status.id && one.labels.contains_key(SENTINEL));
-        fields.extend([
-            ("config-epoch", status.term.to_string()),
-            ("num-slaves", (status.members.len() - 1).to_string()),
-            ("num-other-sentinels", sentinels.to_string()),
-            ("quorum", (count(&|one| one.votes) / 2 + 1).to_string()),
-        ]);
-    } else if label == CLIENTS {
-        fields.push((
-            "master-link-status",
-            if member.is_reachable { "ok" } else { "err" }.to_owned(),
-        ));
-    }
-    Some(fields)
 }
 
 fn write_fields(replies: &mut Replies, fields: &Fields) {

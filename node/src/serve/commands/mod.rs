@@ -39,6 +39,7 @@ pub use dispatch::{Ran, run};
 pub use error::{CommandError, store_error};
 pub use glob::Pattern;
 pub use lists::block;
+pub use replication::wait_arguments;
 pub use server::shuts_down_now;
 pub use session::{REDIS_VERSION, client_name, greet};
 pub use table::{Command, find, last_command};

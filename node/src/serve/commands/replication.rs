@@ -17,9 +17,11 @@ type Done = Result<(), CommandError>;
 /// Maximum duration of `WAIT` without a timeout.
 const WAIT_MAX: Duration = Duration::from_secs(86_400);
 
-/// `WAIT replicas timeout`: counts the followers on which all earlier writes are durable, including those of other
-/// clients.
-pub fn wait(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+/// Parses `WAIT replicas timeout`.
+///
+/// # Errors
+/// If an argument is no number, or the timeout is negative.
+pub fn wait_arguments(arguments: Arguments<'_>) -> Result<(usize, Duration), CommandError> {
     let count = usize::try_from(integer(arguments.get(1))?).unwrap_or(0);
     let timeout = match integer(arguments.get(2)) {
         Err(_) => return Err(CommandError::text("ERR timeout is not an integer or out of range")),
@@ -27,6 +29,13 @@ pub fn wait(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         Ok(0) => WAIT_MAX,
         Ok(ms) => Duration::from_millis(ms as u64).min(WAIT_MAX),
     };
+    Ok((count, timeout))
+}
+
+/// `WAIT replicas timeout`: counts the followers on which all earlier writes are durable, including those of other
+/// clients.
+pub fn wait(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (count, timeout) = wait_arguments(arguments)?;
     match &context.server.part {
         Role::Follows { .. } | Role::Rests { .. } => {
             let reason = "ERR WAIT cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.";

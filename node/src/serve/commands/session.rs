@@ -152,7 +152,9 @@ pub fn hello(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     context.replies.resp3 = resp3;
     context.client.resp3.store(resp3, Ordering::Relaxed);
+    let cluster = context.server.cluster.as_ref().and_then(|member| member.status());
     let role = match context.server.part {
+        Role::Leads { .. } if cluster.is_some_and(|status| !status.is_leader()) => "replica",
         Role::Leads { .. } => "master",
         Role::Follows { .. } | Role::Rests { .. } => "replica",
     };

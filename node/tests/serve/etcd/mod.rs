@@ -3,6 +3,7 @@
 mod calls;
 mod moving;
 mod ports;
+mod reset;
 mod sequences;
 mod versus;
 mod watches;
