@@ -1,10 +1,14 @@
 //! Members of a cluster in this process, connected over TCP.
 
 mod bad_input;
+mod conversion;
 mod embedded;
 mod failures;
 mod health;
 mod members;
-#[expect(dead_code, reason = "the tests of the server use the rest")]
+mod networks;
+#[path = "../common/random.rs"]
+mod random;
+mod recovery;
 mod relays;
 mod trio;

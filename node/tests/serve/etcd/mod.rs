@@ -5,6 +5,7 @@ mod monitoring;
 mod moving;
 mod other_port;
 mod ports;
+mod reset;
 mod restores;
 mod sequences;
 mod versus;
