@@ -1,17 +1,21 @@
 //! Stores whose time comes from the entries of a replicated log, and not from a clock. For `slotcask-raft`.
 
+pub use crate::guard::{guarded, opening, writing};
+
+use crate::cask::CaskTable;
 use crate::options::{Expiration, Options, WriteOptions};
 use crate::store::Store;
 use slotcask_format::LeaseId;
-use slotcask_shard::Timer;
+use slotcask_shard::{Result, Timer};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Changes `options` so that the store's time starts at 0 and moves only by [`advance`].
+/// Changes `options` so that the store's time starts at 0 and moves only by [`advance`]. The store keeps expired values
+/// of cask tables until its owner deletes them; see [`expired_keys`].
 #[must_use]
 pub fn options(mut options: Options) -> Options {
     options.is_time_driven = true;
-    options
+    options.name_expired_keys(true)
 }
 
 /// Sets the time of a store in milliseconds since 1970. No-op for an earlier time, and for a store with a clock.
@@ -24,6 +28,26 @@ pub fn advance(store: &Store, time_ms: u64) {
 /// Runs `f`, whose reads see time-driven stores as they will be at `time_ms`. `f` must not write to them.
 pub fn ahead<T>(time_ms: u64, f: impl FnOnce() -> T) -> T {
     Timer::ahead(time_ms, f)
+}
+
+/// A lower bound on the expiry times in the cask tables of a time-driven store; `None` if no value expires.
+#[must_use]
+pub fn next_expiry_ms(store: &Store) -> Option<u64> {
+    store.inner.shards.iter().filter_map(|shard| shard.next_expiry_ms()).min()
+}
+
+/// Passes the keys that have expired by `now_ms` to `f`, until `f` returns false. One call reads a limited number of keys
+/// from disk, so it may omit some.
+///
+/// # Errors
+/// If a record cannot be read.
+pub fn expired_keys(
+    table: &CaskTable,
+    now_ms: u64,
+    mut f: impl FnMut(&[u8]) -> bool,
+) -> Result<()> {
+    let mut shards = table.store.shards.iter();
+    shards.try_for_each(|shard| shard.expired_keys(table.shared.id, now_ms, &mut f))
 }
 
 /// The fields of [`WriteOptions`] that a cluster uses.

@@ -43,6 +43,7 @@ mod expiry;
 mod fixed_map;
 #[cfg(feature = "replication")]
 mod follower;
+mod guard;
 #[cfg(feature = "replication")]
 mod leader;
 mod lease;

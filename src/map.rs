@@ -239,7 +239,9 @@ impl Store {
         };
         // Nothing can be recorded in a copy or a read-only store.
         let types: Map<String, Types> = match self.cask(TYPES) {
-            Err(Error::ReadOnly { .. } | Error::NotLeader { .. }) => return unrecorded(),
+            Err(Error::ReadOnly { .. } | Error::NotLeader { .. } | Error::ClusterMember { .. }) => {
+                return unrecorded();
+            }
             types => Map::new(MapTable::Cask(types?)),
         };
         // An earlier table of this name had another id.
@@ -249,7 +251,9 @@ impl Store {
             unrecorded()?;
             let record = |old: Option<Types>| old.filter(is_of_table).or(Some(wanted.clone()));
             known = match types.update(name, record) {
-                Err(Error::ReadOnly { .. } | Error::NotLeader { .. }) => return Ok(()),
+                Err(
+                    Error::ReadOnly { .. } | Error::NotLeader { .. } | Error::ClusterMember { .. },
+                ) => return Ok(()),
                 known => known?,
             };
         }

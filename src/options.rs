@@ -45,6 +45,8 @@ pub struct Options {
     pub(crate) reset_time: bool,
     /// See [`crate::driven`].
     pub(crate) is_time_driven: bool,
+    /// Only the thread that applies entries of a Raft log may write.
+    pub(crate) is_guarded: bool,
     pub(crate) direct_io: bool,
     pub(crate) io_uring: bool,
     pub(crate) checkpoint_batch: usize,
@@ -97,6 +99,7 @@ impl Default for Options {
             adopt_copy: false,
             reset_time: false,
             is_time_driven: false,
+            is_guarded: false,
             direct_io: true,
             io_uring: true,
             checkpoint_batch: 1 << 20,

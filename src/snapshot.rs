@@ -3,6 +3,7 @@
 mod cask;
 mod fixed;
 mod map;
+mod record;
 mod whole;
 
 pub use map::{MapTableView, MapView};

@@ -60,6 +60,8 @@ pub(crate) struct StoreInner {
     pub torn_page_protection: bool,
     pub durability: Durability,
     pub read_only: bool,
+    /// The store is read-only or guarded. One flag for both keeps the check of a write short.
+    pub is_restricted: bool,
     /// Whether the store follows a leader.
     pub role: Role,
     /// Seed of the in-memory hashes. Secret, so that clients cannot choose keys that collide.
@@ -353,6 +355,7 @@ impl Store {
     /// handle; another thread then closes the store.
     pub fn close(&self) -> Result<()> {
         refuse_in_update()?;
+        self.inner.check_guard("close it")?;
         self.inner.close()
     }
 }
@@ -410,8 +413,11 @@ impl StoreInner {
         if self.using.is_over() {
             return Err(self.over());
         }
-        if self.read_only {
-            return Err(Error::ReadOnly { what });
+        if self.is_restricted {
+            if self.read_only {
+                return Err(Error::ReadOnly { what });
+            }
+            self.check_guard(what)?;
         }
         if self.role.follows() {
             return Err(self.role.refusal());
@@ -426,7 +432,7 @@ impl StoreInner {
     /// As [`StoreInner::check_writable`], for operations that do not change rows and are allowed on copies.
     pub(crate) fn check_maintained(&self, what: &'static str) -> Result<()> {
         match self.check_writable(what) {
-            Err(Error::NotLeader { .. }) => refuse_in_update(),
+            Err(Error::NotLeader { .. } | Error::ClusterMember { .. }) => refuse_in_update(),
             result => result,
         }
     }

@@ -31,6 +31,13 @@ impl KeyPlace {
         KeyHash { stripe: (self.rest >> PLACE_BITS) as u16, stored: self.stored }
     }
 
+    /// A hash of the location, with this number of bits.
+    #[must_use]
+    #[inline]
+    pub const fn fingerprint(self, bits: u32) -> u64 {
+        self.rest.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - bits)
+    }
+
     /// Returns whether the entry was created for location `at`.
     #[must_use]
     #[inline]

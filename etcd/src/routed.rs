@@ -96,6 +96,10 @@ impl Routed {
 }
 
 impl Application for Routed {
+    fn read(&self, request: &Bytes) -> Option<slotcask_raft::cluster::Running> {
+        if is_command(request) { None } else { self.other.read(request) }
+    }
+
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {
         if !requests.iter().any(is_command) {
             return self.other.run(store, requests, room);

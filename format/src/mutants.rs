@@ -207,6 +207,16 @@ pub const RAFT: &[(&str, &str)] = &[
     ("raft_believes_chunks", "a damaged chunk of a snapshot is taken"),
 ];
 
+/// Planted bugs of a member's store and reads. The model in `raft/tests/clusters/reads.rs` catches them.
+pub const MEMBER: &[(&str, &str)] = &[
+    ("member_store_takes_writes", "the store of a member takes writes that no entry has"),
+    ("member_reads_before_applying", "a read does not wait for the entry of its read index"),
+    (
+        "member_reads_expired",
+        "a read uses the time of the last entry, though values have expired since",
+    ),
+];
+
 /// Planted bugs of transactions. `tests/transactions.rs` catches them, not the explorer.
 pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_trusts_reads", "a transaction does not compare what it read"),
@@ -317,10 +327,23 @@ pub fn pick(name: Option<&str>) {
 #[must_use]
 pub fn active(name: &str) -> bool {
     debug_assert!(
-        [CORE, CASK, REPLICATION, LEASE, RAFT, TRANSACT, SNAPSHOT, MEMORY, AHEAD, PAGES, WATCH]
-            .concat()
-            .iter()
-            .any(|(known, _)| *known == name),
+        [
+            CORE,
+            CASK,
+            REPLICATION,
+            LEASE,
+            RAFT,
+            MEMBER,
+            TRANSACT,
+            SNAPSHOT,
+            MEMORY,
+            AHEAD,
+            PAGES,
+            WATCH
+        ]
+        .concat()
+        .iter()
+        .any(|(known, _)| *known == name),
         "unknown mutant {name}"
     );
     PICKED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).as_deref() == Some(name)

@@ -60,6 +60,8 @@ pub struct ShardContext {
     pub value_cache: u64,
     /// Open the store read-only.
     pub read_only: bool,
+    /// The owner of the store sets its time, and removes its expired records.
+    pub is_time_driven: bool,
     /// Ignore the latest time recorded in the shards, and start from the wall clock.
     pub reset_time: bool,
     /// Number of threads that load each shard.
@@ -89,6 +91,7 @@ impl ShardContext {
         let secret: [u8; 8] = std::array::from_fn(|at| superblock.secret[at]);
         let small = superblock.segment_size.get() < 1 << 20;
         Self {
+            is_time_driven: false,
             env: env.clone(),
             root: root.to_owned(),
             store: StoreId(superblock.store),

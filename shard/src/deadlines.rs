@@ -5,6 +5,7 @@
 //! whenever the list has doubled in size. Opening a store rebuilds the lists; no expired value is
 //! removed before the first write.
 
+use crate::expiry::ExactDeadlines;
 use slotcask_cask::KeyPlace;
 use slotcask_format::{LeaseId, mutants};
 use std::collections::BTreeMap;
@@ -195,6 +196,8 @@ pub struct RecordDeadlines {
     now_ms: u64,
     /// Number of entries after the last cleanup of stale ones.
     pub kept: usize,
+    /// In a time-driven store, this list has all records that are not attached to leases.
+    pub(crate) exact: Option<ExactDeadlines>,
 }
 
 impl RecordDeadlines {
@@ -205,6 +208,11 @@ impl RecordDeadlines {
 
     /// Adds a record with an expiry time.
     pub fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace) {
+        if let Some(exact) = &mut self.exact
+            && LeaseId::of_deadline(deadline_ms).is_none()
+        {
+            return exact.add(table, deadline_ms, at);
+        }
         let now_ms = self.now_ms;
         self.tables.entry(table).or_insert_with(|| Deadlines::new(now_ms)).add(deadline_ms, at);
     }
@@ -231,6 +239,7 @@ impl RecordDeadlines {
     /// Removes a table.
     pub(crate) fn forget(&mut self, table: u32) {
         self.tables.remove(&table);
+        self.exact.iter_mut().for_each(|exact| exact.forget(table));
     }
 
     /// Keeps only the records for which `keep` returns true.
@@ -264,12 +273,14 @@ impl RecordDeadlines {
 
     /// Number of listed records, including overwritten ones.
     pub(crate) fn len(&self) -> usize {
-        self.tables.values().map(Deadlines::len).sum()
+        let exact = self.exact.as_ref().map_or(0, ExactDeadlines::len);
+        self.tables.values().map(Deadlines::len).sum::<usize>() + exact
     }
 
     /// Memory in bytes.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.tables.values().map(Deadlines::memory_bytes).sum()
+        let exact = self.exact.as_ref().map_or(0, ExactDeadlines::memory_bytes);
+        self.tables.values().map(Deadlines::memory_bytes).sum::<u64>() + exact
     }
 }
 

@@ -259,6 +259,14 @@ pub enum Error {
         /// The attempted operation.
         what: &'static str,
     },
+    /// The store belongs to a member of a cluster, where only entries of the Raft log may change it.
+    #[error(
+        "the store of a cluster's member is for reading only, and cannot be used to {what}; use the methods of `Cluster`"
+    )]
+    ClusterMember {
+        /// The attempted operation.
+        what: &'static str,
+    },
     /// Replication cannot perform the requested operation.
     #[error("replication: {reason}")]
     Replication {

@@ -9,11 +9,13 @@
 //! a quarter of the tree. Until then, scans skip them.
 
 mod casks;
+mod exact;
 mod leased;
 mod named;
 mod release;
 
 pub(crate) use casks::RemovalCause;
+pub(crate) use exact::ExactDeadlines;
 pub use leased::LeasedKey;
 
 use crate::apply::{Change, Row, ShardGuard, WriteBlocked};
@@ -100,6 +102,7 @@ impl Shard {
         self.forget_stale_slots();
         self.forget_stale_records(now);
         self.forget_stale_leased();
+        self.sweep_exact();
         self.evict_due()?;
         self.tidy_orders();
         Ok(casks + slots > 0)
@@ -107,7 +110,9 @@ impl Shard {
 
     /// True if values of a cask table may expire, or end with a lease.
     pub fn has_expiring(&self, table: u32) -> bool {
-        self.lock().state_ref().expiry.tables.contains_key(&table)
+        let guard = self.lock();
+        let expiry = &guard.state_ref().expiry;
+        expiry.tables.contains_key(&table) || expiry.exact.as_ref().is_some_and(|it| it.has(table))
     }
 
     /// Returns the expired records of a cask table in ascending order. Records that have only just

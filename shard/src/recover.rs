@@ -179,7 +179,9 @@ fn list_deadlines(
     deadlines: BTreeMap<u32, Vec<(u64, KeyPlace)>>,
     now_ms: u64,
 ) {
+    let exact = state.expiry.exact.take();
     state.expiry = RecordDeadlines::new(now_ms);
+    state.expiry.exact = exact;
     for (table, deadlines) in deadlines {
         for (deadline_ms, at) in deadlines {
             state.expiry.add(table, deadline_ms, at);
@@ -200,6 +202,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
     let ReadShard { time_floor_ms, data, rebuilt, deadlines, cache, .. } = read;
     let of_log = |error| Error::of_log(error, u32::from(number));
     if !context.read_only {
+        state.expiry.exact = context.is_time_driven.then(Default::default);
         list_deadlines(&mut state, deadlines, now_ms);
         let of_fixed = |error| Error::of_fixed(error, u32::from(number), "");
         if context.torn_page_protection {

@@ -224,7 +224,7 @@ impl Store {
     /// # Errors
     /// As [`Store::open_cask`] and [`Store::create_cask`].
     pub fn cask(&self, name: &str) -> Result<CaskTable> {
-        self.cask_or_create(name, CaskOptions::new())
+        crate::guard::plain_table(|| self.cask_or_create(name, CaskOptions::new()))
     }
 
     /// Opens a cask table, or creates it with `options`. An existing table keeps its own options, apart from the limits

@@ -251,6 +251,7 @@ impl Store {
             torn_page_protection: context.torn_page_protection,
             durability: options.durability,
             read_only: options.read_only,
+            is_restricted: options.read_only || options.is_guarded,
             hash_seed: context.hash_seed,
             batch_len_max: context.log.batch_len_max(),
             timer,
@@ -306,6 +307,7 @@ fn context(
         value_cache: options.value_cache / shards,
         snapshots: Arc::new(Snapshots::new(options.snapshot_size)),
         read_only: options.read_only,
+        is_time_driven: options.is_time_driven,
         reset_time: options.reset_time && !options.read_only,
         ..context
     }

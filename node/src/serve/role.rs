@@ -138,7 +138,9 @@ impl Role {
     pub fn keys(&self, table: &str) -> Result<Option<(Store, CaskTable)>, Error> {
         match self {
             // In a cluster, an entry of the leader may create the table at the same time.
-            Self::Leads { store, .. } => Ok(Some((store.clone(), store.cask(table)?))),
+            Self::Leads { store, .. } => {
+                Ok(Some((store.clone(), slotcask::driven::opening(|| store.cask(table))?)))
+            }
             Self::Follows { follower, .. } => {
                 let Some(store) = follower.store() else { return Ok(None) };
                 match store.open_cask(table) {
@@ -216,7 +218,9 @@ impl Role {
             leader.stop();
         }
         match self {
-            Self::Leads { store, .. } | Self::Rests { store, .. } => store.close()?,
+            Self::Leads { store, .. } | Self::Rests { store, .. } => {
+                slotcask::driven::writing(|| store.close())?;
+            }
             Self::Follows { follower, .. } => follower.stop(),
         }
         Ok(())

@@ -10,12 +10,14 @@ mod marks;
 mod strings;
 
 use crate::serve::absent::AbsentKey;
+use crate::serve::cluster::Frozen;
 use crate::serve::keyspace::{Keyspace, Touched, Until};
 use crate::serve::server::Server;
 use crate::serve::value::{ListWrite, encode_string};
 use slotcask::{Batch, Error, Expiry, Transaction, WriteOptions};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// The reads and pending writes of a command, transaction or script.
@@ -44,6 +46,8 @@ pub struct Evaluation {
     /// Bytes of the messages that are published after the commit.
     messages_size: usize,
     after_commit: Vec<AfterCommit>,
+    /// In a cluster: the snapshot of commands that only read.
+    frozen: Option<Rc<Frozen>>,
 }
 
 /// The keys written after a clear; `None` if there was no clear.
@@ -146,6 +150,9 @@ impl<'a> View<'a> {
         if self.evaluation.scope == Scope::Read {
             return self.keyspace.get_with(key, <[u8]>::to_vec);
         }
+        if let Some(frozen) = &self.evaluation.frozen {
+            return frozen.stored(key);
+        }
         let table = self.keyspace.table();
         match self.read(key)? {
             Some(transaction) => transaction.get(table, key),
@@ -171,6 +178,9 @@ impl<'a> View<'a> {
     pub fn expiry(&mut self, key: &[u8]) -> Result<Option<Expiry>, Error> {
         if self.evaluation.scope == Scope::Read {
             return self.keyspace.expiry(key);
+        }
+        if let Some(frozen) = &self.evaluation.frozen {
+            return frozen.expiry(key);
         }
         let table = self.keyspace.table();
         match self.read(key)? {
@@ -401,6 +411,11 @@ impl<'a> View<'a> {
 }
 
 impl Evaluation {
+    /// Creates an evaluation whose commands read a snapshot, and must not write.
+    pub fn of_frozen(frozen: Rc<Frozen>) -> Self {
+        Self { frozen: Some(frozen), ..Self::default() }
+    }
+
     /// Returns whether a pending clear has removed the key.
     fn has_removed(&self, key: &[u8]) -> bool {
         self.cleared.as_ref().is_some_and(|written| !written.contains(key))

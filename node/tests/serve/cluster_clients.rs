@@ -103,7 +103,11 @@ fn a_member_without_a_majority_reports_that_and_sends_clients_away() {
     let status = json(&["cluster", "status", &trio.servers[0].address.to_string()], 0);
     assert!(status["leader"].is_null() && status["members"][2].is_object(), "{status}");
     let mut client = trio.client(0);
-    assert!(client.ask("SET key other").starts_with("-TRYAGAIN"));
+    // The connection closes only after the last answer of a pipeline.
+    client.raw(b"SET key other\r\nPING\r\nGET key\r\n");
+    let answers = [client.text(), client.text(), client.text()];
+    let codes = answers.each_ref().map(|answer| answer.split(' ').next().unwrap());
+    assert_eq!(codes, ["-TRYAGAIN", "PONG", "-TRYAGAIN"]);
     assert_eq!(client.receive(), None);
 }
 

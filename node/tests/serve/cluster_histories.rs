@@ -63,7 +63,9 @@ fn client(number: u64, address: SocketAddr, shared: &Shared) -> Vec<(u64, Event)
             1 => format!("EVAL {SWAP} 1 {key} {text} {called}"),
             _ => format!("GET {key}"),
         }));
-        let answer = client.text();
+        // An unknown outcome counts like a lost connection.
+        let answer =
+            Some(client.text()).filter(|it| !it.starts_with("-UNKNOWN")).unwrap_or_default();
         let returned = if answer.is_empty() { u64::MAX } else { shared.tick() };
         let action = match (kind, answer.as_str()) {
             (0, "OK" | "") => Some(Action::Write(called)),

@@ -232,7 +232,7 @@ fn add(address: std::net::SocketAddr, sum: &Sum, stop: &AtomicBool) {
             sum.done.fetch_add(1, Ordering::Relaxed);
             let pause = std::mem::replace(&mut last, Instant::now()).elapsed();
             sum.pause_ms.fetch_max(pause.as_millis() as u64, Ordering::Relaxed);
-        } else if answer.is_empty() {
+        } else if answer.is_empty() || answer.starts_with("-UNKNOWN") {
             sum.unknown.fetch_add(1, Ordering::Relaxed);
             client = Client::to(address);
         } else {

@@ -7,6 +7,7 @@ mod circles;
 mod client_modes;
 mod cluster_clients;
 mod cluster_histories;
+mod cluster_reads;
 mod clusters;
 mod cold;
 mod common;

@@ -7,10 +7,14 @@
 //!
 //! All requests of a batch see the same time. The entry first deletes the values that have expired by that time, so a
 //! later leader never returns a value that a read already found expired.
+//!
+//! Read indexes, and requests that the application answers with [`Application::read`], bypass the batches.
 
+use crate::cluster::Running;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::embedded::leader::Batch;
 use crate::cluster::embedded::lessor::Lessor;
+use crate::cluster::embedded::request::{READ_INDEX, encode_answer};
 use crate::cluster::message::Outcome;
 use crate::cluster::queue::{Queue, Request};
 use crate::consensus::Node;
@@ -24,11 +28,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 /// Maximum number of requests in a batch.
 const REQUESTS_MAX: usize = 4096;
-/// Request timeout.
+/// Maximum wait of a request for a leader or its majority. The time in which the leader runs other requests does not count.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// Interval of checks for timed-out requests, expired values and leases, and free disk space.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -41,7 +46,7 @@ const ROOM_FOR_HEAD: usize = 64;
 
 /// Runs the requests of a cluster's clients. Every member has an application, but only the leader calls it.
 pub trait Application: Send + Sync + 'static {
-    /// Runs requests in order. Each request sees the writes of the earlier ones. Do not write to `store`: put all
+    /// Runs requests in order. Each request sees the writes of the earlier ones. `store` refuses writes: put all
     /// changes into [`Evaluated::writes`], whose size must not exceed `room`. On the calling thread, the store's clock
     /// shows the time of the batch.
     ///
@@ -49,6 +54,15 @@ pub trait Application: Send + Sync + 'static {
     /// method answers no request, all requests are retried after a short pause. The same requests may also be passed
     /// again if the result could not be used.
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated;
+
+    /// Offers a request that has reached the leader, before it is queued for [`Application::run`]. If the request changes
+    /// nothing, the application may return a future for its answer, which reads with [`Cluster::read`](crate::Cluster::read).
+    /// The request then neither waits for batches nor delays them. After an error, it is offered again.
+    ///
+    /// The method and the future run on the member's tokio runtime, and must not block it. Default: `None`.
+    fn read(&self, _request: &Bytes) -> Option<Running> {
+        None
+    }
 }
 
 /// Result of [`Application::run`].
@@ -145,12 +159,48 @@ impl Evaluator {
         }
     }
 
+    /// Starts a request of any member. Dropping the receiver cancels a request that has not run yet.
+    pub(crate) fn submit(self: &Arc<Self>, kind: Kind, bytes: Bytes) -> oneshot::Receiver<Outcome> {
+        let evaluator = Arc::clone(self);
+        if kind == Kind::Own && bytes[..] == [READ_INDEX] {
+            return beside(async move { evaluator.read_index().await });
+        }
+        let read = if kind == Kind::Application { self.application.read(&bytes) } else { None };
+        let Some((read, term)) = read.and_then(|read| Some((read, self.node.leads_in()?))) else {
+            return self.queue.submit(kind, bytes);
+        };
+        beside(async move {
+            match read.await {
+                // The answer may depend on state that only the leader has.
+                Ok(answer) if evaluator.node.leads_in() == Some(term) => {
+                    Outcome::Done(answer, evaluator.node.handler().machine().last_batch())
+                }
+                _ => Outcome::NotDone,
+            }
+        })
+    }
+
+    /// Confirms that this member leads. Answers with the time of the cluster, and with the last batch as the index.
+    pub(crate) async fn read_index(&self) -> Outcome {
+        let is_confirmed = matches!(timeout(PATIENCE, self.node.confirm()).await, Ok(Ok(())));
+        let Some(time_ms) = self.time_ms().filter(|_| is_confirmed) else {
+            return Outcome::NotDone;
+        };
+        let answer = encode_answer(&Ok(time_ms.to_le_bytes().into()));
+        Outcome::Done(answer.into(), self.node.handler().machine().last_batch())
+    }
+
     /// Runs requests until the future is dropped. The future blocks its thread while requests read the disk.
     pub async fn serve(&self) {
         let (mut leading, mut number, mut last) = (None::<Leading>, 0, Kind::Own);
         let (mut space, mut looked) = (self.measure_space(), Instant::now());
+        let (machine, mut expired) = (self.node.handler().machine(), 0);
         loop {
-            let has_requests = self.queue.wait(LOOK_EVERY).await;
+            // After a batch that has removed expired values, others may be left.
+            let has_backlog = std::mem::replace(&mut expired, machine.expired()) != expired
+                && machine.next_expiry_ms().is_some_and(|next_ms| next_ms <= machine.time_ms());
+            let pause = if has_backlog { Duration::ZERO } else { LOOK_EVERY };
+            let has_requests = self.queue.wait(pause).await;
             let _turn = self.turn.lock().await;
             if looked.elapsed() >= LOOK_EVERY {
                 (space, looked) = (self.measure_space(), Instant::now());
@@ -192,19 +242,25 @@ impl Evaluator {
     /// live.
     async fn begin(&self, term: Option<u64>) -> Option<Leading> {
         let term = term?;
-        self.node.confirm().await.ok()?;
+        self.confirm_in_time(&mut []).await.then_some(())?;
         let lessor = Lessor::of(&self.node.handler().machine().store());
         let lessor = lessor.inspect_err(|why| tracing::error!(?why, "the leases cannot be read"));
         Some(Leading { term, lessor: lessor.ok()? })
     }
 
     /// The time of the cluster; `None` until most voters have reported their clocks.
-    fn time_ms(&self) -> Option<u64> {
+    pub(crate) fn time_ms(&self) -> Option<u64> {
         let (handler, last_ms) = (self.node.handler(), self.node.handler().machine().time_ms());
         match &self.clocks {
             Some(clocks) => clocks.read(last_ms).map(|(time_ms, _)| time_ms),
             None => Some(handler.place().0.clock.wall_ms().max(last_ms)),
         }
+    }
+
+    /// Maximum size of the writes of a batch.
+    pub(crate) fn room(&self) -> usize {
+        let size_max = self.node.handler().machine().batch_size_max();
+        size_max.min(self.node.command_len_max()) - ROOM_FOR_HEAD
     }
 
     /// Returns whether the stores need an entry with the time `time_ms`.
@@ -251,7 +307,7 @@ impl Evaluator {
         let head = Head { after, stamp, term: leading.term, time_ms };
         let mut writes = machine.removals(time_ms, if may_write { REMOVALS_SIZE } else { 0 });
         // The room is constant, so that the size limit of a write set does not depend on how many values expire.
-        let room = machine.batch_size_max().min(self.node.command_len_max()) - ROOM_FOR_HEAD;
+        let room = self.room();
         let requests: Vec<Bytes> = batch.iter().map(|request| request.bytes.clone()).collect();
         let run = || match kind {
             Kind::Application if requests.is_empty() => Evaluated::default(),
@@ -259,7 +315,16 @@ impl Evaluator {
             Kind::Own => Batch::new(&store, &mut leading.lessor, (head.term, time_ms), room)
                 .run(&requests, !may_write),
         };
-        let Ok(evaluated) = catch_unwind(AssertUnwindSafe(|| driven::ahead(time_ms, run))) else {
+        let began = Instant::now();
+        let run = || driven::ahead(time_ms, || driven::opening(run));
+        let evaluated = catch_unwind(AssertUnwindSafe(run));
+        // A long batch is no sign of a lost majority.
+        if began.elapsed() > LOOK_EVERY {
+            let until = Instant::now() + PATIENCE;
+            batch.iter_mut().for_each(|request| request.until = until);
+            self.queue.renew();
+        }
+        let Ok(evaluated) = evaluated else {
             // The panic was logged when it happened.
             batch.iter_mut().for_each(|request| request.answer(Outcome::Unknown));
             return Fate::Unknown;
@@ -278,7 +343,7 @@ impl Evaluator {
             writes.append(evaluated.writes);
         }
         let fate = if writes.is_empty() && !(may_write && self.is_due(time_ms)) {
-            self.confirm(head).await
+            self.confirm(&mut batch, head).await
         } else if size > room {
             tracing::error!(size, room, "a batch is too large, and was dropped");
             Fate::Unknown
@@ -312,16 +377,36 @@ impl Evaluator {
     }
 
     /// Confirms that the state read by a batch is still current, and that this member still leads.
-    async fn confirm(&self, head: Head) -> Fate {
+    async fn confirm(&self, batch: &mut [Request], head: Head) -> Fate {
         let is_current = || {
             self.node.handler().machine().stamp() == head.after
                 && self.node.leads_in() == Some(head.term)
         };
-        match self.node.confirm().await {
-            Ok(()) if is_current() => Fate::Applied,
-            Ok(()) => Fate::Void,
-            Err(_) => Fate::NotDone,
+        match self.confirm_in_time(batch).await {
+            true if is_current() => Fate::Applied,
+            true => Fate::Void,
+            false => Fate::NotDone,
         }
+    }
+
+    /// Returns whether a majority confirms this leader within [`PATIENCE`]. A new leader must commit an entry first, which
+    /// takes long while a follower catches up. Meanwhile refuses the requests that have waited too long.
+    async fn confirm_in_time(&self, batch: &mut [Request]) -> bool {
+        let mut confirmed = pin!(timeout(PATIENCE, self.node.confirm()));
+        loop {
+            if let Ok(confirmed) = timeout(LOOK_EVERY, &mut confirmed).await {
+                return matches!(confirmed, Ok(Ok(())));
+            }
+            self.expire(batch, &Outcome::NotDone);
+        }
+    }
+
+    /// Refuses the queued requests that have waited too long, and answers those of the running batch with `outcome`.
+    fn expire(&self, batch: &mut [Request], outcome: &Outcome) {
+        self.queue.expire();
+        let now = Instant::now();
+        let late = batch.iter_mut().filter(|request| request.until <= now);
+        late.for_each(|request| request.answer(outcome.clone()));
     }
 
     /// Proposes the writes of a batch. Without a majority this may take long, and the clients get errors meanwhile.
@@ -331,10 +416,7 @@ impl Evaluator {
             if let Ok(reply) = timeout(LOOK_EVERY, &mut proposed).await {
                 break reply;
             }
-            self.queue.expire();
-            let now = Instant::now();
-            let late = batch.iter_mut().filter(|request| request.until <= now);
-            late.for_each(|request| request.answer(Outcome::Unknown));
+            self.expire(batch, &Outcome::Unknown);
         };
         match reply {
             Ok(reply) if reply == TableMachine::APPLIED => Fate::Applied,
@@ -349,8 +431,21 @@ impl Evaluator {
     }
 }
 
+/// Runs `work` as a task, until it ends or the receiver is dropped.
+fn beside(work: impl Future<Output = Outcome> + Send + 'static) -> oneshot::Receiver<Outcome> {
+    let (mut answer, receiver) = oneshot::channel();
+    tokio::spawn(async move {
+        tokio::select! {
+            // The client may have left.
+            outcome = work => drop(answer.send(outcome)),
+            () = answer.closed() => {}
+        }
+    });
+    receiver
+}
+
 pub(crate) fn unknown() -> Error {
-    let reason = "the leader was lost: the request may have been applied, or may still be";
+    let reason = "the leader was lost, or did not answer in time: the request may have been applied, or may still be";
     Error::Consensus { action: "run a request", reason: reason.to_owned() }
 }
 

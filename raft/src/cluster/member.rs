@@ -229,7 +229,7 @@ impl Member {
                 // All are queued before the first is awaited, so that they share a batch.
                 let asked: Vec<_> = requests
                     .into_iter()
-                    .map(|(kind, request)| self.evaluator.queue.submit(kind, request))
+                    .map(|(kind, request)| self.evaluator.submit(kind, request))
                     .collect();
                 let mut outcomes = Vec::with_capacity(asked.len());
                 for outcome in asked {

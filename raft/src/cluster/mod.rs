@@ -46,6 +46,7 @@ mod peers;
 mod probes;
 mod purging;
 mod queue;
+mod reads;
 mod router;
 mod start;
 mod status;
@@ -58,6 +59,7 @@ pub use comparison::Comparison;
 pub use embedded::{ClusterTable, Held, Leases, Lock, Map, Transaction};
 pub use evaluator::{Application, Evaluated, Evaluator};
 pub use options::ClusterOptions;
+pub use reads::Reading;
 pub use status::{ClusterStatus, MemberStatus};
 pub use stores::{leave, reset};
 
@@ -84,7 +86,8 @@ const READY_EVERY: Duration = Duration::from_millis(5);
 /// Maximum wait for a member's tasks to end during a stop.
 const TASKS_END_WITHIN: Duration = Duration::from_secs(1);
 
-/// A future for the result of a request or a membership change. It can be awaited on any runtime.
+/// A future for the result of a request or a membership change. It can be awaited on any runtime. Dropping it
+/// ends the work: a request that has not reached the leader is not sent any more.
 pub type Running<T = Bytes> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// One member of a cluster. It takes part until it is stopped or dropped. The [module](self) has an example.
@@ -94,6 +97,15 @@ pub struct Cluster {
     silence_max: Duration,
     /// `None` once the member has stopped.
     threads: Mutex<Option<Threads>>,
+}
+
+/// Aborts a task when it is dropped.
+struct Task<T>(tokio::task::JoinHandle<T>);
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 /// The placeholder application of [`Cluster::open`]. It answers nothing, leaving requests to a leader that runs a real
@@ -159,6 +171,38 @@ impl Cluster {
         )
     }
 
+    /// As [`Cluster::run`], for a request that changes nothing. The request travels alone, so it delays no other request if
+    /// the leader answers it with [`Application::read`]. It is sent again if its answer is lost.
+    ///
+    /// # Errors
+    /// As [`Cluster::run`].
+    pub fn run_read(&self, request: impl Into<Bytes>) -> Running {
+        let (router, request) = (Arc::clone(&self.link.member.router), request.into());
+        self.spawn("run a request", async move { router.run_alone(request).await })
+    }
+
+    /// Returns a snapshot of this member's store for linearizable reads on any thread. Concurrent calls share one round trip
+    /// to the leader, and do not wait for the requests that the leader runs.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] after 5 seconds without a leader, and [`Error::Stopped`]. After other errors, use
+    /// [`Cluster::run_read`]: [`Error::TimedOut`] if this member lags by a quarter of a second, [`Error::NotReady`] if a
+    /// [shared setting](ClusterOptions::shared_setting) differs from the leader's, and errors of the store.
+    pub fn read(&self) -> Running<Reading> {
+        match self.link.member.check_settings() {
+            Ok(()) => Box::pin(self.link.member.router.read(false)),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
+        }
+    }
+
+    /// As [`Cluster::read`], but the result is [settled](Reading::is_settled). Waits for the requests that the leader runs.
+    ///
+    /// # Errors
+    /// As [`Cluster::read`].
+    pub fn settle(&self) -> Running<Reading> {
+        self.spawn("read", Arc::clone(&self.link.member.router).settle(false))
+    }
+
     /// Changes the members, or the leader.
     ///
     /// # Errors
@@ -187,10 +231,10 @@ impl Cluster {
         action: &'static str,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Running<T> {
-        let task = self.threads.lock().as_ref().map(|threads| threads.runtime.spawn(work));
+        let task = self.threads.lock().as_ref().map(|threads| Task(threads.runtime.spawn(work)));
         Box::pin(async move {
             match task {
-                Some(task) => task.await.map_err(|error| failed(action, error))?,
+                Some(mut task) => (&mut task.0).await.map_err(|error| failed(action, error))?,
                 None => Err(Error::Stopped),
             }
         })
@@ -239,8 +283,9 @@ impl Cluster {
         self.link.member.status(self.silence_max)
     }
 
-    /// Returns this member's local store, which may lack the latest writes. Do not write to it. The store is closed
-    /// when a copy from the leader replaces it; call this method again to get the new one.
+    /// Returns this member's local store, which may lack the latest writes. It refuses writes, new tables and `close`
+    /// with [`slotcask::Error::ClusterMember`]. The store is closed when a copy from the leader replaces it; call this
+    /// method again to get the new one.
     #[must_use]
     pub fn store(&self) -> Store {
         self.link.member.node.handler().machine().store()

@@ -32,6 +32,7 @@ pub struct ClusterOptions {
     pub(crate) node: NodeConfig,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) listener: Listener,
+    pub(crate) request_timeout: Duration,
     pub(crate) disk_reserve: u64,
     pub(crate) clock: Option<Arc<dyn Clock>>,
 }
@@ -61,6 +62,7 @@ impl ClusterOptions {
             disk_reserve: 128 << 20,
             clock: None,
             listener: Listener(Arc::new(|_| {})),
+            request_timeout: Duration::from_secs(60),
         }
     }
 
@@ -120,6 +122,14 @@ impl ClusterOptions {
     #[must_use]
     pub fn on_broadcast(mut self, hear: impl Fn(&[u8]) + Send + Sync + 'static) -> Self {
         self.listener = Listener(Arc::new(hear));
+        self
+    }
+
+    /// Limits the wait for a leader that is reachable but busy with long requests. The outcome of the request is then
+    /// unknown. Default: 60 s.
+    #[must_use]
+    pub const fn request_timeout(mut self, timeout: Duration) -> Self {
+        self.request_timeout = timeout;
         self
     }
 

@@ -124,6 +124,13 @@ impl Queue {
         }
     }
 
+    /// Gives all waiting requests their whole timeout again.
+    pub(crate) fn renew(&self) {
+        let until = Instant::now() + PATIENCE;
+        let mut waiting = self.waiting.lock();
+        waiting.requests.iter_mut().flatten().for_each(|request| request.until = until);
+    }
+
     /// Returns requests to the front, in their order.
     pub(crate) fn put_back(&self, kind: Kind, requests: Vec<Request>) {
         let mut waiting = self.waiting.lock();

@@ -1,8 +1,10 @@
 //! Routes requests to the current leader.
 
+use crate::cluster::embedded::request::READ_INDEX;
 use crate::cluster::evaluator::{Evaluator, Kind, PATIENCE, unknown};
 use crate::cluster::message::{Answer, Message, Outcome};
 use crate::cluster::peers::{Peers, Silence};
+use crate::cluster::reads::Reads;
 use crate::consensus::Node;
 use crate::error::{Error, Result};
 use crate::store::TableMachine;
@@ -12,11 +14,13 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Maximum number of request messages in flight to the leader. Further requests are batched into the next message.
 const MESSAGES: usize = 4;
+/// Maximum number of reads in flight that have a message of their own.
+const ALONE_MAX: usize = 32;
 /// No further request is added to a message that has reached this size in bytes.
 const MESSAGE_LEN: usize = 1 << 20;
 /// Pause before a request that had no effect is sent again.
@@ -24,16 +28,34 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Interval of checks that the target of a request is still the leader.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
+/// Interval at which a leader must prove that it can be reached, while an answer is overdue.
+const PROVE_EVERY: Duration = Duration::from_secs(1);
+
+/// How a request travels to the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Trip {
+    /// In a message with other requests, and at most once.
+    Once,
+    /// In a message with other requests, and again if the answer is lost.
+    Repeated,
+    /// In a message of its own, and again if the answer is lost.
+    Alone,
+}
+
 type Waiting = ((Kind, Bytes), oneshot::Sender<Outcome>);
 
 /// Sends requests to the leader, or to the evaluator of this member if it leads.
 #[derive(Debug)]
 pub(crate) struct Router {
-    node: Arc<Node<TableMachine>>,
-    evaluator: Arc<Evaluator>,
+    pub(super) node: Arc<Node<TableMachine>>,
+    pub(super) evaluator: Arc<Evaluator>,
+    pub(super) reads: Reads,
     peers: Arc<Peers>,
     waiting: Mutex<VecDeque<Waiting>>,
     bell: Notify,
+    alone: Semaphore,
+    /// Maximum time of a request.
+    limit: Duration,
 }
 
 impl Router {
@@ -42,9 +64,11 @@ impl Router {
         node: Arc<Node<TableMachine>>,
         evaluator: Arc<Evaluator>,
         peers: Arc<Peers>,
+        limit: Duration,
     ) -> Arc<Self> {
-        let (waiting, bell) = (Mutex::default(), Notify::new());
-        let router = Arc::new(Self { node, evaluator, peers, waiting, bell });
+        let ((waiting, bell, reads), alone) = (Default::default(), Semaphore::new(ALONE_MAX));
+        let router = Arc::new(Self { node, evaluator, reads, peers, waiting, bell, alone, limit });
+        tokio::spawn(Arc::clone(&router).rounds());
         for _ in 0..MESSAGES {
             let router = Arc::clone(&router);
             tokio::spawn(async move { router.send().await });
@@ -55,22 +79,46 @@ impl Router {
     /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
     /// that includes its effects.
     pub(crate) async fn run(&self, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
+        self.travel(Trip::Once, kind, request).await
+    }
+
+    /// As [`Router::run`], for a request that may run twice.
+    pub(crate) async fn run_again(&self, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
+        self.travel(Trip::Repeated, kind, request).await
+    }
+
+    /// Runs a request of the application that changes nothing, and may take long.
+    pub(crate) async fn run_alone(&self, request: Bytes) -> Result<Bytes> {
+        Ok(self.travel(Trip::Alone, Kind::Application, request).await?.0)
+    }
+
+    async fn travel(&self, trip: Trip, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
+        let retried = timeout(self.limit, self.retry(trip, kind, request));
+        retried.await.unwrap_or_else(|_| Err(unknown()))
+    }
+
+    async fn retry(&self, trip: Trip, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
         let until = Instant::now() + PATIENCE;
         loop {
             let outcome = match self.node.leader() {
-                None => Outcome::NotDone,
-                Some((id, _)) if id == self.node.id() => self
-                    .evaluator
-                    .queue
-                    .submit(kind, request.clone())
-                    .await
-                    .unwrap_or(Outcome::Unknown),
+                None => Some(Outcome::NotDone),
+                Some((id, _)) if id == self.node.id() => {
+                    self.evaluator.submit(kind, request.clone()).await.ok()
+                }
+                Some(_) if trip == Trip::Alone => {
+                    let _permit = self.alone.acquire().await;
+                    self.ask(vec![(kind, request.clone())]).await.pop()
+                }
                 Some(_) => {
                     let (answer, outcome) = oneshot::channel();
                     self.waiting.lock().push_back(((kind, request.clone()), answer));
                     self.bell.notify_one();
-                    outcome.await.unwrap_or(Outcome::Unknown)
+                    outcome.await.ok()
                 }
+            };
+            let outcome = match outcome.unwrap_or(Outcome::Unknown) {
+                Outcome::Unknown if trip != Trip::Once => Outcome::NotDone,
+                outcome => outcome,
             };
             match outcome {
                 Outcome::Done(answer, index) => return Ok((answer, index)),
@@ -93,6 +141,9 @@ impl Router {
                 while len < MESSAGE_LEN
                     && let Some((request, answer)) = waiting.pop_front()
                 {
+                    if answer.is_closed() {
+                        continue;
+                    }
                     len += request.1.len();
                     requests.push(request);
                     answers.push(answer);
@@ -113,8 +164,40 @@ impl Router {
         }
     }
 
-    /// Sends requests to the leader in one message. Missing outcomes are unknown.
+    /// Asks the leader for a read index, without waiting for other requests.
+    pub(super) async fn read_index(&self) -> Outcome {
+        if self.node.leads_in().is_some() {
+            return self.evaluator.read_index().await;
+        }
+        let asked = self.exchange(vec![(Kind::Own, Bytes::from_static(&[READ_INDEX]))]);
+        timeout(PATIENCE, asked)
+            .await
+            .ok()
+            .and_then(|mut all| all.pop())
+            .unwrap_or(Outcome::NotDone)
+    }
+
+    /// Sends requests to the leader in one message. Waits for a busy leader as long as it answers read indexes. Missing
+    /// outcomes are unknown.
     async fn ask(&self, requests: Vec<(Kind, Bytes)>) -> Vec<Outcome> {
+        let lost = async {
+            sleep(PATIENCE).await;
+            let mut proved = Instant::now();
+            while proved.elapsed() < PATIENCE {
+                if matches!(self.read_index().await, Outcome::Done(..)) {
+                    proved = Instant::now();
+                }
+                sleep(PROVE_EVERY.min(PATIENCE.saturating_sub(proved.elapsed()))).await;
+            }
+        };
+        tokio::select! {
+            outcomes = self.exchange(requests) => outcomes,
+            _ = timeout(self.limit, lost) => Vec::new(),
+        }
+    }
+
+    /// Sends one message, and waits for its answer until another member leads.
+    async fn exchange(&self, requests: Vec<(Kind, Bytes)>) -> Vec<Outcome> {
         let not_done = vec![Outcome::NotDone; requests.len()];
         let (Some((id, address)), Some(cluster)) = (self.node.leader(), self.peers.cluster.get())
         else {
@@ -125,18 +208,13 @@ impl Router {
         }
         let message = Message::Run { cluster: *cluster, requests };
         let mut asked = pin!(self.peers.ask(&address, &message));
-        let until = Instant::now() + 2 * PATIENCE;
         loop {
             match timeout(LOOK_EVERY, &mut asked).await {
                 Ok(Ok(Answer::Ran(outcomes))) => return outcomes,
                 Ok(Ok(Answer::Refused(_)) | Err(Silence::Unreachable(_))) => return not_done,
                 Ok(Ok(_) | Err(Silence::Lost(_))) => return Vec::new(),
-                Err(_) => {
-                    let leads = self.node.leader().is_some_and(|(now, _)| now == id);
-                    if !leads || Instant::now() >= until {
-                        return Vec::new();
-                    }
-                }
+                Err(_) if self.node.leader().is_some_and(|(now, _)| now == id) => {}
+                Err(_) => return Vec::new(),
             }
         }
     }

@@ -110,7 +110,8 @@ pub(crate) fn start(
     let dir = env.disk.absolute(dir)?;
     create_dir(&env, &dir)?;
     let (log, identity, listener) = open(&env, &dir, options)?;
-    let machine = TableMachine::open(&env, dir.join("data"), options.store.clone());
+    let guarded = slotcask::driven::guarded(options.store.clone());
+    let machine = TableMachine::open(&env, dir.join("data"), guarded);
     let machine = machine.map_err(|error| match error {
         Error::Store(slotcask::Error::CopiedDirectory { .. }) => stores::copied(&env, &dir),
         error => error,
@@ -143,7 +144,8 @@ pub(crate) fn start(
     let evaluator =
         Evaluator::of_member(Arc::clone(&node), application, run, agreed, options.disk_reserve);
     let inside = runtime.enter();
-    let router = Router::start(Arc::clone(&node), Arc::clone(&evaluator), Arc::clone(&peers));
+    let (leader, limit) = (Arc::clone(&evaluator), options.request_timeout);
+    let router = Router::start(Arc::clone(&node), leader, Arc::clone(&peers), limit);
     let member = Arc::new(Member {
         env,
         dir,

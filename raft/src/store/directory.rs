@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 use crate::log::directory::create_dir;
 use crate::machine::{Applied, files};
 use parking_lot::RwLock;
-use slotcask::{Durability, Options, Store};
+use slotcask::{Durability, Options, Store, driven};
 use slotcask_format::file_name::LOCK;
 use slotcask_io::Env;
 use std::fmt;
@@ -70,7 +70,7 @@ impl<L: LiveStore> Directory<L> {
 
     /// Makes all applied entries durable and closes the store, which can then be opened again.
     pub(crate) fn close(&self) -> Result<()> {
-        self.live().store().close().map_err(Error::machine)
+        driven::writing(|| self.live().store().close()).map_err(Error::machine)
     }
 
     /// As [`crate::machine::StateMachine::image`].
@@ -116,7 +116,7 @@ impl<L: LiveStore> Directory<L> {
         let (before, old) = std::mem::replace(&mut *self.live.write(), (number, Arc::new(live)));
         // While readers hold the old store, its files stay until the next installation.
         if let Ok(old) = Arc::try_unwrap(old) {
-            let closed = old.store().close();
+            let closed = driven::writing(|| old.store().close());
             drop(old);
             let emptied = files::empty(&self.env, &dir_of(&self.dir, before));
             if let (Err(error), _) | (Ok(()), Err(error)) =

@@ -2,7 +2,6 @@
 //! member; [`TableMachine`] applies the writes of commands that the leader has run.
 
 mod command;
-mod deadlines;
 mod digest;
 mod directory;
 mod live;

@@ -1,4 +1,4 @@
-//! Tells watchers how far a machine has applied entries. Watchers read the changes themselves from the Raft log.
+//! Tells watchers and readers how far a machine has applied entries. Watchers read the changes themselves from the Raft log.
 
 use parking_lot::Mutex;
 use slotcask::watch::Previous;
@@ -22,6 +22,8 @@ pub(crate) struct State {
     pub is_closed: bool,
     /// Watchers that wait for the next entry, by their ids.
     pub waiting: HashMap<u64, Waker>,
+    /// Readers that wait for the next entry.
+    readers: Vec<Waker>,
     /// Number of watchers that ask for previous values.
     pub previous_wanted: usize,
     /// Indexes of the latest entries, with the value before each of their changes.
@@ -40,8 +42,28 @@ impl Progress {
         let mut state = self.0.lock();
         change(&mut state);
         let waiting = std::mem::take(&mut state.waiting);
+        let readers = std::mem::take(&mut state.readers);
         drop(state);
-        waiting.into_values().for_each(Waker::wake);
+        readers.into_iter().chain(waiting.into_values()).for_each(Waker::wake);
+    }
+
+    /// Completes once the entry at `index` is applied.
+    #[cfg(feature = "cluster")]
+    pub(crate) async fn until_applied(&self, index: u64) {
+        /// Readers that gave up leave their wakers behind. At this number, all are woken and register again.
+        const READERS_MAX: usize = 1 << 16;
+        let poll = |context: &mut std::task::Context<'_>| {
+            let mut state = self.0.lock();
+            if state.end > index {
+                return std::task::Poll::Ready(());
+            }
+            if state.readers.len() >= READERS_MAX {
+                state.readers.drain(..).for_each(Waker::wake);
+            }
+            state.readers.push(context.waker().clone());
+            std::task::Poll::Pending
+        };
+        std::future::poll_fn(poll).await;
     }
 }
 

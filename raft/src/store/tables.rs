@@ -6,7 +6,6 @@ use crate::ids::Entry;
 use crate::ids::LogId;
 use crate::machine::{Applied, StateMachine, files};
 use crate::store::command::{Payload, Query};
-use crate::store::deadlines::Deadlines;
 use crate::store::digest::{Digest, Frozen};
 use crate::store::directory::{Directory, LiveStore, Ready};
 use crate::store::progress::Progress;
@@ -15,7 +14,9 @@ use crate::store::writes::{Stamp, Write, WriteSet, Writes};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask::watch::Previous;
-use slotcask::{Batch, CaskOptions, CaskTable, Options, Snapshot, Store, WriteOptions, driven};
+use slotcask::{
+    Batch, CaskOptions, CaskTable, Options, Snapshot, Store, TableKind, WriteOptions, driven,
+};
 use slotcask_io::Env;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -59,9 +60,21 @@ pub struct Tables {
     /// Locked while the store changes.
     row: Mutex<Row>,
     tables: Mutex<BTreeMap<String, CaskTable>>,
-    deadlines: Mutex<Deadlines>,
+    /// The time in `row`, for readers that must not wait for an entry.
+    time_ms: AtomicU64,
     /// Index, time and state of the latest entries with [`Write::Digest`].
     frozen: Mutex<Vec<(u64, u64, Frozen)>>,
+}
+
+/// A store between two entries.
+#[cfg(feature = "cluster")]
+pub(crate) struct Moment {
+    pub store: Store,
+    pub snapshot: Snapshot,
+    /// Time of the last batch.
+    pub time_ms: u64,
+    /// As [`TableMachine::next_expiry_ms`].
+    pub next_expiry_ms: Option<u64>,
 }
 
 /// Effects of an entry.
@@ -117,24 +130,39 @@ impl TableMachine {
     /// Time of the last applied batch, in milliseconds since 1970. It never goes back.
     #[must_use]
     pub fn time_ms(&self) -> u64 {
-        self.directory.live().row.lock().numbers[2]
+        self.directory.live().time_ms.load(Ordering::Acquire)
     }
 
-    /// The earliest expiry time of a value that no batch has removed yet.
+    /// The earliest expiry time of a value that no batch has removed yet. It may be too early if many values were
+    /// replaced.
     #[must_use]
     pub fn next_expiry_ms(&self) -> Option<u64> {
-        self.directory.live().deadlines.lock().next()
+        driven::next_expiry_ms(&self.store())
     }
 
-    /// Builds the deletes of values that have expired by `now_ms`. Stops once they reach `size` bytes.
+    /// Builds the deletes of values that have expired by `now_ms`. Stops once they reach `size` bytes, or after a few
+    /// hundred disk reads for their keys.
     #[must_use]
     pub fn removals(&self, now_ms: u64, size: usize) -> WriteSet {
-        let (live, mut writes) = (self.directory.live(), WriteSet::new());
-        for (table, key) in live.deadlines.lock().due(now_ms) {
-            if writes.size() >= size {
-                break;
+        let (store, mut writes) = (self.store(), WriteSet::new());
+        if driven::next_expiry_ms(&store).is_none_or(|next_ms| next_ms > now_ms) {
+            return writes;
+        }
+        let mut collect = || -> slotcask::Result<()> {
+            for table in store.tables()?.iter().filter(|table| table.kind == TableKind::Cask) {
+                if writes.size() >= size {
+                    break;
+                }
+                driven::expired_keys(&store.open_cask(&table.name)?, now_ms, |key| {
+                    writes.expire(&table.name, key);
+                    writes.size() < size
+                })?;
             }
-            writes.expire(table, key);
+            Ok(())
+        };
+        // Reads hide the remaining values, and the next batch tries again.
+        if let Err(error) = collect() {
+            tracing::debug!(%error, "the keys of expired values cannot be read");
         }
         writes
     }
@@ -153,6 +181,29 @@ impl TableMachine {
         let live = self.directory.live();
         let _between = live.row.lock();
         Ok((live.store.clone(), live.store.snapshot()?))
+    }
+
+    /// Returns the store between two entries, or `None` if an entry is still being applied after `within`.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn moment(&self, within: Option<std::time::Duration>) -> Result<Option<Moment>> {
+        let live = self.directory.live();
+        let between = within.map_or_else(|| Some(live.row.lock()), |it| live.row.try_lock_for(it));
+        let Some(row) = between else { return Ok(None) };
+        let (store, snapshot) = (live.store.clone(), live.store.snapshot()?);
+        let next_expiry_ms = driven::next_expiry_ms(&store);
+        Ok(Some(Moment { store, snapshot, time_ms: row.numbers[2], next_expiry_ms }))
+    }
+
+    /// Returns whether the entry at `index` is applied.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn has_applied(&self, index: u64) -> bool {
+        self.progress.0.lock().end > index
+    }
+
+    /// Completes once the entry at `index` is applied.
+    #[cfg(feature = "cluster")]
+    pub(crate) async fn until_applied(&self, index: u64) {
+        self.progress.until_applied(index).await;
     }
 
     /// Returns whether an applied entry was void, that is, skipped by every member.
@@ -231,18 +282,10 @@ fn end_of(applied: &Applied) -> u64 {
 
 impl LiveStore for Tables {
     fn new(store: Store, writable: bool) -> Result<Self> {
-        let (state, row): (_, Row) = RowTable::open(&store, writable)?;
+        let (state, row): (_, Row) = driven::writing(|| RowTable::open(&store, writable))?;
         driven::advance(&store, row.numbers[2]);
-        let deadlines = if writable { Deadlines::of(&store)? } else { Deadlines::default() };
-        let (row, deadlines) = (Mutex::new(row), Mutex::new(deadlines));
-        Ok(Self {
-            store,
-            state,
-            row,
-            tables: Mutex::default(),
-            deadlines,
-            frozen: Mutex::default(),
-        })
+        let (time_ms, row) = (AtomicU64::new(row.numbers[2]), Mutex::new(row));
+        Ok(Self { store, state, row, tables: Mutex::default(), time_ms, frozen: Mutex::default() })
     }
 
     fn store(&self) -> &Store {
@@ -301,25 +344,23 @@ impl Tables {
         self.state.put(&mut batch, &row)?;
         batch.commit()?;
         let time_ms = row.numbers[2];
-        // Advance the time only after the commit. The store removes expired values by itself, and a crash could
-        // otherwise persist those removals without the entry.
+        // Advance the time only after the commit, so that no reader sees the new time with the old rows.
         driven::advance(&self.store, time_ms);
+        self.time_ms.store(time_ms, Ordering::Release);
         *current = row;
         self.frozen.lock().retain(|(_, since, _)| time_ms < since.saturating_add(FROZEN_MS));
-        let (mut deadlines, mut table) = (self.deadlines.lock(), "");
-        for write in done {
-            effects.expired += u64::from(matches!(write, Write::Expire { .. }));
-            match write {
-                Write::Table(name) | Write::Ordered(name) => table = name,
-                Write::Put { key, expires_ms, .. } => deadlines.set(table, key, expires_ms),
-                Write::Delete { key } | Write::Expire { key } => deadlines.set(table, key, None),
-                Write::Clear => deadlines.clear(table),
-                Write::Digest => match Frozen::of(&self.store) {
-                    Ok(frozen) => self.frozen.lock().push((entry.id.index, time_ms, frozen)),
-                    Err(error) => {
-                        tracing::warn!(%error, "this member cannot be compared with the others")
-                    }
-                },
+        let is_expiry = |write: &&Write<'_>| matches!(write, Write::Expire { .. });
+        effects.expired = done.iter().filter(is_expiry).count() as u64;
+        if effects.expired > 0 {
+            // This also drops the removed values from the store's list of expiry times.
+            let _ = driven::next_expiry_ms(&self.store);
+        }
+        if done.contains(&Write::Digest) {
+            match Frozen::of(&self.store) {
+                Ok(frozen) => self.frozen.lock().push((entry.id.index, time_ms, frozen)),
+                Err(error) => {
+                    tracing::warn!(%error, "this member cannot be compared with the others");
+                }
             }
         }
         Ok(effects)
@@ -401,7 +442,7 @@ impl StateMachine for TableMachine {
         let keeps_previous = self.progress.0.lock().previous_wanted > 0;
         let apply = |entry: &Entry| {
             let Effects { is_void, is_batch, expired, previous } =
-                live.apply(entry, keeps_previous)?;
+                driven::writing(|| live.apply(entry, keeps_previous))?;
             if is_batch {
                 self.last_batch.store(entry.id.index, Ordering::Release);
             }

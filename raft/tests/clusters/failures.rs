@@ -359,6 +359,7 @@ fn a_comparison_finds_a_member_that_differs() {
     let trio = Trio::new();
     settled(|| ask(trio.member(0), "count")).unwrap();
     assert_eq!(trio.equal_rows(), 1);
-    trio.member(1).store().cask("counters").unwrap().put("count", "wrong").unwrap();
+    let counters = trio.member(1).store().cask("counters").unwrap();
+    slotcask::driven::writing(|| counters.put("count", "wrong")).unwrap();
     assert!(!settled(|| RUNTIME.block_on(trio.member(2).compare())).unwrap().agree());
 }

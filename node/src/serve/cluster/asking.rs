@@ -1,10 +1,11 @@
-//! Forwards a client's commands to the leader.
+//! Forwards a client's commands to the leader, or to `reading` if they only read.
 //!
 //! A connection collects these commands as it reads them, and sends them in one request. It runs no other command until
 //! the answers arrive, so all commands take effect in order.
 
 use crate::serve::channels;
 use crate::serve::cluster::format::{Answer, Head, Kind, Watched, add_command, add_message};
+use crate::serve::cluster::reading::{self, Route, Side};
 use crate::serve::cluster::report::Order;
 use crate::serve::cluster::running::ANSWER_MAX;
 use crate::serve::cluster::{Member, report};
@@ -12,6 +13,7 @@ use crate::serve::commands::table::find;
 use crate::serve::commands::{CommandError, Session};
 use crate::serve::reply::Replies;
 use crate::serve::request::Arguments;
+use slotcask_format::Reason;
 use slotcask_raft::Error;
 use std::fmt;
 use std::pin::Pin;
@@ -24,6 +26,10 @@ pub const COMMAND_MAX: usize = 23 << 20;
 /// The collected commands are sent once they reach this size in bytes.
 const ENOUGH: usize = 256 << 10;
 
+/// The answer to a command whose outcome is unknown. Client libraries repeat a command after a closed connection and after
+/// codes such as `TRYAGAIN`, but pass an error with another code to the application.
+const UNKNOWN: &str = "-UNKNOWN the outcome is unknown: the leader was lost, or did not answer in time. The command may have run, or may still run; read before you repeat it\r\n";
+
 /// Commands of a connection for the leader.
 #[derive(Default)]
 pub struct Asked {
@@ -31,6 +37,10 @@ pub struct Asked {
     commands: Vec<u8>,
     ends: Vec<usize>,
     kind: Kind,
+    /// Where the collected commands run.
+    route: Route,
+    /// The cluster had no leader. The commands that were already received are refused, and the connection then closes.
+    is_lost: bool,
     /// A pending `SLOTCASK CLUSTER` request. It is sent on its own, without other commands.
     change: Option<Order>,
     /// On the leader: messages that the running script or transaction has published.
@@ -47,8 +57,8 @@ pub struct Asked {
 pub struct Replied {
     /// The answers, encoded in the client's version of the protocol.
     pub bytes: Vec<u8>,
-    /// The connection must close after these answers: the cluster has no leader, or the next command may have run.
-    pub is_lost: bool,
+    /// The cluster has no leader.
+    is_lost: bool,
     watched: Option<Watched>,
     /// Commands that have not run yet, and where each of them ends.
     rest: (Vec<u8>, Vec<usize>),
@@ -114,11 +124,13 @@ impl Member {
             }
             _ => None,
         };
+        let route = if command.is_write() { Route::Batch } else { Route::of(arguments) };
         // Only plain commands share a request.
         if is_busy
             && (kind != Some(Kind::Each)
                 || session.asked.change.is_some()
                 || session.asked.kind != Kind::Each
+                || !session.asked.route.joins(route)
                 || !session.wants_answers()
                 || session.asked.commands.len() >= ENOUGH)
         {
@@ -149,9 +161,14 @@ impl Member {
             Kind::Exec(watched) => {
                 *watched = std::mem::take(&mut asked.watched);
                 let queue = session.queue.take().unwrap_or_default();
+                let route = queue.commands().map(Route::of).max().unwrap_or_default();
+                asked.route = if asked.kind.watches() { Route::Batch } else { route };
                 queue.commands().for_each(|command| session.asked.add(command));
             }
-            Kind::Each | Kind::Watch => asked.add(arguments),
+            Kind::Each | Kind::Watch => {
+                asked.route = if is_busy { asked.route.max(route) } else { route };
+                asked.add(arguments);
+            }
         }
         Taken::Yes
     }
@@ -168,7 +185,8 @@ impl Member {
         let (commands, ends) =
             (std::mem::take(&mut asked.commands), std::mem::take(&mut asked.ends));
         let head = Head { resp3, kind: std::mem::take(&mut asked.kind) };
-        asked.asking = Some(Box::pin(Arc::clone(self).asked(head, commands, ends)));
+        let route = Some(asked.route).filter(|_| !asked.is_lost);
+        asked.asking = Some(Box::pin(Arc::clone(self).asked(route, head, commands, ends)));
         true
     }
 
@@ -181,8 +199,32 @@ impl Member {
         Replied { bytes: report::done(done), ..Replied::default() }
     }
 
+    /// Runs a request where its route says.
+    async fn answer(
+        &self,
+        route: Route,
+        request: Vec<u8>,
+    ) -> Result<Result<Answer, Reason>, Error> {
+        let cluster = self.cluster.get().ok_or(Error::Stopped)?;
+        if route <= Route::Long
+            && let Some((server, client)) = self.commands.server()
+        {
+            match reading::read((&server, &client), Side::Client, &request).await {
+                Ok(answer) => return Ok(Ok(answer)),
+                Err(error @ Error::NotLeader { .. }) => return Err(error),
+                // The leader answers instead.
+                Err(_) => {}
+            }
+        }
+        let asked =
+            if route == Route::Batch { cluster.run(request) } else { cluster.run_read(request) };
+        asked.await.map(|answer| Answer::decode(&answer))
+    }
+
+    /// Runs collected commands. Without a route, they are refused.
     async fn asked(
         self: Arc<Self>,
+        route: Option<Route>,
         head: Head,
         mut commands: Vec<u8>,
         mut ends: Vec<usize>,
@@ -191,7 +233,17 @@ impl Member {
         let Some(cluster) = self.cluster.get() else { return replied };
         let mut request = head.encode();
         request.extend_from_slice(&commands);
-        match cluster.run(request).await.map(|answer| Answer::decode(&answer)) {
+        // If `WATCH` fails, an `EXEC` in the same pipeline must not run unguarded.
+        replied.watched = (head.kind == Kind::Watch).then(Watched::broken);
+        let answer = match route {
+            Some(route) => self.answer(route, request).await,
+            None => Err(Error::Stopped),
+        };
+        let answer = answer.map_err(|error| match error {
+            Error::Stopped => Error::NotLeader { leader: None },
+            error => error,
+        });
+        match answer {
             Ok(Ok(answer)) => {
                 if !answer.messages.is_empty() {
                     self.commands.hear(&answer.messages);
@@ -219,7 +271,10 @@ impl Member {
                 };
                 replied.bytes = error.repeat(count).into_bytes();
             }
-            Ok(Err(_)) | Err(_) => replied.is_lost = true,
+            Ok(Err(_)) | Err(_) => {
+                let count = if head.kind == Kind::Each { ends.len() } else { 1 };
+                replied.bytes = UNKNOWN.repeat(count).into_bytes();
+            }
         }
         replied
     }
@@ -229,6 +284,11 @@ impl Asked {
     /// Returns whether commands were collected.
     pub fn has_commands(&self) -> bool {
         !self.ends.is_empty() || self.change.is_some() || matches!(self.kind, Kind::Exec(_))
+    }
+
+    /// Returns whether the connection must close after the commands that it has received.
+    pub const fn is_lost(&self) -> bool {
+        self.is_lost
     }
 
     /// Buffers a message that a script or transaction publishes, until the writes are committed. See [`add_message`].
@@ -260,6 +320,7 @@ impl Asked {
         let Some(asking) = &mut self.asking else { return Poll::Pending };
         asking.as_mut().poll(context).map(|mut replied| {
             self.asking = None;
+            self.is_lost |= replied.is_lost;
             (self.commands, self.ends) = std::mem::take(&mut replied.rest);
             if let Some(watched) = replied.watched.take() {
                 // Versions from different leaders cannot be compared. If they are mixed, clear `run`, so that `EXEC`

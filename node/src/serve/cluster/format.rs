@@ -48,7 +48,23 @@ pub struct Answer {
     pub messages: Vec<u8>,
 }
 
+impl Kind {
+    /// Returns whether the request needs the versions of the leader's keys.
+    pub fn watches(&self) -> bool {
+        match self {
+            Self::Each => false,
+            Self::Exec(watched) => !watched.keys.is_empty(),
+            Self::Watch => true,
+        }
+    }
+}
+
 impl Watched {
+    /// A watch that no leader accepts, so that `EXEC` runs nothing.
+    pub fn broken() -> Self {
+        Self { run: String::new(), keys: vec![(Vec::new(), None)] }
+    }
+
     fn write(&self, out: &mut Writer) {
         out.bytes(self.run.as_bytes()).u32(self.keys.len() as u32);
         for (key, version) in &self.keys {
@@ -141,6 +157,12 @@ impl Commands {
     }
 }
 
+/// Returns the name of the first command of a request of [`Kind::Each`], without decoding the others.
+pub fn first_name(request: &[u8]) -> Option<&[u8]> {
+    let [_, 1, _, _, _, _, arguments @ ..] = request else { return None };
+    Reader::new(arguments).bytes().ok()
+}
+
 /// Decodes a request.
 ///
 /// # Errors
@@ -203,6 +225,7 @@ mod tests {
             add_command(&mut request, Arguments::new(b"setk", &[(0, 3), (3, 4), (4, 4)]));
             add_command(&mut request, Arguments::new(b"ping", &[(0, 4)]));
             let (found, commands) = decode(&request).unwrap();
+            assert_eq!(first_name(&request), (head.kind == Kind::Each).then_some(&b"set"[..]));
             let words: Vec<Vec<&[u8]>> =
                 commands.iter(&request).map(|command| command.from(0).collect()).collect();
             assert_eq!((found, commands.len()), (head, 2));

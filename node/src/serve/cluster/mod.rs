@@ -1,16 +1,19 @@
 //! A server as a member of a cluster.
 //!
-//! Commands for keys run on the leader, whichever member a client has connected to: `asking` collects them on the client's
-//! member, and `running` evaluates them on the leader. All other commands run on the client's member.
+//! `asking` collects the commands for keys on the client's member. `running` evaluates writes in the batches of the leader,
+//! and `reading` runs reads beside them. All other commands run on the client's member, as on a single server.
 
 mod asking;
 mod format;
+mod frozen;
+mod reading;
 mod report;
 mod running;
 mod sentinel;
 mod watching;
 
 pub use asking::{Asked, Replied, Taken};
+pub use frozen::Frozen;
 
 use crate::commands::raft_dump::failure;
 use crate::commands::serve::ServeArgs;
@@ -31,6 +34,10 @@ use std::time::{Duration, Instant};
 
 /// Time that a member waits for a leader before it serves clients without one.
 const LEADER_WITHIN: Duration = Duration::from_secs(5);
+
+/// A command waits for a busy leader for this time, plus that of [`SCRIPTS_AHEAD`] scripts.
+const BUSY_WITHIN: Duration = Duration::from_secs(60);
+const SCRIPTS_AHEAD: u32 = 4;
 
 /// Interval of start attempts while an earlier process still locks the directory.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
@@ -125,6 +132,8 @@ impl Member {
         let options = secrets.fold(options, ClusterOptions::other_secret);
         let (commands, cluster) = (Arc::<Commands>::default(), OnceLock::new());
         let hearing = Arc::clone(&commands);
+        let scripts = args.script_time.saturating_mul(SCRIPTS_AHEAD);
+        let options = options.request_timeout(BUSY_WITHIN.saturating_add(scripts));
         let options = options.on_broadcast(move |messages| hearing.hear(messages));
         Ok(Some(Arc::new(Self { options, commands, cluster })))
     }

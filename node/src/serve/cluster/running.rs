@@ -2,6 +2,7 @@
 
 use crate::serve::client::Client;
 use crate::serve::cluster::format::{self, Answer, Kind, Watched};
+use crate::serve::cluster::reading::{self, Side};
 use crate::serve::cluster::watching::AbsentWatches;
 use crate::serve::commands::{self, CommandError, Context, Session, dispatch};
 use crate::serve::figures::Tally;
@@ -13,16 +14,23 @@ use crate::serve::view::{Evaluation, Scope, View};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask::Store;
-use slotcask_raft::cluster::{Application, Evaluated};
+use slotcask_raft::cluster::{self, Application, Evaluated};
 use slotcask_raft::store::WriteSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 /// Maximum bytes of an answer. It exceeds the longest value, and fits into a message between members.
 pub const ANSWER_MAX: usize = 20 << 20;
 
 /// A batch ends once its answers reach this size in bytes.
-const ANSWERS: usize = 4 << 20;
+pub const ANSWERS: usize = 4 << 20;
+
+/// The error for an answer above [`ANSWER_MAX`].
+pub const TOO_LONG: &str = "ERR an answer of a cluster has at most 20 MiB; ask for fewer keys";
+
+/// A batch ends once it has run for this time, so that the answer of one long script does not wait for the next script.
+const BATCH_TIME: Duration = Duration::from_millis(250);
 
 /// The commands of the server, as the application of a cluster.
 #[derive(Debug, Default)]
@@ -41,6 +49,13 @@ impl Commands {
         let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let client = Arc::new(Client::new(0, (address, None), false, 0, true));
         *self.0.lock() = Some(Running { server: Arc::downgrade(server), client });
+    }
+
+    /// The running server, and the placeholder for its clients.
+    pub fn server(&self) -> Option<(Arc<Server>, Arc<Client>)> {
+        let running = self.0.lock();
+        let running = running.as_ref()?;
+        Some((running.server.upgrade()?, Arc::clone(&running.client)))
     }
 
     /// Passes published messages to the subscribers of this member, and wakes its blocking pops.
@@ -70,6 +85,14 @@ impl Application for Commands {
             _ => Evaluated::default(),
         }
     }
+
+    fn read(&self, request: &Bytes) -> Option<cluster::Running> {
+        let (server, client) = self.server().filter(|(it, _)| reading::only_reads(it, request))?;
+        let request = request.clone();
+        Some(Box::pin(async move {
+            Ok(reading::read((&server, &client), Side::Leader, &request).await?.encode().into())
+        }))
+    }
 }
 
 /// Requests that run together. Their writes become one entry of the log.
@@ -80,6 +103,7 @@ struct Batch<'a> {
     room: usize,
     evaluation: Evaluation,
     tally: Tally,
+    began: Instant,
     /// Messages that the current request has published.
     messages: Vec<u8>,
     /// No more commands may run before the writes are applied.
@@ -103,6 +127,7 @@ impl<'a> Batch<'a> {
             room,
             evaluation,
             tally: Tally::default(),
+            began: Instant::now(),
             messages: Vec::new(),
             is_over: false,
         }
@@ -208,9 +233,7 @@ impl<'a> Batch<'a> {
             return false;
         }
         if result.is_ok() && replies.is_too_long() {
-            result = Err(CommandError::text(
-                "ERR an answer of a cluster has at most 20 MiB; ask for fewer keys",
-            ));
+            result = Err(CommandError::text(TOO_LONG));
         }
         if view.size() > self.room {
             if !mark.is_first() {
@@ -232,7 +255,7 @@ impl<'a> Batch<'a> {
         }
         session.inner_calls.count(&self.server.clients.slow_log);
         // After a clear, end the batch: later commands could not tell which keys were removed.
-        self.is_over = view.is_cleared();
+        self.is_over = view.is_cleared() || self.tally.began() > self.began + BATCH_TIME;
         true
     }
 
@@ -261,12 +284,16 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn answer_of(mut replies: Replies) -> Answer {
+/// An answer with these replies.
+pub fn answer_of(mut replies: Replies) -> Answer {
     Answer { replies: replies.buffer().to_vec(), ..Answer::default() }
 }
 
 /// `EXEC`: runs all commands, or none if a watched key has changed.
-fn exec<'a>(
+///
+/// # Errors
+/// As [`dispatch::call`].
+pub fn exec<'a>(
     context: &mut Context<'_>,
     is_unchanged: bool,
     count: usize,

@@ -171,6 +171,12 @@ impl Connection {
                     }
                 }
                 Ok(Next::Nothing(len)) => used += len,
+                // Clients repeat a whole pipeline if the connection closes before its last answer.
+                Ok(Next::Incomplete(_))
+                    if self.session.asked.is_lost() && used == self.input.len() =>
+                {
+                    break Flow::Close;
+                }
                 Ok(Next::Incomplete(missing)) => break Flow::Read(missing),
                 // Answer the earlier commands first. The next parse finds the error again.
                 Err(_) if self.session.asked.has_commands() => break Flow::Run,

@@ -66,7 +66,7 @@ impl Connection {
                 self.replies.buffer().extend_from_slice(&replied.bytes);
             }
             self.push_written(Vec::new(), Vec::new());
-            self.flow = if replied.is_lost { Flow::Close } else { Flow::Run };
+            self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
         let lacking = self.lacking();

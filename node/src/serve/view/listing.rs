@@ -40,6 +40,9 @@ impl View<'_> {
     /// # Errors
     /// Errors of the table. [`Error::Conflict`] inside a transaction, if other writers are not excluded yet.
     pub fn for_each_key(&self, mut f: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
+        if let Some(frozen) = &self.evaluation.frozen {
+            return frozen.for_each_key(f);
+        }
         let own = self.own_keys()?;
         if self.evaluation.cleared.is_none() {
             let mut records = self.keyspace.table().iter();
@@ -58,6 +61,9 @@ impl View<'_> {
     /// # Errors
     /// As [`View::for_each_key`].
     pub fn page(&self, cursor: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64), Error> {
+        if let Some(frozen) = &self.evaluation.frozen {
+            return frozen.page(self.keyspace, cursor, count);
+        }
         let own = self.own_keys()?;
         let (mut keys, next) = match self.evaluation.cleared {
             None => self.keyspace.pages().page(cursor, count)?,
@@ -78,6 +84,9 @@ impl View<'_> {
     /// # Errors
     /// As [`View::for_each_key`].
     pub fn random_key(&self) -> Result<Option<Vec<u8>>, Error> {
+        if let Some(frozen) = &self.evaluation.frozen {
+            return frozen.random_key(self.keyspace);
+        }
         let own = self.own_keys()?;
         if self.evaluation.cleared.is_none() {
             for _ in 0..DRAWS {
@@ -101,6 +110,9 @@ impl View<'_> {
     /// # Errors
     /// As [`View::for_each_key`].
     pub fn len(&self) -> Result<u64, Error> {
+        if let Some(frozen) = &self.evaluation.frozen {
+            return frozen.len();
+        }
         let own = self.own_keys()?;
         let table = self.keyspace.table();
         let is_cleared = self.evaluation.cleared.is_some();

@@ -22,6 +22,11 @@ const CREATED_MAX: usize = 100;
 /// A batch stops revoking expired leases once it reaches this size in bytes.
 const ENDED_SIZE: usize = 1 << 20;
 
+/// Maximum size of a transaction's writes, if a batch may write `room` bytes.
+pub(crate) const fn size_max(room: usize) -> usize {
+    room.saturating_sub(ROOM_FOR_TABLES)
+}
+
 /// A batch of requests that the leader is running.
 pub(crate) struct Batch<'a> {
     rows: Overlay<'a>,
@@ -40,7 +45,7 @@ impl<'a> Batch<'a> {
         (term, time_ms): (u64, u64),
         room: usize,
     ) -> Self {
-        let (rows, room) = (Overlay::new(store), room.saturating_sub(ROOM_FOR_TABLES));
+        let (rows, room) = (Overlay::new(store), size_max(room));
         Self { rows, lessor, term, time_ms, room, wants_digest: false }
     }
 

@@ -16,15 +16,25 @@ use std::time::Duration;
 /// Maximum time between two attempts of [`Lock::acquire`].
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// Default timeout of the calls of leases and locks.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Minimum time for an attempt of [`Lock::acquire`], which needs a round of replication. Also the maximum wait for the
+/// release of a dropped lock.
+const ATTEMPT_TIME: Duration = Duration::from_millis(500);
+
 /// The leases of a cluster; see [`Cluster::leases`](crate::Cluster::leases).
 ///
 /// A lease ends unless it is renewed within its time to live, through any member. The values that
 /// [`WriteOptions::lease`](slotcask::WriteOptions::lease) attached to it are then removed together. A new leader resets
 /// each lease to its full time to live.
 ///
-/// All methods may return the errors of [`Cluster::transact`](crate::Cluster::transact).
+/// All methods may return the errors of [`Cluster::transact`](crate::Cluster::transact), and
+/// [`slotcask::Error::TimedOut`] after the [timeout](Leases::timeout).
 #[derive(Debug, Clone)]
-pub struct Leases(pub(crate) Link);
+pub struct Leases {
+    link: Link,
+    timeout: Duration,
+}
 
 impl Link {
     fn new_lease(&self) -> LeaseId {
@@ -62,12 +72,28 @@ fn read_lease(reader: &mut Reader<'_>) -> Result<Lease, Reason> {
 }
 
 impl Leases {
+    pub(crate) const fn new(link: Link) -> Self {
+        Self { link, timeout: TIMEOUT }
+    }
+
+    /// Limits the time of each call. Default: 10 seconds. A grant or revocation that times out may still be applied.
+    #[must_use]
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// The link for one call.
+    fn call(&self) -> Link {
+        self.link.within(self.timeout)
+    }
+
     /// Grants a lease with a random id.
     ///
     /// # Errors
     /// [`slotcask::Error::Deadline`] if `ttl` is less than a millisecond.
     pub fn grant(&self, ttl: Duration) -> Result<LeaseId> {
-        let id = self.0.new_lease();
+        let id = self.link.new_lease();
         self.grant_as(id, ttl).map(|()| id)
     }
 
@@ -76,7 +102,7 @@ impl Leases {
     /// # Errors
     /// As [`Leases::grant`], and [`slotcask::Error::LeaseExists`].
     pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> Result<()> {
-        self.0.body(&Request::Grant { lease: id, ttl_ms: self.0.ttl_ms(ttl)? }).map(drop)
+        self.call().body(&Request::Grant { lease: id, ttl_ms: self.link.ttl_ms(ttl)? }).map(drop)
     }
 
     /// Renews a lease for its whole time to live, and returns that time. Measure the time from the start of the call. A
@@ -85,7 +111,7 @@ impl Leases {
     /// # Errors
     /// [`slotcask::Error::NoSuchLease`] once the lease has ended.
     pub fn keep_alive(&self, id: LeaseId) -> Result<Duration> {
-        let body = self.0.body(&Request::Renew(id))?;
+        let body = self.call().body(&Request::Renew(id))?;
         Reader::new(&body).u64().map(Duration::from_millis).map_err(malformed)
     }
 
@@ -94,7 +120,7 @@ impl Leases {
     /// # Errors
     /// [`slotcask::Error::NoSuchLease`].
     pub fn revoke(&self, id: LeaseId) -> Result<()> {
-        self.0.body(&Request::Revoke(id)).map(drop)
+        self.call().body(&Request::Revoke(id)).map(drop)
     }
 
     /// Returns a lease with its remaining time, or `None` if it has ended or was never granted.
@@ -102,7 +128,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn get(&self, id: LeaseId) -> Result<Option<Lease>> {
-        Ok(self.0.list(&Request::Leases(Some(id)), read_lease)?.pop())
+        Ok(self.call().list(&Request::Leases(Some(id)), read_lease)?.pop())
     }
 
     /// Lists all leases by id.
@@ -110,7 +136,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn list(&self) -> Result<Vec<Lease>> {
-        self.0.list(&Request::Leases(None), read_lease)
+        self.call().list(&Request::Leases(None), read_lease)
     }
 
     /// Lists the keys that are attached to a lease, sorted.
@@ -118,7 +144,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn keys(&self, id: LeaseId) -> Result<Vec<LeasedKey>> {
-        self.0.list(&Request::Keys(id), |reader| {
+        self.call().list(&Request::Keys(id), |reader| {
             Ok(LeasedKey { table: text(reader)?, key: reader.bytes()?.to_vec() })
         })
     }
@@ -132,6 +158,7 @@ pub struct Lock {
     table: ClusterTable,
     key: Vec<u8>,
     ttl: Duration,
+    timeout: Duration,
 }
 
 impl Lock {
@@ -142,54 +169,72 @@ impl Lock {
     where
         Q: AsKey<Vec<u8>> + ?Sized,
     {
-        Self { table: map.table().clone(), key: key.to_bytes(), ttl }
+        Self { table: map.table().clone(), key: key.to_bytes(), ttl, timeout: TIMEOUT }
+    }
+
+    /// Limits the time of [`Lock::try_acquire`], [`Lock::holder`], [`Held::keep_alive`] and [`Held::release`]. Default: 10
+    /// seconds.
+    #[must_use]
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
     }
 
     /// Acquires the lock if it is free; otherwise returns `None`. `holder` becomes the value of the key, for others to read.
     ///
     /// # Errors
-    /// As [`Leases::grant`]. After [`Error::Consensus`], the attempt may have succeeded; the lock then stays held until
-    /// its time to live has passed.
+    /// As [`Leases::grant`]. After [`Error::Consensus`] or a timeout, the attempt may have succeeded. The member then tries
+    /// to release the lock; otherwise it stays held until its time to live has passed.
     pub fn try_acquire(&self, holder: impl AsRef<[u8]>) -> Result<Option<Held>> {
+        self.attempt(holder.as_ref(), self.timeout)
+    }
+
+    fn attempt(&self, holder: &[u8], timeout: Duration) -> Result<Option<Held>> {
         let link = &self.table.link;
         let (lease, ttl_ms) = (link.new_lease(), link.ttl_ms(self.ttl)?);
         let (table, key) = (self.table.name().to_owned(), self.key.clone());
-        let request = Request::Lock { table, key, holder: holder.as_ref().into(), lease, ttl_ms };
-        let body = match link.ask(&request)?.0 {
+        let request = Request::Lock { table, key, holder: holder.into(), lease, ttl_ms };
+        let asked = link.within(timeout).ask(&request);
+        if let Err(Error::Consensus { .. } | Error::Store(slotcask::Error::TimedOut { .. })) = asked
+        {
+            // Nobody would renew or release the lock.
+            drop(link.within(Duration::ZERO).tell(&Request::Revoke(lease)));
+        }
+        let body = match asked?.0 {
             Err(Refusal::Conflict) => return Ok(None),
             answer => answer?,
         };
         let mut reader = Reader::new(&body);
         let (term, sequence) = (reader.u64().map_err(malformed)?, reader.u64().map_err(malformed)?);
         let token = FencingToken { epoch: u32::try_from(term).unwrap_or(u32::MAX), sequence };
-        Ok(Some(Held { leases: Leases(link.clone()), lease, token, is_released: false }))
+        let leases = Leases::new(link.clone()).timeout(self.timeout);
+        Ok(Some(Held { leases, lease, token, is_released: false }))
     }
 
     /// Acquires the lock, waiting up to `timeout` for it to be free and for the cluster to have a leader. Waiting
-    /// callers get the lock in no particular order.
+    /// callers get the lock in no particular order. An attempt that has begun gets at least half a second, so the call may
+    /// return that much later.
     ///
     /// # Errors
     /// [`slotcask::Error::TimedOut`]; otherwise as [`Lock::try_acquire`].
     pub fn acquire(&self, holder: impl AsRef<[u8]>, timeout: Duration) -> Result<Held> {
         let link = &self.table.link;
         let until = link.now().saturating_add(timeout);
+        let left = || until.saturating_sub(link.now());
         loop {
             let watch = Watch::new(Arc::clone(&link.member), self.table.name());
             let mut changes = watch.key(&self.key).start()?;
-            let tried = self.try_acquire(holder.as_ref());
-            let left = until.saturating_sub(link.now());
-            match tried {
+            match self.attempt(holder.as_ref(), left().max(ATTEMPT_TIME)) {
                 Ok(Some(held)) => return Ok(held),
-                Ok(None) if left.is_zero() => {
-                    return Err(slotcask::Error::TimedOut { accepted: false }.into());
-                }
-                Ok(None) => {}
-                Err(Error::NotLeader { .. }) if !left.is_zero() => {}
+                Ok(None) | Err(Error::NotLeader { .. }) => {}
                 Err(error) => return Err(error),
             }
             // The first event is the start of the watch.
             changes.try_next();
-            changes.recv_timeout(left.min(LOOK_EVERY));
+            changes.recv_timeout(left().min(LOOK_EVERY));
+            if left().is_zero() {
+                return Err(slotcask::Error::TimedOut { accepted: false }.into());
+            }
         }
     }
 
@@ -198,11 +243,12 @@ impl Lock {
     /// # Errors
     /// If there is no leader.
     pub fn holder(&self) -> Result<Option<Vec<u8>>> {
-        self.table.get_with(&self.key, <[u8]>::to_vec)
+        let link = self.table.link.within(self.timeout);
+        ClusterTable { link, ..self.table.clone() }.get_with(&self.key, <[u8]>::to_vec)
     }
 }
 
-/// An acquired lock. Dropping it releases the lock.
+/// An acquired lock. Dropping it releases the lock; after half a second, the release continues in the background.
 #[derive(Debug)]
 #[must_use = "the lock is released when this is dropped"]
 pub struct Held {
@@ -248,9 +294,12 @@ impl Drop for Held {
         if self.is_released {
             return;
         }
-        match self.leases.revoke(self.lease) {
-            Ok(()) | Err(Error::Stopped | Error::Store(slotcask::Error::NoSuchLease { .. })) => {}
-            Err(error) => tracing::warn!(%error, "a lock was not released; it ends with its lease"),
+        let link = self.leases.link.within(self.leases.timeout.min(ATTEMPT_TIME));
+        match link.tell(&Request::Revoke(self.lease)) {
+            Ok(_) | Err(Error::Stopped | Error::Store(slotcask::Error::NoSuchLease { .. })) => {}
+            Err(error) => {
+                tracing::warn!(%error, "a lock is not released yet; at the latest it ends with its lease")
+            }
         }
     }
 }

@@ -3,10 +3,10 @@
 use crate::cluster::embedded::request::{Answer, Request, decode_answer};
 use crate::cluster::evaluator::{Kind, PATIENCE, unknown};
 use crate::cluster::member::Member;
+use crate::cluster::reads::Reading;
 use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
 use bytes::Bytes;
-use slotcask::{Snapshot, Store};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,23 +36,10 @@ impl Link {
         }
         let mut attempts = if request.is_repeatable() { ATTEMPTS } else { 1 };
         loop {
-            if self.member.is_stopping.load(Ordering::Relaxed) {
-                return Err(Error::Stopped);
-            }
-            // Use a channel instead of `block_on`, because the caller may be a thread of another runtime.
-            let (answer, answered) = std::sync::mpsc::sync_channel(1);
             let (router, frame) = (Arc::clone(&self.member.router), frame.clone());
-            self.runtime
-                .spawn(async move { answer.send(router.run(Kind::Own, frame).await).is_ok() });
             attempts -= 1;
-            let left = self.deadline.map_or(Duration::MAX, |at| at.saturating_sub(self.now()));
-            let answer = match answered.recv_timeout(left) {
-                Err(RecvTimeoutError::Timeout) => {
-                    let accepted = !request.is_repeatable();
-                    return Err(slotcask::Error::TimedOut { accepted }.into());
-                }
-                received => received.unwrap_or_else(|_| Err(unknown())),
-            };
+            let asked = async move { router.run(Kind::Own, frame).await };
+            let answer = self.block_on(asked, !request.is_repeatable());
             match answer {
                 Ok((answer, index)) => {
                     return Ok((decode_answer(&answer).map_err(malformed)?, index));
@@ -63,6 +50,48 @@ impl Link {
         }
     }
 
+    /// Returns a link whose requests stop waiting after `timeout` from now.
+    pub(crate) fn within(&self, timeout: Duration) -> Self {
+        Self { deadline: Some(self.now().saturating_add(timeout)), ..self.clone() }
+    }
+
+    /// Time until the deadline.
+    fn left(&self) -> Duration {
+        self.deadline.map_or(Duration::MAX, |at| at.saturating_sub(self.now()))
+    }
+
+    /// Runs `work` on the member's runtime, and cancels it at the deadline. `may_write` tells whether it may then have had
+    /// an effect.
+    fn block_on<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+        may_write: bool,
+    ) -> Result<T> {
+        if self.member.is_stopping.load(Ordering::Relaxed) {
+            return Err(Error::Stopped);
+        }
+        // Use a channel instead of the runtime's `block_on`, because the caller may be a thread of another runtime.
+        let (answer, answered) = std::sync::mpsc::sync_channel(1);
+        let task = self.runtime.spawn(async move { answer.send(work.await).is_ok() });
+        match answered.recv_timeout(self.left()) {
+            Ok(result) => result,
+            Err(RecvTimeoutError::Timeout) => {
+                task.abort();
+                Err(slotcask::Error::TimedOut { accepted: may_write }.into())
+            }
+            Err(RecvTimeoutError::Disconnected) if may_write => Err(unknown()),
+            Err(RecvTimeoutError::Disconnected) => Err(Error::Stopped),
+        }
+    }
+
+    /// Sends a request that continues after the deadline. Returns its answer if that arrives earlier.
+    pub(crate) fn tell(&self, request: &Request) -> Result<Vec<u8>> {
+        let (router, frame) = (Arc::clone(&self.member.router), request.encode().into());
+        let task = self.runtime.spawn(async move { router.run_again(Kind::Own, frame).await });
+        let (answer, _) = self.block_on(async { task.await.map_err(|_| Error::Stopped)? }, true)?;
+        Ok(decode_answer(&answer).map_err(malformed)??)
+    }
+
     /// Calls [`Link::ask`], and converts a refusal into an error.
     pub(crate) fn body(&self, request: &Request) -> Result<Vec<u8>> {
         Ok(self.ask(request)?.0?)
@@ -70,18 +99,21 @@ impl Link {
 
     /// Waits until this member has applied an entry.
     pub(crate) fn wait_for(&self, index: u64) -> Result<()> {
-        self.member.node.handler().wait_applied(index, PATIENCE).map(drop)
+        self.member.node.handler().wait_applied(index, PATIENCE.min(self.left())).map(drop)
     }
 
-    /// Waits until this member has applied all writes that were acknowledged before the call.
-    pub(crate) fn catch_up(&self) -> Result<()> {
-        self.wait_for(self.ask(&Request::Barrier)?.1)
-    }
-
-    /// Returns a snapshot that includes all writes acknowledged before the call.
-    pub(crate) fn snapshot(&self) -> Result<(Store, Snapshot)> {
-        self.catch_up()?;
-        self.member.node.handler().machine().snapshot()
+    /// Returns a snapshot that includes all writes acknowledged before the call, and no expired values.
+    pub(crate) fn read(&self) -> Result<Reading> {
+        let router = Arc::clone(&self.member.router);
+        let read = async move {
+            let reading = router.read(true).await?;
+            if reading.is_settled() {
+                return Ok(reading);
+            }
+            drop(reading);
+            router.settle(true).await
+        };
+        self.block_on(read, false)
     }
 
     /// Monotonic time.

@@ -5,6 +5,7 @@ mod leases;
 pub(crate) mod lessor;
 pub(crate) mod link;
 mod overlay;
+mod pending;
 pub(crate) mod request;
 mod store;
 mod table;

@@ -1,10 +1,10 @@
 //! A view of the leader's store that includes the uncommitted writes of the running batch.
 
+use crate::cluster::embedded::pending::within;
 use crate::store::WriteSet;
 use slotcask::{CaskTable, Error, Result, Store};
 use slotcask_typed::Span;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeBounds;
 
 /// Name of the cluster's internal ordered table. It holds map types, leases and the last fencing token.
 pub(crate) const OWN: &str = "raft-rows";
@@ -85,22 +85,19 @@ impl<'a> Overlay<'a> {
     ) -> Result<()> {
         let is_before =
             |one: &[u8], other: &[u8]| if descending { one > other } else { one < other };
-        let own = self.newest.get(table).into_iter().flatten();
-        let mut own: Vec<_> = own.filter(|(key, _)| span.contains(*key)).collect();
-        // Order the writes so that `pop` returns the next one.
-        if !descending {
-            own.reverse();
-        }
+        let own = self.newest.get(table).map(|keys| within(keys, span, descending));
+        let mut own = own.into_iter().flatten().peekable();
         let stored = self.table(table)?.map(|table| table.range(span.clone())).transpose()?;
         let stored = stored.map(|range| if descending { range.descending() } else { range });
         let mut stored = stored.into_iter().flatten();
         let mut next = stored.next().transpose()?;
         while limit > 0 {
-            let is_stored = |key: &[u8]| own.last().is_none_or(|(own, _)| is_before(key, own));
+            let first = own.peek().map(|(own, _)| *own);
+            let is_stored = |key: &[u8]| first.is_none_or(|own| is_before(key, own));
             if let Some((key, value)) = next.take_if(|(key, _)| is_stored(key)) {
                 f(&key, &value);
                 limit -= 1;
-            } else if let Some((key, number)) = own.pop() {
+            } else if let Some((key, number)) = own.next() {
                 next.take_if(|(stored, _)| stored == key);
                 if let Some((value, _)) = &self.staged[*number].value {
                     f(key, value);

@@ -9,9 +9,12 @@ use slotcask_typed::Span;
 use std::ops::Bound;
 use xxhash_rust::xxh3::Xxh3;
 
+/// The only byte of a request for a read index, which no batch runs. It differs from the first byte of each [`Request`].
+pub(crate) const READ_INDEX: u8 = 11;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// No-op. Its outcome names the last entry, which a linearizable read must wait for.
+    /// No-op. Its outcome names an entry by which all expired values are removed or hidden.
     Barrier,
     /// Makes each member retain its state at this entry, for a comparison.
     Digest,
@@ -47,14 +50,14 @@ pub(crate) enum Request {
 }
 
 /// A read of a transaction, with a digest of its result.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Read {
     pub table: String,
     pub place: Place,
     pub digest: u128,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Place {
     Value(Vec<u8>),
     Expiry(Vec<u8>),
@@ -154,6 +157,13 @@ fn bytes(reader: &mut Reader<'_>) -> Result<Vec<u8>, Reason> {
 }
 
 impl Read {
+    /// Length of the encoding in bytes.
+    pub(crate) fn len(&self) -> usize {
+        let mut out = Writer::new();
+        self.write(&mut out);
+        out.finish().len()
+    }
+
     fn write(&self, out: &mut Writer) {
         out.bytes(self.table.as_bytes()).raw(&self.digest.to_le_bytes());
         match &self.place {

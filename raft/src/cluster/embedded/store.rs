@@ -90,7 +90,7 @@ impl Cluster {
     /// The leases of the cluster.
     #[must_use]
     pub fn leases(&self) -> Leases {
-        Leases(self.link.clone())
+        Leases::new(self.link.clone())
     }
 
     /// Prepares a watch of the changes of a table.

@@ -54,9 +54,12 @@ impl ReadRows for ClusterTable {
     type Count = u64;
 
     fn len(&self) -> u64 {
+        let count = || -> Result<u64> {
+            let reading = self.link.read()?;
+            Ok(reading.store().open_cask(&self.name)?.at(reading.snapshot()).len()?)
+        };
         // Without a leader, the count may be stale.
-        drop(self.link.catch_up());
-        self.local().map_or(0, |table| table.len())
+        count().unwrap_or_else(|_| self.local().map_or(0, |table| table.len()))
     }
 
     fn malformed(&self, error: Malformed) -> Error {
@@ -72,8 +75,8 @@ impl ReadRows for ClusterTable {
     }
 
     fn scan(&self, span: Span, descending: bool) -> Result<Self::Scan> {
-        let (store, snapshot) = self.link.snapshot()?;
-        let pairs = store.open_cask(&self.name)?.at(&snapshot).range(span)?;
+        let reading = self.link.read()?;
+        let pairs = reading.store().open_cask(&self.name)?.at(reading.snapshot()).range(span)?;
         let pairs = if descending { pairs.descending() } else { pairs };
         Ok(Box::new(pairs.map(|pair| Ok(pair?))))
     }

@@ -1,17 +1,21 @@
 //! Transactions on any member. The closure reads a snapshot of the member's store. Its writes go to the leader with digests
 //! of its reads, which the leader compares with its own state.
 
+use crate::cluster::embedded::leader;
 use crate::cluster::embedded::link::Link;
 use crate::cluster::embedded::overlay::WRITE_REST;
+use crate::cluster::embedded::pending::{Pending, within};
 use crate::cluster::embedded::request::{Change, End, Hasher, Life, Place, Read, Refusal, Request};
 use crate::cluster::embedded::table::ClusterTable;
+use crate::cluster::reads::Reading;
 use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
 use slotcask::driven::Wanted;
-use slotcask::{CaskTable, Expiry, Snapshot, Store, WriteOptions};
+use slotcask::{CaskTable, Expiry, Snapshot, WriteOptions};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, TransactionBackend, Writes};
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 /// Default timeout for retrying a transaction after conflicts.
@@ -19,27 +23,30 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum backoff after a conflict, in microseconds. The backoff doubles with each retry.
 const PAUSE_MAX_US: u64 = 16_000;
 
+/// Minimum bytes of an encoded write in addition to its table name, key and value.
+const CHANGE_REST: usize = 9;
+
 /// The handle for the reads and writes of a transaction; see [`Cluster::transact`](crate::Cluster::transact).
 pub type Transaction = slotcask_typed::Transaction<Backend>;
-
-type Value = Option<(Vec<u8>, Life)>;
 
 /// State of a running transaction.
 #[derive(Debug)]
 pub struct Backend {
     link: Link,
     /// The snapshot, taken at the first read.
-    snapshot: Option<(Store, Snapshot)>,
-    reads: Vec<Read>,
-    /// Buffered writes, by table and key.
-    writes: BTreeMap<String, BTreeMap<Vec<u8>, Value>>,
+    reading: Option<Reading>,
+    /// The distinct reads, and the length of their encoding.
+    reads: HashSet<Read>,
+    reads_len: usize,
+    /// Buffered writes, by table.
+    writes: BTreeMap<String, Pending>,
+    /// Size of the writes, and their number.
     size: usize,
+    count: usize,
     /// Expiry of values without options of their own.
     life: Life,
     /// Value at the current position of a range iterator. The digest of the range covers it.
     current: Option<Vec<u8>>,
-    /// True if a read bypassed the snapshot. The leader must then validate the reads even if there are no writes.
-    must_compare: bool,
     /// The snapshot has ended: the closure must run again, regardless of its result.
     is_outdated: bool,
 }
@@ -86,7 +93,7 @@ impl Link {
     ) -> Result<T, E> {
         let timeout = Wanted::from(options).timeout;
         let until = self.now().saturating_add(timeout.unwrap_or(TIMEOUT));
-        let link = Self { deadline: timeout.map(|_| until), ..self.clone() };
+        let link = Self { deadline: timeout.map(|_| until).or(self.deadline), ..self.clone() };
         let mut pause_us = 250;
         loop {
             let transaction = Transaction::new(Backend::new(link.clone(), options.into()));
@@ -111,35 +118,41 @@ impl Link {
 }
 
 impl Backend {
-    const fn new(link: Link, life: Life) -> Self {
+    fn new(link: Link, life: Life) -> Self {
         Self {
             link,
-            snapshot: None,
-            reads: Vec::new(),
+            reading: None,
+            reads: HashSet::new(),
+            reads_len: 0,
             writes: BTreeMap::new(),
             size: 0,
+            count: 0,
             life,
             current: None,
-            must_compare: false,
             is_outdated: false,
         }
     }
 
     /// Returns false if a read is outdated.
     fn commit(self) -> Result<bool> {
-        drop(self.snapshot);
-        let writes = self.writes.into_iter().flat_map(|(table, keys)| {
-            keys.into_iter().map(move |(key, value)| Change { table: table.clone(), key, value })
+        drop(self.reading);
+        let writes = self.writes.into_iter().flat_map(|(table, Pending { puts, deletes, .. })| {
+            let puts = puts.into_iter().map(|(key, value)| (key, Some(value)));
+            let mut all: Vec<_> = puts.chain(deletes.into_iter().map(|key| (key, None))).collect();
+            // Watchers get the changes of a table in the order of the keys.
+            all.sort_by(|(one, _), (other, _)| one.cmp(other));
+            all.into_iter().map(move |(key, value)| Change { table: table.clone(), key, value })
         });
         let writes: Vec<_> = writes.collect();
-        if writes.is_empty() && !self.must_compare {
+        if writes.is_empty() {
             return Ok(true);
         }
         // Refuse a write inside another transaction's closure: each retry of that closure would repeat the write.
-        if !writes.is_empty() && CLOSURES.get() > 0 {
+        if CLOSURES.get() > 0 {
             return Err(slotcask::Error::InTransaction.into());
         }
-        match self.link.ask(&Request::Commit { reads: self.reads, writes })?.0 {
+        let reads = self.reads.into_iter().collect();
+        match self.link.ask(&Request::Commit { reads, writes })?.0 {
             Ok(_) => Ok(true),
             Err(Refusal::Conflict) => Ok(false),
             Err(refusal) => Err(refusal.into()),
@@ -161,11 +174,12 @@ impl Backend {
         f: impl FnOnce(&CaskTable, &Snapshot) -> slotcask::Result<T>,
     ) -> Result<T> {
         self.check(table)?;
-        let (store, snapshot) = match &self.snapshot {
+        let reading = match &self.reading {
             Some(taken) => taken,
-            None => self.snapshot.insert(self.link.snapshot()?),
+            None => self.reading.insert(self.link.read()?),
         };
-        let read = store.open_cask(table.name()).and_then(|table| f(&table, snapshot));
+        let table = reading.store().open_cask(table.name());
+        let read = table.and_then(|table| f(&table, reading.snapshot()));
         self.note(read)
     }
 
@@ -177,12 +191,28 @@ impl Backend {
         Ok(read?)
     }
 
-    fn staged(&self, table: &ClusterTable, key: &[u8]) -> Option<&Value> {
+    fn staged(&self, table: &ClusterTable, key: &[u8]) -> Option<Option<&(Vec<u8>, Life)>> {
         self.writes.get(table.name())?.get(key)
     }
 
-    fn seen(&mut self, table: &ClusterTable, place: Place, digest: u128) {
-        self.reads.push(Read { table: table.name().to_owned(), place, digest });
+    fn seen(&mut self, table: &ClusterTable, place: Place, digest: u128) -> Result<()> {
+        let read = Read { table: table.name().to_owned(), place, digest };
+        let len = read.len();
+        if self.reads.insert(read) {
+            self.reads_len += len;
+        }
+        self.check_len(self.size, self.count)
+    }
+
+    /// Refuses a transaction whose reads do not fit into one request with `count` writes of this size. A transaction
+    /// without writes sends no request.
+    const fn check_len(&self, size: usize, count: usize) -> Result<()> {
+        let size = self.reads_len + size - count * (WRITE_REST - CHANGE_REST);
+        if count > 0 && size > ENTRY_LEN_MAX {
+            let what = "a transaction with its reads";
+            return Err(Error::TooLarge { what, size, max: ENTRY_LEN_MAX });
+        }
+        Ok(())
     }
 }
 
@@ -198,7 +228,7 @@ impl TransactionBackend for Backend {
     }
 
     fn rollback(&mut self) {
-        (self.writes, self.size) = Default::default();
+        (self.writes, self.size, self.count) = Default::default();
     }
 }
 
@@ -219,12 +249,28 @@ impl BackendTable<Backend> for ClusterTable {
     }
 
     fn staged(&self, backend: &Backend, key: &[u8]) -> Option<Option<Vec<u8>>> {
-        Some(backend.staged(self, key)?.as_ref().map(|(value, _)| value.clone()))
+        Some(backend.staged(self, key)?.map(|(value, _)| value.clone()))
     }
 
     fn writes(&self, backend: &Backend) -> Writes {
-        let writes = backend.writes.get(self.name()).into_iter().flatten();
-        writes.map(|(key, value)| (key.clone(), value.clone().map(|(value, _)| value))).collect()
+        let Some(Pending { puts, deletes, .. }) = backend.writes.get(self.name()) else {
+            return Writes::new();
+        };
+        let puts = puts.iter().map(|(key, (value, _))| (key.clone(), Some(value.clone())));
+        puts.chain(deletes.iter().map(|key| (key.clone(), None))).collect()
+    }
+
+    /// Returns only puts, because `keys` omits the deleted keys.
+    fn writes_in(
+        &self,
+        backend: &mut Backend,
+        span: &Span,
+        descending: bool,
+        limit: usize,
+    ) -> Writes {
+        let Some(pending) = backend.writes.get(self.name()) else { return Writes::new() };
+        let puts = within(&pending.puts, span, descending).take(limit);
+        puts.map(|(key, (value, _))| (key.clone(), Some(value.clone()))).collect()
     }
 
     fn look(&self, backend: &mut Backend, key: &[u8]) -> Result<(Option<Vec<u8>>, ())> {
@@ -232,7 +278,7 @@ impl BackendTable<Backend> for ClusterTable {
             return Ok((Some(value), ()));
         }
         let value = backend.read(self, |table, snapshot| table.at(snapshot).get(key))?;
-        backend.seen(self, Place::Value(key.into()), Hasher::of_value(value.as_deref()));
+        backend.seen(self, Place::Value(key.into()), Hasher::of_value(value.as_deref()))?;
         Ok((value, ()))
     }
 
@@ -244,12 +290,13 @@ impl BackendTable<Backend> for ClusterTable {
         };
         let mut found = None;
         if staged.is_none_or(|life| life.keeps) {
-            // A snapshot has no expiry times.
-            backend.must_compare = true;
-            found = backend.read(self, |table, _| table.expiry(key))?.map(|at| at.deadline_ms());
-            backend.seen(self, Place::Expiry(key.into()), Hasher::of_expiry(found));
+            let record =
+                backend.read(self, |table, snapshot| table.at(snapshot).record(key, true))?;
+            found = record.map(|record| record.deadline_ms());
+            backend.seen(self, Place::Expiry(key.into()), Hasher::of_expiry(found))?;
         }
-        let now_ms = backend.link.member.time_ms();
+        let read_ms = backend.reading.as_ref().map_or(0, Reading::time_ms);
+        let now_ms = backend.link.member.time_ms().max(read_ms);
         let own = staged.map(|life| match life.end {
             End::Never | End::With(_) => None,
             End::After(ms) => Some(now_ms.saturating_add(ms)),
@@ -269,14 +316,33 @@ impl BackendTable<Backend> for ClusterTable {
         descending: bool,
         f: &mut dyn FnMut(&mut Backend, &[u8]) -> Result<bool>,
     ) -> Result<()> {
+        let (mut span, mut origin) = (span.clone(), None);
+        if let Some(pending) = backend.writes.get(self.name()) {
+            let start = if descending { &span.1 } else { &span.0 };
+            let origin = origin.insert((start.clone(), descending));
+            // Earlier reads cover the rows that are skipped here.
+            match pending.emptied.get(origin).cloned() {
+                Some(last) if !span.contains(&last) => return Ok(()),
+                Some(last) if descending => span.1 = Bound::Excluded(last),
+                Some(last) => span.0 = Bound::Excluded(last),
+                None => {}
+            }
+        }
         let pairs = backend.read(self, |table, snapshot| table.at(snapshot).range(span.clone()))?;
         let (mut hasher, mut count, mut limit) = (Hasher::default(), 0, u64::MAX);
+        let (mut emptied, mut has_rows) = (None, false);
         for pair in if descending { pairs.descending() } else { pairs } {
             let (key, value) = backend.note(pair)?;
             hasher.add(&key);
             hasher.add(&value);
             count += 1;
-            backend.current = Some(value);
+            if backend.staged(self, &key) == Some(None) {
+                if !has_rows {
+                    emptied = Some(key);
+                }
+                continue;
+            }
+            (has_rows, backend.current) = (true, Some(value));
             let goes_on = f(backend, &key);
             backend.current = None;
             if !goes_on? {
@@ -284,8 +350,10 @@ impl BackendTable<Backend> for ClusterTable {
                 break;
             }
         }
-        backend.seen(self, Place::Range { span: span.clone(), descending, limit }, hasher.finish());
-        Ok(())
+        if let Some(pending) = backend.writes.get_mut(self.name()) {
+            pending.emptied.extend(origin.zip(emptied));
+        }
+        backend.seen(self, Place::Range { span, descending, limit }, hasher.finish())
     }
 
     fn stage(
@@ -303,18 +371,51 @@ impl BackendTable<Backend> for ClusterTable {
         let size_of = |len: usize| WRITE_REST + self.name().len() + key.len() + len;
         let mut life = options.map_or(backend.life, Life::from);
         let mut size = backend.size + size_of(value.map_or(0, <[u8]>::len));
+        let mut count = backend.count + 1;
         if let Some(before) = backend.staged(self, key) {
-            size -= size_of(before.as_ref().map_or(0, |(value, _)| value.len()));
+            size -= size_of(before.map_or(0, |(value, _)| value.len()));
+            count -= 1;
             if life.keeps {
-                life = before.as_ref().map_or(Life { keeps: false, ..life }, |(_, life)| *life);
+                life = before.map_or(Life { keeps: false, ..life }, |(_, life)| *life);
             }
         }
-        if size > ENTRY_LEN_MAX {
-            return Err(Error::TooLarge { what: "a write set", size, max: ENTRY_LEN_MAX });
+        let max = leader::size_max(backend.link.member.evaluator.room());
+        if size > max {
+            return Err(Error::TooLarge { what: "a write set", size, max });
         }
-        backend.size = size;
-        let keys = backend.writes.entry(self.name().to_owned()).or_default();
-        keys.insert(key.into(), value.map(|value| (value.into(), life)));
+        backend.check_len(size, count)?;
+        (backend.size, backend.count) = (size, count);
+        let pending = backend.writes.entry(self.name().to_owned()).or_default();
+        pending.set(key, value.map(|value| (value.into(), life)));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Cluster, ClusterOptions};
+
+    #[test]
+    fn a_loop_of_pops_reads_each_row_twice_at_most() {
+        let (dir, secret) = (tempfile::tempdir().unwrap(), b"the secret of this test");
+        let options = ClusterOptions::new(["127.0.0.1:0"], slotcask::Secret::new(secret).unwrap());
+        let cluster = Cluster::open(dir.path(), &options).unwrap();
+        cluster.wait_ready(Duration::from_secs(120)).unwrap();
+        let map = cluster.map::<u32, u32>("map").unwrap();
+        map.put_many(&(0..500).map(|key| (key, key)).collect::<Vec<_>>()).unwrap();
+        let rows_of = |read: &Read| match read.place {
+            Place::Range { limit, .. } => limit,
+            _ => 1,
+        };
+        let rows = cluster.transact(|tx| {
+            for key in 0..200 {
+                assert_eq!(tx.pop_first(&map)?, Some((key, key)));
+                assert_eq!(tx.pop_last(&map)?, Some((499 - key, 499 - key)));
+            }
+            Ok(tx.with_backend(|backend| backend.reads.iter().map(rows_of).sum::<u64>()))
+        });
+        assert!(rows.unwrap() <= 800);
+        assert_eq!(map.len(), 100);
     }
 }

@@ -1,0 +1,173 @@
+//! Reads on any member are linearizable, wait for no batch, and never change the member's store.
+
+use crate::relays::Link;
+use crate::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled};
+use bytes::Bytes;
+use slotcask::{CacheLimits, Store, WriteOptions};
+use slotcask_raft::cluster::{Application, ClusterOptions, Evaluated, Running};
+use slotcask_raft::{Cluster, Error};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// An application whose batches last until the test drops its sender. The request `read` is never answered.
+struct Gate {
+    entered: Sender<()>,
+    opens: Mutex<Receiver<()>>,
+    /// Dropped with the future of the request `read`.
+    reading: Mutex<Option<Sender<()>>>,
+}
+
+impl Application for Gate {
+    fn run(&self, _: &Store, requests: &[Bytes], _: usize) -> Evaluated {
+        self.entered.send(()).unwrap();
+        self.opens.lock().unwrap().recv().unwrap_err();
+        Evaluated { answers: requests.to_vec(), ..Evaluated::default() }
+    }
+
+    fn read(&self, request: &Bytes) -> Option<Running> {
+        let reading = self.reading.lock().unwrap().take_if(|_| request == "read")?;
+        self.entered.send(()).unwrap();
+        Some(Box::pin(async move {
+            let _reading = reading;
+            std::future::pending().await
+        }))
+    }
+}
+
+/// A cluster of one member. The gate opens before the member stops.
+struct Gated {
+    opens: Option<Sender<()>>,
+    member: Cluster,
+    entered: Receiver<()>,
+    reading: Receiver<()>,
+    _dir: tempfile::TempDir,
+}
+
+fn gated(change: impl FnOnce(ClusterOptions) -> ClusterOptions) -> Gated {
+    let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
+    let ((enters, entered), (opens, opened), (reads, reading)) = (channel(), channel(), channel());
+    let gate = Gate { entered: enters, opens: opened.into(), reading: Some(reads).into() };
+    let member = Cluster::start(dir.path(), &change(options(&own, &own[0])), Arc::new(gate));
+    let member = member.unwrap();
+    member.wait_ready(PATIENCE).unwrap();
+    Gated { opens: Some(opens), member, entered, reading, _dir: dir }
+}
+
+#[test]
+fn the_store_of_a_member_refuses_every_change() {
+    let Gated { member, .. } = &gated(|options| options);
+    let (store, names) = (member.store(), member.map::<String, u64>("names").unwrap());
+    names.put("ann", &1).unwrap();
+    let (table, stale) = (store.cask("names").unwrap(), store.map::<String, u64>("names").unwrap());
+    let changes = [
+        store.map::<u64, u64>("hits").map(drop),
+        store.cask("new").map(drop),
+        stale.put("bob", &2),
+        stale.pop_first().map(drop),
+        table.delete("ann").map(drop),
+        store.transact(|tx| tx.put(&stale, "bob", &2)),
+        store.leases().grant(PATIENCE).map(drop),
+        store.clear_table("names"),
+        store.drop_table("names"),
+        store.close(),
+    ];
+    for (at, change) in changes.iter().enumerate() {
+        assert!(matches!(change, Err(slotcask::Error::ClusterMember { .. })), "{at}: {change:?}");
+    }
+    table.set_limits(CacheLimits::new().rows_max(1));
+    names.put("bob", &2).unwrap();
+    member.map::<u64, u64>("hits").unwrap().put(&1, &5).unwrap();
+    assert_eq!((stale.get("ann").unwrap(), stale.get("bob").unwrap()), (Some(1), Some(2)));
+}
+
+#[test]
+fn a_member_that_lacks_a_write_does_not_read_without_it() {
+    let trio = Trio::relayed();
+    let [leader, behind, _] = trio.roles();
+    let map = settled(|| trio.member(leader).cask("table")).unwrap();
+    settled(|| map.put("key", "old")).unwrap();
+    let read = || {
+        let reading = RUNTIME.block_on(trio.member(behind).read())?;
+        Ok(reading.store().open_cask("table")?.at(reading.snapshot()).get("key")?)
+    };
+    settled(|| trio.member(behind).cask("table")?.get("key")).unwrap();
+    trio.relays().set(Link::Cut, |_, to| to == behind);
+    settled(|| map.put("key", "new")).unwrap();
+    let found = read();
+    trio.relays().heal();
+    // After an unplanned election, the member may have fetched the write as the leader.
+    assert!(!matches!(&found, Ok(value) if *value != Some(b"new".into())), "{found:?}");
+    assert_eq!(settled(read).unwrap().unwrap(), b"new");
+}
+
+#[test]
+fn a_read_hides_a_value_only_after_its_removal_is_logged() {
+    let clock = Arc::<Skewed>::default();
+    let Gated { member, .. } = &gated(|options| options.clock(clock.clone()));
+    let (table, hour) = (member.cask("table").unwrap(), Duration::from_secs(3600));
+    for round in 1..=20 {
+        table.put_with("key", "", &WriteOptions::new().ttl(hour)).unwrap();
+        assert!(table.expiry("key").unwrap().unwrap().left().unwrap() <= hour);
+        clock.1.fetch_add(2 * hour.as_millis() as i64, Ordering::Relaxed);
+        assert_eq!(table.get("key").unwrap(), None);
+        assert_eq!(member.status().expired, round);
+    }
+}
+
+#[test]
+fn reads_do_not_wait_for_a_running_batch() {
+    let mut gated = gated(|options| options);
+    let map = gated.member.map::<u32, u32>("map").unwrap();
+    map.put(&1, &2).unwrap();
+    let long = gated.member.run("long");
+    gated.entered.recv_timeout(PATIENCE).unwrap();
+    assert_eq!((map.get(&1).unwrap(), map.first().unwrap()), (Some(2), Some((1, 2))));
+    assert!(map.expiry(&1).unwrap().is_some() && map.len() == 1);
+    gated.opens.take();
+    assert_eq!(RUNTIME.block_on(long).unwrap(), "long");
+}
+
+#[test]
+fn the_wait_for_a_busy_leader_has_a_limit() {
+    let gated = gated(|options| options.request_timeout(Duration::from_millis(200)));
+    let error = RUNTIME.block_on(gated.member.run("long")).unwrap_err();
+    assert!(error.to_string().contains("did not answer in time"), "{error}");
+}
+
+#[test]
+fn a_dropped_future_ends_its_task() {
+    let gated = gated(|options| options.request_timeout(10 * PATIENCE));
+    let running = gated.member.run("read");
+    gated.entered.recv_timeout(PATIENCE).unwrap();
+    drop(running);
+    assert_eq!(gated.reading.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+}
+
+#[test]
+fn a_read_of_a_stopped_member_ends() {
+    let Gated { member, .. } = &gated(|options| options);
+    member.stop().unwrap();
+    assert!(matches!(RUNTIME.block_on(member.read()), Err(Error::Stopped)));
+}
+
+/// Run this test alone: a planted bug is active in the whole process.
+#[cfg(slotcask_mutants)]
+#[test]
+fn every_planted_bug_is_caught() {
+    use slotcask_format::mutants::{MEMBER, pick};
+    let scenarios: [fn(); 3] = [
+        the_store_of_a_member_refuses_every_change,
+        a_member_that_lacks_a_write_does_not_read_without_it,
+        a_read_hides_a_value_only_after_its_removal_is_logged,
+    ];
+    let fails = |scenario: &fn()| std::panic::catch_unwind(*scenario).is_err();
+    assert!(!scenarios.iter().any(fails), "a scenario fails without a planted bug");
+    for ((name, what), scenario) in MEMBER.iter().zip(scenarios.iter().cycle()) {
+        pick(Some(name));
+        let is_caught = fails(scenario);
+        pick(None);
+        assert!(is_caught, "{name}: {what}");
+    }
+}
