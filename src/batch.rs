@@ -218,7 +218,7 @@ impl Batch {
             either!(&table, table => table.expires_ms(options))?;
         }
         either!(&table, table => self.join(&table.store, table.locate(key).0))?;
-        self.store.check_writable("write")?;
+        self.store.check_unguarded("write")?;
         let packed = value.and_then(|value| either!(&table, table => table.pack(value)));
         let (key, value) = (key.to_vec(), value.map(<[u8]>::to_vec));
         let (mut options, mut expiry_from) = (options.copied(), self.operations.len());

@@ -54,6 +54,15 @@ pub(crate) fn plain_table<T>(create: impl FnOnce() -> T) -> T {
 }
 
 impl StoreInner {
+    /// As [`StoreInner::check_writable`], for calls that change nothing yet, and so are allowed on guarded stores.
+    #[inline]
+    pub(crate) fn check_unguarded(&self, what: &'static str) -> Result<()> {
+        match self.check_writable(what) {
+            Err(Error::ClusterMember { .. }) => crate::store::refuse_in_update(),
+            checked => checked,
+        }
+    }
+
     /// Refuses a change of a guarded store, unless this thread is its writer.
     pub(crate) fn check_guard(&self, what: &'static str) -> Result<()> {
         let is_refused = self.options.is_guarded

@@ -92,11 +92,7 @@ impl Store {
     /// # Errors
     /// [`Error::Options`] when the shard does not exist; [`Error::ReadOnly`], [`Error::Closed`], [`Error::Reentered`].
     pub fn accepted(&self, shard: u32) -> Result<Ticket> {
-        match self.inner.check_writable("wait for writes") {
-            // Waiting changes nothing.
-            Err(Error::ClusterMember { .. }) => crate::store::refuse_in_update()?,
-            checked => checked?,
-        }
+        self.inner.check_unguarded("wait for writes")?;
         let at = shard as usize;
         let Some(of_shard) = self.inner.shards.get(at) else {
             let reason = format!("{shard} is not below {}", self.shard_count());

@@ -101,7 +101,8 @@ impl Shard {
             let state = guard.state_ref();
             let may_write =
                 state.epoch_open && !state.closed && !self.follows.load(Ordering::Relaxed);
-            state.casks.get(&table).filter(|_| may_write).cloned()
+            // Each member of a cluster would evict other rows.
+            state.casks.get(&table).filter(|_| may_write && self.timer.driven.is_none()).cloned()
         };
         let Some((keydir, eviction)) = keydir.and_then(|keydir| {
             let eviction = keydir.eviction()?;

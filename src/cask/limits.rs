@@ -23,10 +23,6 @@ impl CaskTable {
     /// # Ok::<(), slotcask::Error>(())
     /// ```
     pub fn set_limits(&self, limits: CacheLimits) {
-        // A member of a cluster would evict keys that the other members keep.
-        if self.store.check_guard("evict keys").is_err() {
-            return;
-        }
         self.shared.set_limits(limits);
         self.store.shards.iter().for_each(|shard| shard.evict_soon());
     }
