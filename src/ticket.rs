@@ -92,7 +92,7 @@ impl Store {
     /// # Errors
     /// [`Error::Options`] when the shard does not exist; [`Error::ReadOnly`], [`Error::Closed`], [`Error::Reentered`].
     pub fn accepted(&self, shard: u32) -> Result<Ticket> {
-        self.inner.check_writable("wait for writes")?;
+        self.inner.check_unguarded("wait for writes")?;
         let at = shard as usize;
         let Some(of_shard) = self.inner.shards.get(at) else {
             let reason = format!("{shard} is not below {}", self.shard_count());

@@ -241,6 +241,16 @@ pub const CONSENSUS: &[(&str, &str)] = &[
     ("vote_takes_two_round_trips", "a candidate exchanges rosters before it asks for a vote"),
 ];
 
+/// Planted bugs of a member's store and reads. The model in `raft/tests/clusters/reads.rs` catches them.
+pub const MEMBER: &[(&str, &str)] = &[
+    ("member_store_takes_writes", "the store of a member takes writes that no entry has"),
+    ("member_reads_before_applying", "a read does not wait for the entry of its read index"),
+    (
+        "member_reads_expired",
+        "a read uses the time of the last entry, though values have expired since",
+    ),
+];
+
 /// Planted bugs of transactions. `tests/transactions.rs` catches them, not the explorer.
 pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_trusts_reads", "a transaction does not compare what it read"),
@@ -351,11 +361,24 @@ pub fn pick(name: Option<&str>) {
 #[must_use]
 pub fn active(name: &str) -> bool {
     debug_assert!(
-        [CORE, CASK, REPLICATION, LEASE, RAFT, TRANSACT, SNAPSHOT, MEMORY, AHEAD, PAGES, WATCH]
-            .concat()
-            .iter()
-            .chain(CONSENSUS)
-            .any(|(known, _)| *known == name),
+        [
+            CORE,
+            CASK,
+            REPLICATION,
+            LEASE,
+            RAFT,
+            CONSENSUS,
+            MEMBER,
+            TRANSACT,
+            SNAPSHOT,
+            MEMORY,
+            AHEAD,
+            PAGES,
+            WATCH
+        ]
+        .concat()
+        .iter()
+        .any(|(known, _)| *known == name),
         "unknown mutant {name}"
     );
     PICKED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).as_deref() == Some(name)

@@ -7,6 +7,7 @@
 
 mod entries;
 
+use crate::expiry::ExactDeadlines;
 use entries::Entries;
 use slotcask_cask::{Expiring, KeyPlace, Keydir};
 use slotcask_format::{LeaseId, mutants};
@@ -199,6 +200,8 @@ pub struct RecordDeadlines {
     now_ms: u64,
     /// Number of entries after the last cleanup of stale ones.
     pub kept: usize,
+    /// In a time-driven store, this list has all records that are not attached to leases.
+    pub(crate) exact: Option<ExactDeadlines>,
 }
 
 impl RecordDeadlines {
@@ -209,6 +212,11 @@ impl RecordDeadlines {
 
     /// Adds a record with an expiry time.
     pub fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace) {
+        if let Some(exact) = &mut self.exact
+            && LeaseId::of_deadline(deadline_ms).is_none()
+        {
+            return exact.add(table, deadline_ms, at);
+        }
         let now_ms = self.now_ms;
         self.tables.entry(table).or_insert_with(|| Deadlines::new(now_ms)).add(deadline_ms, at);
     }
@@ -235,6 +243,7 @@ impl RecordDeadlines {
     /// Removes a table.
     pub(crate) fn forget(&mut self, table: u32) {
         self.tables.remove(&table);
+        self.exact.iter_mut().for_each(|exact| exact.forget(table));
     }
 
     /// Advances the approximate current time.
@@ -252,6 +261,7 @@ impl RecordDeadlines {
             deadlines.retain(|place| keydir.get(place.hash()).is_some_and(|at| place.is_at(at)));
             deadlines.len() > 0 || !deadlines.leased.is_empty()
         });
+        self.exact.iter_mut().for_each(|exact| exact.retain_live(keydirs));
         self.kept = self.len();
     }
 
@@ -278,12 +288,14 @@ impl RecordDeadlines {
 
     /// Number of listed records, including overwritten ones.
     pub(crate) fn len(&self) -> usize {
-        self.tables.values().map(Deadlines::len).sum()
+        let exact = self.exact.as_ref().map_or(0, ExactDeadlines::len);
+        self.tables.values().map(Deadlines::len).sum::<usize>() + exact
     }
 
     /// Memory in bytes.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.tables.values().map(Deadlines::memory_bytes).sum()
+        let exact = self.exact.as_ref().map_or(0, ExactDeadlines::memory_bytes);
+        self.tables.values().map(Deadlines::memory_bytes).sum::<u64>() + exact
     }
 }
 
@@ -294,6 +306,7 @@ impl Expiring for RecordDeadlines {
 
     fn clear(&mut self) {
         self.tables.clear();
+        self.exact = self.exact.take().map(|_| ExactDeadlines::default());
     }
 }
 

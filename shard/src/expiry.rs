@@ -9,6 +9,7 @@
 //! skip them.
 
 mod casks;
+mod exact;
 mod leased;
 mod named;
 mod release;
@@ -16,6 +17,7 @@ mod space;
 mod stale;
 
 pub(crate) use casks::RemovalCause;
+pub(crate) use exact::ExactDeadlines;
 pub use leased::LeasedKey;
 pub(crate) use space::Freeing;
 pub(crate) use stale::Passes;
@@ -104,6 +106,7 @@ impl Shard {
         self.forget_stale_slots();
         self.forget_stale_records(now);
         self.forget_stale_leased();
+        self.sweep_exact();
         self.evict_due()?;
         Ok(self.remove_stale_keys(&mut upkeep.passes, more_expire) || casks + slots > 0)
     }
@@ -118,7 +121,9 @@ impl Shard {
 
     /// True if values of a cask table may expire, or end with a lease.
     pub fn has_expiring(&self, table: u32) -> bool {
-        self.lock().state_ref().expiry.tables.contains_key(&table)
+        let guard = self.lock();
+        let expiry = &guard.state_ref().expiry;
+        expiry.tables.contains_key(&table) || expiry.exact.as_ref().is_some_and(|it| it.has(table))
     }
 
     /// Returns the expired records of a cask table in ascending order. Records that have only just

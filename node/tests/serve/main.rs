@@ -8,6 +8,7 @@ mod client_modes;
 mod cluster_clients;
 mod cluster_histories;
 mod cluster_ports;
+mod cluster_reads;
 mod clusters;
 mod cold;
 mod common;

@@ -47,6 +47,7 @@ pub struct ClusterOptions {
     pub(crate) node: NodeConfig,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) listener: Listener,
+    pub(crate) request_timeout: Duration,
     pub(crate) disk_reserve: u64,
     pub(crate) clock: Option<Arc<dyn Clock>>,
     pub(crate) founding_delay: Duration,
@@ -77,6 +78,7 @@ impl ClusterOptions {
             connections_max: 256,
             on_restore: |_| Ok(()),
             listener: Listener(Arc::new(|_| {})),
+            request_timeout: Duration::from_secs(60),
         }
     }
 
@@ -136,6 +138,14 @@ impl ClusterOptions {
     #[must_use]
     pub fn on_broadcast(mut self, hear: impl Fn(&[u8]) + Send + Sync + 'static) -> Self {
         self.listener = Listener(Arc::new(hear));
+        self
+    }
+
+    /// Limits the wait for a leader that is reachable but busy with long requests. The outcome of the request is then
+    /// unknown. Default: 60 s.
+    #[must_use]
+    pub const fn request_timeout(mut self, timeout: Duration) -> Self {
+        self.request_timeout = timeout;
         self
     }
 

@@ -111,7 +111,8 @@ pub(crate) fn start(
     create_dir(&env, &dir)?;
     let (log, identity, Listening { listener, is_unresolved, .. }) = open(&env, &dir, options)?;
     let claims = Mutex::new(Claims::read(&env, &dir)?);
-    let machine = TableMachine::open(&env, dir.join("data"), options.store.clone());
+    let guarded = slotcask::driven::guarded(options.store.clone());
+    let machine = TableMachine::open(&env, dir.join("data"), guarded);
     let machine = machine.map_err(|error| match error {
         Error::Store(slotcask::Error::CopiedDirectory { .. }) => stores::copied(&env, &dir),
         error => error,
@@ -147,7 +148,8 @@ pub(crate) fn start(
     let evaluator =
         Evaluator::of_member(Arc::clone(&node), application, run, agreed, options.disk_reserve);
     let inside = runtime.enter();
-    let router = Router::start(Arc::clone(&node), Arc::clone(&evaluator), Arc::clone(&peers));
+    let (leader, limit) = (Arc::clone(&evaluator), options.request_timeout);
+    let router = Router::start(Arc::clone(&node), leader, Arc::clone(&peers), limit);
     let member = Arc::new(Member {
         env,
         dir,

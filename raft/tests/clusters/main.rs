@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod conversion;
+mod costs;
 mod embedded;
 mod failures;
 mod health;
@@ -9,6 +10,7 @@ mod members;
 mod networks;
 #[path = "../common/random.rs"]
 mod random;
+mod reads;
 mod recovery;
 mod relays;
 mod trio;

@@ -70,6 +70,7 @@ impl CaskRedo {
         // rarely. So the list starts from the latest recorded time.
         let floor_ms = if context.reset_time { 0 } else { manifest.time_floor_ms };
         let mut deadlines = RecordDeadlines::new(floor_ms.max(context.env.clock.wall_ms()));
+        deadlines.exact = (context.is_time_driven && !context.read_only).then(Default::default);
         let (place, seed) = ((&context.env, &ident), (hash_seed, &cache));
         let data = &manifest.data;
         let loaded =
