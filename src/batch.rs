@@ -1,7 +1,10 @@
 //! Atomic batches on one shard, over all its tables.
 
 mod commit;
+mod ledger;
 mod search;
+
+pub use ledger::Savepoint;
 
 use crate::cask::CaskTable;
 use crate::map::{MapTable, either};
@@ -36,8 +39,12 @@ pub struct Batch {
     /// At least one put keeps the expiry time of the previous value.
     keeps_ttl: bool,
     newest: Option<Box<search::Newest>>,
-    /// Index of the operations by table and key. Built when a transaction first reads a range.
+    /// Index of the puts by table and key. Built when a transaction first reads a range.
     sorted: Option<Box<search::Sorted>>,
+    /// Only the batch of a transaction has a ledger.
+    ledger: Option<ledger::Ledger>,
+    /// The time from which times to live count, in milliseconds since 1970; `None` for the time of the commit.
+    pub(crate) now_ms: Option<u64>,
 }
 
 /// A put, or a delete if there is no value.
@@ -52,8 +59,8 @@ struct Operation {
     options: Option<WriteOptions>,
     /// Index of the previous operation with the same key hash.
     before: Option<usize>,
-    /// Index of the operation that determines the expiry time: this operation, or, with `keep_ttl`, an earlier put.
-    expiry_from: usize,
+    /// Index of the previous operation on the same key. Set only in transactions, and for puts with `keep_ttl`.
+    replaces: Option<usize>,
 }
 
 mod sealed {
@@ -113,6 +120,8 @@ impl Store {
             keeps_ttl: false,
             newest: None,
             sorted: None,
+            ledger: None,
+            now_ms: None,
         }
     }
 }
@@ -186,21 +195,6 @@ impl Batch {
         self.shard.map(|shard| &self.store.shards[shard])
     }
 
-    /// Removes all operations. The shard stays the same.
-    pub(crate) fn clear(&mut self) {
-        self.operations.clear();
-        (self.keeps_ttl, self.newest, self.sorted) = (false, None, None);
-    }
-
-    /// Keeps only the first `len` operations.
-    pub(crate) fn truncate(&mut self, len: usize) {
-        if len < self.operations.len() {
-            let operations = std::mem::take(&mut self.operations);
-            (self.newest, self.sorted) = (None, None);
-            operations.into_iter().take(len).for_each(|operation| self.push(operation));
-        }
-    }
-
     /// The newest write of this batch to each key of a table.
     pub(crate) fn writes(&self, table: u32) -> Writes {
         let of_table = self.operations.iter().filter(|operation| operation.table.id() == table);
@@ -221,17 +215,22 @@ impl Batch {
         self.store.check_writable("write")?;
         let packed = value.and_then(|value| either!(&table, table => table.pack(value)));
         let (key, value) = (key.to_vec(), value.map(<[u8]>::to_vec));
-        let (mut options, mut expiry_from) = (options.copied(), self.operations.len());
-        if let Some(options) = options.as_mut().filter(|options| options.keeps_ttl) {
-            match self.of_key(table.id(), &key).next() {
-                // There is no expiry time to keep.
-                Some(previous) if previous.value.is_none() => options.keeps_ttl = false,
-                Some(previous) => expiry_from = previous.expiry_from,
-                None => {}
-            }
-            self.keeps_ttl |= options.keeps_ttl;
-        }
-        self.push(Operation { table, key, value, packed, options, before: None, expiry_from });
+        let common = self.ledger.as_ref().map(|ledger| ledger.common);
+        let keeping = options.copied().or(common).filter(|it| it.keeps_ttl && value.is_some());
+        let looks = common.is_some() || keeping.is_some();
+        let replaces = looks.then(|| self.newest_of(table.id(), &key)).flatten();
+        // A put with `keep_ttl` takes over the options of the previous write, so that the previous write can be dropped.
+        let options = match (keeping, replaces.map(|at| &self.operations[at])) {
+            (Some(_), Some(Operation { value: Some(_), options, .. })) => *options,
+            // There is no expiry time to keep.
+            (Some(keeping), Some(_)) => Some(WriteOptions { keeps_ttl: false, ..keeping }),
+            _ => options.copied(),
+        };
+        let operation = Operation { table, key, value, packed, options, before: None, replaces };
+        self.check_size(&operation)?;
+        self.keeps_ttl |= options.is_some_and(|options| options.keeps_ttl);
+        self.push(operation);
+        self.compact_if_due();
         Ok(())
     }
 
@@ -268,7 +267,21 @@ impl Batch {
         if !Arc::ptr_eq(store, &self.store) {
             return None;
         }
-        let found = self.of_key(table, key).next()?;
-        Some(found.value.as_deref())
+        Some(self.operations[self.newest_of(table, key)?].value.as_deref())
+    }
+
+    /// Returns whether the newest write of this batch to a key is a delete.
+    pub(crate) fn has_deleted(&self, table: u32, key: &[u8]) -> bool {
+        self.newest_of(table, key).is_some_and(|at| self.operations[at].value.is_none())
+    }
+
+    /// Returns whether a put of this batch has `keep_ttl` among its own options.
+    pub(crate) const fn keeps_ttl(&self) -> bool {
+        self.keeps_ttl
+    }
+
+    /// The store of this batch.
+    pub(crate) const fn store(&self) -> &Arc<StoreInner> {
+        &self.store
     }
 }

@@ -119,6 +119,8 @@ pub use ticket::Ticket;
 pub use transact::Transaction;
 /// The crate with the traits that the types of [`FixedMap`] and [`Plain`] implement.
 pub use zerocopy;
+#[doc(hidden)]
+pub use {batch::Savepoint, slotcask_shard::at_one_time};
 
 /// Runs the examples of the front page as tests.
 #[cfg(doctest)]

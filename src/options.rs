@@ -312,8 +312,8 @@ impl Options {
         self
     }
 
-    /// Maximum bytes that open snapshots keep: old rows in memory, and data files that only snapshots read. Beyond
-    /// this, the oldest snapshot ends with [`crate::Error::SnapshotOver`]. Default: 256 MiB.
+    /// Maximum bytes of old rows that open snapshots and loops keep in memory. Beyond this, the oldest snapshot ends with
+    /// [`crate::Error::SnapshotOver`]. Data files that only snapshots read do not count. Default: 256 MiB.
     #[must_use]
     pub fn snapshot_size(mut self, bytes: u64) -> Self {
         self.snapshot_size = bytes;

@@ -6,7 +6,7 @@ mod map;
 mod whole;
 
 pub use map::{MapTableView, MapView};
-pub(crate) use whole::Whole;
+pub(crate) use whole::whole;
 
 use crate::cask::CaskTable;
 use crate::ordered::{OrderedTable, Pair, Range};
@@ -34,6 +34,8 @@ struct SnapshotInner {
     open: Option<Arc<OpenSnapshot>>,
     /// Last visible sequence, by shard.
     last: Vec<u64>,
+    /// File generation and offset of the end of the log, by shard.
+    ends: Vec<(u64, u64)>,
     now_ms: u64,
 }
 
@@ -139,7 +141,7 @@ impl Store {
     /// reads do not see later writes, and see each batch or transaction completely or not at all. Writers continue.
     ///
     /// The store keeps each row that is replaced while the snapshot is open, up to [`crate::Options::snapshot_size`]
-    /// bytes.
+    /// bytes of memory. Old values of cask tables stay on disk for as long as the disk has room.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -163,18 +165,21 @@ impl Snapshot {
     pub(crate) fn open(store: &Arc<StoreInner>, reads: Reads) -> Result<Self> {
         refuse_in_update()?;
         store.check_open()?;
-        let (now_ms, last, open) = match store.shards.first() {
-            None => (store.now_ms(), Vec::new(), None),
+        let (now_ms, (last, ends), open) = match store.shards.first() {
+            None => (store.now_ms(), (Vec::new(), Vec::new()), None),
             Some(first) => {
                 // No deadlock: other threads hold at most one of these locks.
                 let mut guards: Vec<_> = store.shards.iter().map(|shard| shard.lock()).collect();
                 let now_ms = store.now_ms();
                 let open = first.snapshots.open(now_ms, store.env.clock.monotonic(), reads);
-                let last = guards.iter_mut().map(|guard| guard.open_view(&open)).collect();
-                (now_ms, last, Some(open))
+                let views =
+                    guards.iter_mut().map(|guard| (guard.open_view(&open), guard.end_place()));
+                (now_ms, views.unzip(), Some(open))
             }
         };
-        Ok(Self { inner: Arc::new(SnapshotInner { store: Arc::clone(store), open, last, now_ms }) })
+        Ok(Self {
+            inner: Arc::new(SnapshotInner { store: Arc::clone(store), open, last, ends, now_ms }),
+        })
     }
 
     /// Checks whether a table can be read at this snapshot.
@@ -229,7 +234,9 @@ impl Snapshot {
     }
 
     /// Time of the snapshot in milliseconds since 1970. Reads at the snapshot compare expiry times with it.
-    pub(crate) fn now_ms(&self) -> u64 {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
         self.inner.now_ms
     }
 
@@ -256,9 +263,21 @@ impl Snapshot {
     /// Returns a snapshot of the same moment, for which the shards keep no old rows. An iterator switches to it once it
     /// has listed all records that it will read.
     pub(crate) fn released(&self) -> Self {
-        let SnapshotInner { store, last, now_ms, .. } = &*self.inner;
-        let (store, last, open) = (Arc::clone(store), last.clone(), None);
-        Self { inner: Arc::new(SnapshotInner { store, open, last, now_ms: *now_ms }) }
+        let SnapshotInner { store, last, ends, now_ms, .. } = &*self.inner;
+        let (store, last, ends) = (Arc::clone(store), last.clone(), ends.clone());
+        Self { inner: Arc::new(SnapshotInner { store, open: None, last, ends, now_ms: *now_ms }) }
+    }
+
+    /// Returns true if the location of a record shows that the record is newer than the snapshot. A merged file may mix
+    /// older and newer records; the result is then false.
+    pub(crate) fn is_before(&self, shard: usize, at: Location) -> bool {
+        let Some((generation, offset)) = self.inner.ends.get(shard) else { return false };
+        if at.generation() == *generation {
+            return at.offset() >= *offset;
+        }
+        // Later files have higher generations.
+        let first = || self.inner.store.shelves[shard].files.entry(at.generation());
+        at.generation() > *generation && first().is_some_and(|(_, first)| !self.sees(shard, first))
     }
 
     /// Returns whether the snapshot includes the write with this sequence.
@@ -272,6 +291,16 @@ impl Snapshot {
     pub(crate) fn is_live(&self, deadline_ms: u64) -> bool {
         deadline_ms == 0 || deadline_ms > self.inner.now_ms
     }
+}
+
+/// Checks an iterator that began inside an `update`, where no snapshot can be opened. It is valid only there, while the
+/// shard lock excludes writers.
+pub(crate) fn check_in_update() -> Result<()> {
+    if refuse_in_update().is_err() {
+        return Ok(());
+    }
+    let reason = "The loop began inside an update, which has ended: begin it outside of the update";
+    Err(Error::SnapshotOver { reason: reason.to_owned() })
 }
 
 impl Drop for SnapshotInner {

@@ -243,10 +243,9 @@ impl Table {
     /// Iterates over all pairs as they are now, in no particular order. Concurrent writes do not change the result, so
     /// a loop may write to the table.
     ///
-    /// The iterator falls back to the current rows in two cases: when writers replace more than
-    /// [`crate::Options::snapshot_size`] bytes of rows that it has not read yet, and when it runs inside an `update`.
-    /// Each returned pair then existed at some moment of the iteration, and a key that is deleted and put again may
-    /// appear twice or not at all.
+    /// The iterator returns [`crate::Error::SnapshotOver`] if the table is cleared, or if writers replace more than
+    /// [`crate::Options::snapshot_size`] bytes of rows that it has not read yet. Inside an `update`, it reads the current
+    /// rows; writers of other shards continue meanwhile.
     #[must_use]
     pub fn iter(&self) -> Iter {
         Iter::new(self.clone(), None)

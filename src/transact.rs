@@ -2,15 +2,22 @@
 //! compares the reads under the shard lock, without disk access, and applies the writes as one batch under the same
 //! lock.
 
+mod conflicts;
+mod ranges;
 mod reads;
+mod server;
 
-use crate::batch::Batch;
+use crate::batch::{Batch, Savepoint};
+use crate::cask::CaskTable;
 use crate::expiry::Expiry;
 use crate::options::{Durability, WriteOptions};
+use crate::snapshot::TableView;
 use crate::store::{Closure, ReentryGuard, Store};
+use conflicts::Conflicts;
 pub use reads::Read;
 use slotcask_format::mutants;
-use slotcask_shard::{Error, Result};
+use slotcask_shard::{Error, KeySpans, Result, at_one_time};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The handle for the reads and writes of a transaction; see [`Store::transact`] for an example.
@@ -25,8 +32,15 @@ pub type Transaction = slotcask_typed::Transaction<TransactionBackend>;
 pub struct TransactionBackend {
     batch: Batch,
     options: WriteOptions,
-    /// Last sequence of the shard when all reads were compared.
-    compared: u64,
+    /// The time by which all reads judge expiry, in milliseconds since 1970; `None` until it is needed.
+    now_ms: Option<u64>,
+    /// A table whose keys are read at a snapshot.
+    view: Option<TableView<CaskTable>>,
+    /// The runs of deleted and expired keys that ranges have stepped over, by table.
+    skipped: BTreeMap<u32, KeySpans>,
+    /// The last key that was read has no value.
+    found_nothing: bool,
+    conflicts: Conflicts,
     /// A read is outdated: the closure must run again, regardless of its result.
     has_conflict: bool,
     /// Whether all earlier reads are checked for conflicts after each new read, and not only at the commit.
@@ -57,8 +71,13 @@ impl Store {
     /// `f` holds no lock, so it may take long. Read and write through the transaction: other reads are not compared,
     /// and other writes return an error.
     ///
+    /// All reads of one run judge expiry by the same time. If a value that `f` read expires before the commit, `f` runs
+    /// again.
+    ///
     /// # Errors
     /// Errors of `f`; [`Error::BatchOverShards`] when the keys lie on several shards; otherwise as [`Batch::commit`].
+    /// The write that makes the transaction too large returns [`Error::BatchTooLarge`]. Only the last write to each key
+    /// counts.
     pub fn transact<T>(&self, f: impl FnMut(&Transaction) -> Result<T>) -> Result<T> {
         self.transact_with(&WriteOptions::default(), f)
     }
@@ -161,16 +180,23 @@ impl Store {
     /// # Errors
     /// As [`Batch::commit_with`].
     pub fn commit(&self, transaction: Transaction) -> Result<bool> {
-        let (backend, reads) = transaction.into_parts();
+        let (mut backend, reads) = transaction.into_parts();
         backend.batch.check_store(&self.inner)?;
         backend.commit(&reads, self.inner.deadline(&backend.options))
     }
 
     fn transaction(&self, options: &WriteOptions, compares_early: bool) -> Transaction {
-        let (batch, compared, has_conflict) = (self.batch(), 0, false);
-        let options = *options;
-        let backend = TransactionBackend { batch, options, compared, has_conflict, compares_early };
-        Transaction::new(backend)
+        Transaction::new(TransactionBackend {
+            batch: self.batch().of_transaction(options),
+            options: *options,
+            now_ms: None,
+            view: None,
+            skipped: BTreeMap::new(),
+            found_nothing: false,
+            conflicts: Conflicts::default(),
+            has_conflict: false,
+            compares_early,
+        })
     }
 
     /// Runs `f` until none of its reads is outdated. Also runs `f` again after errors for which `runs_again` returns
@@ -193,7 +219,7 @@ impl Store {
                 let _mark = ReentryGuard::set(Closure::Transaction);
                 f(&transaction)
             };
-            let (backend, reads) = transaction.into_parts();
+            let (mut backend, reads) = transaction.into_parts();
             match answer {
                 _ if backend.has_conflict => {}
                 Err(error) if runs_again(&error) => {}
@@ -221,19 +247,15 @@ impl slotcask_typed::TransactionBackend for TransactionBackend {
             return Ok(());
         }
         let Some(shard) = self.batch.shard() else { return Ok(()) };
-        let guard = shard.lock();
-        let last = guard.last_sequence();
-        if self.compared != last && !Read::all_hold(reads, &guard) {
-            self.has_conflict = true;
-            return Err(Error::Conflict);
+        if self.conflicts.are_consistent(shard, reads, || self.batch.store().now_ms()) {
+            return Ok(());
         }
-        drop(guard);
-        self.compared = last;
-        Ok(())
+        self.has_conflict = true;
+        Err(Error::Conflict)
     }
 
     fn rollback(&mut self) {
-        self.batch.clear();
+        self.undo(Savepoint::default());
     }
 }
 
@@ -241,26 +263,30 @@ impl slotcask_typed::TransactionBackend for TransactionBackend {
 /// need no conflict check.
 impl From<Transaction> for Batch {
     fn from(transaction: Transaction) -> Self {
-        transaction.into_parts().0.batch
+        let TransactionBackend { mut batch, now_ms, .. } = transaction.into_parts().0;
+        batch.settle();
+        // A value that the transaction saw keeps its expiry time, even if that time has passed since.
+        if batch.keeps_ttl() {
+            batch.now_ms = now_ms;
+        }
+        batch
     }
 }
 
 impl TransactionBackend {
-    /// Number of writes so far.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn mark(&self) -> usize {
-        self.batch.len()
+    fn commit(&mut self, reads: &[Read], deadline: Option<Duration>) -> Result<bool> {
+        self.batch.settle();
+        let now_ms = || self.batch.store().now_ms();
+        self.batch
+            .commit_if(&self.options, deadline, |guard| self.conflicts.hold(reads, guard, now_ms))
     }
 
-    /// Discards the writes after a mark.
-    #[doc(hidden)]
-    pub fn undo(&mut self, mark: usize) {
-        self.batch.truncate(mark);
-    }
-
-    fn commit(&self, reads: &[Read], deadline: Option<Duration>) -> Result<bool> {
-        self.batch.commit_if(&self.options, deadline, |guard| Read::all_hold(reads, guard))
+    /// Runs `f` at the time of the transaction.
+    fn at_own_time<T>(&mut self, f: impl FnOnce(&mut Self) -> T) -> T {
+        let mut now_ms = self.now_ms.filter(|_| !mutants::active("transact_time_runs"));
+        let result = at_one_time(&mut now_ms, || f(self));
+        self.now_ms = now_ms;
+        result
     }
 
     /// Runs `join`, which adds a key to the batch. The first key determines the shard, and reads are compared from that
@@ -270,7 +296,7 @@ impl TransactionBackend {
         let _mark = ReentryGuard::set(Closure::None);
         let joined = join(&mut self.batch)?;
         if let Some(shard) = self.batch.shard().filter(|_| is_first && self.compares_early) {
-            self.compared = shard.lock().last_sequence();
+            self.conflicts.compared = shard.lock().last_sequence();
         }
         Ok(joined)
     }

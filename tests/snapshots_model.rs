@@ -1,6 +1,7 @@
 //! Snapshots show one moment of all tables, whatever happens to the store meanwhile. Random workloads put, delete,
 //! remove ranges, let values expire, take checkpoints and merge, while snapshots and iterators are opened and closed.
-//! Each read is compared with a copy that the test made when the snapshot began. A build with `--cfg slotcask_mutants`
+//! Each read is compared with a copy that the test made when the snapshot began. Every third workload clears tables, and
+//! has so little memory for snapshots that many end: a read must then fail or still be right. A build with `--cfg slotcask_mutants`
 //! enables planted bugs one at a time, and the workloads must find each.
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
@@ -9,7 +10,8 @@ mod common;
 
 use common::{ROOT, Random, seed_count, tiny, with_seeds};
 use slotcask::{
-    CaskOptions, CaskTable, Durability, Result, Snapshot, Store, Table, TableOptions, WriteOptions,
+    CaskOptions, CaskTable, Durability, Error, Map, MapTable, Result, Snapshot, Store, Table,
+    TableOptions, WriteOptions,
 };
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Clock, Env, SimDisk, SimOptions};
@@ -68,6 +70,8 @@ struct Life {
     taken: Vec<Taken>,
     readings: Vec<Reading>,
     random: Random,
+    /// The store may end snapshots.
+    is_tight: bool,
 }
 
 fn key_of(number: u64) -> Vec<u8> {
@@ -81,6 +85,8 @@ impl Life {
         let env = Env { clock: clock.clone(), ..env_of(seed, &disk) };
         let shards = 1 + (seed % 4 / 3) as u32;
         let options = tiny(shards).durability(Durability::Buffered).value_cache((seed % 2) << 16);
+        let is_tight = seed.is_multiple_of(3);
+        let options = if is_tight { options.snapshot_size(4 << 10) } else { options };
         let store = options.open_in(env, ROOT).unwrap();
         let fixed = |name, ordered| {
             let options = TableOptions::fixed(8, VALUE_LEN).deadlines(true).ordered(ordered);
@@ -92,7 +98,7 @@ impl Life {
         let tables = vec![fixed("a", false), fixed("b", true), cask("c", false), cask("d", true)];
         let rows = vec![Rows::new(); tables.len()];
         let (taken, readings) = (Vec::new(), Vec::new());
-        Self { store, clock, tables, rows, taken, readings, random: Random(seed) }
+        Self { store, clock, tables, rows, taken, readings, random: Random(seed), is_tight }
     }
 
     fn live(&self, table: usize) -> BTreeMap<Vec<u8>, Vec<u8>> {
@@ -143,6 +149,21 @@ impl Life {
         }
     }
 
+    /// Writes a run of neighbouring keys to an ordered table, or clears a table.
+    fn write_many(&mut self) {
+        let at = self.random.below(self.tables.len() as u64) as usize;
+        if self.is_tight && self.random.below(4) == 0 {
+            self.store.clear_table(on_any!(&self.tables[at], table => table.name())).unwrap();
+            return self.rows[at].clear();
+        }
+        let (at, first) = (at | 1, self.random.below(2 * KEYS));
+        for number in 0..30 {
+            let (key, value) = (key_of(first + 3 * number), vec![first as u8; VALUE_LEN]);
+            on_any!(&self.tables[at], table => table.put(&key, &value)).unwrap();
+            self.rows[at].insert(key, (value, None));
+        }
+    }
+
     fn tend(&mut self) {
         match self.random.below(6) {
             0 => self.store.checkpoint().unwrap(),
@@ -169,6 +190,9 @@ impl Life {
         let (rows, len) = &taken.tables[at];
         on_any!(&self.tables[at], table => {
             let view = table.at(&taken.snapshot);
+            if self.is_tight && matches!(view.len(), Err(Error::SnapshotOver { .. })) {
+                return;
+            }
             assert_eq!(view.get(&key).unwrap().as_ref(), rows.get(&key), "table {at}");
             assert_eq!(view.len().unwrap(), *len, "keys of table {at}");
         });
@@ -177,8 +201,11 @@ impl Life {
     /// Begins an iteration over a snapshot or over the current table.
     fn begin_reading(&mut self) {
         let at = self.random.below(self.tables.len() as u64) as usize;
-        let taken = pick(&mut self.random, &self.taken);
         let table = &self.tables[at];
+        let is_open =
+            |taken: &&Taken| on_any!(table, table => table.at(&taken.snapshot).len().is_ok());
+        let taken =
+            pick(&mut self.random, &self.taken).filter(|taken| !self.is_tight || is_open(taken));
         let (what, pairs, in_order, expected): (_, Pairs, _, _) = match taken {
             Some(taken) if at % 2 == 1 && self.random.below(3) > 0 => {
                 let (from, to) = (key_of(self.random.below(KEYS)), key_of(self.random.below(KEYS)));
@@ -205,6 +232,21 @@ impl Life {
                     on_any!(table, table => Box::new(table.at(&taken.snapshot).iter()));
                 let expected = taken.tables[at].0.clone().into_iter().collect();
                 (format!("iteration of table {at} at a snapshot"), pairs, false, expected)
+            }
+            _ if at % 2 == 1 && self.random.below(3) > 0 => {
+                let map = Map::<Vec<u8>, Vec<u8>>::new(match table.clone() {
+                    Any::Fixed(table) => MapTable::Fixed(table),
+                    Any::Cask(table) => MapTable::Cask(table),
+                });
+                let (mut pairs, mut expected) = (map.iter(), Vec::from_iter(self.live(at)));
+                if self.random.below(2) == 0 {
+                    pairs = pairs.descending();
+                    expected.reverse();
+                }
+                // The loop begins with its first pair.
+                let first = pairs.next();
+                let pairs: Pairs = Box::new(first.into_iter().chain(pairs));
+                (format!("loop over table {at} as a map"), pairs, true, expected)
             }
             _ => {
                 let pairs: Pairs = on_any!(table, table => Box::new(table.iter()));
@@ -236,6 +278,15 @@ impl Life {
                 );
                 return;
             };
+            if self.is_tight && matches!(pair, Err(Error::SnapshotOver { .. })) {
+                let Reading { what, seen, expected, .. } = self.readings.swap_remove(at);
+                assert!(
+                    seen.iter().all(|pair| expected.contains(pair)),
+                    "{what}: {:?}",
+                    keys(&seen)
+                );
+                return;
+            }
             reading.seen.push(pair.unwrap());
         }
     }
@@ -246,7 +297,8 @@ impl Life {
         }
         for _ in 0..STEPS {
             match self.random.below(100) {
-                0..55 => self.write(),
+                0..53 => self.write(),
+                53..55 => self.write_many(),
                 55..65 => self.tend(),
                 65..70 => self.take(),
                 70..75 if !self.taken.is_empty() => {

@@ -8,10 +8,12 @@ use common::{ROOT, store, tiny};
 use slotcask::{
     Batch, CaskOptions, Durability, Error, Map, Options, Store, Table, TableOptions, WriteOptions,
 };
-use slotcask_io::sim::{CrashPlan, env_of};
-use slotcask_io::{SimDisk, SimOptions};
+use slotcask_io::sim::{CrashPlan, SimClock, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// Values by key: 0 to 2 are in a fixed table, the others in a map.
 type State = [Option<u64>; 6];
@@ -433,7 +435,87 @@ fn a_late_commit_is_refused() {
     }
 }
 
-const CHECKS: [(&str, fn()); 10] = [
+/// No value expires between two reads of one run.
+fn a_closure_has_one_time() {
+    let clock = Arc::new(SimClock::new());
+    let env = Env { clock: clock.clone(), ..env_of(1, &SimDisk::new(SimOptions::default())) };
+    let store = tiny(1).open_in(env, ROOT).unwrap();
+    let (map, second) = (store.map::<u64, u64>("m").unwrap(), Duration::from_secs(1));
+    map.put_many_with(&[(1, 1), (2, 2)], &WriteOptions::new().ttl(second)).unwrap();
+    let mut seen = Vec::new();
+    let ran = store.transact(|tx| {
+        let first = tx.expiry(&map, &1)?;
+        clock.advance(2 * second);
+        assert_eq!((tx.expiry(&map, &1)?, tx.expiry(&map, &2)?), (first, first));
+        seen.push((tx.get(&map, &1)?, tx.range(&map, .., 9)?.len()));
+        Ok(())
+    });
+    ran.unwrap();
+    assert_eq!(seen, [(Some(1), 2), (None, 0)]);
+}
+
+/// A long transaction no longer compares its earlier reads. It still notices each kind of change to them, at its next
+/// read or at its commit, and no other change.
+fn a_long_transaction_notices_what_changes_its_reads() {
+    fn check<V: slotcask::Value + Default + slotcask::AsValue<V>>() {
+        // The log is large, because a merge that moves a record may also run the closure again.
+        let options =
+            tiny(1).segment_size(1 << 20).log_size(8 << 20).durability(Durability::Buffered);
+        let store = options.open_in(common::world(9).0, ROOT).unwrap();
+        let (map, other) = (store.map::<u64, V>("m").unwrap(), store.map::<u64, u64>("o").unwrap());
+        let put = |key| map.put(&key, &V::default()).unwrap();
+        let changes: [(&(dyn Fn() + Sync), usize); 8] = [
+            (&|| put(4), 2),
+            (&|| put(5), 2),
+            (&|| put(201), 2),
+            (&|| drop(map.remove(&4).unwrap()), 2),
+            (&|| assert_eq!(map.delete_range(200..203).unwrap(), 2), 2),
+            (&|| store.clear_table("m").unwrap(), 2),
+            (&|| put(150), 1),
+            (&|| put(211), 1),
+        ];
+        for (number, (change, expected)) in changes.iter().enumerate() {
+            for reads_on in [false, true] {
+                map.delete_range(..).unwrap();
+                (0..120).for_each(|key| put(2 * key));
+                let beside =
+                    |f: &(dyn Fn() + Sync)| std::thread::scope(|scope| drop(scope.spawn(f)));
+                let (mut runs, mut ends) = (0, 0);
+                let ran = store.transact(|tx| {
+                    runs += 1;
+                    tx.range(&map, 200.., 3)?;
+                    for key in 0..50 {
+                        beside(&|| other.put(&0, &0).unwrap());
+                        tx.get(&map, &key)?;
+                    }
+                    if runs == 1 {
+                        beside(*change);
+                    }
+                    if reads_on {
+                        tx.get(&other, &1)?;
+                    }
+                    ends += 1;
+                    tx.put(&other, &2, &0)
+                });
+                ran.unwrap();
+                assert_eq!(
+                    (runs, ends),
+                    (*expected, if reads_on { 1 } else { runs }),
+                    "change {number}"
+                );
+            }
+        }
+    }
+    check::<u64>();
+    check::<String>();
+}
+
+const CHECKS: [(&str, fn()); 12] = [
+    ("a_closure_has_one_time", a_closure_has_one_time),
+    (
+        "a_long_transaction_notices_what_changes_its_reads",
+        a_long_transaction_notices_what_changes_its_reads,
+    ),
     ("a_late_commit_is_refused", a_late_commit_is_refused),
     ("a_change_runs_it_again", a_change_runs_it_again),
     ("a_new_key_in_a_range_runs_it_again", a_new_key_in_a_range_runs_it_again),
@@ -535,7 +617,7 @@ fn what_cannot_be_is_refused_by_name() {
 fn a_transaction_that_never_gets_through_times_out() {
     let (store, _disk) = store(6, 1);
     let map = store.map::<u64, u64>("m").unwrap();
-    let options = WriteOptions::new().timeout(std::time::Duration::ZERO);
+    let options = WriteOptions::new().timeout(Duration::ZERO);
     let error = store.transact_with(&options, |tx| {
         let count = tx.get(&map, &1)?.unwrap_or(0);
         std::thread::scope(|scope| scope.spawn(|| map.put(&1, &(count + 1))).join().unwrap())?;

@@ -217,6 +217,11 @@ pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_compares_presence", "a value that was overwritten counts as the one that was read"),
     ("transact_forgets_missing", "a key that was not there is not compared"),
     ("transact_forgets_ranges", "keys that came into a range that was read are not noticed"),
+    ("transact_time_runs", "a value expires between two reads of a transaction"),
+    (
+        "transact_read_set_forgets_ranges",
+        "a long transaction misses a new key in a range that it read",
+    ),
     ("transact_reads_past_writes", "a transaction does not read what it wrote itself"),
     ("transact_answers_early", "a transaction returns before it is durable"),
 ];
@@ -225,6 +230,16 @@ pub const TRANSACT: &[(&str, &str)] = &[
 pub const SNAPSHOT: &[(&str, &str)] = &[
     ("snapshot_forgets_past", "a snapshot does not find rows that were replaced"),
     ("snapshot_forgets_removed", "a snapshot does not find keys that were removed"),
+    (
+        "snapshot_slots_turn_live",
+        "a loop over a fixed table reads current rows once its snapshot ends",
+    ),
+    (
+        "snapshot_records_turn_live",
+        "a loop over a cask table reads current rows once its snapshot ends",
+    ),
+    ("snapshot_keys_turn_live", "a loop over a map reads current rows once its snapshot ends"),
+    ("snapshot_gap_too_wide", "a scan skips the old key below a run of new keys"),
     ("snapshot_notes_once", "a row that is kept for one snapshot is not kept for later ones"),
     ("snapshot_file_reused", "a log segment is written again while a snapshot reads from it"),
     ("snapshot_splits_batch", "a snapshot sees a batch without its last record"),

@@ -25,6 +25,7 @@ mod image;
 mod leases;
 mod log_memory;
 mod merge;
+mod one_time;
 mod opening;
 mod past;
 mod record_reader;
@@ -53,8 +54,12 @@ pub use error::{Error, Result};
 pub use expiry::LeasedKey;
 pub use image::{Image, Place};
 pub use leases::Leases;
+pub use one_time::at_one_time;
 pub use opening::{latest, open_shards, serve_shard, settle_log, time_ahead, time_of};
-pub use past::{OpenFiles, OpenSnapshot, Past, PastRow, Reads, SnapshotStats, Snapshots};
+pub use past::{
+    KeySpan, KeySpans, OpenFiles, OpenSnapshot, Past, PastRow, ReadSet, ReadSetId, Reads,
+    SnapshotStats, Snapshots,
+};
 pub use record_reader::RecordReader;
 pub use recover::{OpenedShard, Redo};
 pub use report::{RecoveryReport, ShardRecovery};

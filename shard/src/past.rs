@@ -10,18 +10,24 @@
 //! | read at a snapshot | steps |
 //! | --- | --- |
 //! | get | reads the current row. If its sequence is after the snapshot, takes the shard lock and searches the views |
-//! | range | copies rows from the tree, and adds the keys that were removed since. A value from a page is used if its sequence is within the snapshot; other rows are read like a get |
+//! | range | copies rows from the tree, and adds the keys that were removed since. Skips the `gaps`, which have only newer keys. A value from a page is used if its sequence is within the snapshot; other rows are read like a get |
 //! | iteration | reads fixed tables slot by slot, and cask tables from a list of all locations, made stripe by stripe |
 //!
 //! When a snapshot is closed, the versions that older snapshots can still see move to the next older view. Views exist
 //! only in memory. They hold the files of their records open: merges and checkpoints delete such files instead of reusing
 //! them, and the space is freed when the last reader ends.
 
+mod gaps;
+mod held;
 mod read;
+mod read_sets;
 mod registry;
+mod spans;
 
 pub use read::{OpenFiles, PastRow};
+pub use read_sets::{ReadSet, ReadSetId};
 pub use registry::{OpenSnapshot, Reads, SnapshotStats, Snapshots};
+pub use spans::{KeySpan, KeySpans};
 
 use crate::apply::{PreviousValues, ShardGuard};
 use crate::deadlines::SlotPlace;
@@ -38,13 +44,16 @@ const RELEASED_AT_ONCE: usize = 1024;
 /// Estimated bytes of a kept version, without its key and value.
 const VERSION_SIZE: u64 = 128;
 
-/// Replaced versions on a shard, while a watcher or a snapshot needs them.
+/// The work that writes do for watchers, snapshots and long transactions, while there are any.
 #[derive(Debug, Default)]
 pub struct Past {
     /// Previous values for watchers.
     pub(crate) watched: PreviousValues,
     /// Views of snapshots, oldest first.
     views: Vec<View>,
+    /// Number of keys that were inserted outside the known gaps.
+    inserts: u64,
+    read_sets: read_sets::ReadSets,
 }
 
 /// Identifies a row: by slot in a fixed table, by key hash in a cask table.
@@ -114,11 +123,14 @@ pub(crate) struct View {
     removed: BTreeMap<u32, BTreeMap<Box<[u8]>, u32>>,
     /// Key count at the time of the snapshot, for each table that has changed since.
     lens: BTreeMap<u32, u64>,
+    /// Ranges in which the tree has only newer keys, by table.
+    gaps: BTreeMap<u32, KeySpans>,
 }
 
 impl View {
-    fn wants(&self, row: RowId) -> bool {
+    fn wants(&self, row: RowId, key: Option<&[u8]>) -> bool {
         self.snapshot.wants(self.shard, row.table, row.place.stored)
+            && !key.is_some_and(|key| self.snapshot.has_passed(key))
     }
 
     /// Returns whether the view has saved a version of `row` that belongs to `key`.
@@ -132,7 +144,12 @@ impl View {
 
 impl Past {
     pub(crate) fn is_idle(&self) -> bool {
-        self.views.is_empty() && self.watched.since.is_empty()
+        self.views.is_empty() && self.watched.since.is_empty() && self.read_sets.is_empty()
+    }
+
+    /// Returns whether a snapshot or a long transaction is open.
+    pub(crate) fn has_readers(&self) -> bool {
+        self.has_views() || !self.read_sets.is_empty()
     }
 
     pub(crate) fn has_views(&self) -> bool {
@@ -140,8 +157,13 @@ impl Past {
     }
 
     /// Returns the index of the view that must save a version before it is replaced. Only the first
-    /// `below` views are considered.
-    fn taker(&self, below: usize, row: RowId, is_newer: impl Fn(&View) -> bool) -> Option<usize> {
+    /// `below` views are considered. `key` is the row's key, if the caller knows it.
+    fn taker(
+        &self,
+        below: usize,
+        (row, key): (RowId, Option<&[u8]>),
+        is_newer: impl Fn(&View) -> bool,
+    ) -> Option<usize> {
         let is_kept = |view: &View| view.rows.contains_key(&row);
         if mutants::active("snapshot_notes_once") && self.views.iter().any(is_kept) {
             return None;
@@ -150,7 +172,7 @@ impl Past {
             if is_newer(view) || is_kept(view) {
                 return None;
             }
-            if view.wants(row) {
+            if view.wants(row, key) {
                 return Some(at);
             }
         }
@@ -161,13 +183,13 @@ impl Past {
     /// concatenated key and value, and the expiry time.
     pub(crate) fn keep_slot(
         &mut self,
-        at: SlotPlace,
+        (at, key): (SlotPlace, Option<&[u8]>),
         since: u64,
         snapshots: &Snapshots,
         read: impl FnOnce() -> (Box<[u8]>, u64),
     ) {
         let row = RowId::slot(at);
-        if let Some(taker) = self.taker(self.views.len(), row, |view| since > view.last) {
+        if let Some(taker) = self.taker(self.views.len(), (row, key), |view| since > view.last) {
             let (bytes, deadline_ms) = read();
             let version = Version { since, content: Content::Row(bytes, deadline_ms) };
             self.insert(taker, row, version, None, snapshots);
@@ -178,14 +200,14 @@ impl Past {
     /// `since` is the first sequence in that file.
     pub(crate) fn keep_record(
         &mut self,
-        row: RowId,
+        (row, key): (RowId, Option<&[u8]>),
         at: Location,
         since: u64,
         file: Arc<dyn File>,
         snapshots: &Snapshots,
     ) {
         let version = Version { since, content: Content::Record(at) };
-        let taker = self.taker(self.views.len(), row, |view| version.is_newer(view));
+        let taker = self.taker(self.views.len(), (row, key), |view| version.is_newer(view));
         if let Some(taker) = taker {
             self.insert(taker, row, version, Some(file), snapshots);
         }
@@ -212,6 +234,12 @@ impl Past {
         self.views[..below].iter().rposition(|view| view.snapshot.reads_keys(table))
     }
 
+    /// Finds the newest view that may still read `key`, among the first `below` views.
+    fn reader_of_key(&self, below: usize, table: u32, key: &[u8]) -> Option<usize> {
+        let reads = |view: &View| view.snapshot.reads_keys(table) && !view.snapshot.has_passed(key);
+        self.views[..below].iter().rposition(reads)
+    }
+
     /// Saves `key` before it is removed from the sorted keys and the index of its table. `since`
     /// has the same meaning as in [`Version`], or is 0 if the key has no value.
     pub(crate) fn note_removed(
@@ -221,7 +249,7 @@ impl Past {
         since: u64,
         snapshots: &Snapshots,
     ) {
-        let Some(newest) = self.reader_of_keys(self.views.len(), row.table) else { return };
+        let Some(newest) = self.reader_of_key(self.views.len(), row.table, key) else { return };
         // The tree of a cask table retains expired keys. A key written after the newest snapshot
         // may therefore also be visible to an older one.
         let seen = match since > self.views[newest].last {
@@ -256,7 +284,9 @@ impl Past {
             view.rows.retain(|row, _| row.table != table);
             view.removed.remove(&table);
             view.lens.remove(&table);
+            view.gaps.remove(&table);
         }
+        self.read_sets.forget_table(table);
     }
 
     /// Moves a batch of versions from a closed snapshot to older snapshots that can see them. Returns the closed view
@@ -276,7 +306,7 @@ impl Past {
                     Content::Record(at) => view.files.get(&at.generation()).cloned(),
                     Content::Row(..) => None,
                 };
-                let taker = self.taker(closed, row, |view| version.is_newer(view));
+                let taker = self.taker(closed, (row, None), |view| version.is_newer(view));
                 if let Some(taker) = taker {
                     self.insert(taker, row, version, file, snapshots);
                 }
@@ -288,7 +318,7 @@ impl Past {
                 removed.remove();
                 continue;
             };
-            if let Some(older) = self.reader_of_keys(closed, table) {
+            if let Some(older) = self.reader_of_key(closed, table, &key) {
                 let older = &mut self.views[older];
                 snapshots.charge(&older.snapshot, VERSION_SIZE + key.len() as u64);
                 older.removed.entry(table).or_default().entry(key).or_insert(slot);
@@ -298,7 +328,13 @@ impl Past {
         if has_older && !(view.rows.is_empty() && view.removed.is_empty()) {
             return (None, true);
         }
-        let view = self.views.remove(closed);
+        let mut view = self.views.remove(closed);
+        for (table, gaps) in view.gaps.iter_mut() {
+            if let Some(older) = self.reader_of_keys(closed, *table) {
+                let gaps = std::mem::take(gaps).into_spans();
+                gaps.for_each(|gap| self.views[older].add_gap(*table, gap));
+            }
+        }
         for (table, len) in &view.lens {
             if let Some(older) = self.reader_of_keys(closed, *table) {
                 self.views[older].lens.entry(*table).or_insert(*len);
@@ -322,6 +358,7 @@ impl ShardGuard<'_> {
             files: BTreeMap::new(),
             removed: BTreeMap::new(),
             lens: BTreeMap::new(),
+            gaps: BTreeMap::new(),
         };
         self.state().past.get_or_insert_default().views.push(view);
         last
@@ -329,35 +366,6 @@ impl ShardGuard<'_> {
 }
 
 impl Shard {
-    /// Measures the files that only snapshots still use. Ends the oldest snapshots if the limit is exceeded.
-    pub(crate) fn count_held_files(&self) {
-        while self.snapshots.note_held(self.number, self.held_bytes()) {
-            self.release_snapshots();
-        }
-    }
-
-    fn held_bytes(&self) -> u64 {
-        let held: BTreeMap<u64, Arc<dyn File>> = {
-            let guard = self.lock();
-            let views = guard.state_ref().past.as_deref().map_or(&[][..], |past| &past.views);
-            let files = views.iter().flat_map(|view| &view.files);
-            let is_gone = |generation: &u64| self.shelf.files.get(*generation).is_none();
-            let gone = files.filter(|(generation, _)| is_gone(generation));
-            gone.map(|(generation, file)| (*generation, Arc::clone(file))).collect()
-        };
-        held.values().filter_map(|file| file.size().ok()).sum()
-    }
-
-    /// Ends the oldest snapshot to free space on a full disk. Returns false if that would free none.
-    pub(crate) fn give_up_held_files(&self) -> bool {
-        let gives_up =
-            self.held_bytes() > 0 && self.snapshots.end_oldest(registry::Cause::DiskFull);
-        if gives_up {
-            self.release_snapshots();
-        }
-        gives_up
-    }
-
     /// Frees the versions of closed snapshots, except those that older snapshots can see.
     pub fn release_snapshots(&self) {
         loop {

@@ -1,6 +1,6 @@
 //! Range scans: merges the sorted keys of a table from all shards.
 
-use crate::past::OpenSnapshot;
+use crate::past::{KeySpan, OpenSnapshot};
 use crate::shard::Shard;
 use slotcask_cask::{Keydir, Moment};
 use slotcask_format::mutants;
@@ -36,7 +36,7 @@ pub enum Source {
     Past(Arc<PastOrder>),
 }
 
-/// The sorted keys of a table for a scan at a snapshot. Keys written after the snapshot are
+/// The sorted keys of a table for a scan at a snapshot. Keys written after the snapshot may be
 /// included, and the reader must skip them.
 #[derive(Debug)]
 pub struct PastOrder {
@@ -79,16 +79,46 @@ impl Source {
                 let rows = keydir.ordered().expect("the table is ordered");
                 rows.read(range, direction, max, wanted, chunk)
             }
-            Self::Past(past) => {
-                let moment = past.now.read(range, direction, max, wanted, chunk);
-                past.add_removed(range, direction, max, chunk);
-                moment
-            }
+            Self::Past(past) => past.read(range, direction, max, wanted, chunk).0,
         }
     }
 }
 
 impl PastOrder {
+    /// As [`Source::read`], but skips the gaps, which have only newer keys. The chunk ends early at a gap, unless it would
+    /// be empty. The `bool` tells whether it did.
+    fn read(
+        &self,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+        direction: Direction,
+        max: usize,
+        wanted: Wanted,
+        chunk: &mut Chunk,
+    ) -> (Moment, bool) {
+        let descending = direction == Direction::Descending;
+        let mut rest: Option<KeySpan> = None;
+        loop {
+            let range = rest.as_ref().map_or(range, KeySpan::bounds);
+            let first = self.shard.first_part(&self.snapshot, self.table, range, descending);
+            let Some((part, outside)) = first else {
+                let moment = self.now.read(range, direction, max, wanted, chunk);
+                self.add_removed(range, direction, max, chunk);
+                return (moment, false);
+            };
+            let read = |span: KeySpan| self.now.read(span.bounds(), direction, max, wanted, chunk);
+            let moment = outside.map(read).unwrap_or_default();
+            self.add_removed(part.bounds(), direction, max, chunk);
+            rest = match descending {
+                true => Some(KeySpan::of(range.0, Bound::Excluded(&part.start))),
+                false => part.end.map(|end| KeySpan::of(Bound::Included(&end), range.1)),
+            };
+            let has_rest = rest.as_ref().is_some_and(|rest| !rest.is_empty());
+            if !has_rest || !chunk.is_empty() {
+                return (moment, has_rest);
+            }
+        }
+    }
+
     /// Adds the keys that were removed since the snapshot, up to the end of the chunk. A key
     /// removed after the chunk was copied appears in both sets, and is added only once.
     fn add_removed(
@@ -441,14 +471,18 @@ impl Cursor {
             }
         }
         stream.chunk.clear();
-        stream.moment =
-            stream.source.read((from, to), self.direction, stream.next, wanted, &mut stream.chunk);
+        let (range, count, chunk) = ((from, to), stream.next, &mut stream.chunk);
+        let (moment, is_cut) = match &stream.source {
+            Source::Past(past) => past.read(range, self.direction, count, wanted, chunk),
+            source => (source.read(range, self.direction, count, wanted, chunk), false),
+        };
+        stream.moment = moment;
         (stream.low, stream.high) = (0, stream.chunk.len());
         if last.is_some() && stream.high > 0 && mutants::active("scan_skips_a_key") {
             stream.low = 1;
         }
         stream.next = match stream.chunk.len() {
-            len if len < stream.next => 0,
+            len if len < stream.next && !is_cut => 0,
             len => (len * 4).clamp(CHUNK_NEXT, max),
         };
     }

@@ -127,6 +127,10 @@ impl Timer {
 
     /// The current time in milliseconds since 1970.
     pub fn now_ms(&self, env: &Env) -> u64 {
+        crate::one_time::now_ms(|| self.clock_ms(env))
+    }
+
+    fn clock_ms(&self, env: &Env) -> u64 {
         if let Some(driven) = &self.driven {
             return driven.load(Ordering::Acquire).max(AHEAD_MS.get());
         }

@@ -276,7 +276,7 @@ impl Shard {
         }
         done |= idle && self.remove_left();
         if idle {
-            self.release_snapshots();
+            self.count_held_files();
         }
         let failed = match first.and(expired) {
             Ok(some) => {

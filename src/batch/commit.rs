@@ -11,7 +11,7 @@ use slotcask_format::lease::time_as_deadline;
 use slotcask_format::record::RecordKind;
 use slotcask_format::{LeaseId, mutants};
 use slotcask_log::Guard;
-use slotcask_shard::{Absent, Change, Error, Result, ShardState, Step, WaitPolicy};
+use slotcask_shard::{Absent, Change, Error, Result, ShardState, Step, WaitPolicy, at_one_time};
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -112,7 +112,9 @@ impl Batch {
         let early =
             mutants::active("transact_compares_early").then(|| holds(&store.shards[at].lock()));
         let is_current = |guard: &Guard<'_, ShardState>| {
-            early.unwrap_or_else(|| holds(guard)) && Read::all_hold(&expiries.kept, guard)
+            let keeps =
+                || at_one_time(&mut { self.now_ms }, || Read::all_hold(&expiries.kept, guard));
+            early.unwrap_or_else(|| holds(guard)) && (expiries.kept.is_empty() || keeps())
         };
         let accepted = if steps.is_empty() {
             let guard = store.shards[at].lock();
@@ -166,7 +168,7 @@ impl Batch {
         f: impl Fn(&'a Operation, Option<u64>) -> T,
     ) -> Result<Vec<T>> {
         let now = OnceCell::new();
-        let now_ms = || *now.get_or_init(|| self.store.now_ms());
+        let now_ms = || *now.get_or_init(|| self.now_ms.unwrap_or_else(|| self.store.now_ms()));
         let keeps_ttl = self.keeps_ttl || common.keeps_ttl;
         // Expiry of each key after the operations so far, for later puts with `keep_ttl`.
         let mut left_by = HashMap::new();
@@ -180,7 +182,8 @@ impl Batch {
             let left = operation.left(common, now_ms, || match left_by.get(&name) {
                 Some(left) => Ok(*left),
                 None => {
-                    let seen = either!(table, table => table.see(key, |_| ()))?;
+                    let see = || either!(table, table => table.see(key, |_| ()));
+                    let seen = at_one_time(&mut { self.now_ms }, see)?;
                     expiries.kept.push(seen.read);
                     Ok(seen.value.map(|_| seen.expires_ms))
                 }
@@ -193,26 +196,16 @@ impl Batch {
         Ok(done)
     }
 
-    /// Expiry of a key after this batch; `before` reads its current expiry in the table.
+    /// Expiry of a key after the batch of a transaction; `before` reads its current expiry in the table.
     pub(crate) fn left(
         &self,
         (table, key): (u32, &[u8]),
         common: &WriteOptions,
         before: impl FnOnce() -> Result<Left>,
     ) -> Result<Left> {
-        let now_ms = || self.store.now_ms();
-        let mut of_key = self.of_key(table, key);
-        let Some(newest) = of_key.next() else { return before() };
-        if !common.keeps_ttl {
-            return self.operations[newest.expiry_from].left(common, now_ms, before);
+        match self.newest_of(table, key) {
+            Some(newest) => self.operations[newest].left(common, || self.store.now_ms(), before),
+            None => before(),
         }
-        // Puts without options of their own may keep the expiry time, too.
-        let mut older: Vec<_> = std::iter::once(newest).chain(of_key).collect();
-        let Some(first) = older.pop() else { return before() };
-        let mut left = first.left(common, now_ms, before)?;
-        for operation in older.into_iter().rev() {
-            left = operation.left(common, now_ms, || Ok(left))?;
-        }
-        Ok(left)
     }
 }

@@ -24,7 +24,7 @@ impl Newest {
     }
 }
 
-/// The newest operation on each key, by table.
+/// The newest operation on each key, by table, if that operation is a put.
 #[derive(Debug, Default)]
 pub(super) struct Sorted {
     by_table: BTreeMap<u32, BTreeMap<Vec<u8>, usize>>,
@@ -33,8 +33,8 @@ pub(super) struct Sorted {
 }
 
 impl Batch {
-    /// Returns the writes to a range of a table, in the given direction. Stops after `limit` puts.
-    pub(crate) fn writes_in(
+    /// Returns the first `limit` puts to a range of a table, in the given direction.
+    pub(crate) fn puts_in(
         &mut self,
         table: u32,
         span: &Span,
@@ -48,7 +48,10 @@ impl Batch {
         let sorted = self.sorted.get_or_insert_default();
         for (number, operation) in self.operations.iter().enumerate().skip(sorted.len) {
             let keys = sorted.by_table.entry(operation.table.id()).or_default();
-            keys.insert(operation.key.clone(), number);
+            match operation.value {
+                Some(_) => keys.insert(operation.key.clone(), number),
+                None => keys.remove(&operation.key),
+            };
         }
         sorted.len = self.operations.len();
         let Some(keys) = sorted.by_table.get(&table) else { return writes };
@@ -57,14 +60,11 @@ impl Batch {
             true => (Bound::Unbounded, span.1.as_ref()),
             false => (span.0.as_ref(), Bound::Unbounded),
         });
-        let mut puts = 0;
-        while puts < limit
+        while writes.len() < limit
             && let Some((key, number)) = if descending { rest.next_back() } else { rest.next() }
             && span.contains(key)
         {
-            let value = self.operations[*number].value.clone();
-            puts += usize::from(value.is_some());
-            writes.insert(key.clone(), value);
+            writes.insert(key.clone(), self.operations[*number].value.clone());
         }
         writes
     }
@@ -81,27 +81,35 @@ impl Batch {
             operation.before = newest.add(count, &operation);
             self.newest = Some(newest);
         }
+        if let Some(ledger) = &mut self.ledger {
+            ledger.add(&operation, &self.operations);
+        }
         self.operations.push(operation);
     }
 
-    /// The operations on a key, newest first.
-    pub(super) fn of_key<'a>(
-        &'a self,
-        table: u32,
-        key: &[u8],
-    ) -> impl Iterator<Item = &'a Operation> {
-        let newest = self.newest.as_deref();
-        let known =
-            |newest: &Newest| newest.by_hash.get(&newest.hasher.hash_one((table, key))).copied();
-        let mut next = match newest {
-            Some(newest) => known(newest),
-            None => self.operations.len().checked_sub(1),
-        };
-        let operations = std::iter::from_fn(move || {
-            let operation = &self.operations[next?];
-            next = if newest.is_some() { operation.before } else { next?.checked_sub(1) };
-            Some(operation)
-        });
-        operations.filter(move |operation| operation.table.id() == table && operation.key == key)
+    /// Removes the newest operation.
+    pub(super) fn pop(&mut self) -> Option<Operation> {
+        let operation = self.operations.pop()?;
+        if let Some(Newest { hasher, by_hash }) = self.newest.as_deref_mut() {
+            let hash = hasher.hash_one((operation.table.id(), operation.key.as_slice()));
+            match operation.before {
+                Some(before) => by_hash.insert(hash, before),
+                None => by_hash.remove(&hash),
+            };
+        }
+        if let Some(ledger) = &mut self.ledger {
+            ledger.remove(&operation, &self.operations);
+        }
+        self.sorted.take_if(|sorted| sorted.len > self.operations.len());
+        Some(operation)
+    }
+
+    /// Index of the newest operation on a key.
+    pub(super) fn newest_of(&self, table: u32, key: &[u8]) -> Option<usize> {
+        let is_it = |operation: &Operation| operation.table.id() == table && operation.key == key;
+        let Some(newest) = &self.newest else { return self.operations.iter().rposition(is_it) };
+        let first = newest.by_hash.get(&newest.hasher.hash_one((table, key))).copied();
+        let mut chain = std::iter::successors(first, |at| self.operations[*at].before);
+        chain.find(|at| is_it(&self.operations[*at]))
     }
 }

@@ -10,7 +10,9 @@ use slotcask_format::mutants;
 use slotcask_format::record::{self, RecordKind};
 use slotcask_io::AlignedBuf;
 use slotcask_log::Files;
-use slotcask_shard::{Error, OpenFiles, Reads, Result};
+#[cfg(doc)]
+use slotcask_shard::Error;
+use slotcask_shard::{OpenFiles, Reads, Result};
 
 /// Size of the read-ahead buffer in bytes.
 const WINDOW: usize = 256 << 10;
@@ -24,8 +26,6 @@ pub struct CaskIter {
     table: CaskTable,
     /// The snapshot to read; `None` to read current rows.
     snapshot: Option<Snapshot>,
-    /// The iterator opened the snapshot itself. If the snapshot ends, the iterator continues with current rows.
-    is_own: bool,
     shard: usize,
     /// Locations and key hashes of the current shard's unread records, in reverse reading order.
     places: Vec<(Location, u64)>,
@@ -57,17 +57,15 @@ impl CaskTable {
 impl CaskIter {
     /// Iterates over a snapshot, or over the table as it is now.
     pub(crate) fn new(table: CaskTable, snapshot: Option<Snapshot>) -> Self {
-        let is_own = snapshot.is_none();
-        // If no snapshot can be opened, the first call of `next` reports the error.
+        // If no snapshot can be opened, the first call of `next` tries again.
         let own = || Snapshot::open(&table.store, Reads::Places(table.shared.id)).ok();
-        Self { snapshot: snapshot.or_else(own), is_own, ..Self::bare(table) }
+        Self { snapshot: snapshot.or_else(own), ..Self::bare(table) }
     }
 
     fn bare(table: CaskTable) -> Self {
         Self {
             table,
             snapshot: None,
-            is_own: true,
             shard: 0,
             places: Vec::new(),
             current: None,
@@ -87,7 +85,8 @@ impl CaskIter {
     /// Returns the next record, without copying its key and value into separate vectors.
     ///
     /// # Errors
-    /// As [`CaskTable::get`]; [`Error::SnapshotOver`] for an iterator over a snapshot.
+    /// As [`CaskTable::get`]; [`Error::SnapshotOver`] if the store no longer has the rows as they were when the
+    /// iteration began.
     pub fn next_record(&mut self) -> Result<Option<CachedRecord>> {
         self.table.check_readable()?;
         crate::store::refuse_in_update()?;
@@ -158,12 +157,16 @@ impl CaskIter {
     /// Lists the locations of the current shard's records that the snapshot sees. Releases the snapshot after the last
     /// shard.
     fn load(&mut self) -> Result<()> {
+        if self.snapshot.is_none() {
+            let reads = Reads::Places(self.table.shared.id);
+            self.snapshot = Some(Snapshot::open(&self.table.store, reads)?);
+        }
         self.loaded = true;
         self.window = None;
         self.places.clear();
         self.files.clear();
         let mut listed = self.list();
-        if self.is_own && matches!(listed, Err(Error::SnapshotOver { .. })) {
+        if listed.is_err() && mutants::active("snapshot_records_turn_live") {
             self.snapshot = None;
             self.places.clear();
             listed = self.list();
@@ -172,8 +175,15 @@ impl CaskIter {
             self.places.clear();
         }
         self.places.sort_unstable_by(|a, b| b.cmp(a));
+        let Some(snapshot) = &self.snapshot else { return listed };
+        // New records are at the end of the log, so they come first here, unless a merge has written later files.
+        let is_new = |(at, _): &&(Location, u64)| snapshot.is_before(self.shard, *at);
+        let new = self.places.iter().take_while(is_new).count();
+        self.places.drain(..new);
         if self.shard + 1 == self.table.shared.keydirs.len() {
-            self.snapshot = self.snapshot.take().map(|snapshot| snapshot.released());
+            self.snapshot = Some(snapshot.released());
+        } else {
+            snapshot.pass(self.shard + 1, 0);
         }
         listed
     }

@@ -7,7 +7,7 @@ use crate::conditional;
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
 use crate::ordered::{OrderedTable, Pair, Range, pop};
-use crate::snapshot::{Snapshot, Whole};
+use crate::snapshot::{Snapshot, whole};
 use crate::store::refuse_in_update;
 use crate::table::Table;
 use crate::ticket::Ticket;
@@ -56,8 +56,8 @@ impl ReadRows for MapTable {
 
     fn scan_all(&self, descending: bool) -> Result<Scan> {
         either!(self, table => {
-            let snapshot = Snapshot::open(&table.store, Reads::Keys(table.shared.id)).ok();
-            Ok(Box::new(Whole::new(table.clone(), snapshot, descending)?))
+            let snapshot = Snapshot::open(&table.store, Reads::Keys(table.shared.id));
+            whole(table, snapshot, descending)
         })
     }
 }

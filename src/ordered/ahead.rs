@@ -235,7 +235,9 @@ impl Batch {
                 }
                 None => {
                     let Some(at) = table.keydir(shard).get(hash) else { continue };
-                    if reader.cache.get_with(CacheKey::new(id, hash), at, |_| ()).is_some() {
+                    if snapshot.is_some_and(|snapshot| snapshot.is_before(shard, at))
+                        || reader.cache.get_with(CacheKey::new(id, hash), at, |_| ()).is_some()
+                    {
                         continue;
                     }
                     at

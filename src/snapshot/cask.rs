@@ -3,8 +3,10 @@
 use crate::cask::{CaskIter, CaskRoute, CaskTable};
 use crate::snapshot::{Snapshot, TableView};
 use crate::store::refuse_in_update;
-use slotcask_cask::{CacheKey, CachedRecord, RecordImage};
+use slotcask_cask::{CacheKey, CachedRecord, Location, RecordImage};
+use slotcask_io::File;
 use slotcask_shard::Result;
+use std::sync::Arc;
 
 impl CaskTable {
     /// Returns a view of the table at a snapshot.
@@ -72,7 +74,8 @@ impl TableView<CaskTable> {
             }
             is_live
         };
-        let cached = keydir.get(route.hash).and_then(|at| {
+        let current = keydir.get(route.hash);
+        let cached = current.and_then(|at| {
             reader.in_memory(cache_key, at, |record| {
                 let is_seen = self.snapshot.sees(route.shard, record.sequence());
                 let is_it = is_seen && record.table() == id && record.key() == key;
@@ -81,6 +84,11 @@ impl TableView<CaskTable> {
         });
         if let Some(Some(is_live)) = cached {
             return Ok(is_live);
+        }
+        is_replaced |= current.is_none_or(|at| self.snapshot.is_before(route.shard, at));
+        // A key that was added after the snapshot needs no read.
+        if is_replaced && self.past_record(route)?.is_none() {
+            return Ok(false);
         }
         if let Some(record) = ahead()
             && record.key() == key
@@ -97,11 +105,21 @@ impl TableView<CaskTable> {
         {
             return Ok(table.is_of(route, key, at, record.image())? && copy(record.image()));
         }
-        let Some((shard, open)) = self.snapshot.shard(route.shard) else { return Ok(false) };
-        let Some((at, file)) = shard.record_at(open, id, route.hash)? else { return Ok(false) };
-        let record = reader.read_held(at, &*file)?;
+        Ok(self.read_past(route, key)?.is_some_and(|record| copy(record.image())))
+    }
+
+    /// If the key has changed since the snapshot, returns the location and the file of its saved record.
+    fn past_record(&self, route: CaskRoute) -> Result<Option<(Location, Arc<dyn File>)>> {
+        let Some((shard, open)) = self.snapshot.shard(route.shard) else { return Ok(None) };
+        shard.record_at(open, self.table.shared.id, route.hash)
+    }
+
+    /// If the key has changed since the snapshot, reads the record that it had then. The record may have expired.
+    pub(crate) fn read_past(&self, route: CaskRoute, key: &[u8]) -> Result<Option<CachedRecord>> {
+        let Some((at, file)) = self.past_record(route)? else { return Ok(None) };
+        let record = self.table.store.shelves[route.shard].read_held(at, &*file)?;
         let is_seen = self.snapshot.sees(route.shard, record.sequence());
-        Ok(is_seen && table.is_of(route, key, at, record.image())? && copy(record.image()))
+        Ok((is_seen && self.table.is_of(route, key, at, record.image())?).then_some(record))
     }
 
     /// Iterates over all pairs, in no particular order.

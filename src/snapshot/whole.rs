@@ -1,80 +1,57 @@
 //! Iterates over all pairs of an ordered table as they were when the iteration began.
 
+use crate::error_fuse::ErrorFuse;
+use crate::map::{Scan, range};
 use crate::ordered::{OrderedTable, Pair, Range};
-use crate::snapshot::{Snapshot, TableView};
+use crate::snapshot::{Snapshot, TableView, check_in_update};
+use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};
+use std::ops::Bound::{Excluded, Unbounded};
 
-/// Iterator over a whole ordered table. If its snapshot ends, the iterator continues with the current pairs.
-#[derive(Debug)]
-pub struct Whole<T>
+/// Returns an iterator over a whole ordered table. `snapshot` is the result of opening the iterator's own snapshot.
+pub(crate) fn whole<T>(table: &T, snapshot: Result<Snapshot>, descending: bool) -> Result<Scan>
 where
-    T: OrderedTable,
+    T: OrderedTable + Send + Sync + 'static,
     TableView<T>: OrderedTable,
 {
-    table: T,
-    descending: bool,
-    at: Option<Range<TableView<T>>>,
-    live: Option<Range<T>>,
-    /// Last returned key.
-    last: Option<Vec<u8>>,
+    let snapshot = match snapshot {
+        Err(Error::Reentered) => {
+            let mut pairs = range(table, (Unbounded, Unbounded), descending)?;
+            let mut ended = ErrorFuse::default();
+            let next =
+                move || ended.item(check_in_update().and_then(|()| pairs.next().transpose()));
+            return Ok(Box::new(std::iter::from_fn(next)));
+        }
+        snapshot => snapshot?,
+    };
+    let view = TableView { table: table.clone(), snapshot };
+    let pairs = range(&view, (Unbounded, Unbounded), descending)?;
+    if mutants::active("snapshot_keys_turn_live") {
+        return Ok(turning_live(pairs, view.table, descending));
+    }
+    let snapshot = view.snapshot;
+    Ok(Box::new(pairs.inspect(move |pair: &Result<Pair>| {
+        if let (Ok((key, _)), Some(open)) = (pair, snapshot.state()) {
+            open.pass_key(key, descending);
+        }
+    })))
 }
 
-impl<T> Whole<T>
+/// The planted bug: continues with the current pairs when the snapshot has ended.
+fn turning_live<T>(pairs: Range<TableView<T>>, table: T, descending: bool) -> Scan
 where
-    T: OrderedTable,
+    T: OrderedTable + Send + Sync + 'static,
     TableView<T>: OrderedTable,
 {
-    /// Creates the iterator. If `snapshot` is `None`, for example inside an `update`, it iterates over the current
-    /// pairs.
-    pub(crate) fn new(table: T, snapshot: Option<Snapshot>, descending: bool) -> Result<Self> {
-        let mut whole = Self { table, descending, at: None, live: None, last: None };
-        match snapshot {
-            Some(snapshot) => {
-                let view = TableView { table: whole.table.clone(), snapshot };
-                let range = Range::of_prefix(&view, &[])?;
-                whole.at = Some(if descending { range.descending() } else { range });
-            }
-            None => whole.go_live()?,
+    let (mut pairs, mut last): (Scan, _) = (Box::new(pairs), Unbounded);
+    Box::new(std::iter::from_fn(move || {
+        let mut pair = pairs.next()?;
+        if let Err(Error::SnapshotOver { .. }) = pair {
+            let rest =
+                if descending { (Unbounded, last.clone()) } else { (last.clone(), Unbounded) };
+            pairs = Box::new(range(&table, rest, descending).ok()?);
+            pair = pairs.next()?;
         }
-        Ok(whole)
-    }
-
-    fn go_live(&mut self) -> Result<()> {
-        let range = Range::of_prefix(&self.table, &[])?;
-        let range = if self.descending { range.descending() } else { range };
-        self.at = None;
-        self.live = Some(match &self.last {
-            Some(last) => range.after(last),
-            None => range,
-        });
-        Ok(())
-    }
-}
-
-impl<T> Iterator for Whole<T>
-where
-    T: OrderedTable,
-    TableView<T>: OrderedTable,
-{
-    type Item = Result<Pair>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if let Some(range) = &mut self.at {
-            match range.next() {
-                Some(Err(Error::SnapshotOver { .. })) => {
-                    if let Err(error) = self.go_live() {
-                        return Some(Err(error));
-                    }
-                }
-                Some(Ok((key, value))) => {
-                    let last = self.last.get_or_insert_default();
-                    last.clear();
-                    last.extend_from_slice(&key);
-                    return Some(Ok((key, value)));
-                }
-                other => return other,
-            }
-        }
-        self.live.as_mut()?.next()
-    }
+        Some(pair.inspect(|(key, _)| last = Excluded(key.clone())))
+    }))
 }

@@ -2,10 +2,11 @@
 
 use crate::error_fuse::ErrorFuse;
 use crate::expiry::Expiry;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Snapshot, check_in_update};
 use crate::table::Table;
+use slotcask_format::mutants;
 use slotcask_format::slot::SlotKind;
-use slotcask_shard::{Error, Reads, Result};
+use slotcask_shard::{Reads, Result};
 
 /// Number of slots to read at once.
 const SLOTS_AT_ONCE: u32 = 64;
@@ -14,10 +15,8 @@ const SLOTS_AT_ONCE: u32 = 64;
 #[derive(Debug)]
 pub struct Iter {
     table: Table,
-    /// The snapshot to read; `None` to read current rows.
+    /// The snapshot to read; `None` inside an `update`.
     snapshot: Option<Snapshot>,
-    /// The iterator opened the snapshot itself. If the snapshot ends, the iterator continues with current rows.
-    is_own: bool,
     shard: usize,
     slot: u32,
     /// Rows that were read: the key and value of each.
@@ -32,12 +31,10 @@ pub struct Iter {
 impl Iter {
     /// Iterates over a snapshot, or over the table as it is now.
     pub(crate) fn new(table: Table, snapshot: Option<Snapshot>) -> Self {
-        let is_own = snapshot.is_none();
         // Inside an `update`, which holds a shard lock, no snapshot can be opened.
         let own = || Snapshot::open(&table.store, Reads::Places(table.shared.id)).ok();
         Self {
             snapshot: snapshot.or_else(own),
-            is_own,
             shard: 0,
             slot: 0,
             rows: Vec::new(),
@@ -51,8 +48,8 @@ impl Iter {
     /// Returns the next pair by reference, without allocation.
     ///
     /// # Errors
-    /// [`crate::Error::TableDropped`], [`crate::Error::Closed`]; [`crate::Error::SnapshotOver`] for an iterator over a
-    /// snapshot.
+    /// [`crate::Error::TableDropped`], [`crate::Error::Closed`]; [`crate::Error::SnapshotOver`] if the store no longer
+    /// has the rows as they were when the iteration began.
     pub fn next_ref(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         self.table.check_readable()?;
         self.check_snapshot()?;
@@ -77,12 +74,21 @@ impl Iter {
     }
 
     fn check_snapshot(&mut self) -> Result<()> {
-        let Some(snapshot) = &self.snapshot else { return Ok(()) };
-        match snapshot.check(&self.table.store, self.table.shared.id) {
-            Err(Error::SnapshotOver { .. }) if self.is_own => self.snapshot = None,
-            result => result?,
+        let (store, id) = (&self.table.store, self.table.shared.id);
+        let checked = match &self.snapshot {
+            Some(snapshot) => snapshot.check(store, id),
+            // The iterator has left the `update` before its first row, so it can still begin now.
+            None if (self.shard, self.slot) == (0, 0) && check_in_update().is_err() => {
+                self.snapshot = Some(Snapshot::open(store, Reads::Places(id))?);
+                Ok(())
+            }
+            None => check_in_update(),
+        };
+        if checked.is_err() && mutants::active("snapshot_slots_turn_live") {
+            self.snapshot = None;
+            return Ok(());
         }
-        Ok(())
+        checked
     }
 
     /// Reads the next slots, or continues with the next shard.
@@ -121,14 +127,7 @@ impl Iter {
             && let Some(snapshot) = &self.snapshot
         {
             let rows = (&mut self.rows, &mut self.deadlines);
-            match snapshot.read_slots(&self.table, self.shard, &changed, rows) {
-                // Read the slots again, with their current rows.
-                Err(Error::SnapshotOver { .. }) if self.is_own => {
-                    self.snapshot = None;
-                    return self.read_slots();
-                }
-                result => result?,
-            }
+            snapshot.read_slots(&self.table, self.shard, &changed, rows)?;
         }
         self.slot = end;
         if let Some(snapshot) = &self.snapshot {

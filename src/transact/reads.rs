@@ -1,17 +1,18 @@
 //! Reads of transactions, and the conflict check at the commit, which needs no disk access.
 
 use super::TransactionBackend;
+use super::ranges::Scanned;
 use crate::batch::BatchTable;
 use crate::cask::{CaskRoute, CaskTable};
 use crate::expiry::Expiry;
-use crate::options::WriteOptions;
+use crate::options::{Expiration, WriteOptions};
 use crate::ordered::sources;
+use crate::snapshot::TableView;
 use crate::table::Table;
 use slotcask_cask::Location;
-use slotcask_format::mutants;
+use slotcask_format::{LeaseId, mutants};
 use slotcask_log::Guard;
-use slotcask_shard::scan::{Cursor, Source};
-use slotcask_shard::{Error, Result, ShardState};
+use slotcask_shard::{Error, ReadSet, Result, ShardState};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, Writes};
 
 /// A read to compare at the commit.
@@ -24,26 +25,15 @@ enum What {
     Slot { table: Table, hash: u64, key: Vec<u8>, sequence: Option<u64> },
     /// A key of a cask table, and the location of its record. If a merge moves the record, the transaction runs again.
     Record { table: CaskTable, route: CaskRoute, at: Option<Location>, deadline_ms: Option<u64> },
-    /// The first keys of a range in reading order, and whether the read reached the end of the range.
-    Keys { range: Range, keys: Vec<Vec<u8>>, is_whole: bool },
+    /// The keys of a range.
+    Keys(Scanned),
+    /// A key at a snapshot. Such a read cannot be compared, and counts as outdated.
+    Past,
 }
 
-/// A range of keys and its direction.
-#[derive(Debug)]
-struct Range {
-    sources: Vec<(usize, Source)>,
-    span: Span,
-    descending: bool,
-}
-
-impl Range {
-    fn cursor(&self) -> Cursor {
-        let (from, to) = self.span.clone();
-        let mut cursor = Cursor::new(self.sources.clone(), from, to);
-        if self.descending {
-            cursor.turn();
-        }
-        cursor
+impl From<Scanned> for Read {
+    fn from(scanned: Scanned) -> Self {
+        Self(What::Keys(scanned))
     }
 }
 
@@ -75,15 +65,69 @@ impl Read {
                 let is_over = deadline_ms.is_some_and(|end| end <= table.store.now_ms());
                 now == *at && !is_over || presence_will_do && now.is_some() == at.is_some()
             }
-            What::Keys { range, keys, is_whole } => {
-                let mut cursor = range.cursor();
-                let mut begins_so =
-                    || keys.iter().all(|key| cursor.advance() && cursor.key() == key);
-                begins_so() && !(*is_whole && cursor.advance())
-                    || mutants::active("transact_forgets_ranges")
-            }
+            What::Keys(scanned) => scanned.holds() || mutants::active("transact_forgets_ranges"),
+            What::Past => false,
         }
     }
+
+    /// Number of keys that a comparison looks at.
+    pub(super) fn key_count(&self) -> usize {
+        match &self.0 {
+            What::Keys(scanned) => {
+                1 + scanned.parts.iter().map(|(_, keys)| keys.len()).sum::<usize>()
+            }
+            _ => 1,
+        }
+    }
+
+    /// Adds this read to a read set.
+    pub(super) fn add_to(&self, set: &mut ReadSet) {
+        match &self.0 {
+            What::Slot { table, hash, .. } => set.add_key(table.shared.id, *hash),
+            What::Record { table, route, .. } => set.add_key(table.shared.id, route.hash.stored),
+            What::Keys(_) if mutants::active("transact_read_set_forgets_ranges") => {}
+            What::Keys(Scanned { table, parts, .. }) => {
+                parts.iter().for_each(|(span, _)| set.add_span(*table, span.clone()));
+            }
+            What::Past => {}
+        }
+    }
+}
+
+impl TransactionBackend {
+    /// The view through which this transaction reads a table, if it has one.
+    fn view_of(&self, table: u32) -> Option<&TableView<CaskTable>> {
+        self.view.as_ref().filter(|view| view.table.shared.id == table)
+    }
+
+    /// If a put keeps the expiry time of a value at the snapshot, returns options that state this time. The commit could
+    /// not look it up, because the store may have removed the value by then.
+    fn kept_at_snapshot(
+        &self,
+        (table, key): (u32, &[u8]),
+        options: Option<&WriteOptions>,
+    ) -> Result<Option<WriteOptions>> {
+        let keeping = options.filter(|options| options.keeps_ttl);
+        let Some((view, options)) = self.view_of(table).zip(keeping) else { return Ok(None) };
+        if self.batch.staged(&view.table.store, table, key).is_some() {
+            return Ok(None);
+        }
+        view.table.check_key(key)?;
+        let seen = view.see(key, |_| ())?;
+        let end = |at| LeaseId::of_deadline(at).map_or(Expiration::At(at), Expiration::With);
+        let vanish = seen.value.map_or(options.vanish, |()| seen.expires_ms.map(end));
+        Ok(Some(WriteOptions { vanish, keeps_ttl: false, ..*options }))
+    }
+}
+
+/// Reads a key of a table for a transaction, without the transaction's writes.
+macro_rules! see {
+    ($table:expr, $backend:expr, $key:expr, $f:expr) => {
+        match $backend.view_of($table.shared.id) {
+            Some(view) => view.see($key, $f),
+            None => $table.see($key, $f),
+        }
+    };
 }
 
 macro_rules! transacted {
@@ -119,7 +163,7 @@ macro_rules! transacted {
                 descending: bool,
                 limit: usize,
             ) -> Writes {
-                backend.batch.writes_in(self.shared.id, span, descending, limit)
+                backend.batch.puts_in(self.shared.id, span, descending, limit)
             }
 
             fn look(
@@ -129,7 +173,10 @@ macro_rules! transacted {
             ) -> Result<(Option<Vec<u8>>, Read)> {
                 self.check_key(key)?;
                 backend.enter(|batch| batch.join(&self.store, self.route(key).shard))?;
-                let seen = self.see(key, <[u8]>::to_vec)?;
+                let seen =
+                    backend.at_own_time(|backend| see!(self, backend, key, <[u8]>::to_vec))?;
+                backend.conflicts.note_expiry(seen.expires_ms);
+                backend.found_nothing = seen.value.is_none();
                 Ok((seen.value, seen.read))
             }
 
@@ -140,14 +187,22 @@ macro_rules! transacted {
             ) -> Result<(Option<Expiry>, Option<Read>)> {
                 self.check_key(key)?;
                 backend.enter(|batch| batch.join(&self.store, self.route(key).shard))?;
-                let mut read = None;
-                let left = backend.batch.left((self.shared.id, key), &backend.options, || {
-                    let seen = self.see(key, |_| ())?;
-                    read = Some(seen.read);
-                    Ok(seen.value.map(|_| seen.expires_ms))
+                let (id, mut read) = (self.shared.id, None);
+                let expiry = backend.at_own_time(|backend| {
+                    let left = backend.batch.left((id, key), &backend.options, || {
+                        let seen = see!(self, backend, key, |_| ())?;
+                        read = Some((seen.read, seen.expires_ms));
+                        Ok(seen.value.map(|_| seen.expires_ms))
+                    })?;
+                    Ok::<_, Error>(left.map(|left| Expiry::of(left, || self.store.now_ms())))
                 })?;
-                let expiry = left.map(|left| Expiry::of(left, || self.store.now_ms()));
-                Ok((expiry, read))
+                match &read {
+                    Some((_, expires_ms)) => backend.conflicts.note_expiry(*expires_ms),
+                    None if expiry.is_none_or(|expiry| expiry == Expiry::Never) => {}
+                    // The closure knows the expiry time of its own put now, so the commit must store that time.
+                    None => backend.batch.now_ms = backend.now_ms,
+                }
+                Ok((expiry, read.map(|(read, _)| read)))
             }
 
             fn keys(
@@ -157,21 +212,12 @@ macro_rules! transacted {
                 descending: bool,
                 f: &mut dyn FnMut(&mut TransactionBackend, &[u8]) -> Result<bool>,
             ) -> Result<Read> {
-                let range = Range { sources: sources(self)?, span: span.clone(), descending };
+                let sources = sources(self)?;
                 // Keys on several shards are refused, as in a batch.
-                let mut shards = range.sources.iter().map(|(shard, _)| *shard);
+                let mut shards = sources.iter().map(|(shard, _)| *shard);
                 backend
                     .enter(|batch| shards.try_for_each(|shard| batch.join(&self.store, shard)))?;
-                let mut cursor = range.cursor();
-                let (mut keys, mut is_whole, mut goes_on) = (Vec::new(), false, true);
-                while goes_on && !is_whole {
-                    is_whole = !cursor.advance();
-                    if !is_whole {
-                        keys.push(cursor.key().to_vec());
-                        goes_on = f(backend, cursor.key())?;
-                    }
-                }
-                Ok(Read(What::Keys { range, keys, is_whole }))
+                backend.scan((self.shared.id, sources), span, descending, f)
             }
 
             fn stage(
@@ -181,7 +227,11 @@ macro_rules! transacted {
                 value: Option<&[u8]>,
                 options: Option<&WriteOptions>,
             ) -> Result<()> {
-                backend.enter(|batch| BatchTable::stage(self, batch, key, value, options))
+                backend.at_own_time(|backend| {
+                    let kept = backend.kept_at_snapshot((self.shared.id, key), options)?;
+                    let options = kept.as_ref().or(options);
+                    backend.enter(|batch| BatchTable::stage(self, batch, key, value, options))
+                })
             }
         }
     };
@@ -221,6 +271,24 @@ impl CaskTable {
             value: found.map(|found| f(found.record.value())),
             expires_ms: deadline_ms,
             read: Read(What::Record { table: self.clone(), route, at, deadline_ms }),
+        })
+    }
+}
+
+impl TableView<CaskTable> {
+    /// Calls `f` with the value of a key. The caller has fixed the time at that of the snapshot.
+    fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
+        self.check()?;
+        let route = self.table.route(key);
+        let record = match self.table.find(route, key)?.map(|found| found.record) {
+            Some(record) if self.snapshot.sees(route.shard, record.sequence()) => Some(record),
+            _ => self.read_past(route, key)?,
+        };
+        let record = record.filter(|it| self.snapshot.is_live(it.deadline_ms().unwrap_or(0)));
+        Ok(Seen {
+            expires_ms: record.as_ref().and_then(|record| record.deadline_ms()),
+            value: record.map(|record| f(record.value())),
+            read: Read(What::Past),
         })
     }
 }

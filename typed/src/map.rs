@@ -90,7 +90,7 @@ where
     }
 
     /// Iterates over all pairs in key order, as `for pair in &map` does. A loop that writes to the map gets each pair
-    /// once, as it was when the loop began.
+    /// once, as it was when the loop began. If the store can no longer keep these pairs, the iterator returns an error.
     pub fn iter(&self) -> Pairs<K, V, R> {
         Pairs::new(self.table.clone(), None)
     }

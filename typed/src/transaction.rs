@@ -54,7 +54,8 @@ pub trait BackendTable<G: TransactionBackend> {
     fn writes(&self, backend: &G) -> Writes;
 
     /// Returns the transaction's own writes in `span`. Only the writes that can affect the first `limit` rows are
-    /// needed, so an implementation may stop after `limit` puts in the given direction.
+    /// needed, so an implementation may stop after `limit` puts in the given direction. It may also omit the deletes of
+    /// keys that [`BackendTable::keys`] leaves out.
     fn writes_in(&self, backend: &mut G, span: &Span, _descending: bool, _limit: usize) -> Writes {
         let mut writes = self.writes(backend);
         writes.retain(|key, _| span.contains(key));
@@ -78,7 +79,8 @@ pub trait BackendTable<G: TransactionBackend> {
         key: &[u8],
     ) -> Result<(Option<G::Expiry>, Option<G::Read>), G::Error>;
 
-    /// Calls `f` with the keys of a range, in order, until `f` returns false.
+    /// Calls `f` with the keys of a range, in order, until `f` returns false. May leave out keys that the transaction
+    /// has deleted.
     ///
     /// # Errors
     /// Errors of the table and of `f`.

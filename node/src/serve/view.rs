@@ -4,6 +4,10 @@
 //! [`View::commit`] validates the reads and applies all writes together. If another writer has changed a key that was
 //! read, nothing is written and the command runs again. The commands of a transaction or script share one evaluation.
 //! Only [`View::put_last`] may write before the commit.
+//!
+//! An evaluation has one time, so no key expires between its reads. If a key that was read expires before the commit,
+//! the command runs again. An evaluation that locks out other writers cannot run again, so it reads a snapshot: expiry,
+//! eviction and replication continue meanwhile.
 
 mod listing;
 mod marks;
@@ -13,7 +17,7 @@ use crate::serve::absent::AbsentKey;
 use crate::serve::keyspace::{Keyspace, Touched, Until};
 use crate::serve::server::Server;
 use crate::serve::value::{ListWrite, encode_string};
-use slotcask::{Batch, Error, Expiry, Transaction, WriteOptions};
+use slotcask::{Batch, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,20 +31,28 @@ pub struct Evaluation {
     parts: Vec<Part>,
     /// `Some` if all keys are cleared before the writes. It holds the keys written after the clear.
     cleared: Cleared,
-    /// `parts` and `cleared` as they were before each clear, for [`View::undo`].
-    before_clears: Vec<(Vec<Part>, Cleared)>,
+    /// `parts`, `cleared` and `cleared_size` as they were before each clear, for [`View::undo`].
+    before_clears: Vec<(Vec<Part>, Cleared, usize)>,
+    /// Bytes of the writes in `before_clears`.
+    cleared_size: usize,
     /// The written keys. Built at the first listing and then kept up to date, so that a loop of `SCAN` and `DEL` takes
     /// linear time.
     own: OnceCell<listing::OwnKeys>,
     scope: Scope,
     /// True if other writers are locked out until the commit, so that reads need no validation.
     is_exclusive: bool,
+    /// The state that an exclusive evaluation reads, from its first read on.
+    snapshot: OnceCell<Snapshot>,
+    /// The time of the evaluation in milliseconds since 1970; `None` until it is needed.
+    now_ms: Option<u64>,
     /// A command of the transaction or script may write.
     has_write_commands: bool,
     /// Watched keys that were missing, and must not be put before the commit.
     absent: Vec<Arc<AbsentKey>>,
-    /// Upper bound on the size of all writes as records, in bytes.
-    size: usize,
+    /// Number of writes.
+    count: usize,
+    /// The size in bytes that the transaction would have had with a write that was refused.
+    refused_size: Option<usize>,
     /// Bytes of the messages that are published after the commit.
     messages_size: usize,
     after_commit: Vec<AfterCommit>,
@@ -133,7 +145,7 @@ impl<'a> View<'a> {
         f: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, Error> {
         if self.evaluation.scope == Scope::Read {
-            return self.keyspace.get_with(key, f);
+            return self.read_directly(|keyspace| keyspace.get_with(key, f));
         }
         Ok(self.stored(key)?.map(|value| f(&value)))
     }
@@ -144,7 +156,7 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn stored(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         if self.evaluation.scope == Scope::Read {
-            return self.keyspace.get_with(key, <[u8]>::to_vec);
+            return self.read_directly(|keyspace| keyspace.get_with(key, <[u8]>::to_vec));
         }
         let table = self.keyspace.table();
         match self.read(key)? {
@@ -159,7 +171,7 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn exists(&mut self, key: &[u8]) -> Result<bool, Error> {
         if self.evaluation.scope == Scope::Read {
-            return self.keyspace.get_with(key, |_| ()).map(|found| found.is_some());
+            return self.read_directly(|keyspace| Ok(keyspace.get_with(key, |_| ())?.is_some()));
         }
         self.expiry(key).map(|expiry| expiry.is_some())
     }
@@ -170,7 +182,7 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn expiry(&mut self, key: &[u8]) -> Result<Option<Expiry>, Error> {
         if self.evaluation.scope == Scope::Read {
-            return self.keyspace.expiry(key);
+            return self.read_directly(|keyspace| keyspace.expiry(key));
         }
         let table = self.keyspace.table();
         match self.read(key)? {
@@ -263,25 +275,43 @@ impl<'a> View<'a> {
             Ok(true) | Err(Error::Corrupt { .. }) => {}
             other => return other,
         }
-        self.add_size(key.len());
-        self.note_own(key, false);
         let table = self.keyspace.table();
         let part = self.part(key)?;
-        (part.has_writes, part.has_deletes) = (true, true);
-        part.transaction.delete(table, key).map(|()| true)
+        let staged = part.transaction.delete(table, key);
+        part.has_writes |= staged.is_ok();
+        part.has_deletes = true;
+        self.count_write(staged)?;
+        self.note_own(key, false);
+        Ok(true)
     }
 
     fn stage(&mut self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<(), Error> {
         let table = self.keyspace.table();
         let part = self.part(key)?;
-        part.transaction.put_with(table, key, value, options)?;
-        part.has_writes = true;
-        self.add_size(key.len() + value.len());
+        let staged = part.transaction.put_with(table, key, value, options);
+        part.has_writes |= staged.is_ok();
+        self.count_write(staged)?;
         self.note_own(key, true);
         if let Some(written) = &mut self.evaluation.cleared {
             written.insert(key.to_vec());
         }
         Ok(())
+    }
+
+    /// Reads the table at the time of the evaluation, without validation at the commit.
+    #[inline]
+    fn read_directly<T>(&mut self, read: impl FnOnce(&Keyspace) -> T) -> T {
+        at_one_time(&mut self.evaluation.now_ms, || read(self.keyspace))
+    }
+
+    /// Returns the snapshot of an exclusive evaluation, and `None` for any other.
+    fn snapshot(&self) -> Result<Option<&Snapshot>, Error> {
+        let Evaluation { snapshot, is_exclusive, .. } = &*self.evaluation;
+        if !is_exclusive || snapshot.get().is_some() {
+            return Ok(snapshot.get());
+        }
+        let opened = self.keyspace.store().snapshot()?;
+        Ok(Some(snapshot.get_or_init(|| opened)))
     }
 
     /// Returns the transaction in which to read a key, or `None` if a pending clear has removed the key.
@@ -298,14 +328,15 @@ impl<'a> View<'a> {
     /// Returns the part for the shard of a key.
     fn part(&mut self, key: &[u8]) -> Result<&mut Part, Error> {
         let shard = self.keyspace.shard_of(key);
-        let Evaluation { parts, scope, .. } = &mut *self.evaluation;
-        if let Some(at) = parts.iter().position(|part| part.shard == shard) {
-            return Ok(&mut parts[at]);
+        if let Some(at) = self.evaluation.parts.iter().position(|part| part.shard == shard) {
+            return Ok(&mut self.evaluation.parts[at]);
         }
+        let past = self.snapshot()?.map(|snapshot| self.keyspace.table().at(snapshot));
+        let Evaluation { parts, scope, now_ms, .. } = &mut *self.evaluation;
         if let (Scope::Transaction, Some(first)) = (scope, parts.first()) {
             return Err(Error::BatchOverShards { first: first.shard, second: shard });
         }
-        let transaction = self.keyspace.store().begin(&WriteOptions::new())?;
+        let transaction = self.keyspace.store().begin_at(now_ms, past)?;
         let (has_reads, has_writes, has_deletes) = (false, false, false);
         parts.push(Part { shard, transaction, has_reads, has_writes, has_deletes });
         let last = parts.len() - 1;
@@ -326,6 +357,8 @@ impl<'a> View<'a> {
         server: &Arc<Server>,
         is_write: bool,
     ) -> Result<Option<Touched>, Error> {
+        // Release the snapshot, or the commit would keep old rows for it.
+        self.evaluation.snapshot.take();
         let Evaluation { parts, cleared, absent, after_commit, written, .. } = &*self.evaluation;
         // A plain `SET` has already written its value.
         if parts.is_empty() && cleared.is_none() && absent.is_empty() && after_commit.is_empty() {
@@ -341,8 +374,7 @@ impl<'a> View<'a> {
     }
 
     fn apply(&self, server: &Arc<Server>, evaluation: Evaluation) -> Result<bool, Error> {
-        let Evaluation { mut parts, cleared, is_exclusive, absent, size, after_commit, .. } =
-            evaluation;
+        let Evaluation { mut parts, cleared, is_exclusive, absent, after_commit, .. } = evaluation;
         let written = parts.iter().filter(|part| part.has_writes).count();
         let has_writes = cleared.is_some() || written > 0;
         let (keyspace, store) = (self.keyspace, self.keyspace.store());
@@ -364,6 +396,8 @@ impl<'a> View<'a> {
         }
         if cleared.is_some() {
             // Check the size first: the clear cannot be undone if the writes after it are refused.
+            let sizes = parts.iter().map(|part| part.transaction.with_backend(|all| all.size()));
+            let size = sizes.sum();
             if size > store.batch_len_max() {
                 return Err(Error::BatchTooLarge { found: size, max: store.batch_len_max() });
             }

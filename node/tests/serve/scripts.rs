@@ -225,7 +225,7 @@ fn writes_and_messages_of_a_script_are_limited_while_it_runs() {
     let (mut busy, mut client) = (server.client(), server.client());
     for command in ["set", "publish"] {
         let script = format!(
-            "local s = ('x'):rep(1e6) for i = 1, 1e9 do redis.pcall('{command}', 'a', s) end"
+            "local s = ('x'):rep(1e6) for i = 1, 1e9 do redis.pcall('{command}', i, s) end"
         );
         ends_with(&mut busy, &mut client, &script, "-ERR a batch or transaction of");
     }

@@ -1,9 +1,11 @@
 //! Saves the versions that writes replace, for snapshots and for watchers that request previous values. Without such
-//! snapshots or watchers, a write only checks one pointer.
+//! snapshots or watchers, and without long transactions, a write only checks one pointer.
 
 use crate::apply::{Row, ShardGuard};
+use crate::context::index_hash;
 use crate::deadlines::SlotPlace;
 use crate::past::{Past, RowId};
+use crate::scan::Source;
 use crate::state::ShardState;
 use slotcask_cask::Location;
 use slotcask_format::mutants;
@@ -92,7 +94,7 @@ impl ShardGuard<'_> {
         sequence: u64,
     ) {
         let (Row::Fixed(SlotPlace { table, .. }, ..) | Row::Cask(table, ..)) = row else { return };
-        self.keep_for_snapshots(row, (kind != RecordKind::Put).then_some(key));
+        self.keep_for_readers(row, Some(key), kind == RecordKind::Put);
         // An expiry event reports the expired value as its previous value.
         let is_expiry = kind == RecordKind::Expire;
         let now_ms = if is_expiry { 0 } else { self.shard.timer.now_ms(&self.shard.env) };
@@ -115,29 +117,46 @@ impl ShardGuard<'_> {
 
     /// Keeps the current version if a snapshot can see it. `removed` is the key, if the change removes it.
     pub(super) fn keep_for_snapshots(&mut self, row: Row<'_>, removed: Option<&[u8]>) {
+        self.keep_for_readers(row, removed, false);
+    }
+
+    /// Reports a put or removal to transactions and snapshots. `key` is `None` if a cask table removes a key by its hash.
+    fn keep_for_readers(&mut self, row: Row<'_>, key: Option<&[u8]>, is_put: bool) {
         let shard = self.shard;
-        let ShardState { past, tables, .. } = self.state();
-        let Some(past) = past.as_deref_mut().filter(|past| past.has_views()) else { return };
+        let ShardState { past, tables, casks, .. } = self.state();
+        let Some(past) = past.as_deref_mut().filter(|past| past.has_readers()) else { return };
+        let put = key.filter(|_| is_put);
         let (id, since) = match row {
             Row::Fixed(at, _, before) => {
                 let Some(Some(table)) = tables.get(at.table as usize) else { return };
+                let inserted = put.filter(|_| before.is_none() && table.order().is_some());
+                let hash = || index_hash(shard.hash_seed, key.unwrap_or_default());
+                past.note_changed(at.table, hash, inserted);
                 past.note_len(at.table, table.len());
+                if let Some(key) = inserted {
+                    past.note_inserted(at.table, key, || table.order().cloned().map(Source::Fixed));
+                }
                 if before.is_none() {
                     return;
                 }
                 let meta = table.writer().meta(at.slot);
                 let read = || (table.row_of(at.slot), meta.deadline_ms);
-                past.keep_slot(at, meta.sequence, &shard.snapshots, read);
+                past.keep_slot((at, key), meta.sequence, &shard.snapshots, read);
                 (RowId::slot(at), meta.sequence)
             }
             Row::Cask(table, keydir, hash) => {
                 past.note_len(table, keydir.len());
                 let (id, files) = (RowId::record(table, hash), &shard.shelf.files);
-                let found =
-                    keydir.get(hash).and_then(|at| Some((at, files.entry(at.generation())?)));
+                let current = keydir.get(hash);
+                let inserted = put.filter(|_| current.is_none() && keydir.ordered().is_some());
+                past.note_changed(table, || hash.stored, inserted);
+                if let Some(key) = inserted {
+                    past.note_inserted(table, key, || casks.get(&table).cloned().map(Source::Cask));
+                }
+                let found = current.and_then(|at| Some((at, files.entry(at.generation())?)));
                 let since = found.as_ref().map_or(0, |(_, (_, since))| *since);
                 if let Some((at, (file, since))) = found {
-                    past.keep_record(id, at, since, file, &shard.snapshots);
+                    past.keep_record((id, key), at, since, file, &shard.snapshots);
                 }
                 if keydir.ordered().is_none() {
                     return;
@@ -146,7 +165,7 @@ impl ShardGuard<'_> {
             }
             Row::Nowhere => return,
         };
-        if let Some(key) = removed {
+        if let Some(key) = key.filter(|_| !is_put) {
             past.note_removed(id, key, since, &shard.snapshots);
         }
     }

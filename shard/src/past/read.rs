@@ -1,7 +1,7 @@
 //! Reads of rows that have changed since a snapshot. They hold the shard lock, and never read the disk.
 
 use crate::error::Result;
-use crate::past::{Content, OpenSnapshot, RowId, View};
+use crate::past::{Content, KeySpan, OpenSnapshot, RowId, View};
 use crate::shard::Shard;
 use crate::state::ShardState;
 use slotcask_cask::{KeyHash, Keydir, Location};
@@ -221,6 +221,34 @@ impl Shard {
             if highest { keys.extend(range.rev().take(max)) } else { keys.extend(range.take(max)) }
         }
         Ok(keys)
+    }
+
+    /// Cuts the first part off a range of a table: a gap, if the range begins with one, and the keys up to the next gap.
+    /// Returns this part, and the keys in it that lie outside the gaps. Returns `None` if the table has no gaps.
+    pub(crate) fn first_part(
+        &self,
+        snapshot: &OpenSnapshot,
+        table: u32,
+        (from, to): (Bound<&[u8]>, Bound<&[u8]>),
+        descending: bool,
+    ) -> Option<(KeySpan, Option<KeySpan>)> {
+        let guard = self.lock();
+        let views = guard.state_ref().views_since(snapshot, table).ok()?;
+        let mut all = views.iter().filter_map(|view| view.gaps.get(&table)).peekable();
+        all.peek()?;
+        let mut part = KeySpan::of(from, to);
+        let mut outside = part.clone();
+        for gaps in all {
+            let Some(next) = gaps.next_outside(&mut outside, descending) else {
+                return Some((part, None));
+            };
+            match descending {
+                true => part.start.clone_from(&next.start),
+                false => part.end.clone_from(&next.end),
+            }
+            outside = next;
+        }
+        Some((part, Some(outside)))
     }
 
     /// Returns the number of keys that a table had on this shard at a snapshot. `now` returns the current number.

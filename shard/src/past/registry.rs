@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The open snapshots of a store, shared by its shards.
 #[derive(Debug)]
 pub struct Snapshots {
-    /// Maximum bytes that all snapshots may keep.
+    /// Maximum bytes of replaced rows that all snapshots may keep in memory.
     size_max: u64,
     /// Bytes of replaced rows in memory.
     kept: AtomicU64,
@@ -53,6 +53,18 @@ pub enum Reads {
     Places(u32),
 }
 
+impl Reads {
+    /// Returns whether two snapshots may need the same rows.
+    const fn overlaps(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::All, _) | (_, Self::All) => true,
+            (Self::Keys(one) | Self::Places(one), Self::Keys(other) | Self::Places(other)) => {
+                one == other
+            }
+        }
+    }
+}
+
 /// The state of a snapshot that all shards share.
 #[derive(Debug)]
 pub struct OpenSnapshot {
@@ -66,6 +78,8 @@ pub struct OpenSnapshot {
     /// Progress of an iteration over slots: the shard in the upper 32 bits, the next slot in the
     /// lower 32.
     passed: AtomicU64,
+    /// Progress of an iteration over keys: its last key, and whether it descends.
+    passed_key: Mutex<Option<(Vec<u8>, bool)>>,
     /// The snapshot has ended, and no more versions are kept for it.
     has_ended: AtomicBool,
     /// The tables that this snapshot can no longer read.
@@ -87,12 +101,12 @@ struct Lost {
 pub(super) enum Cause {
     /// The snapshots exceeded their size limit, given in bytes.
     Limit(u64),
-    /// The disk was full, and snapshots kept files.
+    /// The disk was nearly full, and snapshots kept files.
     DiskFull,
 }
 
 impl Snapshots {
-    /// Creates an empty registry. All snapshots together may keep `size_max` bytes.
+    /// Creates an empty registry. All snapshots together may keep `size_max` bytes in memory.
     #[must_use]
     pub fn new(size_max: u64) -> Self {
         let (kept, held) = (AtomicU64::new(0), AtomicU64::new(0));
@@ -109,6 +123,7 @@ impl Snapshots {
             opened,
             reads,
             passed: AtomicU64::new(0),
+            passed_key: Mutex::new(None),
             has_ended: AtomicBool::new(false),
             lost: Mutex::default(),
             has_lost: AtomicBool::new(false),
@@ -137,7 +152,8 @@ impl Snapshots {
         self.kept.fetch_sub(snapshot.bytes.swap(0, Ordering::AcqRel), Ordering::Relaxed);
     }
 
-    /// Adds `bytes` to the size of a snapshot. Ends the oldest snapshot if the limit is exceeded.
+    /// Adds `bytes` to the size of a snapshot. If the limit is exceeded, ends the oldest snapshot that may need the rows
+    /// of the largest one.
     pub(super) fn charge(&self, snapshot: &OpenSnapshot, bytes: u64) {
         // Update the total first, so that `settle` never subtracts more than was added.
         self.kept.fetch_add(bytes, Ordering::Relaxed);
@@ -146,32 +162,32 @@ impl Snapshots {
             // The snapshot was closed concurrently, and its view is about to be freed.
             self.settle(snapshot);
         }
-        if self.bytes() > self.size_max {
-            self.end_oldest(Cause::Limit(self.size_max));
+        if self.kept.load(Ordering::Relaxed) > self.size_max {
+            let size = |snapshot: &&Arc<OpenSnapshot>| snapshot.bytes.load(Ordering::Relaxed);
+            let largest = self.open.lock().by_number.values().max_by_key(size).map(|it| it.reads);
+            self.end_oldest(largest.unwrap_or(Reads::All), Cause::Limit(self.size_max));
         }
     }
 
-    /// Sets the bytes of files on a shard that only snapshots still use. Returns true if this
-    /// exceeded the limit and ended the oldest snapshot.
-    pub(super) fn note_held(&self, shard: u8, bytes: u64) -> bool {
-        {
-            let mut open = self.open.lock();
-            let bytes = if open.by_number.is_empty() { 0 } else { bytes };
-            open.held.insert(shard, bytes);
-            self.held.store(open.held.values().sum(), Ordering::Relaxed);
-        }
-        self.bytes() > self.size_max && self.end_oldest(Cause::Limit(self.size_max))
+    /// Sets the bytes of files on a shard that only snapshots still use.
+    pub(super) fn note_held(&self, shard: u8, bytes: u64) {
+        let mut open = self.open.lock();
+        let bytes = if open.by_number.is_empty() { 0 } else { bytes };
+        open.held.insert(shard, bytes);
+        self.held.store(open.held.values().sum(), Ordering::Relaxed);
     }
 
     fn bytes(&self) -> u64 {
         self.kept.load(Ordering::Relaxed).saturating_add(self.held.load(Ordering::Relaxed))
     }
 
-    /// Ends the oldest snapshot. Returns false if there is none.
-    pub(super) fn end_oldest(&self, cause: Cause) -> bool {
+    /// Ends the oldest snapshot whose reads overlap with `reads`. Returns false if there is none.
+    pub(super) fn end_oldest(&self, reads: Reads, cause: Cause) -> bool {
         let oldest = {
             let mut open = self.open.lock();
-            let Some((_, oldest)) = open.by_number.pop_first() else { return false };
+            let oldest = open.by_number.values().find(|snapshot| snapshot.reads.overlaps(reads));
+            let Some(oldest) = oldest.cloned() else { return false };
+            open.by_number.remove(&oldest.number);
             // Each shard recounts the remaining snapshots' files after it has closed this
             // snapshot's files.
             open.held.clear();
@@ -204,6 +220,10 @@ impl OpenSnapshot {
         self.number
     }
 
+    pub(super) const fn reads(&self) -> Reads {
+        self.reads
+    }
+
     /// Returns whether the snapshot reads the keys of a table.
     pub(super) fn reads_keys(&self, table: u32) -> bool {
         matches!(self.reads, Reads::All) || self.reads == Reads::Keys(table)
@@ -215,9 +235,10 @@ impl OpenSnapshot {
     }
 
     /// Returns whether the snapshot may still read a row. An iteration over slots never revisits a
-    /// slot that it has passed. For a cask table, `slot` is a key hash and every row may still be
-    /// read.
+    /// slot that it has passed. For a cask table, `slot` is a key hash, and the iteration passes only
+    /// whole shards.
     pub(super) fn wants(&self, shard: u8, table: u32, slot: u64) -> bool {
+        let slot = slot.min(u32::MAX.into());
         let is_ahead = || u64::from(shard) << 32 | slot >= self.passed.load(Ordering::Acquire);
         self.is_open()
             && match self.reads {
@@ -230,6 +251,26 @@ impl OpenSnapshot {
     /// Reports that an iteration has read all slots before `slot` on this shard, and all earlier shards.
     pub fn pass(&self, shard: u8, slot: u32) {
         self.passed.store(u64::from(shard) << 32 | u64::from(slot), Ordering::Release);
+    }
+
+    /// Reports that an iteration over keys has read all keys up to and including `key`. No-op until writers have saved
+    /// a row for the snapshot.
+    #[inline]
+    pub fn pass_key(&self, key: &[u8], descending: bool) {
+        if self.bytes.load(Ordering::Relaxed) > 0 {
+            let mut passed = self.passed_key.lock();
+            key.clone_into(&mut passed.get_or_insert_with(|| (Vec::new(), descending)).0);
+        }
+    }
+
+    /// Returns whether the snapshot belongs to an iteration that will not read `key` again.
+    pub(super) fn has_passed(&self, key: &[u8]) -> bool {
+        let is_behind = |(last, descending): &(Vec<u8>, bool)| match descending {
+            true => key >= last.as_slice(),
+            false => key <= last.as_slice(),
+        };
+        matches!(self.reads, Reads::Keys(_))
+            && self.passed_key.lock().as_ref().is_some_and(is_behind)
     }
 
     pub(super) fn forget_table(&self, table: u32) {
@@ -254,7 +295,7 @@ impl OpenSnapshot {
                 "Writers replaced more rows than snapshots may keep, {size_max} bytes: close snapshots sooner, or raise the limit (snapshot_size)"
             ),
             Some(Cause::DiskFull) => {
-                "The disk was full, and the store needed the files that snapshots kept: free some space, or close snapshots sooner".to_owned()
+                "The disk was full or nearly full, and the store needed the files that snapshots kept: free some space, or close snapshots sooner".to_owned()
             }
             None if lost.tables.contains(&table) => {
                 "The table was cleared or dropped since".to_owned()

@@ -223,6 +223,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         | CommandError::Store(Error::WouldBlock | Error::Conflict | Error::BatchOverShards { .. }),
     ) = &result
     {
+        context.view.release(mark);
         return result;
     }
     context.view.check_memory()?;
@@ -238,6 +239,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         context.replies.truncate(begin);
         context.replies.error(&error.to_string());
     }
+    context.view.release(mark);
     Ok(())
 }
 

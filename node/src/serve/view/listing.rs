@@ -2,11 +2,14 @@
 //! pending writes.
 
 use super::{Scope, View};
-use slotcask::Error;
+use slotcask::{CaskTable, Error, Snapshot, TableView, at_one_time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of random draws before `RANDOMKEY` falls back to the first key of a full scan.
 const DRAWS: usize = 16;
+
+/// Number of times that a listing begins again because the table was cleared just as it began.
+const RESTARTS_MAX: usize = 8;
 
 /// Keys that a transaction or script has changed, and whether they have a value.
 pub(super) type OwnKeys = BTreeMap<Vec<u8>, bool>;
@@ -28,6 +31,16 @@ impl View<'_> {
         }))
     }
 
+    /// Returns the table at the snapshot of an exclusive evaluation.
+    fn past(&self) -> Result<Option<TableView<CaskTable>>, Error> {
+        Ok(self.snapshot()?.map(|snapshot| self.keyspace.table().at(snapshot)))
+    }
+
+    /// Reads the current keys. In an exclusive evaluation, their expiry is judged by the time of its snapshot.
+    fn read_keys<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        at_one_time(&mut self.snapshot()?.map(Snapshot::now_ms), read)
+    }
+
     /// Adds a write to the index of written keys, if a listing has already built that index.
     pub(super) fn note_own(&mut self, key: &[u8], has_value: bool) {
         if let Some(own) = self.evaluation.own.get_mut() {
@@ -42,10 +55,19 @@ impl View<'_> {
     pub fn for_each_key(&self, mut f: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
         let own = self.own_keys()?;
         if self.evaluation.cleared.is_none() {
-            let mut records = self.keyspace.table().iter();
-            while let Some(key) = records.next_key()? {
-                if !own.contains_key(&key) && !f(&key) {
-                    return Ok(());
+            let (past, table) = (self.past()?, self.keyspace.table());
+            let begin = || past.as_ref().map_or_else(|| table.iter(), |past| past.iter());
+            let (mut records, mut restarts) = (begin(), RESTARTS_MAX);
+            loop {
+                match records.next_key() {
+                    Err(Error::SnapshotOver { .. }) if restarts > 0 => {
+                        (records, restarts) = (begin(), restarts - 1);
+                    }
+                    Err(error) => return Err(error),
+                    Ok(None) => break,
+                    Ok(Some(key)) if !own.contains_key(&key) && !f(&key) => return Ok(()),
+                    // Beginning again would now repeat keys.
+                    Ok(Some(_)) => restarts = 0,
                 }
             }
         }
@@ -60,7 +82,7 @@ impl View<'_> {
     pub fn page(&self, cursor: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64), Error> {
         let own = self.own_keys()?;
         let (mut keys, next) = match self.evaluation.cleared {
-            None => self.keyspace.pages().page(cursor, count)?,
+            None => self.read_keys(|| self.keyspace.pages().page(cursor, count))?,
             Some(_) => (Vec::new(), 0),
         };
         keys.retain(|key| !own.contains_key(key));
@@ -81,7 +103,7 @@ impl View<'_> {
         let own = self.own_keys()?;
         if self.evaluation.cleared.is_none() {
             for _ in 0..DRAWS {
-                match self.keyspace.table().random_key()? {
+                match self.read_keys(|| self.keyspace.table().random_key())? {
                     Some(key) if own.get(&key) == Some(&false) => {}
                     Some(key) => return Ok(Some(key)),
                     None => break,
@@ -102,11 +124,11 @@ impl View<'_> {
     /// As [`View::for_each_key`].
     pub fn len(&self) -> Result<u64, Error> {
         let own = self.own_keys()?;
-        let table = self.keyspace.table();
+        let Some(past) = self.past()? else { return Ok(self.keyspace.len()) };
         let is_cleared = self.evaluation.cleared.is_some();
-        let mut len = if is_cleared { 0 } else { table.len() };
+        let mut len = if is_cleared { 0 } else { past.len()? };
         for (key, has_value) in own {
-            let had_value = !is_cleared && table.contains(key)?;
+            let had_value = !is_cleared && past.get(key)?.is_some();
             len = len + u64::from(*has_value) - u64::from(had_value);
         }
         Ok(len)
@@ -121,9 +143,11 @@ impl View<'_> {
             return Err(Error::Conflict);
         }
         self.evaluation.own.take();
+        let size = self.evaluation.cleared_size;
+        self.evaluation.cleared_size += self.evaluation.live_size();
         let parts = std::mem::take(&mut self.evaluation.parts);
         let cleared = self.evaluation.cleared.replace(BTreeSet::new());
-        self.evaluation.before_clears.push((parts, cleared));
+        self.evaluation.before_clears.push((parts, cleared, size));
         Ok(())
     }
 }

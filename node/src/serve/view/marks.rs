@@ -1,53 +1,75 @@
-//! Savepoints in an evaluation, so that a failed command can be rolled back.
+//! Savepoints in an evaluation, so that a failed command can be rolled back, and the size of its writes.
 
-use super::View;
-use slotcask::{Batch, Error};
+use super::{Evaluation, View};
+use slotcask::{Batch, Error, Savepoint};
 
-/// Maximum bytes of a record in addition to its key and value.
-const RECORD_REST: usize = 72;
+/// Estimated bytes of a message in addition to its channel and text.
+const MESSAGE_REST: usize = 72;
 
 /// A savepoint in an evaluation.
 #[derive(Debug, Clone, Copy)]
 pub struct Mark {
     /// Number of clears before the savepoint.
     clears: usize,
-    /// Number of writes since the last clear.
-    writes: usize,
-    size: usize,
+    /// Position in the writes since the last clear.
+    writes: Savepoint,
+    /// Number of writes of the evaluation, including those before a clear.
+    count: usize,
 }
 
 impl Mark {
     /// Returns whether nothing was written before the savepoint.
     pub const fn is_first(self) -> bool {
-        self.size == 0
+        self.count == 0
+    }
+}
+
+impl Evaluation {
+    /// Upper bound on the size of the last write to each key as a record, in bytes.
+    pub(super) fn live_size(&self) -> usize {
+        self.parts.iter().map(|part| part.transaction.with_backend(|all| all.live_size())).sum()
     }
 }
 
 impl View<'_> {
-    /// Returns a savepoint for the current state.
+    /// Opens a savepoint. Valid only for transactions, whose writes lie on one shard.
+    ///
+    /// A transaction may drop a write that a later one replaces, but not across an open savepoint. The commands of
+    /// different clients, whose savepoints are never released, therefore keep their own records.
     pub fn mark(&self) -> Mark {
-        let parts = self.evaluation.parts.iter();
-        let writes = parts.map(|part| part.transaction.with_backend(|all| all.mark())).sum();
-        Mark { clears: self.evaluation.before_clears.len(), writes, size: self.evaluation.size }
+        let Evaluation { parts, before_clears, count, .. } = &*self.evaluation;
+        let writes = parts.first().map(|part| part.transaction.with_backend(|all| all.mark()));
+        Mark { clears: before_clears.len(), writes: writes.unwrap_or_default(), count: *count }
     }
 
-    /// Discards all writes after `mark`. Valid only for transactions, whose writes lie on one shard.
+    /// Closes `mark` and all later savepoints, and keeps the writes.
+    pub fn release(&mut self, mark: Mark) {
+        let Some(part) = self.evaluation.parts.first() else { return };
+        // All writes after a clear are newer than the savepoints before it.
+        let is_cleared = self.evaluation.before_clears.len() > mark.clears;
+        let writes = if is_cleared { Savepoint::default() } else { mark.writes };
+        part.transaction.with_backend(|all| all.release(writes));
+    }
+
+    /// Discards all writes after `mark`.
     pub fn undo(&mut self, mark: Mark) {
         let table = self.keyspace.table();
         let evaluation = &mut *self.evaluation;
-        if evaluation.size != mark.size || evaluation.before_clears.len() != mark.clears {
-            evaluation.own.take();
+        evaluation.refused_size = None;
+        if evaluation.count == mark.count && evaluation.before_clears.len() == mark.clears {
+            return;
         }
-        evaluation.size = mark.size;
+        evaluation.own.take();
+        evaluation.count = mark.count;
         evaluation.before_clears.truncate(mark.clears + 1);
         if evaluation.before_clears.len() > mark.clears
-            && let Some((parts, cleared)) = evaluation.before_clears.pop()
+            && let Some(before) = evaluation.before_clears.pop()
         {
-            (evaluation.parts, evaluation.cleared) = (parts, cleared);
+            (evaluation.parts, evaluation.cleared, evaluation.cleared_size) = before;
         }
         for part in &mut evaluation.parts {
             part.transaction.with_backend(|all| all.undo(mark.writes));
-            part.has_writes = part.transaction.with_backend(|all| all.mark()) > 0;
+            part.has_writes = part.transaction.with_backend(|all| all.live_size()) > 0;
         }
         if let Some(written) = &mut evaluation.cleared {
             let writes = evaluation.parts.iter().flat_map(|part| part.transaction.writes(table));
@@ -55,29 +77,40 @@ impl View<'_> {
         }
     }
 
-    pub(super) fn add_size(&mut self, len: usize) {
-        self.evaluation.size += RECORD_REST + len;
+    /// Counts a write, or remembers that it was refused because the transaction is too large.
+    pub(super) fn count_write(&mut self, staged: Result<(), Error>) -> Result<(), Error> {
+        match staged {
+            Ok(()) => self.evaluation.count += 1,
+            Err(Error::BatchTooLarge { found, .. }) => self.evaluation.refused_size = Some(found),
+            Err(_) => {}
+        }
+        staged
     }
 
     /// Counts a message that waits in memory for the commit.
     pub const fn add_message(&mut self, len: usize) {
-        self.evaluation.messages_size += RECORD_REST + len;
+        self.evaluation.messages_size += MESSAGE_REST + len;
     }
 
-    /// Refuses a transaction as soon as its writes and messages take too much memory, without waiting for the commit.
-    /// The limit is twice that of a batch, because the size of the writes is only estimated.
+    /// Refuses a transaction as soon as its writes exceed the limit of a batch, without waiting for the commit. Also
+    /// refuses it if its uncompressed writes and its messages take twice as much memory.
     ///
     /// # Errors
     /// [`Error::BatchTooLarge`].
     pub fn check_memory(&self) -> Result<(), Error> {
-        let found = self.evaluation.size + self.evaluation.messages_size;
+        let Evaluation { cleared_size, messages_size, refused_size, .. } = &*self.evaluation;
+        let size = self.evaluation.live_size() + cleared_size + messages_size;
         let max = self.keyspace.store().batch_len_max();
-        if found > 2 * max { Err(Error::BatchTooLarge { found, max }) } else { Ok(()) }
+        let found = refused_size.or(Some(size).filter(|size| *size > 2 * max));
+        found.map_or(Ok(()), |found| Err(Error::BatchTooLarge { found, max }))
     }
 
-    /// Upper bound on the size of all writes as records, in bytes.
-    pub const fn size(&self) -> usize {
-        self.evaluation.size
+    /// Upper bound on the size of the writes since the last clear as records, in bytes. It includes a write that was
+    /// refused as too large.
+    pub fn size(&self) -> usize {
+        let parts = self.evaluation.parts.iter();
+        let size: usize = parts.map(|part| part.transaction.with_backend(|all| all.size())).sum();
+        size.max(self.evaluation.refused_size.unwrap_or(0))
     }
 
     /// Returns whether all keys are removed before the writes.

@@ -1,0 +1,66 @@
+//! The parts of transactions that only the server uses: a given time, reads at a snapshot, and savepoints. Not part of the
+//! documented interface.
+
+use super::{Transaction, TransactionBackend};
+use crate::batch::Savepoint;
+use crate::cask::CaskTable;
+use crate::options::WriteOptions;
+use crate::snapshot::TableView;
+use crate::store::Store;
+use slotcask_shard::Result;
+
+impl Store {
+    /// As [`Store::begin`], for a transaction whose reads and times to live all use the time `now_ms`. If that is `None`,
+    /// it is set to the current time.
+    ///
+    /// With a `view`, the transaction reads the keys of that table at the snapshot, and has the snapshot's time. The
+    /// caller must then exclude other writers, and commit the writes as a [`crate::Batch`].
+    ///
+    /// # Errors
+    /// As [`Store::begin`].
+    #[doc(hidden)]
+    pub fn begin_at(
+        &self,
+        now_ms: &mut Option<u64>,
+        view: Option<TableView<CaskTable>>,
+    ) -> Result<Transaction> {
+        let transaction = self.begin(&WriteOptions::new())?;
+        let time_ms = view.as_ref().map(|view| view.snapshot.now_ms()).or(*now_ms);
+        *now_ms = Some(time_ms.unwrap_or_else(|| self.inner.now_ms()));
+        transaction.with_backend(|backend| {
+            (backend.now_ms, backend.batch.now_ms, backend.view) = (*now_ms, *now_ms, view);
+        });
+        Ok(transaction)
+    }
+}
+
+#[doc(hidden)]
+impl TransactionBackend {
+    /// Opens a savepoint. Until it is released, the writes before it stay separate records.
+    pub fn mark(&mut self) -> Savepoint {
+        self.batch.mark()
+    }
+
+    /// Discards the writes after a savepoint, which stays open.
+    pub fn undo(&mut self, savepoint: Savepoint) {
+        self.batch.undo(savepoint);
+        self.skipped.clear();
+    }
+
+    /// Closes a savepoint and all later ones, and keeps the writes.
+    pub fn release(&mut self, savepoint: Savepoint) {
+        self.batch.release(savepoint);
+    }
+
+    /// Upper bound on the bytes of the records that a commit would write now.
+    pub fn size(&mut self) -> usize {
+        self.batch.settle();
+        self.batch.plain_sizes().0
+    }
+
+    /// Upper bound on the bytes of the last write to each key as a record; 0 if there are no writes.
+    #[must_use]
+    pub fn live_size(&self) -> usize {
+        self.batch.plain_sizes().1
+    }
+}
