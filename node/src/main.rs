@@ -14,6 +14,7 @@ mod events;
 mod formats;
 mod load;
 mod logging;
+mod marks;
 mod opening;
 mod output;
 mod progress;

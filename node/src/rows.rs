@@ -2,6 +2,7 @@
 
 use crate::formats::Format;
 use crate::load::names_value_first;
+use crate::marks::{Marks, STORED_NOTICE};
 use crate::opening::StoredRow;
 use crate::signature::{Start, UTF8_MARK, start_of};
 use crate::text::{ESCAPES_NOTICE, Style, append_csv, insert_stored, to_json, unpadded};
@@ -54,6 +55,8 @@ pub struct RowFormat {
     /// The output will be read by `load`. Adds a line that announces escapes, and marks a first row that looks like
     /// another kind of file.
     pub for_load: bool,
+    /// The type marks of the table's values.
+    pub marks: Marks,
 }
 
 /// Statistics of the output.
@@ -97,10 +100,11 @@ impl<W: Write> RowWriter<W> {
     /// If the stream fails.
     pub fn row(&mut self, row: &StoredRow) -> Result<()> {
         let RowFormat { layout, style, unpad, .. } = self.format;
-        let (mut key, mut value) = (row.key.as_slice(), row.value.as_slice());
+        let (mut key, mut string) = (row.key.as_slice(), self.format.marks.unescape(&row.value));
         if unpad {
-            (key, value) = (unpadded(key), unpadded(value));
+            (key, string) = (unpadded(key), string.map(unpadded));
         }
+        let (value, is_stored) = (string.unwrap_or(&row.value), string.is_none());
         let line = &mut self.line;
         line.clear();
         match layout {
@@ -120,7 +124,7 @@ impl<W: Write> RowWriter<W> {
                 let mut object = Map::new();
                 insert(&mut object, ["key", "key_hex"], key, style);
                 insert(&mut object, ["value", "value_hex"], value, style);
-                append_object(object, row, line);
+                append_object(object, row, is_stored, line);
                 line.push(b'\n');
             }
             Layout::Array => {
@@ -128,11 +132,14 @@ impl<W: Write> RowWriter<W> {
                 let mut object = Map::new();
                 insert_stored(&mut object, "key", key, style);
                 insert_stored(&mut object, "value", value, style);
-                append_object(object, row, line);
+                append_object(object, row, is_stored, line);
             }
         }
         if self.format.for_load {
             self.write_marks()?;
+            if is_stored && matches!(layout, Layout::Tsv | Layout::Csv) {
+                self.out.write_all(&[STORED_NOTICE, b"\n"].concat())?;
+            }
         }
         self.written.rows += 1;
         self.written.ttl_left_out += u64::from(row.expiry != Expiry::Never && !layout.has_ttl());
@@ -198,7 +205,15 @@ fn insert(object: &mut Map<String, Value>, names: [&str; 2], bytes: &[u8], style
     };
 }
 
-fn append_object(mut object: Map<String, Value>, row: &StoredRow, line: &mut Vec<u8>) {
+fn append_object(
+    mut object: Map<String, Value>,
+    row: &StoredRow,
+    is_stored: bool,
+    line: &mut Vec<u8>,
+) {
+    if is_stored {
+        object.insert("stored".to_owned(), json!(true));
+    }
     if let Some(ttl_ms) = row.ttl_ms() {
         object.insert("ttl_ms".to_owned(), json!(ttl_ms));
     }
@@ -222,7 +237,14 @@ mod tests {
     }
 
     fn format(layout: Layout, style: Style) -> RowFormat {
-        RowFormat { layout, header: false, style, unpad: false, for_load: true }
+        RowFormat {
+            layout,
+            header: false,
+            style,
+            unpad: false,
+            for_load: true,
+            marks: Marks::default(),
+        }
     }
 
     #[test]

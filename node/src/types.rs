@@ -16,6 +16,11 @@ impl MapTypes {
         Self(store.map_types(table).ok().flatten())
     }
 
+    /// Returns whether the table belongs to a typed map.
+    pub const fn is_map(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Refuses to pad numbers with zeros, which would change them.
     ///
     /// # Errors

@@ -229,6 +229,10 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
             (StoredValue::String(text), Some(ttl)) => {
                 send(&[b"SET", key, text, b"PX", ttl.as_bytes()])?
             }
+            (StoredValue::Unreadable(reason), _) => {
+                let what = format!("key \"{}\": {reason}", key.escape_ascii());
+                return Err(Failure::usage(what, "then run the same import again"));
+            }
             (StoredValue::List(items), ttl) => {
                 send(&[b"DEL", key])?;
                 send(&[&b"RPUSH"[..], key].into_iter().chain(items).collect::<Vec<_>>())?;

@@ -2,12 +2,14 @@
 
 use crate::errors::{Exit, Failure};
 use crate::formats::{Format, FormatArgs};
+use crate::marks::Marks;
 use crate::opening::{self, AnyTable, Rows, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::rows::{Layout, RowFormat, RowWriter, Written};
 use crate::shell::complain;
 use crate::signals::Interrupt;
 use crate::text::{Style, count};
+use crate::types::MapTypes;
 use serde_json::json;
 use std::fs::{File, Permissions};
 use std::io::{BufWriter, Error, ErrorKind, Write};
@@ -63,6 +65,8 @@ pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     let format = format(args, output)?;
     let store = opening::for_reading(&args.at.dir, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
+    let format =
+        RowFormat { marks: Marks::of(&table, &MapTypes::of(&store, &args.at.table)), ..format };
     let mut rows = WholeRows::of(&table);
     let written = match &args.output {
         Some(path) => to_file(&mut rows, path, format, output)?,
@@ -111,8 +115,15 @@ fn format(args: &ExportArgs, output: &Output) -> Result<RowFormat, Failure> {
         _ => args.format.check(args.format.of(path), args.raw.then_some("--raw"))?,
     }
     let style = if args.raw { Style::Raw } else { output.style() };
-    let header = args.format.header;
-    Ok(RowFormat { layout, header, style, unpad: args.unpad, for_load: layout != Layout::Array })
+    let (header, marks) = (args.format.header, Marks::default());
+    Ok(RowFormat {
+        layout,
+        header,
+        style,
+        unpad: args.unpad,
+        for_load: layout != Layout::Array,
+        marks,
+    })
 }
 
 /// Iterates over the rows of a table, skipping and counting damaged ones.

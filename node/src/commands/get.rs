@@ -2,9 +2,11 @@
 
 use super::put::{bytes, fitted_key};
 use crate::errors::{Exit, Failure};
+use crate::marks::Marks;
 use crate::opening::{self, AnyTable, TableArgs};
 use crate::output::Output;
 use crate::text::{Style, insert_stored, unpadded};
+use crate::types::MapTypes;
 use serde_json::{Map, Value};
 use std::ffi::OsString;
 
@@ -44,6 +46,7 @@ pub fn run(args: &GetArgs, output: &mut Output) -> Result<Exit, Failure> {
     let table = AnyTable::open(&store, &args.at.table)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
     let value = table.get(&key)?;
+    let marks = Marks::of(&table, &MapTypes::of(&store, &args.at.table));
     store.close()?;
     let style = output.style();
     let Some(value) = value else {
@@ -52,7 +55,8 @@ pub fn run(args: &GetArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         return Ok(Exit::No);
     };
-    let value = if args.unpad { unpadded(&value) } else { &value };
+    let string = marks.unescape(&value).map(|it| if args.unpad { unpadded(it) } else { it });
+    let value = string.unwrap_or(&value);
     if args.raw {
         output.bytes(value)?;
         return Ok(Exit::Done);

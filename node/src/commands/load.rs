@@ -90,6 +90,9 @@ pub struct LoadArgs {
     /// Read the escapes \t \n \r \0 \\ \xNN from the first line on (tsv); not needed for files from export
     #[arg(long, conflicts_with = "hex")]
     pub escaped: bool,
+    /// Store values unchanged even if they begin with the server's type mark; for lists in exports of earlier releases
+    #[arg(long)]
+    pub stored: bool,
     /// Durability of the rows
     #[arg(long, value_name = "WHEN", value_enum, default_value_t = When::Buffered)]
     pub durability: When,

@@ -1,6 +1,7 @@
 //! `put`: writes one row.
 
 use crate::errors::{Exit, Failure};
+use crate::marks::Marks;
 use crate::opening::{self, AnyTable, Lengths, TableArgs};
 use crate::output::Output;
 use crate::text::{argument, fit, parse_duration};
@@ -54,7 +55,7 @@ pub fn run(args: &PutArgs, output: &mut Output) -> Result<Exit, Failure> {
         options = options.ttl(ttl);
     }
     types.check(&key, &value)?;
-    table.put(&key, &value, &options)?;
+    table.put(&key, &Marks::of(&table, &types).escape(value), &options)?;
     store.close()?;
     if output.is_json() {
         output.json(&json!({ "put": true }))?;

@@ -2,9 +2,11 @@
 
 use super::put::bytes;
 use crate::errors::{Exit, Failure};
+use crate::marks::Marks;
 use crate::opening::{self, AnyTable, Bounds, Selection, TableArgs};
 use crate::output::Output;
 use crate::rows::{Layout, RowFormat, RowWriter};
+use crate::types::MapTypes;
 use std::ffi::OsString;
 use std::ops::Bound;
 
@@ -84,6 +86,7 @@ pub fn run(args: &ScanArgs, output: &mut Output) -> Result<Exit, Failure> {
         style: output.style(),
         unpad: args.unpad,
         for_load: false,
+        marks: Marks::of(&table, &MapTypes::of(&store, &args.at.table)),
     };
     let mut left = args.limit.unwrap_or(u64::MAX);
     let bounds = args.range.bounds(output)?;

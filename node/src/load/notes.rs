@@ -9,6 +9,7 @@ pub struct Notes {
     other_encoding: Option<u64>,
     empty_key: Option<u64>,
     blanks_around: Option<u64>,
+    escaped_mark: Option<u64>,
     rows: u64,
     quoted_rows: u64,
     indented_rows: u64,
@@ -41,6 +42,11 @@ impl Notes {
         self.indented_rows += u64::from(value.starts_with(b" "));
     }
 
+    /// Notes a value that begins with a type mark, and is stored as a string.
+    pub fn note_escaped(&mut self, line: u64) {
+        self.escaped_mark.get_or_insert(line);
+    }
+
     /// All warnings.
     pub fn all(&self) -> Vec<Note> {
         let encoding = self.other_encoding.map(|line| Note {
@@ -63,7 +69,11 @@ impl Notes {
             what: "values begin with a blank, which was stored with them".to_owned(),
             help: "if it is not data, remove the spaces after the delimiters from the file, and load it again",
         });
-        [encoding, empty, blanks, quoted, indented].into_iter().flatten().collect()
+        let escaped = self.escaped_mark.map(|line| Note {
+            what: format!("line {line} has a value that begins like a list of the server; it was stored as a string"),
+            help: "if an earlier release exported the file, or you sorted it, load it again with --stored",
+        });
+        [encoding, empty, blanks, quoted, indented, escaped].into_iter().flatten().collect()
     }
 }
 
@@ -84,7 +94,8 @@ mod tests {
     fn said(rows: &[(&[u8], &[u8])]) -> Vec<String> {
         let mut notes = Notes::default();
         for (line, (key, value)) in rows.iter().enumerate() {
-            let row = Row { key: key.to_vec(), value: value.to_vec(), ttl_ms: None };
+            let row =
+                Row { key: key.to_vec(), value: value.to_vec(), ttl_ms: None, is_stored: false };
             notes.look_at(&row, line as u64 + 1);
         }
         notes.all().into_iter().map(|note| note.what).collect()

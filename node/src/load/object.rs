@@ -14,6 +14,8 @@ struct Object {
     value: Option<String>,
     value_hex: Option<String>,
     ttl_ms: Option<NonZeroU64>,
+    #[serde(default)]
+    stored: bool,
 }
 
 impl RowParser {
@@ -25,7 +27,7 @@ impl RowParser {
         let object: Object = serde_json::from_slice(line).map_err(|error| reason(&error))?;
         let key = self.either(object.key, object.key_hex, "key")?;
         let value = self.either(object.value, object.value_hex, "value")?;
-        self.fitted(key, value, object.ttl_ms)
+        Ok(Row { is_stored: object.stored, ..self.fitted(key, value, object.ttl_ms)? })
     }
 
     fn either(

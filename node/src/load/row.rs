@@ -48,6 +48,8 @@ pub struct Row {
     pub value: Vec<u8>,
     /// Time to live in milliseconds.
     pub ttl_ms: Option<NonZeroU64>,
+    /// The value has a type mark, and must be stored unchanged.
+    pub is_stored: bool,
 }
 
 impl RowParser {
@@ -118,6 +120,7 @@ impl RowParser {
             key: fit(key, key_len, exact, self.pad, "key")?,
             value: fit(value, value_len, exact, self.pad, "value")?,
             ttl_ms,
+            is_stored: false,
         })
     }
 
@@ -191,7 +194,7 @@ mod tests {
     }
 
     fn row(key: &[u8], value: &[u8]) -> Result<Row, String> {
-        Ok(Row { key: key.to_vec(), value: value.to_vec(), ttl_ms: None })
+        Ok(Row { key: key.to_vec(), value: value.to_vec(), ttl_ms: None, is_stored: false })
     }
 
     #[test]

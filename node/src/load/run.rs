@@ -9,6 +9,7 @@ use super::source::{Layout, Next, Place, Source};
 use crate::commands::load::{LoadArgs, When};
 use crate::errors::{Exit, Failure};
 use crate::formats::Format;
+use crate::marks::Marks;
 use crate::opening::{self, AnyTable, Lengths};
 use crate::output::Output;
 use crate::shell::complain;
@@ -60,6 +61,7 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     let mut loader = Loader {
         table: &table,
+        marks: if args.stored { Marks::default() } else { Marks::of(&table, &types) },
         types,
         store: &store,
         durability: args.durability.durability(),
@@ -215,6 +217,8 @@ fn progress(input: &Input) -> ProgressBar {
 
 struct Loader<'a> {
     table: &'a AnyTable,
+    /// The type marks that values must not imitate.
+    marks: Marks,
     types: MapTypes,
     store: &'a Store,
     durability: Durability,
@@ -259,7 +263,7 @@ impl Loader<'_> {
                     "run the same load again to complete it",
                 ));
             }
-            match self.source.next() {
+            match self.next() {
                 Ok(Next::Row(row)) => match self.misfit(&row) {
                     None => self.push(row),
                     Some(reason) => {
@@ -286,6 +290,18 @@ impl Loader<'_> {
         }
     }
 
+    /// Returns the next row, with its value as the table will store it.
+    fn next(&mut self) -> Result<Next, Failure> {
+        let mut next = self.source.next()?;
+        if let Next::Row(Row { value, is_stored: false, .. }) = &mut next {
+            if self.marks.unescape(value).is_none() {
+                self.notes.note_escaped(self.source.place().line);
+            }
+            *value = self.marks.escape(std::mem::take(value));
+        }
+        Ok(next)
+    }
+
     /// Returns the reason if the table, or a program with the map's types, would refuse the row.
     fn misfit(&self, row: &Row) -> Option<String> {
         match self.table.check_pair(&row.key, &row.value) {
@@ -298,7 +314,7 @@ impl Loader<'_> {
         if self.source.is_plain() {
             self.notes.look_at(&row, self.source.place().line);
         }
-        let Row { key, value, ttl_ms } = row;
+        let Row { key, value, ttl_ms, .. } = row;
         self.has_ttl |= ttl_ms.is_some();
         let index = self.batch.len();
         self.batch_bytes += key.len() + value.len();

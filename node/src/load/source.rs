@@ -15,6 +15,7 @@ use super::records::{self, Records};
 use super::row::{Encoding, Row, RowParser};
 use crate::errors::Failure;
 use crate::formats::Format;
+use crate::marks::STORED_NOTICE;
 use crate::shell::complain;
 use crate::text::ESCAPES_NOTICE;
 use memchr::{memchr, memchr_iter};
@@ -84,6 +85,8 @@ pub struct Source {
     has_begun: bool,
     /// A line with a backslash was loaded unchanged.
     has_backslash: bool,
+    /// A notice has announced that the next value must be stored unchanged.
+    is_next_stored: bool,
     /// Number of rows so far.
     rows: u64,
 }
@@ -110,6 +113,7 @@ impl Source {
             array: None,
             has_begun: false,
             has_backslash: false,
+            is_next_stored: false,
             rows: 0,
         }
     }
@@ -129,7 +133,8 @@ impl Source {
                 None => return Ok(Next::Wait),
             }
             let row = self.row().map_err(|reason| self.bad_row(self.place(), &reason))?;
-            if let Some(row) = row {
+            if let Some(mut row) = row {
+                row.is_stored |= std::mem::take(&mut self.is_next_stored);
                 return Ok(Next::Row(row));
             }
         }
@@ -219,6 +224,16 @@ impl Source {
                     self.parser.key_from.column(),
                     is_key_guessed,
                 );
+                Ok(None)
+            }
+            Parts::Lines(lines) if lines.line() == STORED_NOTICE && has_columns => {
+                self.is_next_stored = true;
+                Ok(None)
+            }
+            Parts::Records(records)
+                if records.record().single() == Some(STORED_NOTICE) && has_columns =>
+            {
+                self.is_next_stored = true;
                 Ok(None)
             }
             Parts::Lines(lines) if lines.line() == ESCAPES_NOTICE && has_columns => {

@@ -71,4 +71,4 @@ pub use role::promote_directory;
 pub use run::run;
 pub use secret::Secret;
 pub use tls::AuthClients;
-pub use value::Value as StoredValue;
+pub use value::{Value as StoredValue, encode_string};

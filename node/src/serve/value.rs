@@ -6,10 +6,13 @@
 //! | string that begins with [`MARK`] | the mark, 0, the string |
 //! | list | the mark, the [`ListWrite`] that wrote it, then each item as its length (`u32`, little endian) and its bytes |
 //!
+//! The tags 1 to 63 belong to lists. Higher tags are reserved for further types, and commands refuse to read such a value.
+//!
 //! A list is stored as one value, so generic key commands, replication and eviction need not know the type. In return,
 //! each change writes the whole list, and [`LIST_MAX`] limits that cost.
 
 use std::borrow::Cow;
+use std::fmt;
 
 /// Maximum size of a list in bytes, counting each item and its 4-byte length.
 pub const LIST_MAX: usize = 64 << 10;
@@ -50,7 +53,7 @@ const NOTIFICATIONS: [(u8, &str); 11] = [
 ];
 
 impl ListWrite {
-    /// Records this command in a stored list. Returns false, and changes nothing, for a string.
+    /// Records this command in a stored list. Returns false, and changes nothing, for any other value.
     pub fn note(self, stored: &mut [u8]) -> bool {
         let is_list = matches!(Value::decode(stored), Value::List(_));
         if is_list {
@@ -72,6 +75,31 @@ pub fn notification(stored: &[u8]) -> (u8, &'static [u8]) {
 pub enum Value<'a> {
     String(&'a [u8]),
     List(Items<'a>),
+    /// A value with the mark that is neither a string nor a list. It can be deleted, replaced, copied and renamed.
+    Unreadable(Unreadable),
+}
+
+/// The reason why a value with the mark cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unreadable {
+    /// The tag is unknown to this release.
+    Tag(u8),
+    /// The value has the tag of a list, but no items, or ends within an item.
+    List,
+}
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tag(tag) => write!(
+                f,
+                "the value has the unknown type tag {tag:#04x}: read it with the release that wrote it, or replace or delete the key"
+            ),
+            Self::List => f.write_str(
+                "the value is marked as a list, but is incomplete: replace or delete the key",
+            ),
+        }
+    }
 }
 
 /// The items of a list, from its head to its tail.
@@ -83,8 +111,15 @@ impl<'a> Value<'a> {
     pub fn decode(stored: &'a [u8]) -> Self {
         match stored.strip_prefix(MARK) {
             Some([STRING, string @ ..]) => Self::String(string),
-            Some([1..=0x3f, items @ ..]) => Self::List(Items(items)),
-            _ => Self::String(stored),
+            Some([1..=0x3f, items @ ..]) => {
+                let mut rest = Items(items);
+                match rest.by_ref().count() > 0 && rest.0.is_empty() {
+                    true => Self::List(Items(items)),
+                    false => Self::Unreadable(Unreadable::List),
+                }
+            }
+            Some([tag, ..]) => Self::Unreadable(Unreadable::Tag(*tag)),
+            None | Some([]) => Self::String(stored),
         }
     }
 
@@ -93,6 +128,7 @@ impl<'a> Value<'a> {
         match self {
             Self::String(_) => "string",
             Self::List(_) => "list",
+            Self::Unreadable(_) => "unknown",
         }
     }
 }
@@ -147,6 +183,17 @@ mod tests {
         for string in [&list[..], MARK, b"plain", b""] {
             assert_eq!(Value::decode(&encode_string(string)), Value::String(string));
         }
+    }
+
+    #[test]
+    fn unknown_tags_and_incomplete_lists_are_unreadable() {
+        let list = encode_list(ListWrite::Rpush, [&b"abc"[..]]).unwrap();
+        for len in MARK.len() + 1..list.len() {
+            assert_eq!(Value::decode(&list[..len]), Value::Unreadable(Unreadable::List));
+        }
+        let mut future = [&MARK[..], b"\x40rest"].concat();
+        assert_eq!(Value::decode(&future), Value::Unreadable(Unreadable::Tag(0x40)));
+        assert!(!ListWrite::Expire.note(&mut future) && future[MARK.len()] == 0x40);
     }
 
     #[test]

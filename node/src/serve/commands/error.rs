@@ -1,6 +1,7 @@
 //! Errors of commands. They have the texts of Redis, because some clients compare them.
 
 use crate::serve::request::Arguments;
+use crate::serve::value::Unreadable;
 use slotcask::Error;
 use thiserror::Error as ThisError;
 
@@ -16,6 +17,8 @@ pub enum CommandError {
     ArgumentCount { command: String },
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
+    #[error("WRONGTYPE {0}")]
+    Unreadable(Unreadable),
     #[error("ERR value is not an integer or out of range")]
     NotAnInteger,
     #[error("ERR increment or decrement would overflow")]

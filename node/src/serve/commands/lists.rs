@@ -23,6 +23,7 @@ fn items(stored: Option<&[u8]>) -> Result<Vec<&[u8]>, CommandError> {
     match stored.map_or(Value::List(Items::default()), Value::decode) {
         Value::List(items) => Ok(items.collect()),
         Value::String(_) => Err(CommandError::WrongType),
+        Value::Unreadable(reason) => Err(CommandError::Unreadable(reason)),
     }
 }
 

@@ -35,6 +35,7 @@ pub fn object(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     };
     let measure = |stored: &[u8]| match Value::decode(stored) {
         Value::List(_) => (None, "listpack"),
+        Value::Unreadable(_) => (None, "unknown"),
         Value::String(string) => match integer(string) {
             Ok(number) => (Some(number), "int"),
             Err(_) => (None, if string.len() <= EMBEDDED_MAX { "embstr" } else { "raw" }),

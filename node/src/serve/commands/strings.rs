@@ -27,7 +27,7 @@ pub fn mget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     context.replies.array(keys.len());
     for key in keys {
         match one(context, key) {
-            Err(CommandError::WrongType) => context.replies.null(),
+            Err(CommandError::WrongType | CommandError::Unreadable(_)) => context.replies.null(),
             result => result?,
         }
         if context.replies.is_too_long() {

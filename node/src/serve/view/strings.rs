@@ -6,21 +6,26 @@ use crate::serve::keyspace::Until;
 use crate::serve::value::{Value, encode_string};
 use slotcask::Error;
 
+#[inline]
+fn string_of(stored: &[u8]) -> Result<&[u8], CommandError> {
+    match Value::decode(stored) {
+        Value::String(string) => Ok(string),
+        Value::List(_) => Err(CommandError::WrongType),
+        Value::Unreadable(reason) => Err(CommandError::Unreadable(reason)),
+    }
+}
+
 impl View<'_> {
     /// Calls `f` with the string of a key.
     ///
     /// # Errors
-    /// [`CommandError::WrongType`], and errors of the table.
+    /// [`CommandError::WrongType`], [`CommandError::Unreadable`], and errors of the table.
     pub fn get_with<T>(
         &mut self,
         key: &[u8],
         f: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, CommandError> {
-        let read = |stored: &[u8]| match Value::decode(stored) {
-            Value::String(string) => Ok(f(string)),
-            Value::List(_) => Err(CommandError::WrongType),
-        };
-        self.stored_with(key, read)?.transpose()
+        self.stored_with(key, |stored| string_of(stored).map(f))?.transpose()
     }
 
     /// Returns the string of a key.
@@ -29,10 +34,7 @@ impl View<'_> {
     /// As [`View::get_with`].
     pub fn value(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, CommandError> {
         let Some(mut stored) = self.stored(key)? else { return Ok(None) };
-        let Value::String(string) = Value::decode(&stored) else {
-            return Err(CommandError::WrongType);
-        };
-        stored.drain(..stored.len() - string.len());
+        stored.drain(..stored.len() - string_of(&stored)?.len());
         Ok(Some(stored))
     }
 

@@ -1,0 +1,69 @@
+//! A script or transaction has one time, and only its last write to a key counts against its size.
+
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, encode};
+
+fn eval(client: &mut Client, script: &str) -> String {
+    client.raw(&encode(&[b"EVAL", script.as_bytes(), b"0"]));
+    client.text()
+}
+
+/// Runs a script that locks out other writers, and works until the clock has passed the expiry time of its counter.
+fn no_key_expires_inside_a_script(client: &mut Client) {
+    let script = "
+        redis.call('dbsize')
+        local left, ends = redis.call('pttl', 'counter'), redis.call('pexpiretime', 'counter')
+        if left < 0 then return 'late' end
+        repeat local now = redis.call('time') until now[1] * 1000 + now[2] / 1000 > ends + 20
+        local listed = #redis.call('keys', 'counter') + #redis.call('scan', 0, 'count', 1000, 'match', 'counter')[2]
+        return {redis.call('incr', 'counter'), redis.call('pttl', 'counter') - left, listed}";
+    let attempt = |lifetime_ms: u64| {
+        assert_eq!(client.ask(&format!("SET counter 5 PX {lifetime_ms}")), "OK");
+        Some(eval(client, script)).filter(|answer| answer != "'late'")
+    };
+    let answer = (0..8).map(|turn| 100 << turn).find_map(attempt);
+    assert_eq!(answer.as_deref(), Some("[:6 :0 :2]"));
+    assert_eq!(client.ask("PTTL counter"), ":-2");
+}
+
+fn one_key_is_written_many_times(client: &mut Client) {
+    assert_eq!(client.ask("SETRANGE big 3000000 x"), ":3000001");
+    assert_eq!(client.ask("EXPIRE big 1000"), ":1");
+    let script = "for i = 1, 25 do redis.call('append', 'big', 'y') redis.pcall('incr', 'big') end";
+    assert_eq!(eval(client, script), "nil");
+    client.ask("MULTI");
+    (0..25).for_each(|_| assert_eq!(client.ask("EVAL redis.call('append','big','z') 0"), "QUEUED"));
+    assert_eq!(client.ask("EXEC"), format!("[{}]", ["nil"; 25].join(" ")));
+    assert_eq!(client.ask("STRLEN big"), ":3000051");
+    assert_eq!(client.ask("PERSIST big"), ":1");
+}
+
+/// The script would never end if only its commit were refused.
+fn a_script_ends_at_the_write_that_passes_the_limit(client: &mut Client, refusal: &str) {
+    let script = "for i = 1, 4 do redis.pcall('setrange', i, 1e7, 'x') end while true do end";
+    let answer = eval(client, script);
+    assert!(answer.starts_with(refusal), "{answer}");
+    assert_eq!(client.ask("EXISTS 1 2 3 4"), ":0");
+}
+
+#[test]
+fn on_a_single_server() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let client = &mut server.client();
+    no_key_expires_inside_a_script(client);
+    one_key_is_written_many_times(client);
+    a_script_ends_at_the_write_that_passes_the_limit(client, "-ERR a batch or transaction of");
+}
+
+#[test]
+fn in_a_cluster() {
+    let trio = Trio::with(&["--script-time", "1m"]);
+    let client = &mut trio.client(trio.leader(0));
+    no_key_expires_inside_a_script(client);
+    one_key_is_written_many_times(client);
+    a_script_ends_at_the_write_that_passes_the_limit(
+        client,
+        "-ERR a command of a cluster writes at most",
+    );
+}
