@@ -15,6 +15,7 @@ mod events;
 mod formats;
 mod load;
 mod logging;
+mod marks;
 mod opening;
 mod output;
 mod progress;
