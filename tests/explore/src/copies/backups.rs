@@ -20,7 +20,7 @@ pub(super) fn live(seed: u64) -> Verdict {
     let store = rig.create("/store", shards)?;
     let (mut model, mut random) = (Model::new(), Random(rig.random.word()));
     for _ in 0..10 {
-        change(&store, &mut model, &mut random)?;
+        change(&store, &mut model, &mut random, true)?;
     }
     let (backup, mut parts) = Backup::begin(&store, Path::new(BACKUP))?;
     let mut expected = Model::new();
@@ -29,9 +29,9 @@ pub(super) fn live(seed: u64) -> Verdict {
         while !running.is_empty() {
             // A shard takes several steps in a row, so that the shards drift apart.
             let at = random.below(running.len() as u64) as usize;
-            for _ in 0..=random.below(8) {
+            for _ in 0..1 << random.below(if is_live { 4 } else { 6 }) {
                 for _ in 0..random.below(if is_live { 5 } else { 2 }) {
-                    change(&store, &mut model, &mut random)?;
+                    change(&store, &mut model, &mut random, true)?;
                 }
                 let max = 64 << random.below(4);
                 if backup.step(&mut parts[running[at]], max)?.is_none() {
@@ -41,6 +41,10 @@ pub(super) fn live(seed: u64) -> Verdict {
             }
         }
         if is_live {
+            // The shards replay these changes. The last ones only add rows, so that no later drop hides a lost row.
+            for left in (0..60).rev() {
+                change(&store, &mut model, &mut random, left > 30)?;
+            }
             backup.choose_moment(&mut parts);
             expected = model.clone();
         }
@@ -60,8 +64,13 @@ pub(super) fn live(seed: u64) -> Verdict {
     Ok(())
 }
 
-/// Creates, drops, clears or fills a table.
-fn change(store: &Store, model: &mut Model, random: &mut Random) -> slotcask::Result<()> {
+/// Creates or fills a table. With `may_remove`, sometimes drops or clears it instead.
+fn change(
+    store: &Store,
+    model: &mut Model,
+    random: &mut Random,
+    may_remove: bool,
+) -> slotcask::Result<()> {
     let name = NAMES[random.below(2) as usize];
     let Some((kind, rows)) = model.get_mut(name) else {
         let kind = match random.below(3) {
@@ -73,11 +82,11 @@ fn change(store: &Store, model: &mut Model, random: &mut Random) -> slotcask::Re
         return Ok(());
     };
     match random.below(12) {
-        0..2 => {
+        0..3 if may_remove => {
             model.remove(name);
             store.drop_table(name)
         }
-        2 => {
+        3 if may_remove => {
             rows.clear();
             store.clear_table(name)
         }
