@@ -81,8 +81,20 @@ fn reads_see_transactions_whole_and_no_expired_value() {
 }
 
 #[test]
+fn a_member_that_lags_passes_reads_to_the_leader() {
+    let trio = Trio::relayed();
+    let leader = trio.leader(0);
+    let behind = (leader + 1) % 3;
+    let mut client = trio.client(behind);
+    assert_eq!(client.ask("SET key old"), "OK");
+    trio.relays.as_ref().unwrap().set(Link::Cut, |_, to| to == behind);
+    assert_eq!(trio.client(leader).ask("SET key new"), "OK");
+    assert_eq!(pipeline(&mut client, &["GET key", "KEYS *"]), ["'new'", "['key']"]);
+}
+
+#[test]
 fn a_lost_leader_gives_errors_and_closes_no_connection() {
-    let mut trio = Trio::relayed();
+    let trio = Trio::new();
     let leader = trio.leader(0);
     let near = (leader + 1) % 3;
     let requests: [&[&str]; 4] = [
@@ -93,11 +105,11 @@ fn a_lost_leader_gives_errors_and_closes_no_connection() {
     ];
     let mut clients = requests.map(|_| trio.client(near));
     assert_eq!(clients[0].ask("RPUSH list item"), ":1");
-    trio.relays.as_ref().unwrap().set(Link::Cut, |from, to| (from, to) == (near, leader));
+    // A paused leader still accepts connections, so the member cannot tell what it has received.
+    trio.servers[leader].signal("STOP");
     for (client, commands) in clients.iter_mut().zip(requests) {
         client.raw(&commands.iter().flat_map(|command| encode_line(command)).collect::<Vec<_>>());
     }
-    trio.servers[leader].child.kill().unwrap();
     let mut unknown = 0;
     for (client, commands) in clients.iter_mut().zip(requests) {
         // A command that has not left its member runs on the next leader.
