@@ -2,8 +2,8 @@
 
 mod conversion;
 
-pub use conversion::{begin_epoch_above, is_restored, move_maps_to_casks};
 pub use crate::guard::{guarded, opening, writing};
+pub use conversion::{begin_epoch_above, is_restored, move_maps_to_casks};
 
 use crate::cask::CaskTable;
 use crate::options::{Expiration, Options, WriteOptions};

@@ -27,6 +27,8 @@ const KEY: u8 = 2;
 const BLOCK_LEN: u64 = 512;
 /// Maximum length of an item. It exceeds the length of any key with its value.
 const ITEM_LEN_MAX: usize = 17 << 20;
+/// Highest revision of a snapshot. It leaves room for all later revisions.
+const REVISION_MAX: i64 = i64::MAX / 2;
 /// Bytes of writes that are committed together.
 const BATCH_SIZE: usize = 2 << 20;
 /// Target size in bytes and maximum number of keys of an import page.
@@ -210,6 +212,9 @@ pub fn restore(file: impl Read, store: &Store, bump: u32) -> Result<Copied, Copy
         _ => return Err(CopyError::Foreign),
     }
     let (tables, revision) = (Stored::create(store)?, i64::from_le_bytes(reader.array()?));
+    if !(1..=REVISION_MAX).contains(&revision) {
+        return Err(CopyError::Damaged);
+    }
     let next = revision_after(revision).max(revision.saturating_add(bump.into()));
     let mut target = Target::new(&tables, next)?;
     target.copied.source_revision = revision;

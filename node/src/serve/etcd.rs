@@ -200,7 +200,8 @@ impl<'a> Port<'a> {
         let listener = listener.map_err(|error| Failure::stream("--etcd", &error))?;
         let (gate, etcd) = (descriptors::gate(descriptors::Port::Etcd), watch::Sender::new(None));
         let drain = args.drain_timeout.min(DRAIN_MAX);
-        let acceptor = tokio::spawn(accept(listener, etcd.subscribe(), tls.clone(), Arc::clone(&gate)));
+        let acceptor =
+            tokio::spawn(accept(listener, etcd.subscribe(), tls.clone(), Arc::clone(&gate)));
         Ok(Some(Self { address, runtime, tls, etcd, acceptor, gate, drain }))
     }
 

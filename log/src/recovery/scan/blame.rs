@@ -38,13 +38,13 @@ impl<V: LogVisitor> Walk<'_, V> {
     }
 
     fn sign_at(&mut self, at: usize, offset: u64) -> Result<Sign, LogError> {
-        let mut buf = self.take_buf(at);
+        let mut buf = self.take_buf(at, 0, usize::MAX)?;
         self.opening.segments[at].file.read_at(0, &mut buf)?;
         let mut later = (offset as usize + BLOCK_SIZE..buf.len()).step_by(BLOCK_SIZE);
         let rest = buf.get(offset as usize..).unwrap_or_default();
         let sign = if later.any(|later| self.header_at(at, later as u64, &buf[later..]).is_ok()) {
             Sign::LaterFlush
-        } else if self.trace_of_flush(at, offset, rest) > 0 {
+        } else if self.trace_of_flush(at, offset, (offset, rest)) > 0 {
             Sign::Remains
         } else {
             Sign::None
