@@ -26,7 +26,6 @@ pub(crate) enum Sequences {
     Own,
     /// Like `Own`, for the end of a log that is saved without its changes of the catalogue. Records of tables that
     /// were dropped since have no effect.
-    #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "followers alone use it"))]
     Aside,
 }
 
