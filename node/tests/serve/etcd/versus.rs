@@ -21,7 +21,10 @@ fn real_etcd(binary: &str, place: &Place, address: &str) -> Process {
 }
 
 async fn compare(members: usize) {
-    let (servers, mut clients) = (Servers::start(members, &[]), Vec::new());
+    // A busy machine can pause a process for longer than the default election timeout. The others then replace their
+    // leader, and a write in flight ends with `Unavailable`, as in etcd. A single etcd has no such answers.
+    let options: &[&str] = if members > 1 { &["--cluster-heartbeat", "500ms"] } else { &[] };
+    let (servers, mut clients) = (Servers::start(members, options), Vec::new());
     for at in 0..members {
         clients.push(servers.client(at).await);
     }
