@@ -67,6 +67,17 @@ pub trait Expiring {
     fn clear(&mut self);
 }
 
+/// `None` ignores the records.
+impl<T: Expiring> Expiring for Option<T> {
+    fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace) {
+        self.iter_mut().for_each(|list| list.add(table, deadline_ms, at));
+    }
+
+    fn clear(&mut self) {
+        self.iter_mut().for_each(T::clear);
+    }
+}
+
 /// Properties of a table that [`load`] needs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TableToLoad {

@@ -381,7 +381,7 @@ mod tests {
         }
         assert!(deadlines.intervals.len() < 8000, "{}", deadlines.intervals.len());
         for (end, places) in &deadlines.intervals {
-            for at in places {
+            for at in places.iter() {
                 let ahead = at * 31_536;
                 let late = end - (start + ahead);
                 assert!(late > 0 && late <= (ahead / PART).max(INTERVAL_MS), "{late} of {ahead}");

@@ -190,6 +190,7 @@ impl StoreInner {
         }
         if schema.kind == TableKind::Cask {
             let ordered = schema.ordered.then_some((self.hash_seed, &shard.shelf.cache));
+            slotcask_io::check_memory("a new table", size_of::<Keydir>() as u64)?;
             let keydir = Keydir::new(ordered, self.options.huge_pages);
             return Ok(NewTable::Cask(Arc::new(keydir)));
         }

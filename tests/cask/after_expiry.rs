@@ -5,7 +5,7 @@ use crate::common::{ROOT, crash, crash_keeping_all, tiny};
 use slotcask::{CaskOptions, Durability, Store, TableOptions, WriteOptions};
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 struct World {
@@ -142,5 +142,35 @@ fn a_keydir_shrinks_after_its_rows_have_expired() {
     (120_000..230_000).for_each(|number| table.put(key(number), []).unwrap());
     for number in 0..230_000 {
         assert_eq!(table.contains(key(number)).unwrap(), number % 10 == 0 || number >= 120_000);
+    }
+}
+
+#[test]
+fn a_fixed_table_survives_a_crash_at_each_step_of_shrinking() {
+    let world = World::new();
+    let store = world.open();
+    let options = TableOptions::fixed(4, 1000).deadlines(true);
+    let table = store.create_table("t", &options).unwrap();
+    (0..10).for_each(|number| table.put(key(number), [1; 1000]).unwrap());
+    (10..3000).for_each(|number| table.put_with(key(number), [2; 1000], &brief()).unwrap());
+    store.checkpoint().unwrap();
+    let steps = Arc::new(Mutex::new(Vec::new()));
+    let seen = steps.clone();
+    world.disk.watch(move |disk| seen.lock().unwrap().push(disk));
+    world.wait(&store, 6);
+    assert!(world.disk_bytes() < 2 << 20, "{:?}", world.disk.files());
+    (3000..3020).for_each(|number| table.put(key(number), [1; 1000]).unwrap());
+    store.checkpoint().unwrap();
+    world.disk.unwatch();
+    let steps = std::mem::take(&mut *steps.lock().unwrap());
+    assert!(steps.len() > 10);
+    for (number, disk) in steps.iter().enumerate() {
+        let disk = if number % 2 == 0 { crash(disk) } else { crash_keeping_all(disk) };
+        let store = world.on(disk).open();
+        let table = store.open_table("t").unwrap();
+        let mut keys: Vec<_> = table.iter().map(|pair| pair.unwrap().0).collect();
+        keys.sort_unstable();
+        let expected = (0..10).chain(3000..3020).take(keys.len().max(10));
+        assert!(keys.into_iter().eq(expected.map(key)), "step {number}");
     }
 }

@@ -18,6 +18,7 @@ mod cask_pages;
 mod cask_removals;
 mod cask_space;
 mod cask_unreadable;
+mod long_files;
 mod merge_and_checkpoint;
 mod ordered;
 mod ordered_edges;

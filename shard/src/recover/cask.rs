@@ -6,7 +6,9 @@ use crate::deadlines::RecordDeadlines;
 use crate::error::{Error, Result};
 use crate::expiry::stale_from;
 use crate::file_usage::{FileUsage, FileUse};
-use slotcask_cask::{Cache, KeyHash, KeyPlace, Keydir, Location, TableToLoad, frames_of, row_of};
+use slotcask_cask::{
+    Cache, Expiring, KeyHash, KeyPlace, Keydir, Location, TableToLoad, frames_of, row_of,
+};
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, ManifestState};
@@ -27,8 +29,8 @@ const CACHE_PART: u64 = 64;
 pub struct CaskRedo {
     pub keydirs: BTreeMap<u32, Arc<Keydir>>,
     pub usage: FileUsage,
-    /// Expiry times of records.
-    pub deadlines: RecordDeadlines,
+    /// Expiry times of records. `None` in a read-only store, which removes no rows.
+    pub deadlines: Option<RecordDeadlines>,
     pub files: Vec<(DataFileState, Arc<dyn File>)>,
     /// Rebuilt hints, which are written when the shard is started.
     pub rebuilt: Vec<(DataFileState, HintTables)>,
@@ -69,13 +71,14 @@ impl CaskRedo {
         // With a clock that is behind, all values would seem to expire in the far future, and would be checked too
         // rarely. So the list starts from the latest recorded time.
         let floor_ms = if context.reset_time { 0 } else { manifest.time_floor_ms };
-        let mut deadlines = RecordDeadlines::new(floor_ms.max(context.env.clock.wall_ms()));
+        let now_ms = floor_ms.max(context.env.clock.wall_ms());
+        let mut deadlines = (!context.read_only).then(|| RecordDeadlines::new(now_ms));
         let (place, seed) = ((&context.env, &ident), (hash_seed, &cache));
         let data = &manifest.data;
         let loaded =
             slotcask_cask::load(place, data, &tables, seed, &history, threads, &mut deadlines)
                 .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
-        deadlines.kept = deadlines.len();
+        deadlines.iter_mut().for_each(|deadlines| deadlines.kept = deadlines.len());
         slotcask_io::give_back(manifest.data.iter().map(|file| file.end).sum());
         let mut redo = Self {
             keydirs: BTreeMap::new(),
@@ -136,8 +139,10 @@ impl CaskRedo {
             return Ok(());
         }
         self.unchecked = 0;
-        if self.deadlines.len() >= stale_from(self.deadlines.kept) {
-            self.deadlines.retain_live(&self.keydirs);
+        if let Some(deadlines) = &mut self.deadlines
+            && deadlines.len() >= stale_from(deadlines.kept)
+        {
+            deadlines.retain_live(&self.keydirs);
         }
         if FreeMemory::now().is_some() {
             let bytes = growth_for((&self.keydirs, &self.cache), size)?;
@@ -170,7 +175,7 @@ impl CaskRedo {
     pub(crate) fn clear(&mut self, table: u32) {
         if let Some(keydir) = self.keydirs.get(&table) {
             self.usage.forget_keys(keydir);
-            self.deadlines.forget(table);
+            self.deadlines.iter_mut().for_each(|deadlines| deadlines.forget(table));
         }
     }
 }

@@ -152,7 +152,7 @@ impl<'a> Redo<'a> {
             catalogue: self.catalogue,
             casks: self.cask.keydirs,
             usage: self.cask.usage,
-            expiry: self.cask.deadlines,
+            expiry: self.cask.deadlines.unwrap_or_default(),
             expired_found: self.expired,
             ..ShardState::default()
         };
@@ -227,8 +227,8 @@ impl LogVisitor for Redo<'_> {
     type Error = Error;
 
     fn flush(&mut self, _path: &Path, header: &FlushHeader) -> Result<()> {
-        if !self.context.reset_time {
-            self.cask.deadlines.advance(header.time_floor_ms.get());
+        if let Some(deadlines) = self.cask.deadlines.as_mut().filter(|_| !self.context.reset_time) {
+            deadlines.advance(header.time_floor_ms.get());
         }
         self.cask.expect_flush(header.size())
     }
