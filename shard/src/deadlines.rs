@@ -18,6 +18,8 @@ const INTERVAL_MS: u64 = 1024;
 /// An interval spans at most 1/`PART` of the remaining lifetime of its values. This keeps the
 /// number of intervals small, and limits how late an expired value is removed.
 const PART: u64 = 256;
+/// Number of shortest intervals that a table gets while an opening does not know the current time.
+const SHORTEST_MAX: usize = 8192;
 /// Of two long lists that are joined, the shorter one is copied.
 const SWAPPED_MIN: usize = 64;
 
@@ -197,6 +199,8 @@ pub struct RecordDeadlines {
     pub(crate) tables: BTreeMap<u32, Deadlines<KeyPlace>>,
     /// Approximate current time; 0 if unknown.
     now_ms: u64,
+    /// While `now_ms` is unknown: the latest time that the shard has recorded.
+    floor_ms: u64,
     /// Number of entries after the last cleanup of stale ones.
     pub kept: usize,
 }
@@ -235,6 +239,20 @@ impl RecordDeadlines {
     /// Removes a table.
     pub(crate) fn forget(&mut self, table: u32) {
         self.tables.remove(&table);
+    }
+
+    /// Creates the list of an opening. A clock that is behind the shard's recorded time `floor_ms` says nothing, and
+    /// other shards may have recorded a much later time. The list then uses the shortest intervals while they are few.
+    pub(crate) fn of_opening(wall_ms: u64, floor_ms: u64) -> Self {
+        Self { floor_ms, ..Self::new(if wall_ms < floor_ms { 0 } else { wall_ms }) }
+    }
+
+    /// Takes note of a time that the shard has recorded.
+    pub(crate) fn note_recorded(&mut self, time_ms: u64) {
+        self.floor_ms = self.floor_ms.max(time_ms);
+        if self.now_ms > 0 {
+            self.advance(time_ms);
+        }
     }
 
     /// Advances the approximate current time.
@@ -290,6 +308,9 @@ impl RecordDeadlines {
 impl Expiring for RecordDeadlines {
     fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace) {
         Self::add(self, table, deadline_ms, at);
+        if self.now_ms == 0 && self.tables[&table].intervals.len() > SHORTEST_MAX {
+            self.advance(self.floor_ms);
+        }
     }
 
     fn clear(&mut self) {

@@ -68,11 +68,10 @@ impl CaskRedo {
         if let Some(free) = FreeMemory::now() {
             cache.fit(0, (free.bytes / CACHE_PART) as isize);
         }
-        // With a clock that is behind, all values would seem to expire in the far future, and would be checked too
-        // rarely. So the list starts from the latest recorded time.
         let floor_ms = if context.reset_time { 0 } else { manifest.time_floor_ms };
-        let now_ms = floor_ms.max(context.env.clock.wall_ms());
-        let mut deadlines = (!context.read_only).then(|| RecordDeadlines::new(now_ms));
+        let wall_ms = context.env.clock.wall_ms();
+        let mut deadlines =
+            (!context.read_only).then(|| RecordDeadlines::of_opening(wall_ms, floor_ms));
         let (place, seed) = ((&context.env, &ident), (hash_seed, &cache));
         let data = &manifest.data;
         let loaded =

@@ -228,7 +228,7 @@ impl LogVisitor for Redo<'_> {
 
     fn flush(&mut self, _path: &Path, header: &FlushHeader) -> Result<()> {
         if let Some(deadlines) = self.cask.deadlines.as_mut().filter(|_| !self.context.reset_time) {
-            deadlines.advance(header.time_floor_ms.get());
+            deadlines.note_recorded(header.time_floor_ms.get());
         }
         self.cask.expect_flush(header.size())
     }
