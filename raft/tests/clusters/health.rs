@@ -1,6 +1,7 @@
 //! A member notices that its store is damaged, or that one of its tasks has panicked.
 
-use crate::trio::{PATIENCE, Trio, addresses, ask, options, settled, wait_for};
+use crate::trio::{PATIENCE, Trio, addresses, options, wait_for};
+use slotcask::Options;
 use slotcask_raft::Cluster;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
@@ -11,11 +12,10 @@ fn damage(dir: &Path, text: &[u8]) {
     for path in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
             damage(&path, text);
-        } else if path.metadata().unwrap().len() > 0 {
-            let mut file = std::fs::File::options().read(true).write(true).open(path).unwrap();
-            // The store is small, and its files are mostly reserved space.
+        // The store may rename its spare files meanwhile.
+        } else if let Ok(mut file) = std::fs::File::options().read(true).write(true).open(path) {
             let mut bytes = Vec::new();
-            file.by_ref().take(256 << 10).read_to_end(&mut bytes).unwrap();
+            file.read_to_end(&mut bytes).unwrap();
             for (at, _) in bytes.windows(text.len()).enumerate().filter(|(_, part)| *part == text) {
                 file.write_all_at(b"?", at as u64).unwrap();
             }
@@ -25,14 +25,17 @@ fn damage(dir: &Path, text: &[u8]) {
 
 #[test]
 fn a_leader_with_a_damaged_record_hands_over_and_is_named() {
-    const NAME: &str = "the counter that gets damaged";
-    let mut trio = Trio::new();
-    let [_, damaged, other] = trio.roles();
-    settled(|| ask(trio.member(other), NAME)).unwrap();
-    trio.values(NAME);
-    // After a restart, the record is not in memory.
-    trio.stop(damaged);
-    trio.start(damaged);
+    const NAME: &str = "the key that gets damaged";
+    let (trio, damaged, other) = (Trio::unstarted(), 0, 1);
+    // The rows of a founder's store are on its disk, and not in its memory.
+    let store = Options::new().log_size(8 << 20).open(trio.dir_of(damaged)).unwrap();
+    let table = store.cask("counters").unwrap();
+    table.put(NAME, "1").unwrap();
+    for number in 0..20 {
+        table.put(number.to_string(), [7; 10_000]).unwrap();
+    }
+    store.close().unwrap();
+    let trio = trio.started();
     trio.lead(damaged);
     damage(&trio.dir_of(damaged).join("data"), NAME.as_bytes());
     let table = trio.member(damaged).store().open_cask("counters").unwrap();
