@@ -162,8 +162,9 @@ impl Member {
         };
         if is_refused {
             self.note(&address, &why, true);
-        } else {
-            // Failed connections are logged where they are made.
+        } else if occupant != Some(self.node.id()) {
+            // Failed connections are logged where they are made. No later probe would remove a warning about this
+            // member's own predecessor.
             self.warnings.lock().insert(address.clone(), format!("{address}: {why}"));
         }
         {

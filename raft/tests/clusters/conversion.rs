@@ -19,7 +19,7 @@ fn maps_leases_and_tokens_survive_both_conversions() {
     let (path, plain) = (dir.path().join("member"), dir.path().join("plain"));
     let open = || Options::new().shards(1).log_size(8 << 20).open(&path).unwrap();
     // Each opening begins an epoch.
-    let before = (0..5).map(|_| token_of(&open())).last().unwrap();
+    let before = (0..5).map(|_| token_of(&open())).max().unwrap();
     let store = open();
     let (numbers, lease) = (store.map::<u64, u64>("numbers").unwrap(), store.leases().grant(HOUR));
     let leased = WriteOptions::new().lease(lease.clone().unwrap());

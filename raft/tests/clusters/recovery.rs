@@ -6,6 +6,7 @@
 use crate::random::Random;
 use crate::trio::{PATIENCE, RUNTIME, Trio, addresses, options, settled, wait_for};
 use slotcask::FencingToken;
+use slotcask_io::{Env, OsOptions};
 use slotcask_raft::cluster::{Change, Lock, reset};
 use slotcask_raft::{Cluster, Error};
 use std::time::Duration;
@@ -80,7 +81,7 @@ impl World {
     fn reset(&mut self, at: usize) {
         self.trio.members[at] = None;
         let (dir, old) = (self.trio.dir_of(at), self.trio.dir.path().join("old"));
-        std::fs::rename(&dir, &old).unwrap();
+        Env::system(OsOptions::default()).disk.rename(&dir, &old).unwrap();
         reset(&old, &dir, &self.trio.addresses[at]).unwrap();
         std::fs::remove_dir_all(old).unwrap();
         self.start(at, Duration::ZERO);
@@ -121,6 +122,8 @@ impl World {
             all.iter().all(|status| status.members.len() == 3 && is_voter(status.id)).then_some(())
         });
         for at in 0..3 {
+            let warnings = || self.trio.member(at).status().warnings.concat();
+            wait_for("no old warning", || (!warnings().contains("empty directory")).then_some(()));
             let counts = settled(|| self.trio.member(at).map::<u8, u64>("counts")).unwrap();
             assert_eq!(settled(|| counts.get(&0)).unwrap().unwrap_or(0), self.count);
             self.count += 1;
