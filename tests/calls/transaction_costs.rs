@@ -1,5 +1,5 @@
-//! A transaction has one time, and costs what it touches: whatever others write, and however often it pops or writes
-//! one key.
+//! A transaction has one time. Its cost depends only on the keys that it touches, not on other writers, its own pops,
+//! or repeated writes to one key.
 
 use crate::common::{ROOT, Random, tiny};
 use slotcask::{Batch, CaskOptions, Durability, Error, Map, Options, Store, WriteOptions};
