@@ -1,7 +1,9 @@
 //! Names of files and directories.
 
 use crate::target::Outcome;
-use slotcask_format::file_name::{ShardFile, TEMPORARY, parse_shard_dir, shard_dir};
+use slotcask_format::file_name::{
+    ShardFile, TEMPORARY, clock_mark, parse_clock_mark, parse_shard_dir, shard_dir,
+};
 
 /// A name of each kind.
 pub fn seeds() -> Vec<Vec<u8>> {
@@ -15,6 +17,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ];
     let mut seeds: Vec<Vec<u8>> = files.iter().map(|file| file.name().into_bytes()).collect();
     seeds.push(shard_dir(3).into_bytes());
+    seeds.push(clock_mark(1_800_000_000_000, 1_700_000_000_000).into_bytes());
     seeds
 }
 
@@ -23,6 +26,10 @@ pub fn target(data: &[u8]) -> Outcome {
     let Ok(name) = std::str::from_utf8(data) else { return Outcome::Rejected };
     if let Some(shard) = parse_shard_dir(name) {
         assert_eq!(shard_dir(shard), name);
+        return Outcome::Accepted;
+    }
+    if let Some((time_ms, wall_ms)) = parse_clock_mark(name) {
+        assert_eq!(clock_mark(time_ms, wall_ms), name);
         return Outcome::Accepted;
     }
     match ShardFile::parse(name) {

@@ -1,7 +1,7 @@
 //! Entry points for the fuzz targets of the server's decoders. Each returns whether it accepted the input, and panics
 //! if an accepted input violates a property.
 
-use crate::serve::cluster::format::{self, Answer};
+use crate::serve::cluster::format::{self, Answer, Kind};
 use crate::serve::commands::dump;
 use crate::serve::reply::Replies;
 use crate::serve::request::{Next, ProtocolError, Reader, RequestLimits};
@@ -71,6 +71,10 @@ pub fn stored_value(data: &[u8]) -> bool {
 pub fn forwarded(data: &[u8]) -> bool {
     match data {
         [0, request @ ..] => format::decode(request).is_ok_and(|(head, commands)| {
+            let first = commands.iter(request).next().filter(|words| words.len() > 0);
+            if let (Kind::Each, Some(words)) = (&head.kind, first) {
+                assert_eq!(format::first_name(request), Some(words.get(0)));
+            }
             let mut encoded = head.encode();
             commands.iter(request).for_each(|words| format::add_command(&mut encoded, words));
             let (same_head, same) = format::decode(&encoded).expect("an encoded request decodes");
