@@ -207,6 +207,17 @@ pub const RAFT: &[(&str, &str)] = &[
     ("raft_believes_chunks", "a damaged chunk of a snapshot is taken"),
 ];
 
+/// Planted bugs of a cluster's members. `raft/tests/clusters/recovery.rs` catches them.
+pub const MEMBERS: &[(&str, &str)] = &[
+    ("founder_ignores_contact", "an empty member founds a cluster although its old one probes it"),
+    ("second_cluster_ignores_claim", "a cluster that a lost disk has caused serves on"),
+    ("old_members_outlive_reset", "members of a replaced cluster run beside the new one"),
+    ("leader_awaits_join", "the leader replaces an empty member only if that member asks"),
+    ("add_trusts_the_list", "an addition succeeds if the address is listed, whoever runs there"),
+    ("reset_continues_term", "a new cluster repeats the terms that its source has missed"),
+    ("connection_trusts_name", "a connection to the wrong member is kept"),
+];
+
 /// Planted bugs of transactions. `tests/transactions.rs` catches them, not the explorer.
 pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_trusts_reads", "a transaction does not compare what it read"),
@@ -320,6 +331,7 @@ pub fn active(name: &str) -> bool {
         [CORE, CASK, REPLICATION, LEASE, RAFT, TRANSACT, SNAPSHOT, MEMORY, AHEAD, PAGES, WATCH]
             .concat()
             .iter()
+            .chain(MEMBERS)
             .any(|(known, _)| *known == name),
         "unknown mutant {name}"
     );
