@@ -251,6 +251,17 @@ pub const MEMBER: &[(&str, &str)] = &[
     ),
 ];
 
+/// Planted bugs of a cluster's members. `raft/tests/clusters/recovery.rs` catches them.
+pub const FOUNDING: &[(&str, &str)] = &[
+    ("founder_ignores_contact", "an empty member founds a cluster although its old one probes it"),
+    ("second_cluster_ignores_claim", "a cluster that a lost disk has caused serves on"),
+    ("old_members_outlive_reset", "members of a replaced cluster run beside the new one"),
+    ("leader_awaits_join", "the leader replaces an empty member only if that member asks"),
+    ("add_trusts_the_list", "an addition succeeds if the address is listed, whoever runs there"),
+    ("reset_continues_term", "a new cluster repeats the terms that its source has missed"),
+    ("connection_trusts_name", "a connection to the wrong member is kept"),
+];
+
 /// Planted bugs of transactions. `tests/transactions.rs` catches them, not the explorer.
 pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_trusts_reads", "a transaction does not compare what it read"),
@@ -384,6 +395,7 @@ pub fn active(name: &str) -> bool {
             RAFT,
             CONSENSUS,
             MEMBER,
+            FOUNDING,
             TRANSACT,
             SNAPSHOT,
             MEMORY,

@@ -242,7 +242,7 @@ fn a_reset_member_does_not_serve_beside_its_running_cluster() {
 #[test]
 #[ignore = "run it alone, with --ignored"]
 fn every_planted_bug_of_members_is_caught() {
-    use slotcask_format::mutants::{MEMBERS, pick};
+    use slotcask_format::mutants::{FOUNDING, pick};
     let hunt = || {
         explore(1);
         crate::networks::exchange_addresses();
@@ -254,6 +254,6 @@ fn every_planted_bug_of_members_is_caught() {
         pick(None);
         !caught
     };
-    let missed: Vec<_> = MEMBERS.iter().filter(is_missed).collect();
+    let missed: Vec<_> = FOUNDING.iter().filter(is_missed).collect();
     assert!(missed.is_empty(), "{missed:#?}");
 }
