@@ -5,6 +5,7 @@ use crate::metrics::Metrics;
 use crate::options::EtcdOptions;
 use crate::readers::Readers;
 use crate::routed;
+use crate::stored::Stored;
 use crate::writer::Job;
 use parking_lot::RwLock;
 use prost::Message;
@@ -234,14 +235,27 @@ impl Service {
         Ok(outcome)
     }
 
+    /// Raises `answered` to all writes that any member has acknowledged. The shared read index does not wait for the
+    /// requests that the leader runs; the barrier serves a member that lags.
+    async fn confirm(&self, cluster: &Cluster) -> Result<(), Status> {
+        let state = match cluster.read().await {
+            Ok(reading) => Stored::open(reading.store()).and_then(|it| State::read(&it)).ok(),
+            Err(slotcask_raft::Error::NotLeader { .. }) => return Err(no_leader()),
+            Err(_) => None,
+        };
+        match state {
+            Some(state) => _ = self.answered.fetch_max(state.sequence, Ordering::Relaxed),
+            None => drop(self.run(Command::Barrier(Empty {})).await?),
+        }
+        Ok(())
+    }
+
     /// Returns a state that includes all writes acknowledged by this member. With `is_linearizable`, it also includes
     /// those acknowledged by other members.
     pub async fn state(&self, is_linearizable: bool) -> Result<Arc<Published>, Status> {
-        if self.cluster().is_none() {
-            return Ok(self.hub.current());
-        }
+        let Some(cluster) = self.cluster() else { return Ok(self.hub.current()) };
         if is_linearizable {
-            self.run(Command::Barrier(Empty {})).await?;
+            self.confirm(cluster).await?;
         }
         let answered = self.answered.load(Ordering::Relaxed);
         let has_it = |state: &State| state.sequence >= answered;
