@@ -1,6 +1,7 @@
 //! The program that `cargo fuzz` builds: libFuzzer drives the target that `SLOTCASK_FUZZ_TARGET` names. `.ci/fuzz`
 //! runs it for each target. In an ordinary build, the program lists the targets.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(not(fuzzing))]
