@@ -35,6 +35,7 @@ pub fn begin_epoch_above(store: &Store, number: u32) -> Result<()> {
         // This epoch has no records. It becomes durable together with the next one.
         state.history.epochs.push(Epoch { number, kind, id, time_ms, cuts });
     }
+    state.inherited_ms = (u64::from(number) + 1) * 1000;
     state.pending.get_or_insert(EpochKind::Restored);
     drop(state);
     store.begin_epoch()

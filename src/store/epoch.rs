@@ -14,6 +14,9 @@ pub(crate) struct EpochState {
     pub pending: Option<EpochKind>,
     /// Highest number of an epoch of the store that this one was made from, if it has another history.
     pub inherited: u32,
+    /// Earliest time of the pending epoch, in milliseconds since 1970. Tokens of dated epochs come from that time, and
+    /// those of the store or cluster that this one was made from may be ahead of the clock.
+    pub inherited_ms: u64,
 }
 
 /// Bytes to borrow from the merge reserve if the file's own size was not enough. xfs needs about 150 KiB of free space
@@ -50,7 +53,7 @@ impl StoreInner {
         let mut number = last.checked_add(1).ok_or_else(|| Error::Limit {
             reason: "the store has used all epoch numbers".to_owned(),
         })?;
-        let time_ms = self.env.clock.wall_ms();
+        let time_ms = self.env.clock.wall_ms().max(state.inherited_ms);
         if kind == EpochKind::Restored && !mutants::active("restore_reuses_epochs") {
             number = number.max(dated_epoch(time_ms));
         }

@@ -275,6 +275,7 @@ impl Store {
                 history,
                 pending: (!follows).then_some(kind),
                 inherited: 0,
+                inherited_ms: 0,
             }),
             role: Role::new(follows),
             recovery: report,

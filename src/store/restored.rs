@@ -70,11 +70,15 @@ impl StoreInner {
 
     /// Begins the first epoch of a new store above all epochs of `source`, whose superblock is `superblock`.
     pub(crate) fn succeed(&self, source: &Self, superblock: &Superblock) -> Result<()> {
-        let last = source.epoch.lock().history.last();
+        let history = source.epoch.lock().history.clone();
+        let last = history.last();
         let is_backup = superblock.lock_identity.get() == 0;
         {
             let mut state = self.epoch.lock();
             state.inherited = last;
+            if last >= DATED_EPOCH_MIN {
+                state.inherited_ms = stamp_ms(&history, last) + 1;
+            }
             if is_backup || is_restored(superblock) {
                 state.pending = Some(EpochKind::Restored);
             }

@@ -79,3 +79,26 @@ fn a_restored_store_without_writes_can_follow_its_source() {
     leader.stop();
     assert_eq!(token(&follower.promote().unwrap()).epoch, last.epoch + 1);
 }
+
+#[test]
+fn tokens_stay_above_a_term_that_is_ahead_of_the_clock() {
+    // A cluster takes its first term from the clock, and each election adds a second.
+    const TERM: u32 = 0xe000_0000;
+    let dir = tempfile::tempdir().unwrap();
+    let (left, resharded) = (dir.path().join("left"), dir.path().join("resharded"));
+    let store = options().open(&left).unwrap();
+    slotcask::driven::begin_epoch_above(&store, TERM).unwrap();
+    let first = token(&store);
+    assert!(first.epoch > TERM, "{first}");
+    store.close().unwrap();
+
+    let store = options().open(&left).unwrap();
+    let last = token(&store);
+    assert!(last > first, "{last} after {first}");
+    store.close().unwrap();
+
+    let env = slotcask_io::Env::system(slotcask_io::OsOptions::default());
+    slotcask::tools::reshard(&env, &left, &resharded, 1).unwrap();
+    let next = token(&Store::open(&resharded).unwrap());
+    assert!(next > last, "{next} after {last}");
+}
