@@ -144,3 +144,24 @@ fn a_keydir_shrinks_after_its_rows_have_expired() {
         assert_eq!(table.contains(key(number)).unwrap(), number % 10 == 0 || number >= 120_000);
     }
 }
+
+#[cfg(feature = "replication")]
+#[test]
+fn followers_get_a_minute_to_read_each_record() {
+    use slotcask_replication::store::LeaderStore;
+
+    let world = World::new();
+    let store = world.open();
+    let leader = slotcask::parts::ReplicaReader::new(&store).unwrap();
+    let table = store.cask("t").unwrap();
+    (0..6000).for_each(|number| table.put_with(key(number), [2; 1000], &brief()).unwrap());
+    let mut ends = Vec::new();
+    for second in 0..80 {
+        table.put(key(u32::MAX), [1]).unwrap();
+        world.wait(&store, 1);
+        ends.push(leader.kept(0).end);
+        let read = usize::checked_sub(second, 58).map_or(0, |before| ends[before]);
+        assert!(leader.kept(0).oldest <= read, "{:?} after {second} s", leader.kept(0));
+    }
+    assert!(world.disk_bytes() < 3 << 20, "{:?}", world.disk.files());
+}

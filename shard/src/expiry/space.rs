@@ -3,6 +3,9 @@
 //! Checkpoints and merges are driven by writes, so a store that has become quiet would keep the records of its expired
 //! rows for good. Such a store empties its log, merges its data files, and truncates the other files. A busy store
 //! is left to the ordinary checkpoints, because it would soon need the space again.
+//!
+//! Watchers and followers read the log. A shard that has any closes its segment first, and takes the checkpoint a minute
+//! later. Only closed segments leave the log, so the records of that minute stay.
 
 use crate::error::Result;
 use crate::shard::{Shard, Upkeep};
@@ -13,8 +16,8 @@ use std::time::Duration;
 
 /// Interval over which the writes are measured.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time that watchers get to read the expiry events, before the log is emptied.
-const WATCHED_DELAY: Duration = Duration::from_secs(60);
+/// Time that watchers and followers get to read a record, before the log is emptied.
+const READERS_DELAY: Duration = Duration::from_secs(60);
 /// The writes of one interval must be less than this part of the unneeded bytes.
 const QUIET_PART: u64 = 64;
 /// Fewer unneeded bytes than this stay on the disk.
@@ -37,8 +40,8 @@ pub struct Freeing {
     expired_for_disk: u64,
     /// Unneeded bytes that were left the last time.
     left: u64,
-    /// The time since which freeing has been due.
-    due_since: Option<Duration>,
+    /// While readers of the log get their time: when the segment was closed, and the number of expired rows then.
+    closed: Option<(Duration, u64)>,
     /// The log was emptied. Merges now run even if they free less than half a segment.
     pub(crate) is_merging: bool,
 }
@@ -51,11 +54,7 @@ impl Shard {
         if now < upkeep.freeing.since + INTERVAL {
             return Ok(false);
         }
-        let (position, expired) = {
-            let guard = self.lock();
-            let state = guard.state_ref();
-            (guard.position(), state.counters.expired + state.expired_found)
-        };
+        let (position, expired) = self.position_and_expired();
         let freeing = &mut upkeep.freeing;
         let seconds = (now - std::mem::replace(&mut freeing.since, now)).as_secs();
         let written = position.saturating_sub(std::mem::replace(&mut freeing.position, position));
@@ -71,18 +70,16 @@ impl Shard {
         freeing.left = freeing.left.min(unneeded);
         let least = UNNEEDED_MIN.max(rewritten / WORTH_PART).max(written / seconds * QUIET_PART);
         let is_due = unneeded >= least + 2 * freeing.left;
-        freeing.due_since = is_due.then_some(freeing.due_since.unwrap_or(now));
-        let delay = if self.watched.read().is_empty() { Duration::ZERO } else { WATCHED_DELAY };
-        if freeing.due_since.is_none_or(|since| now < since + delay) {
-            return Ok(false);
+        if freeing.closed.is_none() && is_due {
+            // An opening has begun a segment of its own, which stays empty until the first write.
+            let mut guard = self.lock();
+            let is_closed = !guard.state_ref().epoch_open || guard.rotate();
+            freeing.closed = is_closed.then_some((now, expired));
         }
-        // An opening has begun a segment of its own, which stays empty until the first write.
-        let mut guard = self.lock();
-        if guard.state_ref().epoch_open && !guard.rotate() {
-            return Ok(false);
-        }
-        drop(guard);
-        (freeing.expired_for_disk, freeing.due_since, freeing.is_merging) = (expired, None, true);
+        let delay = if self.has_log_readers() { READERS_DELAY } else { Duration::ZERO };
+        let closed = freeing.closed.take_if(|(since, _)| now >= *since + delay);
+        let Some((_, expired)) = closed.filter(|_| is_due) else { return Ok(false) };
+        (freeing.expired_for_disk, freeing.is_merging) = (expired, true);
         self.checkpoint_or_wait(upkeep, &mut || self.between())?;
         Ok(true)
     }
@@ -106,9 +103,24 @@ impl Shard {
             tracing::warn!(shard = self.number, %error, "could not release unused space of a slot file");
         }
         self.shrink();
-        upkeep.freeing.left = self.unneeded_bytes().0;
-        upkeep.freeing.position = self.lock().position();
+        let (position, expired) = self.position_and_expired();
+        // Rows that expired while the readers had their time are still in the log, and the next turn frees them.
+        let has_more = self.has_log_readers() && expired > upkeep.freeing.expired_for_disk;
+        upkeep.freeing.left = if has_more { 0 } else { self.unneeded_bytes().0 };
+        upkeep.freeing.position = position;
         true
+    }
+
+    /// Returns the position of the log, and the number of rows that have expired.
+    fn position_and_expired(&self) -> (u64, u64) {
+        let guard = self.lock();
+        let state = guard.state_ref();
+        (guard.position(), state.counters.expired + state.expired_found)
+    }
+
+    /// True if watchers or followers may read the log.
+    fn has_log_readers(&self) -> bool {
+        self.is_followed.load(Ordering::Relaxed) || !self.watched.read().is_empty()
     }
 
     /// Drops the free slots at the end of each fixed table, when a checkpoint begins. Snapshots and copies need them.
@@ -126,7 +138,7 @@ impl Shard {
         sparse.iter().for_each(|keydir| keydir.shrink());
     }
 
-    /// True unless a follower or a copy still needs the log, or the disk is full.
+    /// True unless a rollback or a copy still needs the log, or the disk is full.
     fn may_empty_log(&self) -> bool {
         !self.awaits_leader.load(Ordering::Acquire) && !self.is_copied() && !self.log.is_refused()
     }
