@@ -174,6 +174,11 @@ impl CaskIter {
         if listed.is_err() {
             self.places.clear();
         }
+        if matches!(listed, Err(Error::SnapshotOver { .. })) {
+            // A further call must fail too, and not skip this shard.
+            self.loaded = false;
+            return listed;
+        }
         self.places.sort_unstable_by(|a, b| b.cmp(a));
         let Some(snapshot) = &self.snapshot else { return listed };
         // New records are at the end of the log, so they come first here, unless a merge has written later files.

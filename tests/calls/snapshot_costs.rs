@@ -55,7 +55,11 @@ fn a_loop_whose_rows_are_gone_fails_and_a_loop_over_another_table_continues() {
         Box::new(map.iter().map(|pair| pair.map(drop))),
     ];
     loops.iter_mut().for_each(|pairs| pairs.next().unwrap().unwrap());
+    let mut records = cask.iter();
     write();
+    for _ in 0..3 {
+        assert!(matches!(records.next_record(), Err(Error::SnapshotOver { .. })));
+    }
     for pairs in loops {
         let errors: Vec<Error> = pairs.filter_map(Result::err).collect();
         assert_eq!(errors.len(), 1);
