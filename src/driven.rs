@@ -18,7 +18,14 @@ use std::time::Duration;
 #[must_use]
 pub fn options(mut options: Options) -> Options {
     options.is_time_driven = true;
+    options.notes_restore = false;
     options.name_expired_keys(true)
+}
+
+/// As [`options`], for a plain store from which a cluster is made: [`is_restored`] then tells whether it is a backup.
+#[must_use]
+pub fn source_options(plain: Options) -> Options {
+    Options { notes_restore: true, ..options(plain) }
 }
 
 /// Sets the time of a store in milliseconds since 1970. No-op for an earlier time, and for a store with a clock.

@@ -45,6 +45,8 @@ pub struct Options {
     pub(crate) reset_time: bool,
     /// See [`crate::driven`].
     pub(crate) is_time_driven: bool,
+    /// An opening recognises a backup or a copy, and the next epoch is then the first after a restore.
+    pub(crate) notes_restore: bool,
     /// Only the thread that applies entries of a Raft log may write.
     pub(crate) is_guarded: bool,
     pub(crate) direct_io: bool,
@@ -99,6 +101,7 @@ impl Default for Options {
             adopt_copy: false,
             reset_time: false,
             is_time_driven: false,
+            notes_restore: true,
             is_guarded: false,
             direct_io: true,
             io_uring: true,

@@ -220,7 +220,7 @@ impl Store {
         let follows = superblock.features_required.get() & FEATURE_COPY != 0;
         let kind = if options.promote {
             EpochKind::Promoted
-        } else if is_restored(superblock) && !options.is_time_driven {
+        } else if is_restored(superblock) && options.notes_restore {
             EpochKind::Restored
         } else if history.epochs.is_empty() {
             EpochKind::Created

@@ -29,7 +29,7 @@ pub(super) fn note_restore(
 ) -> bool {
     // A follower gets its epochs from its leader, and the tokens of a cluster come from Raft.
     let follows = superblock.features_required.get() & FEATURE_COPY != 0;
-    let is_exempt = follows || options.promote || options.is_time_driven;
+    let is_exempt = follows || options.promote || !options.notes_restore;
     let restored = !is_exempt && (is_adopted || is_restored(superblock));
     set_restored(superblock, restored)
 }

@@ -48,8 +48,10 @@ struct Source {
 impl Source {
     /// Reads the facts of a plain store or a member. Refuses one that is in use.
     fn of(env: &Env, dir: &Path) -> Result<Self> {
-        let store = open(env, &store_in(env, dir)?)?;
-        let may_lag = Identity::read(env, dir)?.is_some() || driven::is_restored(&store)?;
+        let is_member = Identity::read(env, dir)?.is_some();
+        let drive = if is_member { driven::options } else { driven::source_options };
+        let store = open_with(env, &store_in(env, dir)?, drive)?;
+        let may_lag = is_member || driven::is_restored(&store)?;
         let mut term = u64::from(store.history().last());
         store.close()?;
         if let Some(log) = log_of(env, dir)? {
@@ -126,8 +128,12 @@ fn log_of(env: &Env, dir: &Path) -> Result<Option<RaftLog>> {
 
 /// Opens a store with the expiry of values and leases suspended. Writes are durable once the store is closed.
 fn open(env: &Env, dir: &Path) -> Result<Store> {
+    open_with(env, dir, driven::options)
+}
+
+fn open_with(env: &Env, dir: &Path, drive: fn(Options) -> Options) -> Result<Store> {
     let options = Options::new().create(false).background(false).durability(Durability::Buffered);
-    driven::options(options).open_in(env.clone(), dir).map_err(|error| match error {
+    drive(options).open_in(env.clone(), dir).map_err(|error| match error {
         slotcask::Error::Locked { .. } => Error::Locked { path: dir.to_owned() },
         error => error.into(),
     })
