@@ -3,7 +3,7 @@
 use super::advice::Flaw;
 use super::curves::ALGORITHMS;
 use super::pem::PemFile;
-use super::x509::{Leaf, Serial, serial};
+use super::x509::{Leaf, Name, is_root, serial};
 use crate::errors::Failure;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
@@ -18,7 +18,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
 };
-use std::collections::HashSet;
+use std::collections::HashMap;
 use webpki::{EndEntityCert, KeyUsage};
 
 /// The certificates that a peer may have.
@@ -28,7 +28,8 @@ pub struct Trust {
     subjects: Vec<DistinguishedName>,
     /// The certificates in the file of authorities. A peer may have one of them itself.
     listed: Vec<CertificateDer<'static>>,
-    revoked: HashSet<Serial>,
+    /// For each revoked serial number, the issuers of the lists that have it.
+    revoked: HashMap<Vec<u8>, Vec<Name>>,
     is_optional: bool,
 }
 
@@ -58,7 +59,7 @@ impl SignatureVerificationAlgorithm for AsSigned<'_> {
 impl Trust {
     fn new(roots: RootCertStore, listed: Vec<CertificateDer<'static>>) -> Self {
         let subjects = roots.subjects();
-        Self { roots, subjects, listed, revoked: HashSet::new(), is_optional: false }
+        Self { roots, subjects, listed, revoked: HashMap::new(), is_optional: false }
     }
 
     /// Trusts the authorities in `file`.
@@ -90,8 +91,24 @@ impl Trust {
     /// # Errors
     /// If the file has no revocation list.
     pub fn revoke(&mut self, file: &PemFile) -> Result<(), Failure> {
-        self.revoked.extend(file.revoked()?);
+        for (issuer, number) in file.revoked()? {
+            self.revoked.entry(number).or_default().push(issuer);
+        }
+        // A client need not send an intermediate authority that is in the file. A root stays, because its own number
+        // may equal one that it has given out.
+        let valid = self.listed.iter().filter(|it| is_root(it) || !self.is_revoked(it));
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(valid.cloned());
+        self.roots = roots;
         Ok(())
+    }
+
+    fn is_revoked(&self, certificate: &[u8]) -> bool {
+        // A certificate whose number cannot be read may be in a list.
+        !self.revoked.is_empty()
+            && serial(certificate).is_none_or(|(issuer, number)| {
+                self.revoked.get(&number).into_iter().flatten().any(|list| list.may_be(&issuer))
+            })
     }
 
     /// Sets whether clients without a certificate are accepted.
@@ -106,11 +123,7 @@ impl Trust {
         now: UnixTime,
         usage: KeyUsage,
     ) -> Result<(), Error> {
-        let is_revoked = |it: &CertificateDer<'_>| {
-            // A certificate whose number cannot be read may be in the list.
-            !self.revoked.is_empty() && serial(it).is_none_or(|it| self.revoked.contains(&it))
-        };
-        if is_revoked(certificate) || intermediates.iter().any(is_revoked) {
+        if self.is_revoked(certificate) || intermediates.iter().any(|it| self.is_revoked(it)) {
             return Err(CertificateError::Revoked.into());
         }
         let leaf = Leaf::of(certificate);

@@ -1,6 +1,7 @@
 //! The fields of certificates and revocation lists that the library webpki does not expose or accept.
 
 use rustls::pki_types::CertificateDer;
+use std::sync::Arc;
 use yasna::Tag;
 
 /// First bytes of DER items.
@@ -14,8 +15,34 @@ const VERSION_3: [u8; 5] = [VERSION, 3, INTEGER, 1, 2];
 const BASIC_CONSTRAINTS: [u8; 5] = [6, 3, 85, 29, 19];
 const IS_AUTHORITY: [u8; 3] = [1, 1, 0xff];
 
-/// The issuer and the serial number of a certificate, in DER.
-pub type Serial = (Vec<u8>, Vec<u8>);
+/// The issuer of a certificate, and its serial number in DER.
+pub type Serial = (Name, Vec<u8>);
+
+/// The attributes of a name: the id of each, and the ASCII letters and digits of its value in lower case.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Name(Arc<[(Vec<u8>, Vec<u8>)]>);
+
+impl Name {
+    fn of(der: &[u8]) -> Option<Self> {
+        let mut attributes = Vec::new();
+        for set in items(der)? {
+            // Earlier releases of Go do not sort the set as DER requires.
+            for pair in yasna::parse_ber(&set, |it| it.collect_set_of(|it| it.read_der())).ok()? {
+                let [id, value] = items(&pair)?.try_into().ok()?;
+                let value = yasna::parse_der(&value, |it| it.read_tagged_der()).ok()?;
+                let text = value.value().iter().filter(|byte| byte.is_ascii_alphanumeric());
+                attributes.push((id, text.map(u8::to_ascii_lowercase).collect()));
+            }
+        }
+        Some(Self(attributes.into()))
+    }
+
+    /// Returns whether a revocation list with this name may be that of `issuer`. Go, and so cfssl, writes the name of a
+    /// list anew: with other types of strings, in another order, and without attributes such as `emailAddress`.
+    pub fn may_be(&self, issuer: &Self) -> bool {
+        self.0.iter().all(|attribute| issuer.0.contains(attribute))
+    }
+}
 
 /// Splits a sequence into its items, which stay encoded.
 fn items(der: &[u8]) -> Option<Vec<Vec<u8>>> {
@@ -40,7 +67,12 @@ fn fields(der: &[u8], version: u8) -> Option<Vec<Vec<u8>>> {
 /// Returns the name by which revocation lists know a certificate.
 pub fn serial(certificate: &[u8]) -> Option<Serial> {
     let fields = fields(certificate, VERSION)?;
-    Some((fields.get(2)?.clone(), fields.first()?.clone()))
+    Some((Name::of(fields.get(2)?)?, fields.first()?.clone()))
+}
+
+/// Returns whether a certificate names itself as its issuer.
+pub fn is_root(certificate: &[u8]) -> bool {
+    fields(certificate, VERSION).is_some_and(|fields| fields.get(2) == fields.get(4))
 }
 
 /// Returns the certificates in a revocation list of version 1 or 2; `None` if it is malformed.
@@ -51,6 +83,7 @@ pub fn revoked(list: &[u8]) -> Option<Vec<Serial>> {
     if !matches!([algorithm[0], issuer[0], time[0]], [SEQUENCE, SEQUENCE, 0x17 | 0x18]) {
         return None;
     }
+    let issuer = Name::of(issuer)?;
     let entries = rest.iter().find(|field| field[0] == SEQUENCE);
     let entries = entries.map_or(Some(Vec::new()), |entries| items(entries))?;
     entries.iter().map(|entry| Some((issuer.clone(), items(entry)?.first()?.clone()))).collect()

@@ -2,7 +2,11 @@
 
 use crate::certificates::{Authority, Files, Secure};
 use crate::common::{Place, Server, serve, slotcask, wait_for};
-use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
+    DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod,
+    KeyPair, RevokedCertParams, date_time_ymd,
+};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
@@ -120,6 +124,83 @@ fn a_new_revocation_list_applies_without_a_signal() {
     assert_eq!(log.filter(|it| it.as_ref().unwrap().contains("were reloaded")).take(2).count(), 2);
     assert!(ports.connect(&client, &ca).unwrap_err().contains("is revoked"));
     assert_eq!(ports.connect(&made("marked.pem"), &ca), Ok(()));
+}
+
+/// Parameters of an authority with this serial number and these attributes.
+fn authority(serial: u64, name: &[(DnType, DnValue)]) -> CertificateParams {
+    let mut parameters = CertificateParams::default();
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.serial_number = Some(serial.into());
+    parameters.distinguished_name = DistinguishedName::new();
+    for (kind, value) in name {
+        parameters.distinguished_name.push(kind.clone(), value.clone());
+    }
+    parameters
+}
+
+/// A revocation list with one serial number, from an authority with this name.
+fn list_of(name: &[(DnType, DnValue)], serial: u64) -> String {
+    let time = date_time_ymd(2020, 1, 1);
+    let list = CertificateRevocationListParams {
+        this_update: time,
+        next_update: date_time_ymd(2120, 1, 1),
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: serial.into(),
+            revocation_time: time,
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let issuer = Issuer::new(authority(1, name), KeyPair::generate().unwrap());
+    list.signed_by(&issuer).unwrap().pem().unwrap()
+}
+
+/// Returns for each pair of issuer and serial number whether the server accepts such a client.
+fn accepted<const N: usize>(
+    [authorities, lists]: [&str; 2],
+    clients: [(&Issuer<'_, KeyPair>, u64); N],
+) -> [bool; N] {
+    let (place, own) = (Place::new(), made("ca.pem"));
+    let (ca, lists) = (place.file("ca.pem", authorities), place.file("lists.crl", lists));
+    let ports = Ports::open(&own, &ca, &["--tls-crl-file", &lists, "--etcd-crl-file", &lists]);
+    clients.map(|(issuer, serial)| {
+        let (mut parameters, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        parameters.serial_number = Some(serial.into());
+        let client = parameters.signed_by(&key, issuer).unwrap().pem() + &key.serialize_pem();
+        ports.connect(&place.file("client.pem", &client), &own).is_ok()
+    })
+}
+
+#[test]
+fn a_revocation_list_applies_however_it_encodes_its_issuer() {
+    let email = DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]);
+    let name = [
+        (DnType::CommonName, "Our CA".into()),
+        (DnType::OrganizationName, "We".into()),
+        (email, "ca@example.org".into()),
+    ];
+    let root = CertifiedIssuer::self_signed(authority(1, &name), KeyPair::generate().unwrap());
+    let printable = |text: &str| DnValue::PrintableString(text.try_into().unwrap());
+    let as_in_go =
+        [(DnType::OrganizationName, printable("We")), (DnType::CommonName, printable("Our CA"))];
+    let lists = list_of(&as_in_go, 1) + &list_of(&[(DnType::CommonName, "Other CA".into())], 2);
+    let root = root.unwrap();
+    assert_eq!(accepted([&root.pem(), &lists], [(&root, 1), (&root, 2)]), [false, true]);
+}
+
+#[test]
+fn a_revoked_authority_is_not_trusted_even_if_it_is_listed() {
+    let (name, key) =
+        (|it: &str| [(DnType::CommonName, it.into())], || KeyPair::generate().unwrap());
+    let root = CertifiedIssuer::self_signed(authority(1, &name("root")), key()).unwrap();
+    let [revoked, valid] = [(2, "revoked"), (3, "valid")].map(|(serial, it)| {
+        CertifiedIssuer::signed_by(authority(serial, &name(it)), key(), &root).unwrap()
+    });
+    let files = [root.pem() + &revoked.pem() + &valid.pem(), list_of(&name("root"), 2)];
+    assert_eq!(accepted([&files[0], &files[1]], [(&revoked, 9), (&valid, 9)]), [false, true]);
 }
 
 #[test]
