@@ -294,10 +294,11 @@ impl Loader<'_> {
     fn next(&mut self) -> Result<Next, Failure> {
         let mut next = self.source.next()?;
         if let Next::Row(Row { value, is_stored: false, .. }) = &mut next {
-            if self.marks.unescape(value).is_none() {
+            let len = value.len();
+            *value = self.marks.escape(std::mem::take(value));
+            if value.len() > len {
                 self.notes.note_escaped(self.source.place().line);
             }
-            *value = self.marks.escape(std::mem::take(value));
         }
         Ok(next)
     }

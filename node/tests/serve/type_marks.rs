@@ -102,3 +102,16 @@ fn unknown_tags_and_incomplete_lists_are_refused_and_kept() {
     });
     assert_eq!(run(&["--hex", "get", &db, "keys", &hex(b"moved")], 0).trim(), hex(&rows[0].1));
 }
+
+/// Earlier releases exported the stored bytes of a string, with its escape.
+#[test]
+fn an_escaped_string_of_an_earlier_export_gets_the_warning_too() {
+    let place = Place::new();
+    let row = format!("{}\t{}\n", hex(b"key"), hex(&[MARK, b"\0", MARK].concat()));
+    let (db, file) = (place.db(), place.file("rows.tsv", &row));
+    let load = ["--hex", "load", &db, "keys", &file, "--kind", "cask"];
+    let loaded = slotcask(&load).output().unwrap();
+    assert!(String::from_utf8_lossy(&loaded.stderr).contains("--stored"), "{loaded:?}");
+    run(&[&load[..], &["--stored"]].concat(), 0);
+    assert_eq!(run(&["--hex", "get", &db, "keys", &hex(b"key")], 0).trim(), hex(MARK));
+}
