@@ -1,6 +1,6 @@
 //! Finds the change of each key that was current at a revision.
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::rows::{Entry, Record};
 use crate::span::Span;
 use crate::tables::Table;
@@ -91,8 +91,10 @@ impl View<'_> {
                     *entry = Entry::default();
                 } else if is_last_step && detail == Detail::Position {
                     *entry = Entry { position: previous, version: 1, ..Entry::default() };
-                } else {
+                } else if previous < position {
                     unread.push((previous, at));
+                } else {
+                    return Err(Error::Damaged("a revision"));
                 }
                 Ok(())
             })?;

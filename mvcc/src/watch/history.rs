@@ -54,7 +54,7 @@ impl Change {
                 return Ok([&self.event[..], &previous.encode_to_vec()].concat().into());
             }
             // A transaction has changed the key twice.
-            if position.revision == self.revision {
+            if position.revision == self.revision && previous < position {
                 position = previous;
                 row = tables.get(Table::Revisions, &position.encode())?;
             }
