@@ -157,7 +157,8 @@ where
 }
 
 /// Parses the value of the header `grpc-timeout`: at most eight digits, and a unit.
-fn parse_timeout(value: &[u8]) -> Option<Duration> {
+#[must_use]
+pub fn parse_timeout(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last()?;
     if digits.len() > 8 || !digits.iter().all(u8::is_ascii_digit) {
         return None;

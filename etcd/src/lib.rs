@@ -26,6 +26,9 @@ mod upkeep;
 mod writer;
 
 pub use client::Client;
+// For the fuzz targets.
+#[doc(hidden)]
+pub use grpc::parse_timeout;
 pub use options::EtcdOptions;
 pub use pages::Page;
 pub use restored::skip_revisions;

@@ -260,6 +260,7 @@ pub const TARGETS: &[Target] = &[
     listed!("restore", server::restore),
     listed!("stored_value", server::stored_value),
     listed!("forwarded", server::forwarded),
+    listed!("inspected", server::inspected),
     listed!("cjson", lua::cjson),
     listed!("cmsgpack", lua::cmsgpack),
     listed!("struct", lua::structs),

@@ -9,7 +9,7 @@ use slotcask_io::{SimDisk, SimOptions};
 use slotcask_mvcc::wire::{
     Command, CompactionRequest, DeleteRangeRequest, Empty, LeaseId, PutRequest, RangeRequest,
 };
-use slotcask_mvcc::{Circumstances, Machine, Result, State, Table, Tables, View, Visit};
+use slotcask_mvcc::{Circumstances, Machine, Result, Span, State, Table, Tables, View, Visit};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -55,7 +55,10 @@ fn exercise(tables: &Memory) -> Result<()> {
         let (key, range_end) = (all.clone(), all.clone());
         view.range(&RangeRequest { key, range_end, revision, ..Default::default() })
     };
-    let reads = [range(0).err(), range(from.max(1)).err(), view.history(from, ROOM).err()];
+    let plan = view.plan([Span::new(&all, &all)].iter(), from);
+    let planned = plan.and_then(|plan| plan.map(|it| view.planned(&it, from, ROOM)).transpose());
+    let history = view.history(from, ROOM);
+    let reads = [range(0).err(), range(from.max(1)).err(), history.err(), planned.err()];
     let commands = [
         Command::Put(PutRequest { key: "/a".into(), prev_kv: true, ..Default::default() }),
         Command::Revoke(LeaseId { id: 5 }),

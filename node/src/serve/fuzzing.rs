@@ -7,7 +7,11 @@ use crate::serve::reply::Replies;
 use crate::serve::request::{Next, ProtocolError, Reader, RequestLimits};
 use crate::serve::scripts::{Guard, Library};
 use crate::serve::value::{self, Value};
+use crate::signature::{Start, options, start_of};
+use crate::tls::validity;
+use crate::tls::x509::{Leaf, revoked, serial};
 use bytes::BytesMut;
+use rustls::pki_types::CertificateDer;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -64,6 +68,23 @@ pub fn stored_value(data: &[u8]) -> bool {
     let Value::List(items) = Value::decode(data) else { return false };
     assert!(items.map(|item| item.len() + 4).sum::<usize>() < data.len());
     true
+}
+
+/// Input that the binary only inspects: certificates, revocation lists, files of other products, and the header
+/// `grpc-timeout`. A rewritten certificate must keep its issuer, its number and its dates.
+#[must_use]
+pub fn inspected(data: &[u8]) -> bool {
+    let original = CertificateDer::from(data);
+    let (leaf, number) = (Leaf::of(&original), serial(data));
+    assert_eq!(serial(&leaf.der), number);
+    assert!(validity(&original).is_none_or(|dates| validity(&leaf.der) == Some(dates)));
+    let list = revoked(data);
+    assert!(list.as_ref().is_none_or(|list| 4 * list.len() < data.len()));
+    let timeout = slotcask_etcd::parse_timeout(data);
+    assert!(timeout.is_none_or(|timeout| timeout.as_secs() < 3600 * 100_000_000));
+    let is_foreign = matches!(start_of(data), Start::Foreign(_));
+    let product = options::of_file(&String::from_utf8_lossy(data));
+    number.is_some() || list.is_some() || timeout.is_some() || is_foreign || product.is_some()
 }
 
 /// Commands that a member forwards to the leader (first byte 0), or their answer (1).

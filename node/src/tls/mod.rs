@@ -6,7 +6,7 @@ mod curves;
 mod pem;
 mod trust;
 mod validity;
-mod x509;
+pub mod x509;
 
 pub use advice::{advice, advice_for_server};
 pub use client::{TlsArgs, Wire};
