@@ -183,7 +183,9 @@ impl Evaluator {
     /// Confirms that this member leads. Answers with the time of the cluster, and with the last batch as the index.
     pub(crate) async fn read_index(&self) -> Outcome {
         let is_confirmed = matches!(timeout(PATIENCE, self.node.confirm()).await, Ok(Ok(())));
-        let Some(time_ms) = self.time_ms().filter(|_| is_confirmed) else {
+        // A member that has yielded to another cluster still leads its own.
+        let Some(time_ms) = self.time_ms().filter(|_| is_confirmed && !self.queue.is_closed())
+        else {
             return Outcome::NotDone;
         };
         let answer = encode_answer(&Ok(time_ms.to_le_bytes().into()));

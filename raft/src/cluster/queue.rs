@@ -40,6 +40,8 @@ struct Waiting {
     requests: [VecDeque<Request>; 2],
     /// Number of active `close` and `pause` calls. All requests are refused while it is nonzero.
     refusals: usize,
+    /// True after `close`.
+    is_closed: bool,
 }
 
 /// The queue refuses requests until this is dropped.
@@ -87,13 +89,22 @@ impl Queue {
 
     /// Refuses all waiting and future requests.
     pub(crate) fn close(&self) {
+        self.waiting.lock().is_closed = true;
+        self.refuse();
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.waiting.lock().is_closed
+    }
+
+    fn refuse(&self) {
         self.waiting.lock().refusals += 1;
         self.refuse_all();
     }
 
     /// Refuses all requests until the returned guard is dropped.
     pub(crate) fn pause(&self) -> Refusing<'_> {
-        self.close();
+        self.refuse();
         Refusing(self)
     }
 

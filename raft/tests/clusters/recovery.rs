@@ -149,8 +149,12 @@ impl World {
                 self.lose(0);
                 self.start(0, Duration::ZERO);
                 self.trio.member(0).wait_ready(PATIENCE).unwrap();
+                let locks = settled(|| self.trio.member(0).cask("locks")).unwrap();
                 [1, 2].into_iter().for_each(|at| self.start(at, LONG));
                 self.ends(0, "belongs to another cluster with the same secret");
+                let lock = Lock::new(&locks, "any", PATIENCE).timeout(Duration::from_millis(200));
+                lock.holder().expect_err("the second cluster has answered a read");
+                drop((lock, locks));
                 self.lose(0);
                 self.start(0, LONG);
             }
