@@ -164,14 +164,14 @@ impl Member {
             return;
         }
         let member = Arc::clone(self);
-        tokio::spawn(async move {
+        tokio::spawn(self.node.guarded(async move {
             if let Err(error) = member.replace(id, &address).await
                 && member.may_tell_refusal()
             {
                 tracing::warn!(address, %error, "a member was not replaced yet");
             }
             member.replacing.lock().remove(&id);
-        });
+        }));
     }
 
     /// Replaces each member at whose address another one answers. This also resumes replacements that failed, or that

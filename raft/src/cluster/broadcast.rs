@@ -51,7 +51,7 @@ impl Member {
         let mut outboxes = self.outboxes.lock();
         for address in addresses {
             let outbox = outboxes.entry(address.clone()).or_insert_with(|| {
-                runtime.spawn(Arc::clone(self).send_all(address.clone()));
+                runtime.spawn(self.node.guarded(Arc::clone(self).send_all(address.clone())));
                 Outbox::default()
             });
             if outbox.size < WAITING_MAX {

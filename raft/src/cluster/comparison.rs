@@ -59,8 +59,7 @@ impl Member {
 
     /// The digest of this member at an entry.
     pub(crate) async fn digest(self: Arc<Self>, index: u64) -> Result<Digest, String> {
-        let read = tokio::task::spawn_blocking(move || {
-            let handler = self.node.handler();
+        let read = self.node.blocking(move |handler| {
             handler.wait_applied(index, PATIENCE)?;
             handler.machine().digest(index)
         });

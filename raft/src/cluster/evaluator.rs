@@ -163,12 +163,13 @@ impl Evaluator {
     pub(crate) fn submit(self: &Arc<Self>, kind: Kind, bytes: Bytes) -> oneshot::Receiver<Outcome> {
         let evaluator = Arc::clone(self);
         if kind == Kind::Own && bytes[..] == [READ_INDEX] {
-            return beside(async move { evaluator.read_index().await });
+            return beside(self.node.guarded(async move { evaluator.read_index().await }));
         }
         let read = if kind == Kind::Application { self.application.read(&bytes) } else { None };
         let Some((read, term)) = read.and_then(|read| Some((read, self.node.leads_in()?))) else {
             return self.queue.submit(kind, bytes);
         };
+        // As in a batch, a panic of the application fails only the request. A client could otherwise stop each leader in turn.
         beside(async move {
             match read.await {
                 // The answer may depend on state that only the leader has.

@@ -151,7 +151,7 @@ impl Member {
             match listener.accept().await {
                 Ok((stream, from)) => {
                     let (member, place) = (Arc::clone(&self), self.gate.admit().await);
-                    tokio::spawn(async move {
+                    tokio::spawn(self.node.guarded(async move {
                         match Arc::clone(&member).serve(stream, place).await {
                             // The other member ended, or gave up.
                             Err(error) if error.kind() != ErrorKind::Other => {
@@ -163,7 +163,7 @@ impl Member {
                             Err(_) => {}
                             Ok(()) => {}
                         }
-                    });
+                    }));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a member could not connect");
@@ -204,7 +204,7 @@ impl Member {
             place.set(Standing::Busy);
             self.answering.fetch_add(1, Ordering::Relaxed);
             let answer = match Message::decode(&frame) {
-                Ok(message) => self.node.guarded(self.answer(message)).await,
+                Ok(message) => self.answer(message).await,
                 Err(reason) => Answer::Refused(reason.to_string()),
             };
             let sent = channel.send(&answer.encode()).await;
@@ -326,9 +326,8 @@ impl Member {
             }
             Some((_, leader)) => {
                 let (peers, join) = (Arc::clone(&self.peers), Message::Join(hello.clone()));
-                tokio::spawn(
-                    async move { drop(peers.ask_within(&leader, &join, ANSWER_TIME).await) },
-                );
+                let told = async move { drop(peers.ask_within(&leader, &join, ANSWER_TIME).await) };
+                tokio::spawn(self.node.guarded(told));
             }
             None => {
                 return later(&format!(

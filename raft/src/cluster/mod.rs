@@ -244,6 +244,7 @@ impl Cluster {
         action: &'static str,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Running<T> {
+        let work = self.link.member.node.guarded(work);
         let task = self.threads.lock().as_ref().map(|threads| Task(threads.runtime.spawn(work)));
         Box::pin(async move {
             match task {

@@ -90,7 +90,8 @@ impl Member {
                         task.is_finished() && (at.elapsed() >= interval || self.is_awaited(id))
                     };
                     if asked.get(&id).is_none_or(is_due) {
-                        let task = tokio::spawn(Arc::clone(&self).ask(*cluster, id, address));
+                        let probe = Arc::clone(&self).ask(*cluster, id, address);
+                        let task = tokio::spawn(self.node.guarded(probe));
                         asked.insert(id, (Instant::now(), task));
                     }
                 }

@@ -160,7 +160,7 @@ impl Router {
                 if router.node.handler().machine().has_applied(index.index) {
                     finished.await;
                 } else {
-                    tokio::spawn(finished);
+                    tokio::spawn(router.node.guarded(finished));
                 }
             }
         }

@@ -68,7 +68,7 @@ impl Router {
     ) -> Arc<Self> {
         let ((waiting, bell, reads), alone) = (Default::default(), Semaphore::new(ALONE_MAX));
         let router = Arc::new(Self { node, evaluator, reads, peers, waiting, bell, alone, limit });
-        tokio::spawn(Arc::clone(&router).rounds());
+        tokio::spawn(router.node.guarded(Arc::clone(&router).rounds()));
         for _ in 0..MESSAGES {
             let sender = Arc::clone(&router);
             tokio::spawn(router.node.guarded(async move { sender.send().await }));

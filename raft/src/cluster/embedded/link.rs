@@ -72,6 +72,7 @@ impl Link {
         }
         // Use a channel instead of the runtime's `block_on`, because the caller may be a thread of another runtime.
         let (answer, answered) = std::sync::mpsc::sync_channel(1);
+        let work = self.member.node.guarded(work);
         let task = self.runtime.spawn(async move { answer.send(work.await).is_ok() });
         match answered.recv_timeout(self.left()) {
             Ok(result) => result,
@@ -87,7 +88,8 @@ impl Link {
     /// Sends a request that continues after the deadline. Returns its answer if that arrives earlier.
     pub(crate) fn tell(&self, request: &Request) -> Result<Vec<u8>> {
         let (router, frame) = (Arc::clone(&self.member.router), request.encode().into());
-        let task = self.runtime.spawn(async move { router.run_again(Kind::Own, frame).await });
+        let told = async move { router.run_again(Kind::Own, frame).await };
+        let task = self.runtime.spawn(self.member.node.guarded(told));
         let (answer, _) = self.block_on(async { task.await.map_err(|_| Error::Stopped)? }, true)?;
         Ok(decode_answer(&answer).map_err(malformed)??)
     }
