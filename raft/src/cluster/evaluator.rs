@@ -424,7 +424,7 @@ impl Evaluator {
         match reply {
             Ok(reply) if reply == TableMachine::APPLIED => Fate::Applied,
             Ok(reply) if reply == TableMachine::VOID => Fate::Void,
-            Err(Error::NotLeader { .. } | Error::LostLog { .. }) => Fate::NotDone,
+            Err(Error::NotLeader { .. } | Error::LostLog { .. } | Error::LogFull) => Fate::NotDone,
             Ok(_) => Fate::Unknown,
             Err(error) => {
                 tracing::warn!(%error, "it is unknown whether a batch was applied");

@@ -168,7 +168,8 @@ impl Cluster {
     ///
     /// # Errors
     /// After [`Error::NotLeader`], the request definitely had no effect: no leader was found for 5 seconds. The same
-    /// holds after [`Error::DiskLow`]. After [`Error::Consensus`], it may have been applied, or may still be.
+    /// holds after [`Error::DiskLow`] and [`Error::LogFull`]. After [`Error::Consensus`], it may have been applied, or may
+    /// still be.
     pub fn run(&self, request: impl Into<Bytes>) -> Running {
         let (router, request) = (Arc::clone(&self.link.member.router), request.into());
         self.spawn(

@@ -55,8 +55,9 @@ impl Cluster {
     /// # Errors
     /// Errors of `f`. After [`Error::Consensus`], the writes may have been applied, or may still be. After any other
     /// error nothing was written: [`Error::NotLeader`] after 5 seconds without a leader, [`Error::TimedOut`] if this
-    /// member lags for 5 seconds, [`Error::TooLarge`], [`Error::DiskLow`], [`Error::Stopped`], or [`Error::Store`]. The
-    /// last wraps an error of a plain store, such as [`slotcask::Error::TimedOut`] after 30 seconds of conflicts.
+    /// member lags for 5 seconds, [`Error::TooLarge`], [`Error::DiskLow`], [`Error::LogFull`], [`Error::Stopped`], or
+    /// [`Error::Store`]. The last wraps an error of a plain store, such as [`slotcask::Error::TimedOut`] after 30 seconds
+    /// of conflicts.
     pub fn transact<T>(&self, f: impl FnMut(&Transaction) -> Result<T>) -> Result<T> {
         self.link.transact(&WriteOptions::new(), f)
     }
