@@ -6,7 +6,10 @@ use crate::cluster::peers::ANSWER_TIME;
 use crate::consensus::NodeState;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
+
+/// Maximum number of counts that a member asks of the leader at once. Each holds one of the leader's connections.
+pub(crate) const COUNTS_MAX: usize = 16;
 
 /// Maximum wait of the leader for one request.
 const STEP: Duration = Duration::from_secs(1);
@@ -30,6 +33,13 @@ impl Member {
         // Answered writes are on a majority, whatever the leader can tell.
         let mut count = self.node.state().voters.len() as u32 / 2;
         loop {
+            let _permit = if self.node.leads_in().is_some() {
+                None
+            } else {
+                let left = within.saturating_sub(began.elapsed());
+                let Ok(permit) = timeout(left, self.counting.acquire()).await else { break };
+                permit.ok()
+            };
             let step = within.saturating_sub(began.elapsed()).min(STEP);
             let Some(copies) = self.ask_for_copies(index, wanted, step).await else { break };
             (index, count) = (copies.index, count.max(copies.count));

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The current leader, as this member learned of it.
@@ -74,6 +74,8 @@ pub(crate) struct Member {
     pub claims: Mutex<Claims>,
     /// The places for connections of other members.
     pub gate: Arc<Gate>,
+    /// Permits to ask the leader for a count of copies.
+    pub counting: Semaphore,
     pub identity: Mutex<Identity>,
     pub log: RaftLog,
     pub node: Arc<Node<TableMachine>>,

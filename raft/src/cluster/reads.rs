@@ -205,9 +205,10 @@ impl Router {
                 return answer(&mut waiters, |_| true, &late());
             }
         }
-        let moment = machine.moment(Some(MOMENT)).transpose();
-        let moment = moment.or_else(|| block_in_place(|| machine.moment(None)).transpose());
-        let reading = moment.unwrap_or(Err(Error::Stopped)).map(|moment| {
+        let moment = machine.moment(MOMENT).transpose();
+        let moment = moment.or_else(|| block_in_place(|| machine.moment(PATIENCE)).transpose());
+        let Some(moment) = moment else { return answer(&mut waiters, |_| true, &late()) };
+        let reading = moment.map(|moment| {
             let has_expired = |time_ms| moment.next_expiry_ms.is_some_and(|next| next <= time_ms);
             let is_settled =
                 !time_ms.is_some_and(has_expired) || mutants::active("member_reads_expired");

@@ -3,6 +3,7 @@
 use crate::cluster::address::Listening;
 use crate::cluster::claims::Claims;
 use crate::cluster::clocks::Clocks;
+use crate::cluster::copies::COUNTS_MAX;
 use crate::cluster::embedded::link::Link;
 use crate::cluster::evaluator::{Application, Evaluator};
 use crate::cluster::gate::Gate;
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread::JoinHandle;
 use tokio::runtime::Runtime;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 /// Number of consensus threads. Application requests must never block them.
 const THREADS: usize = 4;
@@ -171,6 +172,7 @@ pub(crate) fn start(
         has_unresolved_name: is_unresolved,
         claims,
         gate: Gate::new(options.connections_max),
+        counting: Semaphore::new(COUNTS_MAX),
         heard: Mutex::default(),
         warnings: Mutex::default(),
         outboxes: Mutex::default(),

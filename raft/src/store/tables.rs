@@ -185,10 +185,9 @@ impl TableMachine {
 
     /// Returns the store between two entries, or `None` if an entry is still being applied after `within`.
     #[cfg(feature = "cluster")]
-    pub(crate) fn moment(&self, within: Option<std::time::Duration>) -> Result<Option<Moment>> {
+    pub(crate) fn moment(&self, within: std::time::Duration) -> Result<Option<Moment>> {
         let live = self.directory.live();
-        let between = within.map_or_else(|| Some(live.row.lock()), |it| live.row.try_lock_for(it));
-        let Some(row) = between else { return Ok(None) };
+        let Some(row) = live.row.try_lock_for(within) else { return Ok(None) };
         let (store, snapshot) = (live.store.clone(), live.store.snapshot()?);
         let next_expiry_ms = driven::next_expiry_ms(&store);
         Ok(Some(Moment { store, snapshot, time_ms: row.numbers[2], next_expiry_ms }))
