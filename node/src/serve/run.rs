@@ -63,7 +63,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         tracing::warn!(%address, "etcd's clients need a certificate, but every local process can stop this server, start backups and change members on the port for Redis clients: give --secret-file FILE, or --listen none");
     }
     // A member would add its own files before it notices.
-    if database::at(&args.dir) == Some(database::ETCD_DIRECTORY) {
+    let is_new_member = !args.cluster.is_empty() && !Member::has_files(&args.dir);
+    if is_new_member || database::at(&args.dir) == Some(database::ETCD_DIRECTORY) {
         Failure::foreign(&args.dir).map_or(Ok(()), Err)?;
     }
     crate::serve::descriptors::plan(args);

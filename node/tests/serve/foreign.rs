@@ -82,3 +82,24 @@ fn options_of_other_servers_name_their_equivalent() {
         assert!(error.contains(product) && error.contains(equivalent), "{error}");
     }
 }
+
+#[test]
+fn a_new_member_refuses_the_directory_of_another_product() {
+    let place = Place::new();
+    let secret = place.file("secret", "the secret that the members of this test share");
+    let options = ["--cluster", "127.0.0.1:0", "--cluster-secret-file", &secret];
+    for (file, product) in [("dump.rdb", "Redis"), ("data.mdb", "LMDB")] {
+        let dir = place.path(product);
+        std::fs::create_dir(&dir).unwrap();
+        std::fs::write(dir.join(file), "").unwrap();
+        let output = serve(dir.to_str().unwrap(), &options).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{error}");
+        assert!(error.contains("is not a store"), "{error}");
+        assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);
+    }
+    // An existing member starts beside such a file.
+    drop(Server::start(&place.db(), &options));
+    place.file("db/dump.rdb", "");
+    drop(Server::start(&place.db(), &options));
+}

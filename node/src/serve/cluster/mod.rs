@@ -27,6 +27,7 @@ use crate::serve::role::Role;
 use crate::serve::server::Server;
 use slotcask::{Options, Store};
 use slotcask_etcd::Routed;
+use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_raft::cluster::watch::Watch;
 use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
 use slotcask_raft::{Error, RaftLogConfig};
@@ -141,6 +142,11 @@ impl Member {
         let options = options.request_timeout(BUSY_WITHIN.saturating_add(scripts));
         let options = options.on_broadcast(move |messages| hearing.hear(messages));
         Ok(Some(Arc::new(Self { options, commands, cluster })))
+    }
+
+    /// Returns whether `dir` has a member, a store, or a store that is becoming a member.
+    pub fn has_files(dir: &Path) -> bool {
+        ["member", SUPERBLOCK, "member.new/member"].iter().any(|name| dir.join(name).is_file())
     }
 
     /// Starts the member unless it is running, and waits until it belongs to a cluster. Then waits for a leader, but at
