@@ -163,12 +163,13 @@ impl Evaluator {
     pub(crate) fn submit(self: &Arc<Self>, kind: Kind, bytes: Bytes) -> oneshot::Receiver<Outcome> {
         let evaluator = Arc::clone(self);
         if kind == Kind::Own && bytes[..] == [READ_INDEX] {
-            return beside(async move { evaluator.read_index().await });
+            return beside(self.node.guarded(async move { evaluator.read_index().await }));
         }
         let read = if kind == Kind::Application { self.application.read(&bytes) } else { None };
         let Some((read, term)) = read.and_then(|read| Some((read, self.node.leads_in()?))) else {
             return self.queue.submit(kind, bytes);
         };
+        // As in a batch, a panic of the application fails only the request. A client could otherwise stop each leader in turn.
         beside(async move {
             match read.await {
                 // The answer may depend on state that only the leader has.
@@ -183,7 +184,9 @@ impl Evaluator {
     /// Confirms that this member leads. Answers with the time of the cluster, and with the last batch as the index.
     pub(crate) async fn read_index(&self) -> Outcome {
         let is_confirmed = matches!(timeout(PATIENCE, self.node.confirm()).await, Ok(Ok(())));
-        let Some(time_ms) = self.time_ms().filter(|_| is_confirmed) else {
+        // A member that has yielded to another cluster still leads its own.
+        let Some(time_ms) = self.time_ms().filter(|_| is_confirmed && !self.queue.is_closed())
+        else {
             return Outcome::NotDone;
         };
         let answer = encode_answer(&Ok(time_ms.to_le_bytes().into()));
@@ -421,7 +424,7 @@ impl Evaluator {
         match reply {
             Ok(reply) if reply == TableMachine::APPLIED => Fate::Applied,
             Ok(reply) if reply == TableMachine::VOID => Fate::Void,
-            Err(Error::NotLeader { .. } | Error::LostLog { .. }) => Fate::NotDone,
+            Err(Error::NotLeader { .. } | Error::LostLog { .. } | Error::LogFull) => Fate::NotDone,
             Ok(_) => Fate::Unknown,
             Err(error) => {
                 tracing::warn!(%error, "it is unknown whether a batch was applied");

@@ -80,6 +80,7 @@ impl Member {
                 let is_member = |name: &String| state.members.values().any(|known| known == name);
                 self.warnings.lock().retain(|name, _| name == CLOCK || is_member(name));
                 self.peers.retain(is_member);
+                self.peers.listed.lock().clone_from(&state.members);
                 for (id, address) in
                     state.members.into_iter().filter(|(id, _)| *id != self.node.id())
                 {
@@ -89,7 +90,8 @@ impl Member {
                         task.is_finished() && (at.elapsed() >= interval || self.is_awaited(id))
                     };
                     if asked.get(&id).is_none_or(is_due) {
-                        let task = tokio::spawn(Arc::clone(&self).ask(*cluster, id, address));
+                        let probe = Arc::clone(&self).ask(*cluster, id, address);
+                        let task = tokio::spawn(self.node.guarded(probe));
                         asked.insert(id, (Instant::now(), task));
                     }
                 }

@@ -152,8 +152,12 @@ impl World {
                 self.lose(0);
                 self.start(0, Duration::ZERO);
                 self.trio.member(0).wait_ready(PATIENCE).unwrap();
+                let locks = settled(|| self.trio.member(0).cask("locks")).unwrap();
                 [1, 2].into_iter().for_each(|at| self.start(at, LONG));
                 self.ends(0, "belongs to another cluster with the same secret");
+                let lock = Lock::new(&locks, "any", PATIENCE).timeout(Duration::from_millis(200));
+                lock.holder().expect_err("the second cluster has answered a read");
+                drop((lock, locks));
                 self.lose(0);
                 self.start(0, LONG);
             }
@@ -235,6 +239,22 @@ fn a_reset_member_does_not_serve_beside_its_running_cluster() {
     let error = Cluster::open(dir, &options).unwrap().wait_ready(PATIENCE).unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
     assert!(trio.members.iter().flatten().all(|member| member.status().trouble.is_none()));
+}
+
+/// Earlier releases founded such clusters too, and their members must still reach each other.
+#[test]
+fn a_founder_may_advertise_another_address_than_the_listed_one() {
+    let (dir, mut founders) = (tempfile::tempdir().unwrap(), addresses(2));
+    founders.sort();
+    let alias = founders[1].replace("127.0.0.1", "localhost");
+    let aliased = options(&founders, &alias).listen(founders[1].parse().unwrap());
+    let first = Cluster::open(dir.path().join("0"), &options(&founders, &founders[0])).unwrap();
+    let second = Cluster::open(dir.path().join("1"), &aliased).unwrap();
+    second.wait_ready(PATIENCE).unwrap();
+    let [written, read] = [&first, &second].map(|it| settled(|| it.map::<u8, u8>("map")).unwrap());
+    settled(|| written.put(&1, &2)).unwrap();
+    assert_eq!(settled(|| read.get(&1)).unwrap(), Some(2));
+    assert_ne!(second.status().address, founders[1]);
 }
 
 /// Changes the planted bug of the whole process, so it must run alone.
