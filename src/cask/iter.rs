@@ -10,9 +10,7 @@ use slotcask_format::mutants;
 use slotcask_format::record::{self, RecordKind};
 use slotcask_io::AlignedBuf;
 use slotcask_log::Files;
-#[cfg(doc)]
-use slotcask_shard::Error;
-use slotcask_shard::{OpenFiles, Reads, Result};
+use slotcask_shard::{Error, OpenFiles, Reads, Result};
 
 /// Size of the read-ahead buffer in bytes.
 const WINDOW: usize = 256 << 10;
