@@ -86,7 +86,8 @@ impl StoreInner {
         }
         // Clear `pending` last: while it is set, writers of a shard that lacks the new epoch come here and wait.
         state.pending = None;
-        if kind == EpochKind::Restored {
+        // A store that is being made from another one has no superblock yet.
+        if kind == EpochKind::Restored && state.inherited == 0 {
             self.end_restore();
         }
         Ok(())

@@ -86,6 +86,20 @@ impl StoreInner {
         self.begin_epoch()
     }
 
+    /// Records that the rows copied from `source` precede a restore, if `source` is a backup or was once restored.
+    /// Applications compare their rows with that epoch, to advance counters such as etcd's revision. The rows must
+    /// be durable.
+    pub(crate) fn inherit_restore(&self, source: &Self) -> Result<()> {
+        let was_restored = |store: &Self| {
+            store.epoch.lock().history.epochs.iter().any(|epoch| epoch.kind == EpochKind::Restored)
+        };
+        if !was_restored(self) && !was_restored(source) {
+            return Ok(());
+        }
+        self.epoch.lock().pending = Some(EpochKind::Restored);
+        self.begin_epoch()
+    }
+
     /// Converts the epoch and sequence of the write that took a lock to the holder's token.
     pub(crate) fn token_of(&self, write: FencingToken) -> FencingToken {
         if write.epoch < DATED_EPOCH_MIN {

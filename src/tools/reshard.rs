@@ -53,6 +53,8 @@ pub fn reshard(env: &Env, root: &Path, to: &Path, shards: u32) -> Result<Reshard
     copy.inner.succeed(&source.inner, &superblock)?;
     source.inner.timer.pass_on(env, to)?;
     let report = fill(&source, &copy)?;
+    copy.sync()?;
+    copy.inner.inherit_restore(&source.inner)?;
     copy.close()?;
     place_superblock(env, to)?;
     Ok(report)

@@ -9,15 +9,16 @@ async fn a_restored_backup_continues_above_all_earlier_revisions() {
     let saved = put(&source.client(0).await, "key", "saved", 0).await;
     source.kill(0);
     let path = |place: &Place, name| place.path(name).display().to_string();
-    let (restored, unrestored) = (Place::new(), Place::new());
+    let (restored, resharded, unrestored) = (Place::new(), Place::new(), Place::new());
     let backup = path(&unrestored, "db-0");
     run(&["backup", &path(&source.place, "db-0"), &backup], 0);
     source.restart(0);
     let mut seen = put(&source.client(0).await, "key", "lost", 0).await;
     assert_eq!(seen, saved + 1);
     run(&["restore", &backup, &path(&restored, "db-0")], 0);
+    run(&["reshard", &backup, &path(&resharded, "db-0"), "--shards", "1"], 0);
     // A server may also be started on the backup itself.
-    for place in [restored, unrestored] {
+    for place in [restored, resharded, unrestored] {
         let mut servers = Servers::start_in(place, 1, &[]);
         let client = servers.client(0).await;
         let found = range(&client, key("key")).await;
