@@ -133,6 +133,10 @@ impl View {
             && !key.is_some_and(|key| self.snapshot.has_passed(key))
     }
 
+    fn has_removed(&self, table: u32, key: &[u8]) -> bool {
+        self.removed.get(&table).is_some_and(|removed| removed.contains_key(key))
+    }
+
     /// Returns whether the view has saved a version of `row` that belongs to `key`.
     fn has_version_of(&self, row: RowId, key: &[u8]) -> bool {
         self.rows.get(&row).is_some_and(|version| match &version.content {
@@ -261,9 +265,7 @@ impl Past {
             true => self.views.iter().rposition(|view| view.has_version_of(row, key)),
             false => Some(newest),
         };
-        let is_known = |view: &View| {
-            view.removed.get(&row.table).is_some_and(|removed| removed.contains_key(key))
-        };
+        let is_known = |view: &View| view.has_removed(row.table, key);
         let needs = |seen: usize| !self.views[seen.min(newest)..].iter().any(is_known);
         if !seen.is_some_and(needs) || mutants::active("snapshot_forgets_removed") {
             return;
@@ -323,10 +325,14 @@ impl Past {
                 removed.remove();
                 continue;
             };
-            if let Some(older) = self.reader_of_key(closed, table, &key) {
+            // A loop between the two views may hold an earlier removal of the key, although it has passed the key since.
+            // Older readers must find that removal first.
+            if let Some(older) = self.reader_of_key(closed, table, &key)
+                && !self.views[older..closed].iter().any(|view| view.has_removed(table, &key))
+            {
                 let older = &mut self.views[older];
                 snapshots.charge(&older.snapshot, VERSION_SIZE + key.len() as u64);
-                older.removed.entry(table).or_default().entry(key).or_insert(slot);
+                older.removed.entry(table).or_default().insert(key, slot);
             }
         }
         let view = &self.views[closed];

@@ -153,3 +153,23 @@ fn reads_at_a_snapshot_do_not_read_newer_rows() {
     assert_eq!(cask.at(&snapshot).iter().map(Result::unwrap).count(), 4);
     assert!(reads() - before <= 4, "{} reads", reads() - before);
 }
+
+#[test]
+fn closing_a_snapshot_keeps_the_first_removal_of_a_key_that_a_loop_has_passed() {
+    let (store, _disk) = open(tiny(1), None);
+    let map = store.map::<u64, u64>("m").unwrap();
+    (0..3).for_each(|key| map.put(&key, &7).unwrap());
+    let oldest = store.snapshot().unwrap();
+    let mut pairs = map.iter();
+    pairs.next().unwrap().unwrap();
+    // The loop's view records the removal. Another key takes the slot, so the key returns to a different one.
+    map.remove(&0).unwrap();
+    map.put(&9, &9).unwrap();
+    map.put(&0, &8).unwrap();
+    pairs.next().unwrap().unwrap();
+    let newest = store.snapshot().unwrap();
+    map.remove(&0).unwrap();
+    drop(newest);
+    assert_eq!(map.at(&oldest).get(&0).unwrap(), Some(7));
+    assert_eq!(map.at(&oldest).iter().count(), 3);
+}
