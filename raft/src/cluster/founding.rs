@@ -17,7 +17,6 @@ use crate::cluster::stores::ORIGINAL;
 use crate::consensus::Members;
 use crate::error::{Error, Result};
 use futures_util::future::join_all;
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,11 +123,8 @@ impl Member {
         let others = self.founders.iter().filter(|address| **address != identity.address);
         let heard = join_all(others.map(async |address| {
             let answer = self.hello_of(address).await.and_then(|hello| {
-                // Any member of a cluster can admit this one, but founders must be the listed ones. A founder may
-                // advertise an address that is not on the list.
-                let is_alias =
-                    hello.founders == self.founders && !self.founders.contains(&hello.address);
-                if hello.address == *address || is_alias || hello.cluster.is_some() {
+                // Any member of a cluster can admit this one, but founders must be the listed ones.
+                if hello.address == *address || hello.cluster.is_some() {
                     return Ok(hello);
                 }
                 Err(std::io::Error::other(format!(
@@ -142,9 +138,7 @@ impl Member {
             Some((address, noted.ok()?))
         }));
         let heard = heard.await;
-        // Two names may lead to the same member.
-        let ids: BTreeSet<_> = heard.iter().flatten().map(|(_, hello)| hello.id).collect();
-        let is_complete = ids.len() == heard.len();
+        let is_complete = heard.iter().all(Option::is_some);
         (heard.into_iter().flatten().collect(), is_complete)
     }
 

@@ -2,12 +2,11 @@
 //! Idle connections are reused.
 //!
 //! A name may lead to the wrong member for a while, for example when members have exchanged their IP addresses. So each
-//! new connection first asks for the member's address, and is kept only if that is the one that was dialled, or if the
-//! cluster lists the member there.
+//! new connection first asks for the member's address, and is kept only if that is the one that was dialled.
 
 use crate::cluster::channel::{Channel, Secrets, in_time};
 use crate::cluster::message::{Answer, ClusterId, Hello, Message};
-use crate::consensus::{Call, Members, Transport};
+use crate::consensus::{Call, Transport};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask_format::mutants;
@@ -74,8 +73,6 @@ pub(crate) struct Peers {
     pub cluster: OnceLock<ClusterId>,
     /// Local address for outgoing connections.
     pub source: Option<IpAddr>,
-    /// The members of the cluster. A founder may be listed under another address than it advertises.
-    pub listed: Mutex<Members>,
     idle: Mutex<HashMap<String, Vec<Channel>>>,
     /// Permits to connect to each member.
     attempts: Mutex<HashMap<String, Arc<Semaphore>>>,
@@ -87,16 +84,7 @@ impl Peers {
     pub(crate) fn new(env: &Env, secrets: Secrets, cluster: Option<ClusterId>) -> Self {
         let (env, cluster) = (env.clone(), cluster.map_or_else(OnceLock::new, OnceLock::from));
         let (idle, attempts, silent) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self {
-            env,
-            secrets,
-            cluster,
-            source: None,
-            listed: Mutex::default(),
-            idle,
-            attempts,
-            silent,
-        }
+        Self { env, secrets, cluster, source: None, idle, attempts, silent }
     }
 
     /// Sends a message, and returns the answer.
@@ -180,9 +168,7 @@ impl Peers {
         let Ok(Answer::Hello(hello)) = Answer::decode(&greeted.await?) else {
             return Err(io::Error::other("it sent an unexpected answer"));
         };
-        let is_listed = self.listed.lock().get(&hello.id).is_some_and(|listed| listed == address);
-        let is_other =
-            hello.address != address && !is_listed && !mutants::active("connection_trusts_name");
+        let is_other = hello.address != address && !mutants::active("connection_trusts_name");
         Ok(Reached { channel, other: is_other.then_some(hello.address) })
     }
 

@@ -80,7 +80,6 @@ impl Member {
                 let is_member = |name: &String| state.members.values().any(|known| known == name);
                 self.warnings.lock().retain(|name, _| name == CLOCK || is_member(name));
                 self.peers.retain(is_member);
-                self.peers.listed.lock().clone_from(&state.members);
                 for (id, address) in
                     state.members.into_iter().filter(|(id, _)| *id != self.node.id())
                 {

@@ -238,22 +238,6 @@ fn a_reset_member_does_not_serve_beside_its_running_cluster() {
     assert!(trio.members.iter().flatten().all(|member| member.status().trouble.is_none()));
 }
 
-/// Earlier releases founded such clusters too, and their members must still reach each other.
-#[test]
-fn a_founder_may_advertise_another_address_than_the_listed_one() {
-    let (dir, mut founders) = (tempfile::tempdir().unwrap(), addresses(2));
-    founders.sort();
-    let alias = founders[1].replace("127.0.0.1", "localhost");
-    let aliased = options(&founders, &alias).listen(founders[1].parse().unwrap());
-    let first = Cluster::open(dir.path().join("0"), &options(&founders, &founders[0])).unwrap();
-    let second = Cluster::open(dir.path().join("1"), &aliased).unwrap();
-    second.wait_ready(PATIENCE).unwrap();
-    let [written, read] = [&first, &second].map(|it| settled(|| it.map::<u8, u8>("map")).unwrap());
-    settled(|| written.put(&1, &2)).unwrap();
-    assert_eq!(settled(|| read.get(&1)).unwrap(), Some(2));
-    assert_ne!(second.status().address, founders[1]);
-}
-
 /// Changes the planted bug of the whole process, so it must run alone.
 #[cfg(slotcask_mutants)]
 #[test]
