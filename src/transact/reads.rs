@@ -27,7 +27,7 @@ enum What {
     Record { table: CaskTable, route: CaskRoute, at: Option<Location>, deadline_ms: Option<u64> },
     /// The keys of a range.
     Keys(Scanned),
-    /// A key at a snapshot. Such a read cannot be compared, and counts as outdated.
+    /// A key that has changed since the snapshot at which it was read.
     Past,
 }
 
@@ -280,15 +280,25 @@ impl TableView<CaskTable> {
     fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
         self.check()?;
         let route = self.table.route(key);
-        let record = match self.table.find(route, key)?.map(|found| found.record) {
-            Some(record) if self.snapshot.sees(route.shard, record.sequence()) => Some(record),
-            _ => self.read_past(route, key)?,
+        let before = self.table.keydir(route.shard).get(route.hash);
+        // `at` is the keydir entry that gives the same result as the snapshot, if there is one.
+        let (record, at) = match self.table.find(route, key)? {
+            Some(found) if self.snapshot.sees(route.shard, found.record.sequence()) => {
+                (Some(found.record), Some(Some(found.at)))
+            }
+            found => {
+                let past = self.read_past(route, key)?;
+                let is_missing = found.is_none() && past.is_none();
+                (past, is_missing.then_some(before))
+            }
         };
         let record = record.filter(|it| self.snapshot.is_live(it.deadline_ms().unwrap_or(0)));
+        let deadline_ms = record.as_ref().and_then(|record| record.deadline_ms());
+        let current = |at| What::Record { table: self.table.clone(), route, at, deadline_ms };
         Ok(Seen {
-            expires_ms: record.as_ref().and_then(|record| record.deadline_ms()),
+            expires_ms: deadline_ms,
             value: record.map(|record| f(record.value())),
-            read: Read(What::Past),
+            read: Read(at.map_or(What::Past, current)),
         })
     }
 }

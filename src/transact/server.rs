@@ -13,8 +13,8 @@ impl Store {
     /// As [`Store::begin`], for a transaction whose reads and times to live all use the time `now_ms`. If that is `None`,
     /// it is set to the current time.
     ///
-    /// With a `view`, the transaction reads the keys of that table at the snapshot, and has the snapshot's time. The
-    /// caller must then exclude other writers, and commit the writes as a [`crate::Batch`].
+    /// With a `view`, the transaction reads the keys of that table at the snapshot, and has the snapshot's time. A put
+    /// that keeps an expiry time then takes it from the snapshot, and the commit compares it only if the key was read.
     ///
     /// # Errors
     /// As [`Store::begin`].

@@ -11,7 +11,7 @@ use crate::serve::lanes::may_block;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use slotcask::{CaskTable, Error, Expiry, KeyPages, Placement, Store, WriteOptions};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The table, and the lock that excludes writers.
@@ -30,6 +30,26 @@ pub struct Keyspace {
     pub absent: Arc<AbsentKeys>,
     /// Number of commits to several shards in progress.
     spreading: AtomicUsize,
+    /// Odd from [`Keyspace::begin_quiet`] until the next write ends. Writers only read it otherwise.
+    quiet: AtomicU64,
+}
+
+/// A period without writes of clients. Expiry and eviction do not end it.
+#[derive(Debug, Clone, Copy)]
+pub struct Quiet(u64);
+
+/// Guard for a write. Dropping it ends the quiet period, so drop it before the writers' lock.
+#[derive(Debug)]
+pub struct Writing<'a>(&'a AtomicU64);
+
+impl Drop for Writing<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        let period = self.0.load(Ordering::SeqCst);
+        if period % 2 == 1 {
+            self.0.fetch_max(period + 1, Ordering::SeqCst);
+        }
+    }
 }
 
 /// Guard for a commit to several shards, whose writes become visible one shard at a time. Dropping it marks the commit
@@ -145,6 +165,7 @@ impl Keyspace {
             publishers: Mutex::new(()),
             absent: Arc::default(),
             spreading: AtomicUsize::new(0),
+            quiet: AtomicU64::new(0),
         }
     }
 
@@ -226,6 +247,28 @@ impl Keyspace {
             None if may_block() => Ok(self.publishers.lock()),
             entered => entered.ok_or(Error::WouldBlock),
         }
+    }
+
+    /// Begins a write. The caller holds the writers' lock.
+    pub const fn writing(&self) -> Writing<'_> {
+        Writing(&self.quiet)
+    }
+
+    /// Returns the period that the next write ends.
+    pub fn begin_quiet(&self) -> Quiet {
+        Quiet(self.quiet.fetch_or(1, Ordering::SeqCst) | 1)
+    }
+
+    /// Excludes other writers, unless one has written since `quiet` began.
+    ///
+    /// # Errors
+    /// [`Error::WouldBlock`] if this thread must not wait.
+    pub fn exclude_if_quiet(
+        &self,
+        quiet: Quiet,
+    ) -> Result<Option<RwLockWriteGuard<'_, ()>>, Error> {
+        let lasts = || self.quiet.load(Ordering::SeqCst) == quiet.0;
+        Ok(lasts().then(|| self.exclude_writers()).transpose()?.filter(|_| lasts()))
     }
 
     /// Begins a commit to several shards.

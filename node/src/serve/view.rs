@@ -8,6 +8,9 @@
 //! An evaluation has one time, so no key expires between its reads. If a key that was read expires before the commit,
 //! the command runs again. An evaluation that locks out other writers cannot run again, so it reads a snapshot: expiry,
 //! eviction and replication continue meanwhile.
+//!
+//! A long script reads a snapshot too, without locking out anyone. Its reads are validated only if both the script and
+//! another client have written, so expiry alone never repeats it.
 
 mod listing;
 mod marks;
@@ -15,7 +18,7 @@ mod strings;
 
 use crate::serve::absent::AbsentKey;
 use crate::serve::cluster::Frozen;
-use crate::serve::keyspace::{Keyspace, Touched, Until};
+use crate::serve::keyspace::{Keyspace, Quiet, Touched, Until};
 use crate::serve::server::Server;
 use crate::serve::value::{ListWrite, encode_string};
 use slotcask::{Batch, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
@@ -43,8 +46,10 @@ pub struct Evaluation {
     scope: Scope,
     /// True if other writers are locked out until the commit, so that reads need no validation.
     is_exclusive: bool,
-    /// The state that an exclusive evaluation reads, from its first read on.
+    /// The state that a long script reads, or an exclusive evaluation from its first read on.
     snapshot: OnceCell<Snapshot>,
+    /// `Some` if the evaluation reads a snapshot while other writers continue. The period began before the snapshot.
+    quiet: Option<Quiet>,
     /// The time of the evaluation in milliseconds since 1970; `None` until it is needed.
     now_ms: Option<u64>,
     /// A command of the transaction or script may write.
@@ -120,6 +125,28 @@ impl<'a> View<'a> {
         self.evaluation.has_write_commands |= is_write;
     }
 
+    /// Makes the evaluation read the keys as they are now, however long it takes. No-op if it has already used a key.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    pub fn begin_snapshot(&mut self) -> Result<(), Error> {
+        let Evaluation { parts, absent, frozen, snapshot, quiet, is_exclusive, .. } =
+            &mut *self.evaluation;
+        if parts.is_empty() && absent.is_empty() && frozen.is_none() && snapshot.get().is_none() {
+            *quiet = (!*is_exclusive).then(|| self.keyspace.begin_quiet());
+            *snapshot = self.keyspace.store().snapshot()?.into();
+        }
+        Ok(())
+    }
+
+    /// Turns the loss of the snapshot into a conflict, if other writers may have caused it.
+    fn repeat_if_over(&self, error: Error) -> Error {
+        match error {
+            Error::SnapshotOver { .. } if self.evaluation.quiet.is_some() => Error::Conflict,
+            error => error,
+        }
+    }
+
     /// Runs `effect` after a successful commit, and never otherwise. Use it for side effects such as messages to other
     /// clients.
     pub fn after_commit(&mut self, effect: impl FnOnce(&Arc<Server>) + 'static) {
@@ -167,7 +194,9 @@ impl<'a> View<'a> {
         }
         let table = self.keyspace.table();
         match self.read(key)? {
-            Some(transaction) => transaction.get(table, key),
+            Some(transaction) => {
+                transaction.get(table, key).map_err(|error| self.repeat_if_over(error))
+            }
             None => Ok(None),
         }
     }
@@ -196,7 +225,9 @@ impl<'a> View<'a> {
         }
         let table = self.keyspace.table();
         match self.read(key)? {
-            Some(transaction) => transaction.expiry(table, key),
+            Some(transaction) => {
+                transaction.expiry(table, key).map_err(|error| self.repeat_if_over(error))
+            }
             None => Ok(None),
         }
     }
@@ -240,6 +271,7 @@ impl<'a> View<'a> {
         }
         let keyspace = self.keyspace;
         let _joined = keyspace.join_writers()?;
+        let _writing = keyspace.writing();
         keyspace.absent.count(key);
         self.evaluation.written.add(keyspace.shard_of(key));
         keyspace.table().put_with(key, encode_string(value), &until.options())
@@ -253,7 +285,12 @@ impl<'a> View<'a> {
         if self.evaluation.has_removed(key) {
             return self.put_stored(key, value, Until::Forever);
         }
-        self.stage(key, value, &WriteOptions::new().keep_ttl())?;
+        if self.evaluation.quiet.is_some() {
+            // The expiry time comes from the snapshot, and another writer may change it.
+            self.expiry(key)?;
+        }
+        let staged = self.stage(key, value, &WriteOptions::new().keep_ttl());
+        staged.map_err(|error| self.repeat_if_over(error))?;
         // Keeping the expiry time counts as a read, which the commit must validate.
         self.part(key)?.has_reads = true;
         Ok(())
@@ -314,7 +351,7 @@ impl<'a> View<'a> {
         at_one_time(&mut self.evaluation.now_ms, || read(self.keyspace))
     }
 
-    /// Returns the snapshot of an exclusive evaluation, and `None` for any other.
+    /// Returns the snapshot of a long script or an exclusive evaluation, and `None` for any other.
     fn snapshot(&self) -> Result<Option<&Snapshot>, Error> {
         let Evaluation { snapshot, is_exclusive, .. } = &*self.evaluation;
         if !is_exclusive || snapshot.get().is_some() {
@@ -388,14 +425,23 @@ impl<'a> View<'a> {
     }
 
     fn apply(&self, server: &Arc<Server>, evaluation: Evaluation) -> Result<bool, Error> {
-        let Evaluation { mut parts, cleared, is_exclusive, absent, after_commit, .. } = evaluation;
+        let Evaluation { mut parts, cleared, is_exclusive, absent, after_commit, quiet, .. } =
+            evaluation;
         let written = parts.iter().filter(|part| part.has_writes).count();
         let has_writes = cleared.is_some() || written > 0;
         let (keyspace, store) = (self.keyspace, self.keyspace.store());
+        if quiet.is_some() && !has_writes && after_commit.is_empty() {
+            // All reads belong to the moment of the snapshot.
+            return Ok(true);
+        }
+        // If no other client has written since the snapshot, the evaluation was as good as exclusive.
+        let alone = quiet.map(|quiet| keyspace.exclude_if_quiet(quiet)).transpose()?.flatten();
+        let is_exclusive = is_exclusive || alone.is_some();
         let excludes = !absent.is_empty() && !is_exclusive;
         let joins = has_writes && !is_exclusive && !excludes;
         let _excluded = excludes.then(|| keyspace.exclude_writers()).transpose()?;
         let _joined = joins.then(|| keyspace.join_writers()).transpose()?;
+        let _writing = has_writes.then(|| keyspace.writing());
         let is_announced = has_writes && !after_commit.is_empty();
         let _in_order = is_announced.then(|| keyspace.order_messages()).transpose()?;
         if absent.iter().any(|key| key.was_put(&keyspace.absent)) {

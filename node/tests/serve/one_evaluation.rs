@@ -26,6 +26,45 @@ fn no_key_expires_inside_a_script(client: &mut Client) {
     assert_eq!(client.ask("PTTL counter"), ":-2");
 }
 
+/// Runs scripts that lock out nobody, and first use their key after its expiry time.
+fn expiry_neither_hides_a_key_nor_repeats_a_script(client: &mut Client) {
+    for (command, expected) in [("get", "'5'"), ("incr", ":6")] {
+        let attempt = |lifetime_ms: u64| {
+            assert_eq!(client.ask(&format!("SET counter 5 PX {lifetime_ms}")), "OK");
+            let ends = client.ask("PEXPIRETIME counter").replace(':', "");
+            let script = format!(
+                "local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end
+                if now() >= {ends} then return 'late' end
+                repeat until now() > {ends} + 150
+                return redis.call('{command}', 'counter')"
+            );
+            Some(eval(client, &script)).filter(|answer| answer != "'late'")
+        };
+        let answer = (0..5).map(|turn| 100 << turn).find_map(attempt);
+        assert_eq!(answer.as_deref(), Some(expected));
+        assert_eq!(client.ask("PTTL counter"), ":-2");
+    }
+}
+
+#[test]
+fn long_scripts_lose_no_write_of_another_client() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let script = "
+        local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end
+        local count, ends = redis.call('get', 'count') or 0, now() + 3
+        repeat until now() > ends
+        redis.call('set', 'count', count + 1, 'keepttl')";
+    std::thread::scope(|scope| {
+        for mut client in [server.client(), server.client()] {
+            scope.spawn(move || (0..20).for_each(|_| assert_eq!(eval(&mut client, script), "nil")));
+        }
+        let mut client = server.client();
+        (0..100).for_each(|_| drop(client.ask("INCR count")));
+    });
+    assert_eq!(server.client().ask("GET count"), "'140'");
+}
+
 fn one_key_is_written_many_times(client: &mut Client) {
     assert_eq!(client.ask("SETRANGE big 3000000 x"), ":3000001");
     assert_eq!(client.ask("EXPIRE big 1000"), ":1");
@@ -51,6 +90,7 @@ fn on_a_single_server() {
     let place = Place::new();
     let server = Server::start(&place.db(), &["--script-time", "1m"]);
     let client = &mut server.client();
+    expiry_neither_hides_a_key_nor_repeats_a_script(client);
     no_key_expires_inside_a_script(client);
     one_key_is_written_many_times(client);
     a_script_ends_at_the_write_that_passes_the_limit(client, "-ERR a batch or transaction of");
@@ -60,6 +100,7 @@ fn on_a_single_server() {
 fn in_a_cluster() {
     let trio = Trio::with(&["--script-time", "1m"]);
     let client = &mut trio.client(trio.leader(0));
+    expiry_neither_hides_a_key_nor_repeats_a_script(client);
     no_key_expires_inside_a_script(client);
     one_key_is_written_many_times(client);
     a_script_ends_at_the_write_that_passes_the_limit(

@@ -101,6 +101,9 @@ fn run(
     if !is_read_only && context.server.clients.pause.is_on() {
         return Err(CommandError::Paused);
     }
+    if is_long {
+        context.view.begin_snapshot()?;
+    }
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
         call(context, arguments, resp3, (is_read_only, &mut is_full))
     });
