@@ -98,6 +98,7 @@ impl Shard {
             // Free log space, as a blocked writer would.
             self.trim_log_held(upkeep, &mut || self.between())?;
         }
+        upkeep.freeing.lacks_room = casks.is_refused() || slots.is_refused();
         let (casks, slots) = (casks.count(), slots.count());
         let more_expire = casks >= EXPIRE_AT_ONCE || slots == EXPIRE_AT_ONCE;
         if more_expire {

@@ -197,6 +197,7 @@ impl Shard {
         }
         let tended = self.tend(&mut upkeep, idle)?;
         let mut done = tended.done | self.merge_or_reclaim(&mut upkeep)?;
+        done |= self.make_room_for_expiry(&mut upkeep)?;
         // Without a thread there may be no further round, so the merge is completed here.
         let is_left = |upkeep: &Upkeep| upkeep.merge.as_ref().is_some_and(|merge| !merge.driven);
         if !self.options.background {

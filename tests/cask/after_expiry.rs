@@ -195,3 +195,21 @@ fn followers_get_a_minute_to_read_each_record() {
     }
     assert!(world.disk_bytes() < 3 << 20, "{:?}", world.disk.files());
 }
+
+#[cfg(feature = "replication")]
+#[test]
+fn a_followed_store_on_a_full_disk_removes_expired_rows_without_a_write() {
+    let disk = SimDisk::new(SimOptions { capacity_bytes: Some(24 << 20), ..SimOptions::default() });
+    let world = World::new().on(disk);
+    let store = world.open();
+    let _leader = slotcask::parts::ReplicaReader::new(&store).unwrap();
+    let table = store.cask("t").unwrap();
+    // A followed store logs whole keys, so these removals need more than the room that is kept for deletes.
+    let put = |number| table.put_with([&key(number)[..], &[0; 500]].concat(), [2; 500], &brief());
+    let refusal = (0..).find_map(|number| put(number).err());
+    assert!(matches!(refusal, Some(slotcask::Error::DiskFull { .. })), "{refusal:?}");
+    world.wait(&store, 15);
+    assert_eq!(table.len(), 0);
+    world.wait(&store, 70);
+    assert!(world.disk_bytes() < 12 << 20, "{:?}", world.disk.files());
+}

@@ -135,6 +135,15 @@ impl Shard {
         // A running checkpoint may prepare segments long before it ends.
         let is_made = || self.lock().made() > made_before;
         let Some(mut upkeep) = self.upkeep_unless(is_made, deadline)? else { return Ok(()) };
+        self.make_segment_held(&mut upkeep, deadline)
+    }
+
+    /// Like [`Shard::make_segment`], for a caller that holds the upkeep lock.
+    pub(crate) fn make_segment_held(
+        &self,
+        upkeep: &mut MutexGuard<'_, Upkeep>,
+        deadline: Option<Duration>,
+    ) -> Result<()> {
         // While the disk has no room for a segment, leave freed space to segments instead of reserving it for merges.
         if !self.log.is_refused() {
             self.keep_reserve();
@@ -150,11 +159,11 @@ impl Shard {
             }
             if refused.is_some()
                 && upkeep.checkpoints_idle >= 1
-                && !self.checkpoint_would_free(&upkeep)
+                && !self.checkpoint_would_free(upkeep)
             {
                 break;
             }
-            self.checkpoint(&mut upkeep, &mut || self.between())?;
+            self.checkpoint(upkeep, &mut || self.between())?;
         }
         let mut prepared = self.log.prepare();
         while matches!(&prepared, Err(error) if error.is_out_of_resources())
@@ -170,8 +179,7 @@ impl Shard {
             },
             // The disk is full: free space by merges.
             Err(error)
-                if error.is_out_of_resources()
-                    && self.reclaim_segment(&mut upkeep, deadline)? =>
+                if error.is_out_of_resources() && self.reclaim_segment(upkeep, deadline)? =>
             {
                 Ok(())
             }

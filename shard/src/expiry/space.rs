@@ -10,6 +10,7 @@
 use crate::error::Result;
 use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
+use parking_lot::MutexGuard;
 use slotcask_format::BLOCK_SIZE;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -44,9 +45,31 @@ pub struct Freeing {
     closed: Option<(Duration, u64)>,
     /// The log was emptied. Merges now run even if they free less than half a segment.
     pub(crate) is_merging: bool,
+    /// The log refused the removal of expired rows in this round.
+    pub(crate) lacks_room: bool,
+    /// Earliest time for the next attempt to make room for such removals.
+    room_from: Duration,
 }
 
 impl Shard {
+    /// Makes room as a blocked writer would, if a full disk keeps expired rows from being removed. A store without
+    /// writes would otherwise stay full. Returns whether there is room now.
+    pub(crate) fn make_room_for_expiry(&self, upkeep: &mut MutexGuard<'_, Upkeep>) -> Result<bool> {
+        let now = self.env.clock.monotonic();
+        let is_due =
+            std::mem::take(&mut upkeep.freeing.lacks_room) && now >= upkeep.freeing.room_from;
+        if !is_due || !self.log.is_refused() || self.check_open().is_err() {
+            return Ok(false);
+        }
+        let made = self.make_segment_held(upkeep, None);
+        upkeep.freeing.room_from = self.env.clock.monotonic() + INTERVAL;
+        match made {
+            Ok(()) => Ok(true),
+            Err(error) if error.is_out_of_resources() => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Frees the space of expired rows, if that is due. Returns whether it did anything. The caller holds the upkeep
     /// lock.
     pub(crate) fn free_expired(&self, upkeep: &mut Upkeep) -> Result<bool> {
