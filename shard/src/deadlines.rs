@@ -320,7 +320,9 @@ impl RecordDeadlines {
 impl Expiring for RecordDeadlines {
     fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace) {
         Self::add(self, table, deadline_ms, at);
-        if self.now_ms == 0 && self.tables[&table].intervals.len() > SHORTEST_MAX {
+        // A time-driven store lists its records in `exact`, and may have no intervals for the table.
+        let has_many = |deadlines: &Deadlines<KeyPlace>| deadlines.intervals.len() > SHORTEST_MAX;
+        if self.now_ms == 0 && self.tables.get(&table).is_some_and(has_many) {
             self.advance(self.floor_ms);
         }
     }
