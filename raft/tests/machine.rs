@@ -115,6 +115,25 @@ fn snapshots_are_kept_as_long_as_they_are_read() {
     assert_eq!(handler.clean_up().unwrap(), 0);
 }
 
+/// A snapshot exists at every moment, while one thread replaces it and another receives a transfer.
+#[test]
+fn a_snapshot_can_be_opened_while_it_is_replaced() {
+    let ((_one, from), (_two, handler)) = (fresh(), fresh());
+    from.apply_chunk(&commands(4, 2)).unwrap();
+    let mut offered = from.create_snapshot().unwrap();
+    handler.apply_chunk(&[command(1, 0, vec![put("k", "1")])]).unwrap();
+    handler.create_snapshot().unwrap();
+    std::thread::scope(|scope| {
+        let maker = scope.spawn(|| (0..300).for_each(|_| drop(handler.create_snapshot().unwrap())));
+        while !maker.is_finished() {
+            offered.id[0] ^= 1;
+            handler.offer_snapshot(1, &offered).unwrap();
+            let reader = handler.load_snapshot(1).unwrap().expect("there is a snapshot");
+            assert!(reader.chunk(0).unwrap().is_some());
+        }
+    });
+}
+
 #[test]
 fn time_is_that_of_the_commands() {
     let (_disk, handler) = fresh();

@@ -23,6 +23,7 @@ use crate::store::{Head, Stamp, TableMachine, WriteSet};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask::{Store, driven};
+use slotcask_format::mutants;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -395,6 +396,9 @@ impl Evaluator {
     /// Returns whether a majority confirms this leader within [`PATIENCE`]. A new leader must commit an entry first, which
     /// takes long while a follower catches up. Meanwhile refuses the requests that have waited too long.
     async fn confirm_in_time(&self, batch: &mut [Request]) -> bool {
+        if mutants::active("stuck_leader_holds_requests") {
+            return self.node.confirm().await.is_ok();
+        }
         let mut confirmed = pin!(timeout(PATIENCE, self.node.confirm()));
         loop {
             if let Ok(confirmed) = timeout(LOOK_EVERY, &mut confirmed).await {

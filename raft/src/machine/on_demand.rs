@@ -6,6 +6,7 @@
 use crate::error::{Error, Result};
 use crate::ids::LogId;
 use crate::machine::{Handler, SnapshotMeta, SnapshotReader, StateMachine};
+use slotcask_format::mutants;
 use std::sync::Arc;
 
 /// The images of a [`Handler`], without the type of its machine. The methods block.
@@ -54,6 +55,23 @@ impl<M: StateMachine> Handler<M> {
             }
             None => Ok(image),
         }
+    }
+
+    /// Creates a snapshot of all applied entries, as openraft asks before a purge. An error stops the node.
+    pub(crate) fn snapshot_for_purge(&self) -> Result<SnapshotReader> {
+        if self.is_on_demand() && self.make_durable()? {
+            match self.current_snapshot()? {
+                Some(snapshot) => return Ok(snapshot),
+                None if mutants::active("empty_snapshot_stops_node") => {
+                    return Err(Error::UnknownSnapshot);
+                }
+                // A machine without entries has no durable position, and its image is small.
+                None => {}
+            }
+        }
+        let _one = self.making.lock();
+        self.write_snapshot()?;
+        self.load_snapshot(0)?.ok_or(Error::UnknownSnapshot)
     }
 
     /// Returns whether an image is being created, sent or received.

@@ -25,6 +25,9 @@ pub(crate) struct Snapshots {
     dir: PathBuf,
     /// Directories in use.
     held: Mutex<BTreeMap<u32, Weak<Slot>>>,
+    /// Locked while descriptions are listed or one is removed. A list could otherwise miss both a new snapshot and the
+    /// one that it replaces.
+    listing: Mutex<()>,
 }
 
 /// A snapshot directory. It is reserved as long as this value exists.
@@ -45,7 +48,7 @@ impl Snapshots {
     pub(crate) fn open(env: &Env, dir: &Path) -> Result<Self> {
         let dir = env.disk.absolute(dir)?;
         create_dir(env, &dir)?;
-        Ok(Self { env: env.clone(), dir, held: Mutex::default() })
+        Ok(Self { env: env.clone(), dir, held: Mutex::default(), listing: Mutex::default() })
     }
 
     #[cfg(feature = "openraft")]
@@ -60,6 +63,7 @@ impl Snapshots {
     /// Lists complete snapshots from old to new, with the numbers of their directories. Skips damaged descriptions;
     /// later snapshots replace them.
     pub(crate) fn list(&self) -> Result<Vec<(SnapshotMeta, u32)>> {
+        let _whole = self.listing.lock();
         let mut found = Vec::new();
         for number in self.numbers()? {
             let dir = self.dir_of(number);
@@ -119,17 +123,17 @@ impl Snapshots {
 
     /// Reserves an empty directory for a new snapshot.
     pub(crate) fn begin(&self) -> Result<Arc<Slot>> {
-        let taken: Vec<u32> = self.list()?.into_iter().map(|(_, number)| number).collect();
-        let slot = {
-            // Choose and reserve under one lock, because two snapshots may begin at once.
-            let mut held = self.held.lock();
-            let is_held =
-                |number: &u32| held.get(number).is_some_and(|slot| slot.strong_count() > 0);
-            let number =
-                (0..).find(|number| !taken.contains(number) && !is_held(number)).unwrap_or(0);
-            let slot = Arc::new(Slot { dir: self.dir_of(number) });
-            held.insert(number, Arc::downgrade(&slot));
-            slot
+        let is_free = |number| self.list().map(|all| all.iter().all(|(_, taken)| *taken != number));
+        let mut number = 0;
+        let slot = loop {
+            // Until the directory is reserved, another thread may complete a snapshot in it.
+            if is_free(number)?
+                && let Some(slot) = self.hold_unused(number)
+                && is_free(number)?
+            {
+                break slot;
+            }
+            number += 1;
         };
         files::make_dir(&self.env, &slot.dir)?;
         files::empty(&self.env, &slot.dir)?;
@@ -158,12 +162,18 @@ impl Snapshots {
     /// Removes these snapshots, except for those in use. Returns the number of removed ones.
     pub(crate) fn remove(&self, snapshots: &[(SnapshotMeta, u32)]) -> Result<usize> {
         let mut gone = 0;
-        for (_, number) in snapshots {
+        for (meta, number) in snapshots {
             // The reservation keeps a new snapshot out of the directory until it is empty.
             let Some(slot) = self.hold_unused(*number) else { continue };
+            // Another thread may have removed the snapshot, and reused its directory.
+            if !self.list()?.iter().any(|(now, at)| at == number && now.id == meta.id) {
+                continue;
+            }
             let dir = &slot.dir;
             // Remove `META` first: a directory without that file holds no snapshot, and can be reused.
+            let listing = self.listing.lock();
             self.env.disk.remove(&dir.join(META))?;
+            drop(listing);
             self.env.disk.sync_dir(dir)?;
             files::empty(&self.env, dir)?;
             gone += 1;

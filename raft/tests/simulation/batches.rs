@@ -25,6 +25,8 @@ const COUNTERS: u64 = 3;
 const STEPS: u64 = 30;
 /// Maximum time from the last fault until the members agree.
 const HEALED_WITHIN: Duration = Duration::from_secs(60);
+/// Maximum time until a request that cannot run is refused.
+const REFUSED_WITHIN: Duration = Duration::from_secs(6);
 
 type Name = [u8; 1];
 
@@ -191,7 +193,11 @@ async fn add(evaluators: Arc<Evaluators>, sums: Arc<Vec<Sum>>, mut random: Rando
     }
 }
 
-async fn live(seed: u64) -> Result<u64, String> {
+fn failed(error: Error) -> String {
+    error.to_string()
+}
+
+async fn found(seed: u64) -> Result<World, String> {
     let machine = |id| {
         let disk = SimDisk::new(SimOptions { seed: seed << 3 | id, ..SimOptions::default() });
         Machine { id, disk, running: None }
@@ -202,7 +208,6 @@ async fn live(seed: u64) -> Result<u64, String> {
         machines: (1..=MEMBERS).map(machine).collect(),
         random: Random(seed << 8 | 1),
     };
-    let failed = |error: Error| error.to_string();
     for at in 0..world.machines.len() {
         world.start(at).await.map_err(failed)?;
     }
@@ -211,7 +216,11 @@ async fn live(seed: u64) -> Result<u64, String> {
     first.initialize(&members).await.map_err(failed)?;
     // Wait until the founding is durable. A real member repeats an interrupted founding, but these nodes do not.
     first.wait_until(HEALED_WITHIN, |state| state.applied.is_some()).await.map_err(failed)?;
-    drop(first);
+    Ok(world)
+}
+
+async fn live(seed: u64) -> Result<u64, String> {
+    let mut world = found(seed).await?;
     let sums: Arc<Vec<Sum>> = Arc::new((0..COUNTERS).map(|_| Sum::default()).collect());
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| {
@@ -271,6 +280,37 @@ async fn agree(world: &World, sums: &[Sum]) -> Result<u64, String> {
         all += done;
     }
     Ok(all)
+}
+
+/// A new leader cannot commit its first entry. It must refuse requests instead of holding them.
+pub async fn stuck_leader(seed: u64) -> Result<(), String> {
+    let mut world = found(seed).await?;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let leader = |world: &World| {
+        let wires = world.network.wires();
+        wires.nodes.values().find(|node| node.state().leader == Some(node.id())).map(|it| it.id())
+    };
+    let old = leader(&world).ok_or("no first leader")?;
+    world.network.wires().loses_entries = true;
+    world.kill(old as usize - 1, None).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let new = leader(&world).ok_or("no second leader")?;
+    let evaluator = world.evaluators.lock().unwrap()[&new].clone();
+    let ask = || tokio::time::timeout(REFUSED_WITHIN, evaluator.ask(Bytes::from_static(&[0])));
+    match ask().await {
+        Ok(Err(Error::NotLeader { .. })) => {}
+        other => return Err(format!("a leader without a first entry answered {other:?}")),
+    }
+    world.network.wires().loses_entries = false;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let first = ask().await.map_err(|_| "the leader is still stuck")?.map_err(failed)?;
+    if first[..] == 1_u64.to_le_bytes() { Ok(()) } else { Err("a refused request ran".to_owned()) }
+}
+
+#[test]
+fn a_leader_that_cannot_commit_refuses_requests() {
+    let _shared = crate::PLANTING.read();
+    crate::for_seeds(1, |seed| crate::simulate(stuck_leader(seed)));
 }
 
 #[test]

@@ -34,6 +34,12 @@ fn is_heartbeat(request: &[u8]) -> bool {
     request[0] == kind::APPEND && request[1 + 17 + 17] != 0
 }
 
+/// Returns whether a request is an append with at least one entry.
+fn has_entries(request: &[u8]) -> bool {
+    // The kind, the vote and two ids come before the number of entries.
+    request[0] == kind::APPEND && request.len() > 1 + 3 * 17 + 4
+}
+
 pub struct Wires<M: StateMachine> {
     /// Nodes that run.
     pub nodes: BTreeMap<u64, Arc<Node<M>>>,
@@ -48,6 +54,8 @@ pub struct Wires<M: StateMachine> {
     /// Bytes per second of each request to these nodes.
     pub rates: BTreeMap<u64, u64>,
     pub loses_heartbeats_of: Option<u64>,
+    /// Votes and heartbeats arrive, but entries do not.
+    pub loses_entries: bool,
     /// The next call of this node panics.
     pub panics_in: Option<u64>,
     /// Number of delivered requests, by kind.
@@ -74,6 +82,7 @@ impl<M: StateMachine> Network<M> {
             distance_ms: 0,
             rates: BTreeMap::new(),
             loses_heartbeats_of: None,
+            loses_entries: false,
             panics_in: None,
             delivered: BTreeMap::new(),
             random: Random(seed),
@@ -106,7 +115,9 @@ impl<M: StateMachine> Network<M> {
         }
         let node = {
             let (mut wires, request) = (self.wires(), without_roster(request));
-            if wires.loses_heartbeats_of == Some(from) && is_heartbeat(request) {
+            if wires.loses_heartbeats_of == Some(from) && is_heartbeat(request)
+                || wires.loses_entries && has_entries(request)
+            {
                 return Err(lost());
             }
             let node = wires.nodes.get(&to).cloned().ok_or_else(lost)?;

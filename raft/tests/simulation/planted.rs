@@ -18,8 +18,16 @@ fn trouble_of(name: &str) -> Trouble {
         "stalled_leader_stays" => Trouble::StalledLeader,
         "copy_sent_during_install" => Trouble::SlowInstall,
         "heartbeat_interval_is_its_timeout" | "vote_takes_two_round_trips" => Trouble::Distance,
+        "empty_snapshot_stops_node" => Trouble::EarlySnapshot,
         "lost_log_votes" => Trouble::LostDisk,
         _ => panic!("no trouble is meant to reveal {name}"),
+    }
+}
+
+fn hunt(name: &str, seed: u64) -> Result<(), String> {
+    match name {
+        "stuck_leader_holds_requests" => crate::simulate(crate::batches::stuck_leader(seed)),
+        _ => trouble_of(name).run(seed),
     }
 }
 
@@ -29,7 +37,7 @@ fn every_planted_bug_is_caught() {
     let mut missed = Vec::new();
     for (name, what) in CONSENSUS {
         pick(Some(name));
-        let caught = crate::seeds(3).find_map(|seed| trouble_of(name).run(seed).err());
+        let caught = crate::seeds(3).find_map(|seed| hunt(name, seed).err());
         pick(None);
         match caught {
             Some(how) => println!("{name}: {}", how.lines().next().unwrap_or_default()),

@@ -43,6 +43,7 @@ pub enum Trouble {
     DeposedSender,
     SlowInstall,
     LostDisk,
+    EarlySnapshot,
     Panic,
     Backlog,
 }
@@ -61,7 +62,7 @@ impl Trouble {
 
     async fn live(self, seed: u64) -> Checked {
         let setup = match self {
-            Self::SlowMember | Self::LostDisk => Setup::members(4, 3),
+            Self::SlowMember | Self::LostDisk | Self::EarlySnapshot => Setup::members(4, 3),
             Self::PartialPartition => Setup::members(5, 5),
             Self::SmallDisk => {
                 Setup { log_size: 64 << 20, disk_size: Some(6 << 20), ..Setup::members(3, 3) }
@@ -104,6 +105,7 @@ impl Trouble {
             Self::DeposedSender => cluster.deposed_sender(&leader, others[0], others[1]).await,
             Self::SlowInstall => cluster.slow_install(&leader, others[0]).await,
             Self::LostDisk => cluster.lost_disk(&leader, others[0], others[1]).await,
+            Self::EarlySnapshot => cluster.early_snapshot(&leader).await,
             Self::Panic => cluster.panic(&leader).await,
             Self::Backlog => backlog(&leader).await,
         };
@@ -377,6 +379,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// A new node takes a snapshot before it has any entry, and then joins behind a purged log.
+    async fn early_snapshot(&mut self, leader: &Member) -> Checked {
+        let new = self.node(4);
+        new.snapshot().await.map_err(text)?;
+        self.leave_behind(leader, 4).await?;
+        let applied = leader.state().applied;
+        leader.add_learner(4, "node-4").await.map_err(text)?;
+        new.wait_until(PATIENCE, |state| state.applied >= applied).await.map(drop).map_err(text)
+    }
+
     /// A task that sends entries or heartbeats panics, and then the task that applies entries.
     async fn panic(&mut self, leader: &Member) -> Checked {
         self.network.wires().panics_in = Some(leader.id());
@@ -422,6 +434,7 @@ tests! {
     the_offer_of_a_copy_confirms_no_deposed_leader: DeposedSender,
     a_slow_installation_needs_one_copy: SlowInstall,
     a_node_with_a_lost_disk_elects_no_leader: LostDisk,
+    a_new_node_may_take_a_snapshot: EarlySnapshot,
     a_panic_stops_its_node: Panic,
     a_backlog_is_read_in_parts: Backlog,
 }

@@ -80,11 +80,7 @@ impl<M: StateMachine> RaftSnapshotBuilder<TypeConfig> for SnapshotMaker<M> {
         let (handler, guard) = (Arc::clone(&self.0), self.1.clone());
         let reader = off_thread(move || {
             let _guard = guard;
-            if handler.is_on_demand() && handler.make_durable()? {
-                return handler.current_snapshot()?.ok_or(Error::UnknownSnapshot);
-            }
-            handler.create_snapshot()?;
-            handler.load_snapshot(0)?.ok_or(Error::UnknownSnapshot)
+            handler.snapshot_for_purge()
         });
         kept(reader.await?)
     }
