@@ -6,15 +6,17 @@ use parking_lot::Mutex;
 use prost::Message;
 use slotcask::Store;
 use slotcask_io::{Clock, Env, OsOptions};
-use slotcask_mvcc::wire::{Command, Empty, Outcome, Reply, Request};
-use slotcask_mvcc::{Circumstances, Error, Machine, Result};
-use slotcask_raft::cluster::{Application, Cluster, Evaluated};
+use slotcask_mvcc::wire::{Command, Empty, LeaseResponse, Outcome, Reply, Request};
+use slotcask_mvcc::{Circumstances, Error, Machine, Renewals, Result, State, View};
+use slotcask_raft::cluster::{Application, Cluster, Evaluated, Running};
 use slotcask_raft::store::WriteSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 /// Prefix that marks a request as an etcd command.
 const TAG: &[u8] = b"\xe7etcd";
+/// Maximum size of a request that renews a lease.
+const RENEWAL_LEN_MAX: usize = TAG.len() + 13;
 /// Bytes reserved in a write set for the table names.
 const NAMES_LEN: usize = 256;
 
@@ -36,11 +38,26 @@ fn is_command(request: &Bytes) -> bool {
     request.starts_with(TAG)
 }
 
+fn decode(request: &Bytes) -> Option<Command> {
+    Request::decode(request.slice(TAG.len()..)).ok()?.command
+}
+
+/// The outcome of a renewal for `ttl` seconds, if `store` still has the lease.
+fn renewed(store: &Store, id: i64, ttl: i64) -> Result<Outcome> {
+    let tables = Stored::open(store)?;
+    let state = State::read(&tables)?;
+    let (revision, sequence) = (state.revision, state.sequence);
+    let ttl = View::new(&tables, state).lease(id)?.map_or(0, |granted| granted.min(ttl));
+    let reply = Some(Reply::Lease(LeaseResponse { header: None, id, ttl }));
+    Ok(Outcome { reply, revision, sequence, is_unfinished: false })
+}
+
 /// The cluster application that serves etcd's API. Every member must run it, even without a port for that API. Requests
 /// that do not begin with the bytes `\xe7etcd` go to the wrapped application, and share batches with the etcd commands.
 pub struct Routed {
     other: Arc<dyn Application>,
     machine: Mutex<Machine>,
+    renewals: Renewals,
     cluster: OnceLock<Weak<Cluster>>,
     clock: Arc<dyn Clock>,
 }
@@ -49,13 +66,35 @@ impl Routed {
     /// Creates the application. It evaluates no command before [`Routed::attach`].
     pub fn new(other: Arc<dyn Application>) -> Arc<Self> {
         let clock = Env::system(OsOptions::default()).clock;
-        Arc::new(Self { other, machine: Mutex::default(), cluster: OnceLock::new(), clock })
+        let machine = Machine::default();
+        let (renewals, machine) = (machine.renewals(), Mutex::new(machine));
+        Arc::new(Self { other, machine, renewals, cluster: OnceLock::new(), clock })
     }
 
     /// Connects this application to the member that was started with it. Stop the member before its last reference is
     /// dropped.
     pub fn attach(&self, cluster: &Arc<Cluster>) {
         self.cluster.get_or_init(|| Arc::downgrade(cluster));
+    }
+
+    /// Renews a lease beside the batches, which a long script may hold up for more than the lease's time to live. Returns
+    /// `None` for a request that needs a batch.
+    fn renew(&self, request: &Bytes) -> Option<Running> {
+        let Command::Renew(lease) =
+            Some(request).filter(|it| it.len() <= RENEWAL_LEN_MAX).and_then(decode)?
+        else {
+            return None;
+        };
+        let ttl = self.renewals.renew(lease.id, self.clock.monotonic())?;
+        let confirmed = self.cluster.get()?.upgrade()?.read();
+        Some(Box::pin(async move {
+            let reply = match renewed(confirmed.await?.store(), lease.id, ttl) {
+                Ok(outcome) => return Ok(outcome.encode_to_vec().into()),
+                Err(Error::Changed) => Reply::Again(Empty {}),
+                Err(error) => Reply::Failed(error.into()),
+            };
+            Ok(Outcome { reply: Some(reply), ..Outcome::default() }.encode_to_vec().into())
+        }))
     }
 
     /// Evaluates commands, and adds their writes to those of the other application.
@@ -66,7 +105,6 @@ impl Routed {
         set: &mut WriteSet,
         room: usize,
     ) -> Result<Vec<Outcome>> {
-        let decode = |request: &Bytes| Request::decode(request.slice(TAG.len()..)).ok()?.command;
         let commands: Option<Vec<_>> =
             requests.iter().filter(|it| is_command(it)).map(decode).collect();
         let unknown = || Error::Store("a member of another release sent a command".to_owned());
@@ -96,8 +134,8 @@ impl Routed {
 }
 
 impl Application for Routed {
-    fn read(&self, request: &Bytes) -> Option<slotcask_raft::cluster::Running> {
-        if is_command(request) { None } else { self.other.read(request) }
+    fn read(&self, request: &Bytes) -> Option<Running> {
+        if is_command(request) { self.renew(request) } else { self.other.read(request) }
     }
 
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {

@@ -17,8 +17,11 @@ fn number(mut bytes: &[u8]) -> Result<i64> {
 }
 
 impl View<'_> {
-    /// Returns the time to live that a lease was granted.
-    pub(crate) fn lease(&self, id: i64) -> Result<Option<i64>> {
+    /// Returns the time to live that a lease was granted. The lease may be newer than the state of the view.
+    ///
+    /// # Errors
+    /// Errors of the tables.
+    pub fn lease(&self, id: i64) -> Result<Option<i64>> {
         self.get(Table::Meta, &meta_key(LEASE, id, &[]))?.map(|row| number(&row)).transpose()
     }
 

@@ -1,6 +1,6 @@
 //! Evaluates batches of commands, on a single server and on the leader of a cluster.
 
-use crate::clocks::Clocks;
+use crate::clocks::{Clocks, Renewals};
 use crate::error::{Error, Result};
 use crate::rows::{MEMBER, STATE, State, meta_key};
 use crate::tables::{Table, Tables, Writes};
@@ -43,6 +43,12 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// Returns a handle that renews leases without waiting for a batch.
+    #[must_use]
+    pub fn renewals(&self) -> Renewals {
+        self.clocks.renewals.clone()
+    }
+
     /// Evaluates commands in order, and returns an outcome for each. `tables` must not change during the call. The
     /// outcomes are valid once the writes are applied. The caller may instead discard both the outcomes and the writes.
     ///
@@ -130,7 +136,7 @@ impl Batch<'_> {
             Command::Compact(compact) => self.view.compact(compact.revision).map(|()| DONE)?,
             Command::Grant(grant) => {
                 let ttl = self.view.grant(grant)?;
-                self.clocks.renew(grant.id, ttl, self.now);
+                self.clocks.start(grant.id, ttl, self.now);
                 Reply::Lease(LeaseResponse { header: None, id: grant.id, ttl })
             }
             Command::Revoke(lease) => {
@@ -138,10 +144,8 @@ impl Batch<'_> {
                 self.view.revoke(lease.id).map(|()| DONE)?
             }
             Command::Renew(lease) => {
-                // An expired lease stays expired until the next tick revokes it.
-                let is_alive = self.clocks.remaining(lease.id, self.now) != Some(Duration::ZERO);
-                let ttl = self.view.lease(lease.id)?.filter(|_| is_alive);
-                ttl.inspect(|ttl| self.clocks.renew(lease.id, *ttl, self.now));
+                let ttl = self.view.lease(lease.id)?;
+                let ttl = ttl.filter(|ttl| self.clocks.renew(lease.id, *ttl, self.now));
                 Reply::Lease(LeaseResponse { header: None, id: lease.id, ttl: ttl.unwrap_or(0) })
             }
             Command::TimeToLive(request) => Reply::TimeToLive(self.time_to_live(request)?),

@@ -210,6 +210,27 @@ fn a_new_leader_restarts_leases_and_a_stall_extends_them() {
 }
 
 #[test]
+fn a_renewal_beside_the_batches_counts_once() {
+    let mut server = Server::default();
+    let renewals = server.machine.renewals();
+    server.batch(&[grant(1, 5), Command::Put(pair(0, 1))]);
+    assert_eq!(renewals.renew(2, server.now), None);
+    // No batch runs for 40 seconds.
+    for _ in 0..10 {
+        server.now += Duration::from_secs(4);
+        assert_eq!(renewals.renew(1, server.now), Some(5));
+    }
+    server.run(TICK);
+    server.pass(4);
+    assert_eq!(server.count(), 1);
+    // A tick decides to revoke the lease, after a renewal has read the clock.
+    let before = server.now;
+    server.now += Duration::from_secs(1);
+    assert!(!server.evaluate(&[TICK]).1.is_empty());
+    assert_eq!(renewals.renew(1, before), None);
+}
+
+#[test]
 fn a_watcher_of_quiet_keys_skips_to_their_next_change() {
     let mut server = Server::default();
     // Revisions 2 to 11.

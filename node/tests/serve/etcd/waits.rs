@@ -1,8 +1,9 @@
-//! Deadlines end calls, and a burst of small messages ends no connection.
+//! Deadlines end calls, a script delays no renewal, and a burst of small messages ends no connection.
 
 use super::*;
+use crate::common::{Client as Redis, wait_for};
 use slotcask_etcd::Code;
-use slotcask_etcd::wire::{CampaignRequest, LockResponse};
+use slotcask_etcd::wire::{CampaignRequest, HeaderResponse, LeaseId, LockResponse};
 use std::io::{BufReader, Read, Write};
 
 #[tokio::test]
@@ -20,6 +21,37 @@ async fn the_server_ends_a_call_at_its_deadline() {
     assert_eq!(refused.unwrap_err().code(), Code::DeadlineExceeded);
     assert_eq!(range(&client, everything()).await.kvs[0].key, held.key);
     assert_eq!(get(&client, "key").await, None);
+}
+
+#[tokio::test]
+async fn a_cluster_renews_leases_while_a_script_holds_up_its_writes() {
+    let servers = Servers::start(3, &["--script-time", "600s"]);
+    let leader = servers.client(servers.leader().await).await;
+    let (lease, revoked) = (grant(&leader, 100).await, grant(&leader, 100).await);
+    put(&leader, "held", "", lease).await;
+    leader.call::<_, HeaderResponse>(REVOKE, LeaseId { id: revoked }).await.unwrap();
+    let renew = async |client: &Client, id| {
+        let (_requests, mut answers) =
+            client.stream::<_, LeaseResponse>(KEEP_ALIVE, LeaseId { id }).await.unwrap();
+        answers.message().await.unwrap().unwrap().ttl
+    };
+    assert_eq!(renew(&leader, revoked).await, 0);
+    let redis = || Redis::to(servers.redis[0].parse().unwrap());
+    let mut script = redis();
+    script.send("EVAL redis.call('set','key','new')~while~true~do~end 0");
+    until("a write that waits", async || {
+        let within = Duration::from_millis(500);
+        leader.call_within::<_, PutResponse>(PUT, pair("late", "", 0), within).await.err()
+    })
+    .await;
+    for at in 0..3 {
+        let client = servers.client(at).await;
+        let ttl = tokio::time::timeout(PATIENCE, renew(&client, lease)).await;
+        assert_eq!(ttl.expect("the renewal does not wait for the script"), 100);
+    }
+    wait_for("a running script", || (redis().ask("SCRIPT KILL") == "OK").then_some(()));
+    assert!(script.text().contains("Script killed"));
+    assert!(get(&leader, "held").await.is_some());
 }
 
 /// A frame of HTTP/2.
