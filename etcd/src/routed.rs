@@ -6,17 +6,21 @@ use parking_lot::Mutex;
 use prost::Message;
 use slotcask::Store;
 use slotcask_io::{Clock, Env, OsOptions};
-use slotcask_mvcc::wire::{Command, Empty, LeaseResponse, Outcome, Reply, Request};
-use slotcask_mvcc::{Circumstances, Error, Machine, Renewals, Result, State, View};
+use slotcask_mvcc::wire::{Command, Empty, Outcome, Reply, Request};
+use slotcask_mvcc::{Circumstances, Error, Machine, Renewal, Renewals, Result, State, View};
 use slotcask_raft::cluster::{Application, Cluster, Evaluated, Running};
 use slotcask_raft::store::WriteSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 
 /// Prefix that marks a request as an etcd command.
 const TAG: &[u8] = b"\xe7etcd";
 /// Maximum size of a request that renews a lease.
 const RENEWAL_LEN_MAX: usize = TAG.len() + 13;
+/// Maximum number of threads that read the tables for renewals.
+const READERS: usize = 4;
 /// Bytes reserved in a write set for the table names.
 const NAMES_LEN: usize = 256;
 
@@ -42,14 +46,22 @@ fn decode(request: &Bytes) -> Option<Command> {
     Request::decode(request.slice(TAG.len()..)).ok()?.command
 }
 
-/// The outcome of a renewal for `ttl` seconds, if `store` still has the lease.
-fn renewed(store: &Store, id: i64, ttl: i64) -> Result<Outcome> {
+/// Finishes a renewal with the tables of `store`.
+fn finish(renewal: Renewal, store: &Store) -> Result<Outcome> {
     let tables = Stored::open(store)?;
     let state = State::read(&tables)?;
     let (revision, sequence) = (state.revision, state.sequence);
-    let ttl = View::new(&tables, state).lease(id)?.map_or(0, |granted| granted.min(ttl));
-    let reply = Some(Reply::Lease(LeaseResponse { header: None, id, ttl }));
+    let reply = Some(renewal.finish(&View::new(&tables, state))?);
     Ok(Outcome { reply, revision, sequence, is_unfinished: false })
+}
+
+/// The outcome of a command that an error of the tables has kept from running.
+fn outcome_of(error: Error) -> Outcome {
+    let reply = match error {
+        Error::Changed => Reply::Again(Empty {}),
+        error => Reply::Failed(error.into()),
+    };
+    Outcome { reply: Some(reply), ..Outcome::default() }
 }
 
 /// The cluster application that serves etcd's API. Every member must run it, even without a port for that API. Requests
@@ -58,6 +70,7 @@ pub struct Routed {
     other: Arc<dyn Application>,
     machine: Mutex<Machine>,
     renewals: Renewals,
+    readers: Arc<Semaphore>,
     cluster: OnceLock<Weak<Cluster>>,
     clock: Arc<dyn Clock>,
 }
@@ -68,7 +81,8 @@ impl Routed {
         let clock = Env::system(OsOptions::default()).clock;
         let machine = Machine::default();
         let (renewals, machine) = (machine.renewals(), Mutex::new(machine));
-        Arc::new(Self { other, machine, renewals, cluster: OnceLock::new(), clock })
+        let readers = Arc::new(Semaphore::new(READERS));
+        Arc::new(Self { other, machine, renewals, readers, cluster: OnceLock::new(), clock })
     }
 
     /// Connects this application to the member that was started with it. Stop the member before its last reference is
@@ -78,22 +92,22 @@ impl Routed {
     }
 
     /// Renews a lease beside the batches, which a long script may hold up for more than the lease's time to live. Returns
-    /// `None` for a request that needs a batch.
+    /// `None` for other requests.
     fn renew(&self, request: &Bytes) -> Option<Running> {
-        let Command::Renew(lease) =
-            Some(request).filter(|it| it.len() <= RENEWAL_LEN_MAX).and_then(decode)?
-        else {
-            return None;
-        };
-        let ttl = self.renewals.renew(lease.id, self.clock.monotonic())?;
-        let confirmed = self.cluster.get()?.upgrade()?.read();
+        let short = Some(request).filter(|it| it.len() <= RENEWAL_LEN_MAX);
+        let Command::Renew(lease) = decode(short?)? else { return None };
+        let cluster = self.cluster.get()?.upgrade()?;
+        let renewal = self.renewals.begin(cluster.leads_in()?, lease.id, self.clock.monotonic());
+        let (confirmed, readers) = (cluster.read(), Arc::clone(&self.readers));
         Some(Box::pin(async move {
-            let reply = match renewed(confirmed.await?.store(), lease.id, ttl) {
-                Ok(outcome) => return Ok(outcome.encode_to_vec().into()),
-                Err(Error::Changed) => Reply::Again(Empty {}),
-                Err(error) => Reply::Failed(error.into()),
-            };
-            Ok(Outcome { reply: Some(reply), ..Outcome::default() }.encode_to_vec().into())
+            let store = confirmed.await?.store().clone();
+            let turn = readers.acquire_owned().await;
+            let finished = spawn_blocking(move || {
+                let _turn = turn;
+                finish(renewal, &store)
+            });
+            let finished = finished.await.map_err(|_| slotcask_raft::Error::Stopped)?;
+            Ok(finished.unwrap_or_else(outcome_of).encode_to_vec().into())
         }))
     }
 
@@ -160,11 +174,10 @@ impl Application for Routed {
         }
         let (outcomes, instead) =
             match self.evaluate((store, term), requests, &mut evaluated.writes, room) {
-                Ok(outcomes) => (outcomes, Reply::Again(Empty {})),
-                Err(Error::Changed) => (Vec::new(), Reply::Again(Empty {})),
-                Err(error) => (Vec::new(), Reply::Failed(error.into())),
+                Ok(outcomes) => (outcomes, outcome_of(Error::Changed)),
+                Err(error) => (Vec::new(), outcome_of(error)),
             };
-        let instead = std::iter::repeat(Outcome { reply: Some(instead), ..Outcome::default() });
+        let instead = std::iter::repeat(instead);
         let mut ours =
             outcomes.into_iter().chain(instead).map(|it| Bytes::from(it.encode_to_vec()));
         let mut theirs = std::mem::take(&mut evaluated.answers).into_iter();

@@ -212,7 +212,11 @@ impl Service {
         );
         let (request, start) = (routed::encode(command.clone()), Instant::now());
         let answer = loop {
-            match cluster.run(request.clone()).await {
+            let running = match command {
+                Command::Renew(_) => cluster.run_quick(request.clone()),
+                _ => cluster.run(request.clone()),
+            };
+            match running.await {
                 Ok(answer) => break answer,
                 Err(slotcask_raft::Error::NotLeader { .. }) => return Err(no_leader()),
                 Err(slotcask_raft::Error::DiskLow) => return Err(status(Error::NoSpace)),

@@ -225,6 +225,7 @@ pub const CONSENSUS: &[(&str, &str)] = &[
     ),
     ("empty_snapshot_stops_node", "a node stops if it takes a snapshot before its first entry"),
     ("stuck_leader_holds_requests", "requests wait until a new leader has committed an entry"),
+    ("copy_fills_disk", "a follower accepts a snapshot that it has no room to install"),
     ("lost_log_votes", "a node that has lost its log takes part under its old id"),
     ("node_ignores_panics", "a node goes on after a panic of one of its tasks"),
     ("backlog_read_at_once", "all entries that wait to be applied are read into memory at once"),

@@ -5,6 +5,7 @@
 
 use crate::error::Result;
 use crate::view::View;
+use crate::wire::{Empty, LeaseResponse, Reply};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,28 +13,82 @@ use std::time::Duration;
 /// A gap between batches that exceeds this time counts as a stall, during which holders may have been unable to renew.
 /// Ticks keep normal gaps below this limit.
 const PAUSE_MAX: Duration = Duration::from_millis(1800);
-/// Extra time for each lease after a change of the leader, so that its holder can find the new leader. After a stall,
-/// each lease also has at least this time left.
+/// Extra time for each lease after a change of the leader, so that its holder can find the new leader. A lease that a
+/// stall extends also has at least this time left.
 const GRACE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy)]
+struct Deadline {
+    end: Duration,
+    ttl: i64,
+    /// A stall has extended the lease since its last renewal.
+    is_extended: bool,
+}
+
+/// The deadlines of one term.
+#[derive(Debug, Default)]
+struct Deadlines {
+    term: u64,
+    leases: HashMap<i64, Deadline>,
+    queue: BTreeSet<(Duration, i64)>,
+    /// Time of the last tick. The leases with deadlines up to it have ended, although the tables may still have them.
+    ended_until: Option<Duration>,
+}
+
+impl Deadlines {
+    /// Gives a lease its whole time to live from `now`. Never shortens it, because an earlier renewal is a promise.
+    fn raise(&mut self, id: i64, ttl: i64, now: Duration) {
+        let end = self.remove(id).unwrap_or_default().max(now + seconds(ttl));
+        self.leases.insert(id, Deadline { end, ttl, is_extended: false });
+        self.queue.insert((end, id));
+    }
+
+    /// Returns the deadline that the lease had.
+    fn remove(&mut self, id: i64) -> Option<Duration> {
+        let end = self.leases.remove(&id)?.end;
+        self.queue.remove(&(end, id));
+        Some(end)
+    }
+
+    fn has_ended(&self, id: i64) -> bool {
+        self.leases.get(&id).is_some_and(|lease| Some(lease.end) <= self.ended_until)
+    }
+
+    /// Extends leases by the length of a stall, up to their time to live. Only the first stall after a renewal counts,
+    /// so that a series of stalls keeps no abandoned lease alive.
+    fn extend(&mut self, stall: Duration, now: Duration) {
+        for (id, lease) in &mut self.leases {
+            if !lease.is_extended && Some(lease.end) > self.ended_until {
+                self.queue.remove(&(lease.end, *id));
+                let end = (lease.end + stall).min(now + seconds(lease.ttl)).max(now + GRACE);
+                (lease.end, lease.is_extended) = (lease.end.max(end), true);
+                self.queue.insert((lease.end, *id));
+            }
+        }
+    }
+}
+
+const fn seconds(ttl: i64) -> Duration {
+    Duration::from_secs(ttl.unsigned_abs())
+}
 
 /// Renews the leases of a [`Machine`](crate::Machine) from other threads, while a batch runs or waits.
 #[derive(Debug, Clone, Default)]
 pub struct Renewals(Arc<Mutex<Deadlines>>);
 
 impl Renewals {
-    /// Renews a lease for its whole time to live, and returns that time in seconds. Returns `None` if only
-    /// [`Command::Renew`](crate::wire::Command::Renew) can decide: the lease is unknown, or its time has run out.
-    ///
-    /// The lease may have been revoked, or its grant lost. Before you answer, confirm that this machine's member leads,
-    /// and then find the lease with [`View::lease`].
+    /// Begins a renewal on the leader of `term`. Terms must only grow. Confirm afterwards that this member still leads,
+    /// and then call [`Renewal::finish`].
     #[must_use]
-    pub fn renew(&self, id: i64, now: Duration) -> Option<i64> {
+    pub fn begin(&self, term: u64, id: i64, now: Duration) -> Renewal {
         let mut deadlines = self.lock();
-        let (end, ttl) = *deadlines.leases.get(&id)?;
-        // A tick may have seen a later time than this thread.
-        (end > now.max(deadlines.expired_until)).then_some(())?;
-        deadlines.set(id, ttl, end.max(now + seconds(ttl)));
-        Some(ttl)
+        if term > deadlines.term {
+            *deadlines = Deadlines { term, ..Deadlines::default() };
+        }
+        let has_ended = deadlines.has_ended(id);
+        let ttl = deadlines.leases.get(&id).map(|lease| lease.ttl).filter(|_| !has_ended);
+        ttl.inspect(|ttl| deadlines.raise(id, *ttl, now));
+        Renewal { renewals: self.clone(), id, now, ttl, has_ended }
     }
 
     /// No table is read under this lock.
@@ -42,41 +97,37 @@ impl Renewals {
     }
 }
 
-#[derive(Debug, Default)]
-struct Deadlines {
-    /// Deadline and time to live of each lease.
-    leases: HashMap<i64, (Duration, i64)>,
-    queue: BTreeSet<(Duration, i64)>,
-    /// A tick may be revoking the leases with deadlines up to this time.
-    expired_until: Duration,
+/// A renewal that has moved the deadline in memory, and is not answered yet.
+#[derive(Debug)]
+pub struct Renewal {
+    renewals: Renewals,
+    id: i64,
+    now: Duration,
+    /// The time to live by which the lease was renewed.
+    ttl: Option<i64>,
+    has_ended: bool,
 }
 
-impl Deadlines {
-    fn set(&mut self, id: i64, ttl: i64, end: Duration) {
-        self.remove(id);
-        self.leases.insert(id, (end, ttl));
-        self.queue.insert((end, id));
-    }
-
-    fn remove(&mut self, id: i64) {
-        if let Some((end, _)) = self.leases.remove(&id) {
-            self.queue.remove(&(end, id));
+impl Renewal {
+    /// Compares the renewal with the tables, and returns its reply. After [`Reply::Again`], begin another one.
+    ///
+    /// # Errors
+    /// Errors of the tables.
+    pub fn finish(self, view: &View<'_>) -> Result<Reply> {
+        let granted = view.living_lease(self.id)?.filter(|_| !self.has_ended);
+        // This term has had no batch yet, or a batch that granted the same id again was lost.
+        if let Some(ttl) = granted.filter(|_| granted != self.ttl) {
+            let mut deadlines = self.renewals.lock();
+            if !deadlines.has_ended(self.id) {
+                deadlines.raise(self.id, ttl, self.now);
+            }
+            return Ok(Reply::Again(Empty {}));
         }
-    }
-
-    /// Extends each lease by the length of a stall. A lease that was renewed meanwhile gets only its time to live.
-    fn extend(&mut self, stall: Duration, now: Duration) {
-        for (end, ttl) in self.leases.values_mut() {
-            *end = (*end + stall).min(now + seconds(*ttl)).max(*end).max(now + GRACE);
-        }
-        self.queue = self.leases.iter().map(|(id, (end, _))| (*end, *id)).collect();
+        Ok(Reply::Lease(LeaseResponse { header: None, id: self.id, ttl: granted.unwrap_or(0) }))
     }
 }
 
-const fn seconds(ttl: i64) -> Duration {
-    Duration::from_secs(ttl.unsigned_abs())
-}
-
+/// The deadlines, as batches use them.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     /// Term and time of the last batch.
@@ -87,8 +138,7 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// Begins a batch. A new leader resets every lease to its full time to live. A stall extends every lease by the
-    /// length of the stall.
+    /// Begins a batch. A new leader resets every lease to its full time to live. A stall extends leases.
     pub fn begin(&mut self, view: &View<'_>, term: u64, now: Duration) -> Result<()> {
         if let Some((_, at)) = self.last.filter(|(last, _)| *last == term) {
             let gap = now.saturating_sub(at);
@@ -102,14 +152,15 @@ impl Clocks {
                 self.doubtful.pop();
             }
         } else {
-            // The deadlines of an earlier term must not take a renewal that the new ones would lack.
-            *self.renewals.lock() = Deadlines::default();
-            (self.last, self.doubtful) = (None, Vec::new());
-            let mut deadlines = Deadlines::default();
-            for lease in view.leases()? {
-                deadlines.set(lease.id, lease.ttl, now + GRACE + seconds(lease.ttl));
+            let mut new = Deadlines { term, ..Deadlines::default() };
+            view.leases()?.iter().for_each(|lease| new.raise(lease.id, lease.ttl, now + GRACE));
+            let mut deadlines = self.renewals.lock();
+            // Keep the renewals that came before the first batch of this term.
+            for (id, lease) in deadlines.leases.iter().filter(|_| deadlines.term == term) {
+                new.raise(*id, lease.ttl, lease.end.saturating_sub(seconds(lease.ttl)));
             }
-            *self.renewals.lock() = deadlines;
+            *deadlines = new;
+            self.doubtful.clear();
         }
         self.last = Some((term, now));
         Ok(())
@@ -117,30 +168,28 @@ impl Clocks {
 
     /// Starts the time of a new lease.
     pub fn start(&mut self, id: i64, ttl: i64, now: Duration) {
-        self.renewals.lock().set(id, ttl, now + seconds(ttl));
+        self.renewals.lock().raise(id, ttl, now);
     }
 
     /// Renews a lease that exists. Returns false if its time has run out: it stays expired until a tick revokes it.
     pub fn renew(&mut self, id: i64, ttl: i64, now: Duration) -> bool {
         let mut deadlines = self.renewals.lock();
-        let end = deadlines.leases.get(&id).map(|(end, _)| *end);
-        if end.is_some_and(|end| end <= now) {
-            return false;
+        let is_alive = deadlines.leases.get(&id).is_none_or(|lease| lease.end > now);
+        if is_alive {
+            deadlines.raise(id, ttl, now);
         }
-        // Another thread may have renewed it since this batch began.
-        deadlines.set(id, ttl, end.unwrap_or_default().max(now + seconds(ttl)));
-        true
+        is_alive
     }
 
     /// Time until a lease expires; zero if it has expired.
     pub fn remaining(&self, id: i64, now: Duration) -> Option<Duration> {
-        self.renewals.lock().leases.get(&id).map(|(end, _)| end.saturating_sub(now))
+        self.renewals.lock().leases.get(&id).map(|lease| lease.end.saturating_sub(now))
     }
 
-    /// Returns up to `count` expired leases, the oldest first.
+    /// Ends the leases that have expired. Returns up to `count` of them, the oldest first.
     pub fn expired(&mut self, now: Duration, count: usize) -> Vec<i64> {
         let mut deadlines = self.renewals.lock();
-        deadlines.expired_until = now;
+        deadlines.ended_until = Some(now);
         let expired = deadlines.queue.iter().take_while(|(end, _)| *end <= now);
         expired.take(count).map(|(_, id)| *id).collect()
     }

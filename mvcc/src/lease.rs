@@ -17,12 +17,15 @@ fn number(mut bytes: &[u8]) -> Result<i64> {
 }
 
 impl View<'_> {
-    /// Returns the time to live that a lease was granted. The lease may be newer than the state of the view.
-    ///
-    /// # Errors
-    /// Errors of the tables.
-    pub fn lease(&self, id: i64) -> Result<Option<i64>> {
+    /// Returns the time to live that a lease was granted.
+    pub(crate) fn lease(&self, id: i64) -> Result<Option<i64>> {
         self.get(Table::Meta, &meta_key(LEASE, id, &[]))?.map(|row| number(&row)).transpose()
+    }
+
+    /// As [`View::lease`]; `None` also while later batches delete the keys of the revoked lease.
+    pub(crate) fn living_lease(&self, id: i64) -> Result<Option<i64>> {
+        let is_revoked = self.state.removal.as_ref().is_some_and(|removal| removal.lease == id);
+        if is_revoked { Ok(None) } else { self.lease(id) }
     }
 
     /// Checks that a lease exists, unless `id` is 0.

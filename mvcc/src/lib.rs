@@ -26,7 +26,7 @@ pub mod wire;
 mod write;
 
 pub use check::{KEY_LEN_MAX, check_delete, check_put, check_range, check_txn};
-pub use clocks::Renewals;
+pub use clocks::{Renewal, Renewals};
 pub use error::{Error, Result};
 pub use load::{Loader, skip_to};
 pub use machine::{Circumstances, Machine};

@@ -144,7 +144,7 @@ impl Batch<'_> {
                 self.view.revoke(lease.id).map(|()| DONE)?
             }
             Command::Renew(lease) => {
-                let ttl = self.view.lease(lease.id)?;
+                let ttl = self.view.living_lease(lease.id)?;
                 let ttl = ttl.filter(|ttl| self.clocks.renew(lease.id, *ttl, self.now));
                 Reply::Lease(LeaseResponse { header: None, id: lease.id, ttl: ttl.unwrap_or(0) })
             }

@@ -1,6 +1,7 @@
 //! The machine on tables in memory.
 
 mod costs;
+mod leases;
 
 use crate::wire::*;
 use crate::{
@@ -176,58 +177,6 @@ fn a_delete_beyond_the_room_of_a_batch_is_one_revision_even_under_another_leader
         assert_eq!(history.iter().map(|it| it.changes.len()).collect::<Vec<_>>(), [2000, 1]);
         assert_eq!(server.count(), 1);
     }
-}
-
-#[test]
-fn a_lease_expires_after_its_last_renewal_even_if_a_batch_is_lost() {
-    let mut server = Server::default();
-    server.batch(&[grant(1, 5), Command::Put(pair(0, 1))]);
-    server.pass(4);
-    server.run(Command::Renew(LeaseId { id: 1 }));
-    server.evaluate(&[Command::Revoke(LeaseId { id: 1 })]);
-    server.pass(4);
-    assert_eq!(server.count(), 1);
-    server.now += Duration::from_secs(1);
-    assert!(!server.evaluate(&[TICK]).1.is_empty());
-    let late = server.run(Command::Renew(LeaseId { id: 1 }));
-    assert_eq!(late, Reply::Lease(LeaseResponse { header: None, id: 1, ttl: 0 }));
-    server.run(TICK);
-    assert_eq!((server.count(), server.state().leases, server.tables.0[2].len()), (0, 0, 1));
-}
-
-#[test]
-fn a_new_leader_restarts_leases_and_a_stall_extends_them() {
-    for (term, stall, left) in [(1, 0, 6), (0, 60, 3)] {
-        let mut server = Server::default();
-        server.batch(&[grant(1, 5), Command::Put(pair(0, 1))]);
-        server.pass(2);
-        (server.term, server.now) = (term, server.now + Duration::from_secs(stall));
-        server.pass(left);
-        assert_eq!(server.count(), 1);
-        server.pass(1);
-        assert_eq!(server.count(), 0);
-    }
-}
-
-#[test]
-fn a_renewal_beside_the_batches_counts_once() {
-    let mut server = Server::default();
-    let renewals = server.machine.renewals();
-    server.batch(&[grant(1, 5), Command::Put(pair(0, 1))]);
-    assert_eq!(renewals.renew(2, server.now), None);
-    // No batch runs for 40 seconds.
-    for _ in 0..10 {
-        server.now += Duration::from_secs(4);
-        assert_eq!(renewals.renew(1, server.now), Some(5));
-    }
-    server.run(TICK);
-    server.pass(4);
-    assert_eq!(server.count(), 1);
-    // A tick decides to revoke the lease, after a renewal has read the clock.
-    let before = server.now;
-    server.now += Duration::from_secs(1);
-    assert!(!server.evaluate(&[TICK]).1.is_empty());
-    assert_eq!(renewals.renew(1, before), None);
 }
 
 #[test]

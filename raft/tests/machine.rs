@@ -96,6 +96,31 @@ fn an_installation_is_all_or_nothing() {
     assert!(found[0] > 0 && found[1] > 0, "{found:?}");
 }
 
+/// openraft does this at the start after a crash during an installation.
+#[test]
+fn a_snapshot_of_the_handler_itself_is_installed_without_a_copy() {
+    let ((_one, from), (disk, to)) = (fresh(), fresh());
+    from.apply_chunk(&commands(8, 40)).unwrap();
+    from.create_snapshot().unwrap();
+    let received = to.copy_snapshot(&from.load_snapshot(1).unwrap().unwrap()).unwrap();
+    let cuts = Arc::new(Mutex::new(Vec::new()));
+    let taken = cuts.clone();
+    disk.watch(move |disk| taken.lock().unwrap().push(disk));
+    to.install(&received).unwrap();
+    disk.unwatch();
+    let has_snapshot = |cut: &slotcask_io::SimDisk| {
+        let disk = cut.after_kill();
+        let handler = open(&disk).unwrap();
+        handler.load_snapshot(0).unwrap().map(|reader| (disk, handler, reader))
+    };
+    let (disk, to, reader) = cuts.lock().unwrap().iter().find_map(has_snapshot).unwrap();
+    let files = disk.files().len();
+    let received = to.copy_snapshot(&reader).unwrap();
+    assert_eq!(disk.files().len(), files);
+    to.install(&received).unwrap();
+    assert_eq!(contents(&to).unwrap(), contents(&from).unwrap());
+}
+
 #[test]
 fn snapshots_are_kept_as_long_as_they_are_read() {
     let (_disk, handler) = fresh();

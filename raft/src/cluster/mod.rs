@@ -188,6 +188,22 @@ impl Cluster {
         self.spawn("run a request", async move { router.run_alone(request).await })
     }
 
+    /// As [`Cluster::run_read`], for requests that the leader answers at once. They share their messages with each other,
+    /// and never wait behind a request of [`Cluster::run`].
+    ///
+    /// # Errors
+    /// As [`Cluster::run`].
+    pub fn run_quick(&self, request: impl Into<Bytes>) -> Running {
+        let (router, request) = (Arc::clone(&self.link.member.router), request.into());
+        self.spawn("run a request", async move { router.run_quick(request).await })
+    }
+
+    /// Returns the current term if this member believes that it leads. [`Cluster::read`] confirms that.
+    #[must_use]
+    pub fn leads_in(&self) -> Option<u64> {
+        self.link.member.node.leads_in()
+    }
+
     /// Returns a snapshot of this member's store for linearizable reads on any thread. Concurrent calls share one round trip
     /// to the leader, and do not wait for the requests that the leader runs.
     ///

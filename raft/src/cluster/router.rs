@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Maximum number of request messages in flight to the leader. Further requests are batched into the next message.
+/// Maximum number of request messages in flight in each lane. Further requests are batched into the next message.
 const MESSAGES: usize = 4;
 /// Maximum number of reads in flight that have a message of their own.
 const ALONE_MAX: usize = 32;
@@ -40,9 +40,18 @@ enum Trip {
     Repeated,
     /// In a message of its own, and again if the answer is lost.
     Alone,
+    /// As [`Trip::Repeated`], but only with other requests that need no batch.
+    Quick,
 }
 
 type Waiting = ((Kind, Bytes), oneshot::Sender<Outcome>);
+
+/// Requests that share messages. The leader answers a message when all its requests are done.
+#[derive(Debug, Default)]
+struct Lane {
+    waiting: Mutex<VecDeque<Waiting>>,
+    bell: Notify,
+}
 
 /// Sends requests to the leader, or to the evaluator of this member if it leads.
 #[derive(Debug)]
@@ -51,8 +60,8 @@ pub(crate) struct Router {
     pub(super) evaluator: Arc<Evaluator>,
     pub(super) reads: Reads,
     peers: Arc<Peers>,
-    waiting: Mutex<VecDeque<Waiting>>,
-    bell: Notify,
+    /// The second lane is for [`Trip::Quick`].
+    lanes: [Lane; 2],
     alone: Semaphore,
     /// Maximum time of a request.
     limit: Duration,
@@ -66,12 +75,14 @@ impl Router {
         peers: Arc<Peers>,
         limit: Duration,
     ) -> Arc<Self> {
-        let ((waiting, bell, reads), alone) = (Default::default(), Semaphore::new(ALONE_MAX));
-        let router = Arc::new(Self { node, evaluator, reads, peers, waiting, bell, alone, limit });
+        let ((lanes, reads), alone) = (Default::default(), Semaphore::new(ALONE_MAX));
+        let router = Arc::new(Self { node, evaluator, reads, peers, lanes, alone, limit });
         tokio::spawn(router.node.guarded(Arc::clone(&router).rounds()));
-        for _ in 0..MESSAGES {
+        for lane in (0..router.lanes.len()).flat_map(|lane| [lane; MESSAGES]) {
             let sender = Arc::clone(&router);
-            tokio::spawn(router.node.guarded(async move { sender.send().await }));
+            tokio::spawn(
+                router.node.guarded(async move { sender.send(&sender.lanes[lane]).await }),
+            );
         }
         router
     }
@@ -90,6 +101,11 @@ impl Router {
     /// Runs a request of the application that changes nothing, and may take long.
     pub(crate) async fn run_alone(&self, request: Bytes) -> Result<Bytes> {
         Ok(self.travel(Trip::Alone, Kind::Application, request).await?.0)
+    }
+
+    /// Runs a request of the application that changes nothing, and needs no batch.
+    pub(crate) async fn run_quick(&self, request: Bytes) -> Result<Bytes> {
+        Ok(self.travel(Trip::Quick, Kind::Application, request).await?.0)
     }
 
     async fn travel(&self, trip: Trip, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
@@ -111,8 +127,9 @@ impl Router {
                 }
                 Some(_) => {
                     let (answer, outcome) = oneshot::channel();
-                    self.waiting.lock().push_back(((kind, request.clone()), answer));
-                    self.bell.notify_one();
+                    let lane = &self.lanes[usize::from(trip == Trip::Quick)];
+                    lane.waiting.lock().push_back(((kind, request.clone()), answer));
+                    lane.bell.notify_one();
                     outcome.await.ok()
                 }
             };
@@ -133,11 +150,11 @@ impl Router {
     }
 
     /// Sends waiting requests to the leader, in one message after another.
-    async fn send(&self) {
+    async fn send(&self, lane: &Lane) {
         loop {
             let (mut requests, mut answers, mut len) = (Vec::new(), Vec::new(), 0);
             {
-                let mut waiting = self.waiting.lock();
+                let mut waiting = lane.waiting.lock();
                 while len < MESSAGE_LEN
                     && let Some((request, answer)) = waiting.pop_front()
                 {
@@ -150,11 +167,11 @@ impl Router {
                 }
             }
             if requests.is_empty() {
-                self.bell.notified().await;
+                lane.bell.notified().await;
                 continue;
             }
             // Another task takes the rest.
-            self.bell.notify_one();
+            lane.bell.notify_one();
             let outcomes = self.ask(requests).await;
             let outcomes = outcomes.into_iter().chain(std::iter::repeat(Outcome::Unknown));
             for (answer, outcome) in answers.into_iter().zip(outcomes) {

@@ -6,7 +6,7 @@ use crate::consensus::wire::{Request, Response, probe};
 use crate::error::Error;
 use crate::ids::LogId;
 use crate::machine::{Images, SnapshotReader};
-use openraft::errors::{NetworkError, StreamingError, Unreachable};
+use openraft::errors::{NetworkError, RPCError, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesResponse, SnapshotResponse};
 use openraft::type_config::TypeConfigExt;
@@ -111,7 +111,16 @@ impl<T: Transport> Peer<T> {
     ) -> Sent {
         let reader = reader.with_term(vote.leader_id.term);
         let offer = Request::Offer { vote, meta: reader.meta().clone() };
-        let mut answer = self.ask(&offer, option).await?;
+        let mut answer = match self.ask(&offer, option).await {
+            // The image is not at fault, so it is kept for the next offer.
+            Err(error @ RPCError::Network(_)) => {
+                tracing::warn!(address = self.address, %error, "a node refuses its copy of the state");
+                drop(reader);
+                TypeConfig::sleep(IMAGE_PAUSE).await;
+                return Err(Unreachable::new(&error).into());
+            }
+            answer => answer?,
+        };
         loop {
             let request = match answer {
                 Response::Installed(higher) if higher > vote => {

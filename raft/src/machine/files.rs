@@ -26,7 +26,11 @@ pub(crate) fn read_small(env: &Env, dir: &Path, name: &str) -> Result<Option<Ali
     if env.disk.stat(&path)?.is_none() {
         return Ok(None);
     }
-    let file = env.disk.open(&path, OpenMode::Read)?;
+    let file = match env.disk.open(&path, OpenMode::Read) {
+        // Another thread has just removed it.
+        Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
     let len = file.size()?.min(SMALL_LEN_MAX) as usize / BLOCK_SIZE * BLOCK_SIZE;
     let mut bytes = AlignedBuf::zeroed(len);
     file.read_at(0, &mut bytes)?;

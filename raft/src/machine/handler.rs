@@ -17,6 +17,7 @@ use slotcask_format::mutants;
 use slotcask_io::Env;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Drives a [`StateMachine`]. All methods may be called from any thread; only one thread at a time applies entries.
@@ -281,7 +282,7 @@ impl<M: StateMachine> Handler<M> {
     ///
     /// # Errors
     /// [`Error::StaleTerm`] if a later leader is known, [`Error::OldSnapshot`] if the machine has already applied these
-    /// entries.
+    /// entries, [`Error::Machine`] if the disk lacks room.
     pub fn offer_snapshot(&self, term: u64, meta: &SnapshotMeta) -> Result<Ack> {
         let mut receiving = self.incoming.lock();
         receiving.check_term(term)?;
@@ -296,12 +297,29 @@ impl<M: StateMachine> Handler<M> {
         }
         // Drop the chunks of another snapshot.
         receiving.incoming = None;
-        let bytes: u64 = meta.files.iter().map(|file| file.len).sum();
+        let (slot, bytes) = (self.snapshots.begin()?, meta.size());
+        self.check_room_for(bytes)?;
         tracing::info!(bytes, "receiving a copy of the leader's state");
-        let incoming = Incoming::new(self.snapshots.begin()?, meta.clone());
+        let incoming = Incoming::new(slot, meta.clone());
         let ack = incoming.ack();
         receiving.incoming = Some(incoming);
         Ok(ack)
+    }
+
+    /// Checks that the disk can take a snapshot of `size` bytes, because a failed installation would stop the node. A
+    /// machine that is durable by itself makes its own files from the snapshot, and so needs that size twice.
+    fn check_room_for(&self, size: u64) -> Result<()> {
+        let size = size.saturating_mul(if self.durable.lock().is_some() { 2 } else { 1 });
+        match self.env.disk.free_bytes(self.snapshots.dir()) {
+            Some(free) if free < size && !mutants::active("copy_fills_disk") => {
+                let reason = format!(
+                    "the leader's copy needs {size} bytes here, and the disk has {free}: free some space"
+                );
+                tracing::error!("{reason}");
+                Err(Error::machine(reason))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Takes a chunk of the offered snapshot. The answer names the next chunk to send.
@@ -344,7 +362,7 @@ impl<M: StateMachine> Handler<M> {
         incoming.ok_or(Error::UnknownSnapshot)?.finish(&self.env)
     }
 
-    /// Copies a snapshot from another handler of this process.
+    /// Copies a snapshot from another handler of this process. A snapshot of this handler needs no copy.
     ///
     /// # Errors
     /// [`Error::OldSnapshot`] if the machine has already applied these entries; errors of the disk.
@@ -352,6 +370,10 @@ impl<M: StateMachine> Handler<M> {
         let (meta, last) = (reader.meta(), self.last_applied());
         if meta.applied.last <= last {
             return Err(Error::OldSnapshot { given: meta.applied.last, last });
+        }
+        // After a crash during an installation, the snapshot is here already.
+        if self.snapshots.has(&reader.slot) {
+            return Ok(Received { slot: Arc::clone(&reader.slot), meta: meta.clone() });
         }
         let mut incoming = Incoming::new(self.snapshots.begin()?, meta.clone());
         while let Some(chunk) = reader.chunk(incoming.ack().next)? {

@@ -5,7 +5,7 @@
 
 use crate::error::{Error, Result};
 use crate::ids::LogId;
-use crate::machine::{Handler, SnapshotMeta, SnapshotReader, StateMachine};
+use crate::machine::{Applied, Handler, SnapshotMeta, SnapshotReader, StateMachine};
 use slotcask_format::mutants;
 use std::sync::Arc;
 
@@ -49,25 +49,25 @@ impl<M: StateMachine> Handler<M> {
         let is_ahead = |image: &SnapshotReader| image.meta().applied.last > self.last_applied();
         let durable = self.durable.lock().clone().filter(|durable| durable.last.is_some());
         match durable.filter(|_| !image.as_ref().is_some_and(is_ahead)) {
-            Some(applied) => {
-                let meta = SnapshotMeta { id: [0; 16], applied, created_ms: 0, files: Vec::new() };
-                Ok(Some(SnapshotReader::new(self.place().0, Arc::default(), meta, 0)))
-            }
+            Some(applied) => Ok(Some(self.without_files(applied))),
             None => Ok(image),
         }
+    }
+
+    fn without_files(&self, applied: Applied) -> SnapshotReader {
+        let meta = SnapshotMeta { id: [0; 16], applied, created_ms: 0, files: Vec::new() };
+        SnapshotReader::new(self.place().0, Arc::default(), meta, 0)
     }
 
     /// Creates a snapshot of all applied entries, as openraft asks before a purge. An error stops the node.
     pub(crate) fn snapshot_for_purge(&self) -> Result<SnapshotReader> {
         if self.is_on_demand() && self.make_durable()? {
-            match self.current_snapshot()? {
-                Some(snapshot) => return Ok(snapshot),
-                None if mutants::active("empty_snapshot_stops_node") => {
-                    return Err(Error::UnknownSnapshot);
-                }
-                // A machine without entries has no durable position, and its image is small.
-                None => {}
-            }
+            return match self.current_snapshot()? {
+                Some(snapshot) => Ok(snapshot),
+                None if mutants::active("empty_snapshot_stops_node") => Err(Error::UnknownSnapshot),
+                // The machine has no entry yet. openraft ignores a snapshot without a position.
+                None => Ok(self.without_files(Applied::default())),
+            };
         }
         let _one = self.making.lock();
         self.write_snapshot()?;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub struct SnapshotReader {
     env: Env,
-    slot: Arc<Slot>,
+    pub(super) slot: Arc<Slot>,
     meta: SnapshotMeta,
     term: u64,
     next: u64,

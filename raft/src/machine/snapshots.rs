@@ -51,7 +51,6 @@ impl Snapshots {
         Ok(Self { env: env.clone(), dir, held: Mutex::default(), listing: Mutex::default() })
     }
 
-    #[cfg(feature = "openraft")]
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
@@ -88,6 +87,11 @@ impl Snapshots {
         let slot = Arc::new(Slot { dir: self.dir_of(number) });
         held.insert(number, Arc::downgrade(&slot));
         slot
+    }
+
+    /// Returns whether `slot` is one of these directories.
+    pub(crate) fn has(&self, slot: &Arc<Slot>) -> bool {
+        self.held.lock().values().any(|held| held.as_ptr() == Arc::as_ptr(slot))
     }
 
     /// As [`Snapshots::hold`]; `None` if the directory is in use.
@@ -172,6 +176,10 @@ impl Snapshots {
             let dir = &slot.dir;
             // Remove `META` first: a directory without that file holds no snapshot, and can be reused.
             let listing = self.listing.lock();
+            // A reader may have joined the reservation. A later one lists the snapshots again, and misses this one.
+            if Arc::strong_count(&slot) > 1 {
+                continue;
+            }
             self.env.disk.remove(&dir.join(META))?;
             drop(listing);
             self.env.disk.sync_dir(dir)?;

@@ -19,6 +19,7 @@ fn trouble_of(name: &str) -> Trouble {
         "copy_sent_during_install" => Trouble::SlowInstall,
         "heartbeat_interval_is_its_timeout" | "vote_takes_two_round_trips" => Trouble::Distance,
         "empty_snapshot_stops_node" => Trouble::EarlySnapshot,
+        "copy_fills_disk" => Trouble::NoRoomForCopy,
         "lost_log_votes" => Trouble::LostDisk,
         _ => panic!("no trouble is meant to reveal {name}"),
     }

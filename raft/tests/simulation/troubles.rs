@@ -10,10 +10,13 @@ use crate::network::kind;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use openraft::RaftLogReader;
+use slotcask_io::OpenMode;
+use slotcask_io::sim::env_of;
 use slotcask_raft::Error;
 use slotcask_raft::consensus::adapter::LogStore;
 use slotcask_raft::machine::SnapshotMeta;
 use slotcask_raft::store::{Command, Expected, Operation};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -44,6 +47,7 @@ pub enum Trouble {
     SlowInstall,
     LostDisk,
     EarlySnapshot,
+    NoRoomForCopy,
     Panic,
     Backlog,
 }
@@ -67,6 +71,7 @@ impl Trouble {
             Self::SmallDisk => {
                 Setup { log_size: 64 << 20, disk_size: Some(6 << 20), ..Setup::members(3, 3) }
             }
+            Self::NoRoomForCopy => Setup { disk_size: Some(24 << 20), ..Setup::members(3, 3) },
             Self::FullLog => Setup::members(1, 1),
             Self::Backlog => Setup { log_size: 64 << 20, ..Setup::members(1, 1) },
             _ => Setup::members(3, 3),
@@ -106,6 +111,7 @@ impl Trouble {
             Self::SlowInstall => cluster.slow_install(&leader, others[0]).await,
             Self::LostDisk => cluster.lost_disk(&leader, others[0], others[1]).await,
             Self::EarlySnapshot => cluster.early_snapshot(&leader).await,
+            Self::NoRoomForCopy => cluster.no_room_for_copy(&leader, others[0]).await,
             Self::Panic => cluster.panic(&leader).await,
             Self::Backlog => backlog(&leader).await,
         };
@@ -389,6 +395,31 @@ impl Cluster {
         new.wait_until(PATIENCE, |state| state.applied >= applied).await.map(drop).map_err(text)
     }
 
+    /// A node has room to receive a copy, but not to install it. It must wait until it has.
+    async fn no_room_for_copy(&mut self, leader: &Member, late: u64) -> Checked {
+        self.cut(leader.id(), late);
+        for key in KEY + 1..KEY + 1 + (2 << 20) / BALLAST as u64 {
+            let (table, key) = (SHARED.to_owned(), query(SHARED, key).key);
+            let value = vec![7; BALLAST].into();
+            write(leader, Operation::Put { table, key, value, expires_ms: None })
+                .await
+                .map_err(text)?;
+        }
+        self.leave_behind(leader, late).await?;
+        let (env, path) = (env_of(0, &self.machine(late).disk), Path::new("/other"));
+        let free = env.disk.free_bytes(path).ok_or("the disk has no limit")?;
+        let other = env.disk.open(path, OpenMode::Create);
+        other
+            .and_then(|file| file.allocate((free - (3 << 20)) & !4095))
+            .map_err(|it| it.to_string())?;
+        self.mend();
+        sleep(Duration::from_secs(8)).await;
+        ensure(self.network.wires().count(kind::OFFER) > 0, "no copy was offered")?;
+        let upkeep = self.machine(late).upkeep.as_ref().ok_or("no upkeep")?;
+        ensure(!upkeep.is_finished(), "the node has stopped")?;
+        env.disk.remove(path).map_err(|error| error.to_string())
+    }
+
     /// A task that sends entries or heartbeats panics, and then the task that applies entries.
     async fn panic(&mut self, leader: &Member) -> Checked {
         self.network.wires().panics_in = Some(leader.id());
@@ -435,6 +466,7 @@ tests! {
     a_slow_installation_needs_one_copy: SlowInstall,
     a_node_with_a_lost_disk_elects_no_leader: LostDisk,
     a_new_node_may_take_a_snapshot: EarlySnapshot,
+    a_node_without_room_refuses_a_copy: NoRoomForCopy,
     a_panic_stops_its_node: Panic,
     a_backlog_is_read_in_parts: Backlog,
 }

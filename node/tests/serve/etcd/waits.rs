@@ -35,19 +35,23 @@ async fn a_cluster_renews_leases_while_a_script_holds_up_its_writes() {
             client.stream::<_, LeaseResponse>(KEEP_ALIVE, LeaseId { id }).await.unwrap();
         answers.message().await.unwrap().unwrap().ttl
     };
-    assert_eq!(renew(&leader, revoked).await, 0);
     let redis = || Redis::to(servers.redis[0].parse().unwrap());
     let mut script = redis();
     script.send("EVAL redis.call('set','key','new')~while~true~do~end 0");
-    until("a write that waits", async || {
-        let within = Duration::from_millis(500);
-        leader.call_within::<_, PutResponse>(PUT, pair("late", "", 0), within).await.err()
-    })
-    .await;
-    for at in 0..3 {
-        let client = servers.client(at).await;
-        let ttl = tokio::time::timeout(PATIENCE, renew(&client, lease)).await;
-        assert_eq!(ttl.expect("the renewal does not wait for the script"), 100);
+    let clients = [servers.client(0).await, servers.client(1).await, servers.client(2).await];
+    let waits = async |client: &Client| {
+        let within = Duration::from_millis(200);
+        client.call_within::<_, PutResponse>(PUT, pair("late", "", 0), within).await.err()
+    };
+    until("a write that waits", async || waits(&leader).await).await;
+    // These writes occupy all messages from the followers to the leader.
+    for _ in 0..5 {
+        tokio::join!(waits(&clients[0]), waits(&clients[1]), waits(&clients[2]));
+    }
+    for client in &clients {
+        let renewed = async { (renew(client, revoked).await, renew(client, lease).await) };
+        let ttls = tokio::time::timeout(PATIENCE, renewed).await;
+        assert_eq!(ttls.expect("renewals do not wait for the script"), (0, 100));
     }
     wait_for("a running script", || (redis().ask("SCRIPT KILL") == "OK").then_some(()));
     assert!(script.text().contains("Script killed"));

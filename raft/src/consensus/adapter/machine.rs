@@ -137,7 +137,6 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
             let _guard = guard;
             let received = match snapshot {
                 SnapshotBody::Received(received) => received,
-                // The snapshot belongs to another handler of this process.
                 SnapshotBody::Kept(reader) => handler.copy_snapshot(&reader)?,
             };
             let installed = handler.install(&received);
