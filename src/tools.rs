@@ -9,7 +9,7 @@ use slotcask_shard::Result;
 use std::path::Path;
 
 pub use repair::{RepairPlan, repair};
-pub use reshard::{ReshardReport, reshard};
+pub use reshard::{ReshardOptions, ReshardReport, reshard, reshard_with};
 pub use salvage::{SalvageReport, salvage};
 #[doc(inline)]
 pub use slotcask_directory::tools::{

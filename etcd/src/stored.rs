@@ -1,7 +1,7 @@
 //! The tables in a store.
 
 use bytes::Bytes;
-use slotcask::{CaskOptions, CaskTable, Durability, Snapshot, Store, WriteOptions};
+use slotcask::{CaskOptions, CaskTable, Durability, Placement, Snapshot, Store, WriteOptions};
 use slotcask_mvcc::{Error, Result, RevisionKey, State, Table, Tables, Visit, Writes};
 use std::ops::Bound;
 
@@ -39,6 +39,11 @@ impl Stored {
                 let options = CaskOptions::new().ordered(true).pinned(0);
                 *table = Some(store.create_cask(kind.name(), &options).map_err(failed)?);
             }
+        }
+        let is_spread = |table: &CaskTable| table.info().placement != Placement::Pinned(0);
+        if store.shard_count() > 1 && stored.tables.iter().flatten().any(is_spread) {
+            let reason = "the tables of etcd's API lie on several shards: copy the store with `slotcask reshard`, which puts them on one";
+            return Err(Error::Store(reason.to_owned()));
         }
         Ok(stored)
     }

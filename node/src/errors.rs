@@ -205,7 +205,7 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         {
             (
                 Exit::Usage,
-                "it belongs to a member of a cluster, whose store is data/store-N; the file data/current names it",
+                "it belongs to a member of a cluster, whose store is data/store-N; the file data/current names it. `slotcask cluster leave DIR NEW` makes a store that belongs to no cluster",
             )
         }
         Error::NotAStore { .. } => (Exit::Usage, "`slotcask create DIR` makes a store there"),

@@ -86,14 +86,14 @@ impl StoreInner {
         self.begin_epoch()
     }
 
-    /// Records that the rows copied from `source` precede a restore, if `source` is a backup or was once restored.
+    /// Records that the rows copied from `source` precede a restore, if `source` may lag, is a backup or was once restored.
     /// Applications compare their rows with that epoch, to advance counters such as etcd's revision. The rows must
     /// be durable.
-    pub(crate) fn inherit_restore(&self, source: &Self) -> Result<()> {
+    pub(crate) fn inherit_restore(&self, source: &Self, may_lag: bool) -> Result<()> {
         let was_restored = |store: &Self| {
             store.epoch.lock().history.epochs.iter().any(|epoch| epoch.kind == EpochKind::Restored)
         };
-        if !was_restored(self) && !was_restored(source) {
+        if !may_lag && !was_restored(self) && !was_restored(source) {
             return Ok(());
         }
         self.epoch.lock().pending = Some(EpochKind::Restored);

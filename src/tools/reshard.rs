@@ -8,7 +8,7 @@ use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_directory::{Found, look, place_superblock};
 use slotcask_format::LeaseId;
-use slotcask_format::schema::{TableKind, TableSchema};
+use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotKind;
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, SEGMENT_COUNT_MIN, Superblock};
 use slotcask_io::Env;
@@ -27,6 +27,31 @@ pub struct ReshardReport {
     pub rows: u64,
 }
 
+/// Options of [`reshard_with`].
+#[derive(Debug, Clone, Default)]
+pub struct ReshardOptions {
+    together: Vec<String>,
+    may_lag: bool,
+}
+
+impl ReshardOptions {
+    /// Pins the table `name` to shard 0 of the copy, so that batches can change it together with other such tables. The
+    /// store need not have the table.
+    #[must_use]
+    pub fn keep_together(mut self, name: impl Into<String>) -> Self {
+        self.together.push(name.into());
+        self
+    }
+
+    /// States that clients may have seen writes that the source lacks, as with the store of a cluster's member. The copy
+    /// then counts as restored, so its fencing tokens continue above all earlier ones.
+    #[must_use]
+    pub const fn may_lag(mut self, may_lag: bool) -> Self {
+        self.may_lag = may_lag;
+        self
+    }
+}
+
 /// Copies the store in `root` to the directory `to`, which is empty or missing, as a store with `shards` shards. Table
 /// options, expiry times, leases and the types of maps are preserved. If a table is pinned to a shard that the copy
 /// does not have, the table goes to shard 0. The copy has its own identity, so followers and watch positions of the
@@ -39,6 +64,20 @@ pub struct ReshardReport {
 /// [`Error::Locked`], at once, if the source is open for writing. [`Error::NotAStore`] if `to` is not empty.
 /// [`Error::Options`] for an invalid number of shards. After an error, `to` can be removed.
 pub fn reshard(env: &Env, root: &Path, to: &Path, shards: u32) -> Result<ReshardReport> {
+    reshard_with(env, root, to, shards, &ReshardOptions::default())
+}
+
+/// As [`reshard`], with options.
+///
+/// # Errors
+/// As [`reshard`].
+pub fn reshard_with(
+    env: &Env,
+    root: &Path,
+    to: &Path,
+    shards: u32,
+    options: &ReshardOptions,
+) -> Result<ReshardReport> {
     let asked = Options::new().shards(shards).background(false);
     let asked = Options { is_unfinished: true, ..asked };
     asked.validate()?;
@@ -52,9 +91,9 @@ pub fn reshard(env: &Env, root: &Path, to: &Path, shards: u32) -> Result<Reshard
     let copy = like(asked, &superblock, shards).open_in(env.clone(), to)?;
     copy.inner.succeed(&source.inner, &superblock)?;
     source.inner.timer.pass_on(env, to)?;
-    let report = fill(&source, &copy)?;
+    let report = fill(&source, &copy, &options.together)?;
     copy.sync()?;
-    copy.inner.inherit_restore(&source.inner)?;
+    copy.inner.inherit_restore(&source.inner, options.may_lag)?;
     copy.close()?;
     place_superblock(env, to)?;
     Ok(report)
@@ -75,7 +114,7 @@ fn like(options: Options, source: &Superblock, shards: u32) -> Options {
         .torn_page_protection(features & FEATURE_TORN_PAGE_PROTECTION != 0)
 }
 
-fn fill(source: &Store, copy: &Store) -> Result<ReshardReport> {
+fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardReport> {
     let leases = source.inner.read_leases()?;
     for (lease, ttl) in &leases {
         copy.inner.note_lease(copy.inner.home_of(*lease), *lease, *ttl)?;
@@ -87,7 +126,10 @@ fn fill(source: &Store, copy: &Store) -> Result<ReshardReport> {
     tables.sort_unstable_by_key(|table| table.id);
     let mut report = ReshardReport { tables: tables.len(), rows: 0 };
     for table in tables {
-        let schema = schema_in(copy, source, &table.schema);
+        let mut schema = schema_in(copy, source, &table.schema);
+        if together.contains(&schema.name) {
+            schema.placement = Placement::Pinned(0);
+        }
         report.rows += match (table, copy.inner.create(schema)?) {
             (NamedTable::Fixed(from), NamedTable::Fixed(to)) => writer.copy_slots(
                 &Table::new(source.inner.clone(), from),

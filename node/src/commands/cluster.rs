@@ -110,6 +110,14 @@ struct Asked {
     secret: SecretArgs,
 }
 
+/// Converts an error of `reset` or `leave`, in which no member takes part in anything.
+fn copy_failure(error: slotcask_raft::Error) -> Failure {
+    match error {
+        slotcask_raft::Error::Founding { reason } => Failure::usage(reason, "see docs/CLUSTER.md"),
+        error => failure(&error),
+    }
+}
+
 /// Runs the command.
 pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
     let (asked, kind, member) = match &args.action {
@@ -125,8 +133,7 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
         Action::Reset { from, dir, member } => {
-            let entry =
-                reset_with(from, dir, member, advance_counters).map_err(|error| failure(&error))?;
+            let entry = reset_with(from, dir, member, advance_counters).map_err(copy_failure)?;
             let name = dir.display().to_string();
             let mut text = format!("{} has the first member, at {member}", printable(&name));
             if entry > 0 {
@@ -136,7 +143,7 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
         Action::Leave { from, dir } => {
-            leave(from, dir).map_err(|error| failure(&error))?;
+            leave(from, dir).map_err(copy_failure)?;
             let name = dir.display().to_string();
             output
                 .result(&json!({ "dir": name }), &format!("{} has the store", printable(&name)))?;

@@ -4,9 +4,11 @@ use crate::backup;
 use crate::errors::{Exit, Failure};
 use crate::opening::{environment, patiently};
 use crate::output::Output;
+use crate::serve::reserved::ETCD;
 use crate::text::{count, printable};
 use serde_json::json;
-use slotcask::{Error, tools};
+use slotcask::Error;
+use slotcask::tools::{ReshardOptions, reshard_with};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -35,8 +37,13 @@ pub struct ReshardArgs {
 /// Copies the store.
 pub fn run(args: &ReshardArgs, output: &mut Output) -> Result<Exit, Failure> {
     let env = environment();
+    let options = ETCD.into_iter().fold(ReshardOptions::default(), ReshardOptions::keep_together);
+    // The store of a member is its `data/store-N`.
+    let options = options
+        .may_lag(args.dir.join("../../member").is_file() && args.dir.join("../current").is_file());
     let report = backup::into_place(&args.to, |to| {
-        let copied = patiently(output.wait(), || tools::reshard(&env, &args.dir, to, args.shards));
+        let copied =
+            patiently(output.wait(), || reshard_with(&env, &args.dir, to, args.shards, &options));
         copied.map_err(|error| {
             let is_taken = matches!(&error, Error::NotAStore { path, .. } if path == to);
             let mut failure = Failure::from(error);

@@ -51,7 +51,7 @@ mod replicas;
 mod replication;
 mod reply;
 mod request;
-mod reserved;
+pub mod reserved;
 mod role;
 mod run;
 mod scripts;

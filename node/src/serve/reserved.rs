@@ -5,7 +5,7 @@ use crate::errors::Failure;
 use slotcask::Store;
 
 /// The tables that hold the keys of etcd's API.
-const ETCD: [&str; 3] = ["etcd.revisions", "etcd.latest", "etcd.meta"];
+pub const ETCD: [&str; 3] = ["etcd.revisions", "etcd.latest", "etcd.meta"];
 
 /// The tables that a member of a cluster writes for itself.
 const RAFT: [&str; 2] = ["raft-state", "raft-rows"];

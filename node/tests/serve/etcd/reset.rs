@@ -1,7 +1,7 @@
-//! A cluster that is made from a backup gives out no revision again. One that is made from an import skips none.
+//! A cluster that is made from a backup gives out no revision again, nor does the copy of a member. A cluster that is made from an import skips none.
 
 use super::*;
-use crate::common::run;
+use crate::common::{run, serve, wait_for};
 
 #[tokio::test]
 async fn revisions_of_a_cluster_continue_above_those_that_its_backup_lacks() {
@@ -28,4 +28,37 @@ async fn revisions_of_a_cluster_continue_above_those_that_its_backup_lacks() {
         let next = put(&client, "key", "new", 0).await;
         assert!(if is_import { next == first + 1 } else { next > lost }, "{source}: {next}");
     }
+}
+
+#[tokio::test]
+async fn a_resharded_copy_of_a_member_takes_writes_and_repeats_no_revision() {
+    let mut old = Servers::start(3, &[]);
+    put(&old.client(2).await, "key", "kept", 0).await;
+    // The member has applied the write once it reads it.
+    assert!(get(&old.client(2).await, "key").await.is_some());
+    old.kill(2);
+    let client = old.client(0).await;
+    let write = async || client.call::<_, PutResponse>(PUT, pair("key", "lost", 0)).await.ok();
+    let lost = until("a write", write).await.header.unwrap().revision;
+    old.running.clear();
+    let path = |place: &Place, name: &str| place.path(name).display().to_string();
+    let left = path(&old.place, "left");
+    run(&["cluster", "leave", &path(&old.place, "db-2"), &left], 0);
+    for source in [&left, &path(&old.place, "db-2/data/store-0")] {
+        let place = Place::new();
+        run(&["reshard", source, &path(&place, "db-0"), "--shards", "8"], 0);
+        let new = Servers::start_in(place, 1, &[]);
+        let client = new.client(0).await;
+        for number in 0..10 {
+            assert!(put(&client, &number.to_string(), "", 0).await > lost, "{source}");
+        }
+    }
+    // The library's function does not know the tables.
+    let (env, spread) = (slotcask_io::Env::system(Default::default()), old.place.path("spread"));
+    slotcask::tools::reshard(&env, left.as_ref(), &spread, 8).unwrap();
+    let mut server = serve(spread.to_str().unwrap(), &["--etcd", "127.0.0.1:0"]);
+    let mut server = Process::of(server.stderr(Stdio::piped()));
+    assert!(!wait_for("the refusal", || server.0.try_wait().unwrap()).success());
+    let error = std::io::read_to_string(server.0.stderr.take().unwrap()).unwrap();
+    assert!(error.contains("slotcask reshard"), "{error}");
 }
