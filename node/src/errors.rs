@@ -2,6 +2,7 @@
 
 use crate::signature::database;
 use slotcask::{Error, Follower};
+use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};
 use std::path::Path;
@@ -207,6 +208,9 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
                 Exit::Usage,
                 "it belongs to a member of a cluster, whose store is data/store-N; the file data/current names it. `slotcask cluster leave DIR NEW` makes a store that belongs to no cluster",
             )
+        }
+        Error::NotAStore { path, .. } if path.join(SUPERBLOCK).is_file() => {
+            (Exit::Usage, "name another directory")
         }
         Error::NotAStore { .. } => (Exit::Usage, "`slotcask create DIR` makes a store there"),
         Error::HalfCreated { .. } => (

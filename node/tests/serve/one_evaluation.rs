@@ -46,6 +46,36 @@ fn expiry_neither_hides_a_key_nor_repeats_a_script(client: &mut Client) {
     }
 }
 
+/// Lua that works until the store has removed the key `counter`, or would have if nothing held it back.
+const OUTLAST: &str = "
+    local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end
+    local ends = redis.call('pexpiretime', 'counter')
+    if ends < 0 then return 'late' end
+    repeat until now() > ends + 1500";
+
+#[test]
+fn a_key_that_the_store_removes_meanwhile_stays_in_scans_and_transactions() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let client = &mut server.client();
+    let mut with_counter = |run: &dyn Fn(&mut Client) -> String| {
+        let attempt = |lifetime_ms: u64| {
+            assert_eq!(client.ask(&format!("SET counter 5 PX {lifetime_ms}")), "OK");
+            Some(run(client)).filter(|answer| !answer.contains("'late'"))
+        };
+        (0..4).map(|turn| 200 << turn).find_map(attempt).expect("the script began in time")
+    };
+    let scan =
+        format!("redis.call('dbsize') {OUTLAST} return redis.call('scan', 0, 'count', 1000)");
+    assert_eq!(with_counter(&|client| eval(client, &scan)), "['0' ['counter']]");
+    let transaction = |client: &mut Client| {
+        assert_eq!([client.ask("MULTI"), client.ask("GET counter")], ["OK", "QUEUED"]);
+        assert_eq!([eval(client, OUTLAST), client.ask("INCR other")], ["QUEUED"; 2]);
+        client.ask("EXEC")
+    };
+    assert!(with_counter(&transaction).starts_with("['5' nil :"));
+}
+
 #[test]
 fn long_scripts_lose_no_write_of_another_client() {
     let place = Place::new();

@@ -42,6 +42,29 @@ fn the_system_notices_clients_that_are_gone() {
 
 /// The store has more data files than descriptors. Clients above the limit get an error at once, and none hangs.
 #[test]
+fn under_a_memory_limit_no_command_ends_the_server() {
+    let place = Place::new();
+    let mut limited = Command::new("sh");
+    limited.args(["-c", "ulimit -d 80000 && exec \"$0\" \"$@\""]);
+    let server = serve(&place.db(), &["--threads", "2", "--request-max", "200M"]);
+    let server = Server::of(limited.arg(server.get_program()).args(server.get_args()));
+    let mut client = server.client();
+    assert_eq!(client.ask("SET key kept"), "OK");
+    let script = "EVAL local~t={}~for~i=1,1e4~do~t[i]=string.rep('x',1e5)..i~end 0";
+    for command in [script, "SETRANGE long 150000000 x", "SETBIT long 1200000000 1"] {
+        let answer = client.ask(command);
+        assert!(answer.starts_with("-OOM") && answer.contains("ulimit -d"), "{answer}");
+    }
+    let mut greedy = server.client();
+    let word = [b"$1000000\r\n", &vec![b'x'; 1_000_000][..], b"\r\n"].concat();
+    greedy.raw(b"*151\r\n$6\r\nEXISTS\r\n");
+    (0..70).for_each(|_| greedy.raw(&word));
+    let answer = greedy.text();
+    assert!(answer.starts_with("-OOM") && answer.contains("ulimit -d"), "{answer}");
+    assert_eq!(client.ask("EVAL return~redis.call('get','key') 0"), "'kept'");
+}
+
+#[test]
 fn few_descriptors_and_many_files() {
     let place = Place::new();
     let store = ["create", &place.db(), "--shards", "4", "--log-size", "32M"];

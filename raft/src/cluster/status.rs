@@ -124,6 +124,7 @@ impl Member {
         let full = members.iter().filter(|member| member.is_disk_low);
         warnings.extend(full.map(|member| format!("{}: its disk is nearly full", member.address)));
         warnings.extend(members.iter().filter_map(crate::cluster::health::warning_of));
+        warnings.extend(self.node.handler().lack_of_room());
         ClusterStatus {
             id: identity.id,
             address: identity.address,

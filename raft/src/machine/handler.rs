@@ -36,6 +36,8 @@ pub struct Handler<M> {
     progress: Mutex<Progress>,
     changed: Condvar,
     incoming: Mutex<Receiving>,
+    /// Why the last offered snapshot was refused, and the last applied entry at that time.
+    refusal: Mutex<Option<(String, Option<LogId>)>>,
 }
 
 #[derive(Debug, Default)]
@@ -94,6 +96,7 @@ impl<M: StateMachine> Handler<M> {
             progress: Mutex::new(progress),
             changed: Condvar::new(),
             incoming: Mutex::default(),
+            refusal: Mutex::default(),
         })
     }
 
@@ -316,10 +319,20 @@ impl<M: StateMachine> Handler<M> {
                     "the leader's copy needs {size} bytes here, and the disk has {free}: free some space"
                 );
                 tracing::error!("{reason}");
+                *self.refusal.lock() = Some((reason.clone(), self.last_applied()));
                 Err(Error::machine(reason))
             }
-            _ => Ok(()),
+            _ => {
+                *self.refusal.lock() = None;
+                Ok(())
+            }
         }
+    }
+
+    /// Returns the reason if the machine stands still because its disk has no room for the leader's snapshot.
+    pub fn lack_of_room(&self) -> Option<String> {
+        let (reason, last) = self.refusal.lock().clone()?;
+        (last == self.last_applied()).then_some(reason)
     }
 
     /// Takes a chunk of the offered snapshot. The answer names the next chunk to send.

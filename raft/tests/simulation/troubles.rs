@@ -404,6 +404,8 @@ impl Cluster {
             write(leader, Operation::Put { table, key, value, expires_ms: None })
                 .await
                 .map_err(text)?;
+            // The small log is purged only at intervals.
+            sleep(Duration::from_millis(20)).await;
         }
         self.leave_behind(leader, late).await?;
         let (env, path) = (env_of(0, &self.machine(late).disk), Path::new("/other"));
@@ -417,6 +419,7 @@ impl Cluster {
         ensure(self.network.wires().count(kind::OFFER) > 0, "no copy was offered")?;
         let upkeep = self.machine(late).upkeep.as_ref().ok_or("no upkeep")?;
         ensure(!upkeep.is_finished(), "the node has stopped")?;
+        ensure(self.node(late).handler().lack_of_room().is_some(), "the node names no reason")?;
         env.disk.remove(path).map_err(|error| error.to_string())
     }
 

@@ -35,8 +35,7 @@ pub fn reach(
             "ERR string exceeds maximum allowed size (proto-max-bulk-len)",
         ));
     }
-    value.resize(value.len().max(len), 0);
-    Ok(())
+    Ok(super::ranges::grow(value, len)?)
 }
 
 /// `GETBIT key offset`.

@@ -42,11 +42,23 @@ pub fn setrange(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         let end = end.ok_or_else(|| {
             CommandError::text("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
         })?;
-        value.resize(value.len().max(end), 0);
+        grow(&mut value, end)?;
         value[offset..end].copy_from_slice(part);
         context.view.replace(key, &value)?;
     }
     context.replies.count(value.len() as u64);
+    Ok(())
+}
+
+/// Pads a string with zeros to at least `len` bytes.
+///
+/// # Errors
+/// If a limit on the server's memory leaves no room for a long string, and for its copies on the way to the log.
+pub fn grow(value: &mut Vec<u8>, len: usize) -> Result<(), slotcask::Error> {
+    if len > value.len().max(1 << 20) {
+        slotcask_io::check_memory("a long string", 4 * len as u64)?;
+    }
+    value.resize(value.len().max(len), 0);
     Ok(())
 }
 

@@ -107,7 +107,7 @@ fn run(
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
         call(context, arguments, resp3, (is_read_only, &mut is_full))
     });
-    let max = server.settings.answer_max;
+    let (max, memory_max) = (server.settings.answer_max, interpreter.memory_max());
     let is_whole = outcome.and_then(|outcome| outcome.write(context.replies, max, &guard));
     let is_whole = is_whole.map_err(|stop| match stop {
         Stop::Time if !is_long => Error::WouldBlock.into(),
@@ -119,6 +119,9 @@ fn run(
         Stop::Killed => CommandError::ScriptEnded(
             "ERR Error running script: Script killed by user with SCRIPT KILL... Nothing was written".to_owned(),
         ),
+        Stop::Memory if memory_max < scripts.memory_max => CommandError::ScriptEnded(format!(
+            "OOM the script needs more than {memory_max} bytes, its share of the server's memory, and was ended. Nothing was written. Raise the server's limit (ulimit -d or -v)"
+        )),
         Stop::Memory => CommandError::ScriptEnded(format!(
             "ERR the script needs more than {} bytes of memory (--script-memory) and was ended. Nothing was written",
             scripts.memory_max

@@ -6,6 +6,7 @@ use crate::serve::client::Phase;
 use crate::serve::cluster::Replied;
 use crate::serve::commands;
 use bytes::{Buf, BytesMut};
+use slotcask_io::check_memory;
 use std::future::Future;
 use std::io::ErrorKind;
 use std::pin::pin;
@@ -88,6 +89,15 @@ impl Connection {
         }
         if self.room.is_none() && self.may_read() {
             let room = self.growth();
+            // The buffer doubles, and a failed allocation would end the process.
+            if room > 0
+                && self.input.capacity() >= 1 << 20
+                && let Err(error) =
+                    check_memory("a client's commands", self.input.capacity() as u64)
+            {
+                self.refuse(&format!("OOM {error}"));
+                return Poll::Ready(Ok(Event::Answered));
+            }
             self.input.reserve(room);
             if let Poll::Ready(read) = pin!(self.stream.read_buf(&mut self.input)).poll(context) {
                 return Poll::Ready(read.map(Event::Received).map_err(|_| Gone));

@@ -154,6 +154,16 @@ impl Interpreter {
         })
     }
 
+    /// Maximum memory of a script.
+    pub fn memory_max(&self) -> usize {
+        room(&self.lua)
+    }
+
+    /// Changes the maximum memory for later scripts.
+    pub fn set_memory_max(&mut self, memory_max: usize) {
+        self.lua.set_app_data(MemoryMax(memory_max));
+    }
+
     /// Returns whether [`Interpreter::compile`] may take long for this script.
     pub fn is_slow_to_compile(&self, script: &Script) -> bool {
         script.text.len() > SHORT_TEXT_MAX && !self.known.contains_key(&script.sha)

@@ -3,6 +3,7 @@
 use crate::serve::scripts::interpreter::{Guard, Interpreter, SHORT_TEXT_MAX};
 use crate::serve::scripts::{Script, Sha};
 use parking_lot::Mutex;
+use slotcask_io::FreeMemory;
 use std::collections::{HashMap, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -13,6 +14,10 @@ const EVALUATED_MAX: usize = 500;
 
 /// Maximum number of idle interpreters. Each takes about 100 KiB plus its compiled scripts.
 const IDLE_MAX: usize = 16;
+
+/// Under a limit on the process's memory, a script gets the free memory divided by this number. The rest is for the
+/// buffers of its functions and commands, and for other scripts.
+const FREE_SHARE: u64 = 8;
 
 /// Scripts and interpreters of a server.
 #[derive(Debug)]
@@ -25,6 +30,8 @@ pub struct Library {
     pub time_max: Duration,
     /// Maximum memory of a script.
     pub memory_max: usize,
+    /// True if the process has a limit on its memory.
+    is_limited: bool,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +50,7 @@ impl Library {
             running: Mutex::default(),
             time_max,
             memory_max,
+            is_limited: FreeMemory::now().is_some(),
         }
     }
 
@@ -110,6 +118,10 @@ impl Library {
             None => Interpreter::new(self.memory_max).map_err(|error| format!("ERR {error}"))?,
         };
         interpreter.compile_time = self.time_max;
+        // A failed allocation would end the process.
+        if let Some(free) = self.is_limited.then(FreeMemory::now).flatten() {
+            interpreter.set_memory_max(self.memory_max.min((free.bytes / FREE_SHARE) as usize));
+        }
         Ok(Lent { library: self, interpreter: Some(interpreter) })
     }
 

@@ -91,6 +91,9 @@ impl View<'_> {
             None => self.read_keys(|| self.keyspace.pages().page(cursor, count))?,
             Some(_) => (Vec::new(), 0),
         };
+        if next == 0 && self.evaluation.cleared.is_none() {
+            self.add_removed(&mut keys)?;
+        }
         keys.retain(|key| !own.contains_key(key));
         if next == 0 {
             // The last page includes the keys of pending writes, which have no position in the table yet.
@@ -99,6 +102,21 @@ impl View<'_> {
             );
         }
         Ok((keys, next))
+    }
+
+    /// Adds the keys that expiry or eviction has removed since the snapshot of an exclusive evaluation.
+    fn add_removed(&self, keys: &mut Vec<Vec<u8>>) -> Result<(), Error> {
+        let Some(past) = self.past()? else { return Ok(()) };
+        if past.len()? == self.keyspace.len() {
+            return Ok(());
+        }
+        let (listed, mut records) = (BTreeSet::from_iter(keys.clone()), past.iter());
+        while let Some(key) = records.next_key()? {
+            if !listed.contains(&key) && self.read_keys(|| self.keyspace.version(&key))?.is_none() {
+                keys.push(key);
+            }
+        }
+        Ok(())
     }
 
     /// Returns a random key.
