@@ -1,9 +1,9 @@
 //! Three members of a cluster. For a long run, use `SLOTCASK_TEST_KILLS=20` and `SLOTCASK_TEST_RESTARTS=20`.
 
+use crate::addresses::free_address;
 use crate::common::{Client, Place, Server, json, run, slotcask, times, wait_for};
 use crate::pages::{get, pages_of};
 use crate::relays::Relays;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -20,18 +20,13 @@ pub struct Trio {
     pub relays: Option<Arc<Relays>>,
 }
 
-fn free_addresses(count: usize) -> Vec<String> {
-    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
-}
-
 impl Trio {
     pub fn unstarted() -> Self {
         let place = Place::new();
         place.file("secret", "a secret that members share");
         Self {
             place,
-            members: free_addresses(3),
+            members: (0..3).map(|_| free_address().to_string()).collect(),
             servers: Vec::new(),
             options: Vec::new(),
             relays: None,

@@ -72,8 +72,14 @@ impl Server {
     pub fn of(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the binary starts");
         let mut output = BufReader::new(child.stdout.take().expect("it is piped"));
-        let mut line = String::new();
-        output.read_line(&mut line).expect("standard output can be read");
+        let (mut line, (done, is_done)) = (String::new(), std::sync::mpsc::channel());
+        std::thread::scope(|scope| {
+            scope.spawn(|| done.send(output.read_line(&mut line).is_ok()));
+            // A member of a cluster waits without limit for the others.
+            if is_done.recv_timeout(PATIENCE) != Ok(true) {
+                child.kill().expect("the server can be killed");
+            }
+        });
         let address = line.trim().strip_prefix("listening on ").expect("the first line says where");
         let address = address.trim_end_matches(" with TLS");
         Self { address: address.parse().expect("an address"), output, child }

@@ -1,20 +1,16 @@
 //! A server answers clients while it opens its store. In this test, another process has the store open, so that the
 //! opening waits.
 
+use crate::addresses::free_address;
 use crate::common::{Client, Place, Server, encode, slotcask, wait_for};
 use crate::replicated::lead;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::Child;
 
 /// A server that waits for the lock of its store, and its address.
 pub struct Opening {
     child: Child,
     pub address: SocketAddr,
-}
-
-/// An address that no process uses.
-pub fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
 impl Opening {

@@ -1,5 +1,7 @@
 //! Tests of `slotcask serve` over sockets on 127.0.0.1, one scenario per file.
 
+#[path = "../../../raft/tests/clusters/addresses.rs"]
+mod addresses;
 mod answer_memory;
 mod backups;
 mod certificates;

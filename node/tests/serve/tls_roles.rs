@@ -1,8 +1,9 @@
 //! Connections with TLS stay open when the server changes its role.
 
+use crate::addresses::free_address;
 use crate::certificates::{Files, Secure};
 use crate::common::{Place, Server, encode, wait_for};
-use crate::loading::{Opening, free_address};
+use crate::loading::Opening;
 use crate::replicated::lead;
 use std::net::TcpStream;
 

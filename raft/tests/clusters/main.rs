@@ -1,5 +1,6 @@
 //! Members of a cluster in this process, connected over TCP.
 
+mod addresses;
 mod bad_input;
 mod conversion;
 mod costs;

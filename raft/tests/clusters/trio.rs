@@ -7,7 +7,6 @@ use slotcask_io::{Clock, SystemClock};
 use slotcask_raft::cluster::{Application, Change, Cluster, ClusterOptions, Evaluated};
 use slotcask_raft::{RaftLogConfig, Result};
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -67,8 +66,7 @@ impl Clock for Skewed {
 
 /// Addresses that were free a moment ago.
 pub fn addresses(count: usize) -> Vec<String> {
-    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
+    (0..count).map(|_| crate::addresses::free_address().to_string()).collect()
 }
 
 pub fn options_with(founders: &[String], own: &str, secret: Secret) -> ClusterOptions {

@@ -20,7 +20,7 @@ use slotcask_etcd::wire::{
     WatchResponse,
 };
 use slotcask_etcd::{Client, Status, Streaming};
-use std::net::{TcpListener, UdpSocket};
+use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
@@ -39,14 +39,8 @@ const CAMPAIGN: &str = "/v3electionpb.Election/Campaign";
 const PROCLAIM: &str = "/v3electionpb.Election/Proclaim";
 const RESIGN: &str = "/v3electionpb.Election/Resign";
 
-/// Returns an address that stays free across a server's restart. Its port is outside the ephemeral range, and a UDP
-/// socket reserves it against other tests.
 fn address() -> String {
-    let is_free = |address: &String| {
-        let reserved = UdpSocket::bind(address).ok().filter(|_| TcpListener::bind(address).is_ok());
-        reserved.map(std::mem::forget).is_some()
-    };
-    (23_000..25_000).map(|port| format!("127.0.0.1:{port}")).find(is_free).expect("a free port")
+    crate::addresses::free_address().to_string()
 }
 
 /// A process that is killed when dropped.
