@@ -2,6 +2,7 @@
 //! This runs on the leader: for an operator's change, and whenever a probe finds an empty member.
 
 use crate::cluster::change::{CHANGE_TIME, in_time, moved, refused};
+use crate::cluster::health::NO_ROOM;
 use crate::cluster::member::Member;
 use crate::cluster::message::Hello;
 use crate::consensus::NodeState;
@@ -116,7 +117,7 @@ impl Member {
                 return Err(removed(address));
             }
             let heard = self.heard.lock().get(&id).cloned().unwrap_or_default();
-            let why = match heard.trouble {
+            let why = match heard.trouble.or_else(|| heard.labels.get(NO_ROOM).cloned()) {
                 _ if !heard.is_reachable => "it does not answer; its log says why".to_owned(),
                 Some(trouble) => trouble,
                 None if heard.is_disk_low => "its disk is nearly full".to_owned(),

@@ -36,13 +36,17 @@ const HAND_OVER_TIME: Duration = Duration::from_secs(15);
 const DAMAGED: &str = "raft-damaged";
 const LOG_FULL: &str = "raft-log-full";
 const STALLED: &str = "raft-stalled";
+/// Label of a member that refuses the leader's copy. Its value is the reason.
+pub(crate) const NO_ROOM: &str = "raft-no-room";
 
 /// The warning about a damaged member, after its address.
 pub(crate) const DAMAGE: &str = "its store is damaged: start it with an empty directory, and the other members bring it up to date";
 
-/// Returns the warning about another member that has reported a damaged store.
+/// Returns the warning about another member that has reported a damaged store, or no room for a copy.
 pub(crate) fn warning_of(member: &MemberStatus) -> Option<String> {
-    member.labels.contains_key(DAMAGED).then(|| format!("{}: {DAMAGE}", member.address))
+    let damage = member.labels.contains_key(DAMAGED).then_some(DAMAGE);
+    let warning = member.labels.get(NO_ROOM).map(String::as_str).or(damage)?;
+    Some(format!("{}: {warning}", member.address))
 }
 
 /// The troubles of a member.

@@ -257,6 +257,8 @@ impl Member {
             labels.insert(DISK_LOW.to_owned(), String::new());
         }
         labels.extend(crate::cluster::health::Health::of(&self.node, 0).labels());
+        let no_room = self.node.handler().lack_of_room();
+        labels.extend(no_room.map(|reason| (crate::cluster::health::NO_ROOM.to_owned(), reason)));
         // The log may be empty after a snapshot was installed.
         let last = self.node.log().state().last.max(self.node.handler().last_applied());
         labels.extend(last.map(|last| (LAST_INDEX.to_owned(), last.index.to_string())));
