@@ -313,6 +313,31 @@ fn check_header(ident: &CaskIdent, generation: u64, path: &Path, block: &[u8]) -
     }
 }
 
+/// Fills `buf` from the offset `start`, or shortens it to the whole blocks that the file has. Asking for the size first
+/// would not do: another thread truncates a segment to its used length when it becomes a data file.
+///
+/// # Errors
+/// I/O errors.
+pub fn read_blocks(
+    file: &dyn File,
+    start: u64,
+    buf: &mut AlignedBuf,
+) -> std::result::Result<(), slotcask_io::IoError> {
+    while !buf.is_empty() {
+        let Err(error) = file.read_at(start, buf) else { break };
+        if error.kind != IoErrorKind::UnexpectedEof {
+            return Err(error);
+        }
+        let left = file.size()?.saturating_sub(start).min(buf.len() as u64) as usize;
+        // The file may have grown since the read.
+        if left == buf.len() {
+            return file.read_at(start, buf);
+        }
+        buf.set_len(left / BLOCK_SIZE * BLOCK_SIZE);
+    }
+    Ok(())
+}
+
 /// Reads the put at a location, and verifies its header and body.
 ///
 /// # Errors
@@ -335,19 +360,10 @@ pub fn read_record(file: &dyn File, at: Location, seed: Seed) -> Result<CachedRe
         }
     }
     let mut buf = AlignedBuf::zeroed(len);
-    match file.read_at(start, &mut buf) {
-        // The size in a location is rounded up, which can reach beyond the end of the file.
-        Err(error) if error.kind == IoErrorKind::UnexpectedEof => {
-            let size = file.size()?;
-            let left = size.saturating_sub(start).min(buf.len() as u64) as usize;
-            let left = left / BLOCK_SIZE * BLOCK_SIZE;
-            if left <= skip {
-                return Err(corrupt(&format!("the file ends at {size}")));
-            }
-            buf.set_len(left);
-            file.read_at(start, &mut buf)?;
-        }
-        result => result?,
+    // The size in a location is rounded up, which can reach beyond the end of the file.
+    read_blocks(file, start, &mut buf)?;
+    if buf.len() <= skip {
+        return Err(corrupt(&format!("the file ends at {}", file.size()?)));
     }
     let (found, _) = record::decode(seed, &buf[skip..]).map_err(|reason| corrupt(&reason))?;
     if found.kind != RecordKind::Put {

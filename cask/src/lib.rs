@@ -35,8 +35,8 @@ mod writer;
 pub use cache::{Cache, CacheKey};
 pub use compression::{HAS_LZ4, compress, decompress, row_of, uncompressed};
 pub use data::{
-    FrameReader, Frames, Walked, frames_of, name_of, read_record, small_walk_buffer, walk,
-    walk_buffer,
+    FrameReader, Frames, Walked, frames_of, name_of, read_blocks, read_record, small_walk_buffer,
+    walk, walk_buffer,
 };
 pub use error::{CaskError, Result};
 pub use eviction::{CacheLimits, Eviction};

@@ -248,9 +248,7 @@ fn blocks_of(file: &dyn File, at: Location) -> slotcask_cask::Result<(AlignedBuf
     // The size in a location is rounded up, so it can reach beyond the end of the file.
     let end = end.min(file.size()? / block * block);
     let mut bytes = AlignedBuf::zeroed(end.saturating_sub(start) as usize);
-    if end > start {
-        file.read_at(start, &mut bytes)?;
-    }
+    slotcask_cask::read_blocks(file, start, &mut bytes)?;
     Ok((bytes, (at.offset() - start) as usize))
 }
 

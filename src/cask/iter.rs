@@ -275,7 +275,7 @@ impl CaskIter {
         let left = file.size()?.saturating_sub(start).min(wanted).min(WINDOW as u64) as usize;
         if left >= at.size_max() + BLOCK_SIZE {
             let mut bytes = AlignedBuf::zeroed(left / BLOCK_SIZE * BLOCK_SIZE);
-            file.read_at(start, &mut bytes)?;
+            slotcask_cask::read_blocks(&**file, start, &mut bytes)?;
             self.window = Some(Window { generation: at.generation(), start, bytes });
             if let Some(record) = self.ahead(at, stored) {
                 return Ok(record);
