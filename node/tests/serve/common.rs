@@ -70,6 +70,8 @@ impl Server {
 
     /// Starts a server, and reads its first line.
     pub fn of(command: &mut Command) -> Self {
+        // Some tests have more clients than the usual soft limit allows.
+        slotcask_io::raise_descriptor_limit();
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the binary starts");
         let mut output = BufReader::new(child.stdout.take().expect("it is piped"));
         let (mut line, (done, is_done)) = (String::new(), std::sync::mpsc::channel());
