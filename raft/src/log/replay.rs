@@ -82,10 +82,22 @@ impl LogVisitor for Replay {
     }
 }
 
+/// Refuses the highest index, after which no range can end.
+fn check_index(id: LogId) -> Result<(), String> {
+    if id.index < u64::MAX { Ok(()) } else { Err(format!("entry {id} has an impossible index")) }
+}
+
 impl Replayed {
     fn replay(&mut self, record: &Record<'_>, place: Place) -> Result<(), String> {
         let command = Command::decode(record.key).map_err(|reason| reason.to_string())?;
         let index_after = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
+        if let Command::Entry(id)
+        | Command::Moved(id)
+        | Command::Truncate(Some(id))
+        | Command::Purge(id) = command
+        {
+            check_index(id)?;
+        }
         let Some(place) = join(&mut self.open, record, place) else { return Ok(()) };
         match command {
             Command::Entry(id) => {
@@ -126,6 +138,7 @@ impl Replayed {
             Command::State => {
                 let (state, first) =
                     decode_state(record.value).map_err(|reason| reason.to_string())?;
+                [state.last, state.purged].into_iter().flatten().try_for_each(check_index)?;
                 (self.state, self.first) = (state, first);
                 self.stated = Some(place.generation);
             }
