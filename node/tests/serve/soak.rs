@@ -1,5 +1,5 @@
 //! Continuous writes to a leader, with one follower that keeps up and one that is killed repeatedly. Memory and disk
-//! space stay within their limits. `SLOTCASK_TEST_SOAK` sets the duration in seconds: 1200 for a real test, 60 for a
+//! space stay within their limits. `SLOTCASK_TEST_SOAK` sets the duration in seconds: 1200 for a real test, 90 for a
 //! quick one.
 
 use crate::common::{Client, Server, encode, json, run, times};
@@ -18,6 +18,9 @@ const LIVE: u64 = KEYS * (VALUE as u64 + 100);
 /// Maximum disk use: log, live values, dead records that merges leave, a second copy of the store, and the reserve for
 /// merges.
 const DISK_MAX: u64 = 2 * (2 * LOG + 3 * LIVE);
+
+/// A leader keeps its whole log for a minute after its start, and then removes the old part.
+const LEADER_SETTLES: Duration = Duration::from_secs(70);
 
 /// Maximum growth of memory after the first third of the test.
 const MEMORY_GROWTH: u64 = 64 << 20;
@@ -58,7 +61,7 @@ fn write(address: std::net::SocketAddr, stop: &AtomicBool) {
 #[test]
 #[ignore = "takes a minute or more; .ci/long runs it"]
 fn memory_and_disk_stay_within_their_limits() {
-    let seconds = times("SLOTCASK_TEST_SOAK", 60);
+    let seconds = times("SLOTCASK_TEST_SOAK", 90);
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let names = ["leader", "steady", "killed"];
@@ -97,7 +100,8 @@ fn memory_and_disk_stay_within_their_limits() {
             let disk = names.map(|name| size(Path::new(&path(name))));
             let lag = json(&["status", &steady.address.to_string()], 0)["lag_records"].clone();
             eprintln!("{:?} memory {rss:?} disk {disk:?} lag {lag}", start.elapsed());
-            let is_fine = disk.iter().all(|disk| *disk < DISK_MAX);
+            let exempt = usize::from(start.elapsed() < LEADER_SETTLES);
+            let is_fine = disk[exempt..].iter().all(|disk| *disk < DISK_MAX);
             let grown =
                 rss.iter().zip(warm).any(|(now, warm)| warm > 0 && *now > warm + MEMORY_GROWTH);
             if !is_fine || grown {
