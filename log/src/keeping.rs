@@ -76,6 +76,13 @@ impl Keeping {
         let mut kept = self.keeps.kept.lock();
         kept.from.get_mut(&self.number).map(|(_, until)| *until = end).is_some()
     }
+
+    /// Returns whether the guard has expired.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        let now = self.keeps.clock.monotonic();
+        self.keeps.kept.lock().from.get(&self.number).is_none_or(|(_, until)| *until <= now)
+    }
 }
 
 impl Drop for Keeping {
@@ -98,6 +105,7 @@ mod tests {
         first.move_to(30);
         assert_eq!(keeps.oldest(), 20);
         assert!(second.end_in(Duration::ZERO));
+        assert!(second.has_ended() && !first.has_ended());
         assert_eq!(keeps.oldest(), 30);
         assert!(!second.end_in(Duration::from_secs(1)), "it had ended");
         drop(first);

@@ -1,46 +1,89 @@
-//! Retains the log while followers copy the store, so that they can follow the log once the copy is complete.
+//! Retains the log for followers that copy the store, until they have opened their copy and caught up.
+//!
+//! A copy that is being made acknowledges nothing as durable. Once it is opened, it has a new [`FollowerId`], and the
+//! protocol does not name the former one. So a follower that is new to this leader takes over the hold of a finished
+//! copy: the latest one that is not beyond its own position. If two copies swap their holds in this way, the earlier
+//! hold remains, and retains the log for both.
 
 use parking_lot::Mutex;
 use slotcask_log::Keeping;
 use slotcask_replication::position::FollowerId;
 use slotcask_replication::wire::Ack;
 use slotcask_shard::Shard;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long the log is retained after a follower's last message, so that the follower can reconnect or restart.
+/// How long the log is retained after the last message of a copy. In this time the follower can reconnect or restart,
+/// or open the copy and catch up.
 const GRACE: Duration = Duration::from_secs(300);
 
-/// Holds on the log, by follower and shard.
+/// Holds on the log of one shard.
 #[derive(Debug, Default)]
-pub(super) struct CopyHolds(Mutex<BTreeMap<(FollowerId, u8), Keeping>>);
+pub(super) struct CopyHolds(Mutex<Holds>);
+
+#[derive(Debug, Default)]
+struct Holds {
+    by_follower: BTreeMap<FollowerId, Hold>,
+    /// Followers that have acknowledged durable records.
+    known: BTreeSet<FollowerId>,
+}
+
+#[derive(Debug)]
+struct Hold {
+    keeping: Keeping,
+    /// The position of a copy that has the whole image, and whose follower is not known yet.
+    finished_at: Option<u64>,
+}
 
 impl CopyHolds {
     /// Retains the log of `shard` after `sequence`, for a copy that begins or continues.
     pub(super) fn begin(&self, follower: FollowerId, shard: &Shard, sequence: u64) {
-        let keeping = shard.log.keep_from(sequence + 1);
-        keeping.end_in(GRACE);
-        self.0.lock().insert((follower, shard.id() as u8), keeping);
+        // The image of an empty shard is finished at once.
+        self.0.lock().keep(follower, shard, sequence, sequence == 0);
     }
 
-    /// Advances the hold to the follower's position. Releases the hold once the follower reports durable records,
-    /// because its copy is then complete.
+    /// Advances the hold to the follower's position, and releases it once the opened copy has caught up.
     pub(super) fn note(&self, follower: FollowerId, shard: &Shard, ack: &Ack) {
-        let key = (follower, shard.id() as u8);
         let mut holds = self.0.lock();
         if ack.durable > 0 {
-            holds.remove(&key);
-            return;
+            holds.follow(follower, shard, ack);
+        } else if ack.applied > 0 {
+            holds.keep(follower, shard, ack.applied, true);
+        } else if let Some(hold) = holds.by_follower.get(&follower) {
+            hold.keeping.end_in(GRACE);
         }
-        let is_kept = holds.get(&key).is_some_and(|kept| {
-            if ack.applied > 0 {
-                kept.move_to(ack.applied + 1);
-            }
-            kept.end_in(GRACE)
-        });
-        drop(holds);
-        if !is_kept && ack.applied > 0 {
-            self.begin(follower, shard, ack.applied);
+    }
+}
+
+impl Holds {
+    fn keep(&mut self, follower: FollowerId, shard: &Shard, sequence: u64, is_finished: bool) {
+        let keeping = shard.log.keep_from(sequence + 1);
+        keeping.end_in(GRACE);
+        let finished_at = is_finished.then_some(sequence);
+        self.by_follower.insert(follower, Hold { keeping, finished_at });
+    }
+
+    /// Handles an acknowledgement of an opened copy. It does not extend the hold, so that a follower that never catches
+    /// up cannot fill the leader's disk.
+    fn follow(&mut self, follower: FollowerId, shard: &Shard, ack: &Ack) {
+        if self.known.insert(follower) {
+            self.take_over(follower, ack.applied);
+        }
+        let Some(hold) = self.by_follower.get_mut(&follower) else { return };
+        hold.finished_at = None;
+        hold.keeping.move_to(ack.durable + 1);
+        if ack.applied >= shard.log.durable() {
+            self.by_follower.remove(&follower);
+        }
+    }
+
+    fn take_over(&mut self, follower: FollowerId, applied: u64) {
+        self.by_follower.retain(|_, hold| !hold.keeping.has_ended());
+        let others = self.by_follower.iter().filter(|(id, _)| **id != follower);
+        let finished = others.filter_map(|(id, hold)| Some((hold.finished_at?, *id)));
+        let latest = finished.filter(|(position, _)| *position <= applied).max();
+        if let Some(hold) = latest.and_then(|(_, id)| self.by_follower.remove(&id)) {
+            self.by_follower.insert(follower, hold);
         }
     }
 }

@@ -31,7 +31,7 @@ pub struct ReplicaReader {
     durable: Vec<Arc<DurableCursor>>,
     /// How up to date each shard's durable log is. Used only if this store is itself a follower.
     complete: Vec<Mutex<DurableTime>>,
-    holds: CopyHolds,
+    holds: Vec<CopyHolds>,
 }
 
 impl ReplicaReader {
@@ -47,7 +47,8 @@ impl ReplicaReader {
         }
         let durable = store.inner.durable_cursors();
         let complete = durable.iter().map(|_| Mutex::default()).collect();
-        Ok(Self { store: store.clone(), identity, durable, complete, holds: CopyHolds::default() })
+        let holds = durable.iter().map(|_| CopyHolds::default()).collect();
+        Ok(Self { store: store.clone(), identity, durable, complete, holds })
     }
 
     /// Makes durable writes wait up to `timeout` until `count` followers in `progress` have them.
@@ -130,10 +131,11 @@ impl LeaderStore for ReplicaReader {
         follower: FollowerId,
         mark: Option<&ImageMark>,
     ) -> Result<OpenedImage> {
+        let holds = &self.holds[usize::from(shard)];
         let shard = Arc::clone(&self.store.inner.shards[usize::from(shard)]);
         let from = mark.and_then(|mark| {
             // Retain the log before the check, so that its segments cannot be removed in between.
-            self.holds.begin(follower, &shard, mark.sequence);
+            holds.begin(follower, &shard, mark.sequence);
             let is_kept = shard.log.oldest() <= mark.sequence + 1;
             let history = shard.history.lock();
             let go_on = |place| {
@@ -152,7 +154,7 @@ impl LeaderStore for ReplicaReader {
                     image.go_on(place, mark.sequence, mark.epoch.number);
                 }
                 image.keep_log_from(image.up_to() + 1);
-                self.holds.begin(follower, &shard, image.up_to());
+                holds.begin(follower, &shard, image.up_to());
                 Sending::live(shard, image)
             }
         };
@@ -160,7 +162,8 @@ impl LeaderStore for ReplicaReader {
     }
 
     fn note(&self, follower: FollowerId, shard: u8, ack: &Ack) {
-        self.holds.note(follower, &self.store.inner.shards[usize::from(shard)], ack);
+        let at = usize::from(shard);
+        self.holds[at].note(follower, &self.store.inner.shards[at], ack);
     }
 
     fn time_ms(&self) -> u64 {

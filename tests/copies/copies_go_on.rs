@@ -11,6 +11,7 @@ use slotcask_replication::follower::{
     FollowerEffect, FollowerEvent, FollowerLimits, FollowerSession,
 };
 use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
+use slotcask_replication::store::LeaderStore;
 use slotcask_replication::wire::{BATCH_IMAGE, Frame};
 use slotcask_replication::work::{FollowerWork, LeaderWork};
 use std::collections::VecDeque;
@@ -31,6 +32,13 @@ fn options() -> Options {
         .lock_timeout(Duration::ZERO)
 }
 
+/// The leader's side of its sessions. It keeps the log for copies as long as it exists.
+type Source = Arc<ReplicaReader>;
+
+fn source(store: &Store) -> Source {
+    Arc::new(ReplicaReader::new(store).unwrap())
+}
+
 /// Result of a session.
 #[derive(Default)]
 struct Run {
@@ -41,9 +49,8 @@ struct Run {
 }
 
 /// Runs a session for `shard` until it waits, ends, or has received `frames` batches.
-fn session(env: &Env, store: &Store, work: &FollowerWork, shard: u8, frames: usize) -> Run {
-    let source = Arc::new(ReplicaReader::new(store).unwrap());
-    let mut leads = LeaderWork::new(source, Arc::default(), env.clock.clone(), 1);
+fn session(env: &Env, source: &Source, work: &FollowerWork, shard: u8, frames: usize) -> Run {
+    let mut leads = LeaderWork::new(source.clone(), Arc::default(), env.clock.clone(), 1);
     let mut limits = FollowerLimits::default();
     limits.room = 4 << 10;
     let (mut follower, mut next) = FollowerSession::new(shard, limits);
@@ -125,9 +132,31 @@ impl Process {
     }
 
     fn session(&self, store: &Store, shard: u8, frames: usize) -> Run {
-        let run = session(&self.env, store, &self.work, shard, frames);
+        self.session_with(&source(store), shard, frames)
+    }
+
+    fn session_with(&self, source: &Source, shard: u8, frames: usize) -> Run {
+        let run = session(&self.env, source, &self.work, shard, frames);
         self.work.leave(shard);
         run
+    }
+
+    /// Makes a new copy and opens it. The leader has not heard of the result yet.
+    fn copy(&mut self, source: &Source) {
+        for _ in 0..20 {
+            self.follow(source, usize::MAX);
+            if self.turn() == Some(CopyOutcome::Complete) {
+                return;
+            }
+        }
+        panic!("the copy does not end");
+    }
+
+    /// Runs a session of at most `frames` batches for each shard.
+    fn follow(&self, source: &Source, frames: usize) {
+        for shard in 0..2 {
+            self.session_with(source, shard, frames);
+        }
     }
 
     /// Handles the outcome of the current copy, if it has one, and prepares the next session.
@@ -245,6 +274,62 @@ fn a_copy_goes_on_when_its_leader_starts_again() {
     let whole: usize = rows(&store).iter().map(|(key, value)| key.len() + value.len()).sum();
     assert!(live[0] + live[1] + begun < whole * 13 / 10, "{live:?} of {whole} came again");
     assert_eq!(rows(&follower.dir.store().unwrap()), rows(&store));
+}
+
+/// Writes more than the log of `store` holds. Returns whether all shards still have the records after `ends`.
+fn keeps_log(store: &Store, source: &Source, ends: &[u64]) -> bool {
+    for _ in 0..8 {
+        write(store, 0, 300);
+        store.checkpoint().unwrap();
+        store.merge().unwrap();
+    }
+    let kept = [0, 1].map(|shard| source.kept(shard).oldest <= ends[usize::from(shard)]);
+    assert_eq!(kept[0], kept[1]);
+    kept[0]
+}
+
+#[test]
+fn a_leader_keeps_its_log_only_until_a_new_copy_has_caught_up() {
+    let (_, _, store) = leader(300);
+    let (source, (_, disk)) = (source(&store), world(2));
+    let mut follower = Process::start(&disk, 3);
+    // The second copy replaces the first one.
+    for _ in 0..2 {
+        follower.copy(&source);
+        assert!(keeps_log(&store, &source, &follower.dir.ends()), "while the copy is opened");
+        follower.follow(&source, 3);
+        assert!(keeps_log(&store, &source, &follower.dir.ends()), "while it catches up");
+        for _ in 0..3 {
+            follower.follow(&source, usize::MAX);
+        }
+        assert_eq!(follower.dir.ends(), ends(&store));
+        assert!(!keeps_log(&store, &source, &follower.dir.ends()), "after it has caught up");
+    }
+}
+
+#[test]
+fn other_followers_do_not_end_the_log_that_is_kept_for_a_copy() {
+    let (_, _, store) = leader(300);
+    let source = source(&store);
+    let disks = [2, 3, 4, 5].map(|seed| world(seed).1);
+    let [mut known, mut slow, mut quick, cut] =
+        [0, 1, 2, 3].map(|at| Process::start(&disks[at], 10 + at as u64));
+    known.copy(&source);
+    known.follow(&source, usize::MAX);
+    slow.copy(&source);
+    write(&store, 0, 10);
+    let begun = ends(&store);
+    cut.follow(&source, 3);
+    write(&store, 0, 10);
+    quick.copy(&source);
+    for follower in [&known, &quick, &known, &quick] {
+        follower.follow(&source, usize::MAX);
+    }
+    assert!(keeps_log(&store, &source, &slow.dir.ends()));
+    for _ in 0..3 {
+        slow.follow(&source, usize::MAX);
+    }
+    assert!(keeps_log(&store, &source, &begun), "for the interrupted copy");
 }
 
 /// Promotes a follower after its leader was killed. The follower lacks the last `more` writes. Returns the leader's
