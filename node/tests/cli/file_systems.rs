@@ -100,3 +100,20 @@ fn a_full_disk_with_shared_blocks_stops_no_shard() {
     }
     prints(output, &["loaded 4", "checked 0", "loaded again 0"]);
 }
+
+/// The new member refuses the leader's copy and keeps running, so only its reason can end the addition.
+#[test]
+fn cluster_add_ends_if_the_new_member_has_no_room_for_its_copy() {
+    let output = script(
+        "mounted -t tmpfs -o size=230m t m
+         at=127.42.$((RANDOM % 256)).1; echo the secret of this test > secret; head -c 100000 /dev/zero | tr '\\0' v > v
+         for i in $(seq 1100); do printf '%s\\t%s\\n' $i \"$(< v)\"; done | $S load old keys --kind cask > /dev/null
+         $S cluster reset old db $at:7001 > /dev/null
+         member() { exec $S serve $1 --listen $at:600$2 --advertise $at:700$2 --cluster $at:7001 --cluster-secret-file secret 2> log$2; }
+         member db 1 & member m/db 2 &
+         for i in $(seq 600); do grep -qs 'add this one' log2 && break; sleep .1; done
+         timeout 120 $S cluster add $at:6001 $at:7002; echo added $?
+         echo running $(jobs -pr | wc -l); kill -9 $(jobs -p); wait",
+    );
+    prints(output, &["added 6\n", "running 2", "has not caught up: the leader's copy needs"]);
+}
