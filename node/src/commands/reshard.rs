@@ -9,6 +9,7 @@ use crate::text::{count, printable};
 use serde_json::json;
 use slotcask::Error;
 use slotcask::tools::{ReshardOptions, reshard_with};
+use slotcask_raft::cluster::is_store_of_member;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -38,9 +39,7 @@ pub struct ReshardArgs {
 pub fn run(args: &ReshardArgs, output: &mut Output) -> Result<Exit, Failure> {
     let env = environment();
     let options = ETCD.into_iter().fold(ReshardOptions::default(), ReshardOptions::keep_together);
-    // The store of a member is its `data/store-N`.
-    let options = options
-        .may_lag(args.dir.join("../../member").is_file() && args.dir.join("../current").is_file());
+    let options = options.may_lag(is_store_of_member(&args.dir));
     let report = backup::into_place(&args.to, |to| {
         let copied =
             patiently(output.wait(), || reshard_with(&env, &args.dir, to, args.shards, &options));

@@ -67,7 +67,7 @@ pub use evaluator::{Application, Evaluated, Evaluator};
 pub use options::ClusterOptions;
 pub use reads::Reading;
 pub use status::{ClusterStatus, MemberStatus};
-pub use stores::{leave, reset, reset_with};
+pub use stores::{is_store_of_member, leave, reset, reset_with};
 
 use crate::cluster::embedded::link::Link;
 use crate::cluster::evaluator::Kind;

@@ -139,6 +139,15 @@ fn open_with(env: &Env, dir: &Path, drive: fn(Options) -> Options) -> Result<Sto
     })
 }
 
+/// Returns whether `dir` is a store inside the directory of a member. Clients may have seen writes that it lacks.
+#[must_use]
+pub fn is_store_of_member(dir: impl AsRef<Path>) -> bool {
+    let env = Env::system(OsOptions::default());
+    // A store lies in `data`, which lies in the member's directory.
+    !matches!(Identity::read(&env, &dir.as_ref().join("../..")), Ok(None))
+        && store::has_stores(&env, &dir.as_ref().join(".."))
+}
+
 /// Copies the data of a stopped member to the new directory `to`, as a store that belongs to no cluster.
 ///
 /// # Errors

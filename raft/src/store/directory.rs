@@ -145,6 +145,12 @@ pub(crate) fn current_dir(env: &Env, dir: &Path) -> Result<PathBuf> {
     Ok(dir_of(dir, read_current(env, dir)?.unwrap_or(0)))
 }
 
+/// Returns whether `dir` is the directory of a machine.
+#[cfg(feature = "cluster")]
+pub(crate) fn has_stores(env: &Env, dir: &Path) -> bool {
+    matches!(env.disk.stat(&dir.join(CURRENT)), Ok(Some(_)))
+}
+
 /// Directory of the first store below `dir`.
 #[cfg(feature = "cluster")]
 pub(crate) fn first_dir(dir: &Path) -> PathBuf {

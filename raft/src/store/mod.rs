@@ -14,7 +14,7 @@ mod tables;
 mod writes;
 
 #[cfg(feature = "cluster")]
-pub(crate) use directory::{current_dir, first_dir, select_first};
+pub(crate) use directory::{current_dir, first_dir, has_stores, select_first};
 #[cfg(feature = "cluster")]
 pub(crate) use lineage::{former_members, retire_members};
 #[cfg(feature = "cluster")]
