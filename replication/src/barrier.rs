@@ -67,14 +67,11 @@ impl Barriers {
     pub fn reach(&mut self, shard: u8, to: Reached, barrier: &Barrier) -> Passage {
         let (reached, waiting) =
             (&mut self.reached[usize::from(shard)], &mut self.waiting[usize::from(shard)]);
-        let next = Reached {
-            epoch: reached.epoch.max(to.epoch),
-            catalogue: reached.catalogue.max(to.catalogue),
-        };
-        if next != *reached || waiting.as_ref() != Some(barrier) {
+        if to != *reached || waiting.as_ref() != Some(barrier) {
             self.moves += 1;
         }
-        *reached = next;
+        // The progress may fall: a leader that got an old disk lacks the change at which the shard waited before.
+        *reached = to;
         *waiting = Some(barrier.clone());
         let passage = self.passage(barrier);
         if passage != Passage::Closed {

@@ -52,6 +52,7 @@ pub mod follower;
 #[cfg(feature = "net")]
 mod greeting;
 pub mod leader;
+mod lineage;
 #[cfg(feature = "memory")]
 pub mod memory;
 pub mod position;

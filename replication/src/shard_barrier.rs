@@ -2,10 +2,11 @@
 
 use crate::barrier::{Barrier, Barriers, Passage, Reached};
 use crate::end::SessionEnd;
+use crate::lineage::Lineage;
 use crate::position::StoreIdentity;
-use crate::store::{FollowerStore, Result};
+use crate::store::{FollowerStore, Result, StoreError};
 use parking_lot::{Condvar, Mutex};
-use slotcask_format::StoreId;
+use slotcask_format::{StoreId, mutants};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ pub(crate) struct ShardBarrier {
 
 struct State {
     barriers: Barriers,
+    lineage: Lineage,
     /// The node that the shards follow, and the shards with a session.
     leader: [u8; 16],
     shards: BTreeSet<u8>,
@@ -34,6 +36,7 @@ impl ShardBarrier {
     pub(crate) fn new(store: &dyn FollowerStore) -> Self {
         let state = State {
             barriers: barriers(store),
+            lineage: Lineage::default(),
             leader: [0; 16],
             shards: BTreeSet::new(),
             stop: false,
@@ -61,6 +64,7 @@ impl ShardBarrier {
         store.led_by(&[leader.node]);
         state.leader = leader.node;
         state.shards.insert(shard);
+        state.lineage.join(shard);
         Ok(())
     }
 
@@ -84,10 +88,23 @@ impl ShardBarrier {
         let mut state = self.state.lock();
         for waited in [false, true] {
             let before = state.barriers.moves();
-            let passage = state.barriers.reach(shard, reached, barrier);
-            if let (Passage::Begin, Barrier::Epoch(epoch)) = (passage, barrier) {
-                store.begin_epoch(epoch)?;
-                state.barriers.begun(epoch.number);
+            let mut passage = state.barriers.reach(shard, reached, barrier);
+            match (passage, barrier) {
+                (Passage::Begin, Barrier::Epoch(epoch))
+                    if state.lineage.fits(store, epoch)
+                        || mutants::active("epoch_passes_alone") =>
+                {
+                    store.begin_epoch(epoch)?;
+                    state.barriers.begun(epoch.number);
+                    state.lineage.begin(epoch);
+                }
+                // The shards differ until the sessions with the leader's former life have ended.
+                (Passage::Begin, _) => passage = Passage::Closed,
+                (Passage::Open, Barrier::Epoch(epoch)) if !state.lineage.has_begun(epoch) => {
+                    let reason = "other shards have begun another epoch than the leader announced";
+                    return Err(StoreError::Unavailable(reason.into()));
+                }
+                _ => {}
             }
             // This may have been the last shard that others waited for.
             let seen = state.barriers.moves();
@@ -117,7 +134,8 @@ impl ShardBarrier {
 mod tests {
     use super::*;
     use crate::memory::MemoryStore;
-    use crate::store::LeaderStore;
+    use crate::store::{ImageEnd, LeaderStore};
+    use slotcask_format::history::{Epoch, EpochKind};
 
     #[test]
     fn all_shards_follow_one_node() {
@@ -133,5 +151,44 @@ mod tests {
         // The last connected shard may change to another node, and the others follow it.
         joint.join(&copy, 0, &second).expect("nobody else is connected");
         joint.join(&copy, 1, &second).expect("the same node");
+    }
+
+    fn epoch(id: u8, cuts: [u64; 2]) -> Epoch {
+        Epoch { number: 1, kind: EpochKind::Recovered, id: [id; 16], time_ms: 0, cuts: cuts.into() }
+    }
+
+    /// Returns an empty copy with two shards.
+    fn joined() -> (MemoryStore, ShardBarrier) {
+        let leader = LeaderStore::identity(&MemoryStore::create(StoreId([1; 16]), [1; 16], 2));
+        let copy = MemoryStore::empty([3; 16], 1);
+        let joint = ShardBarrier::new(&copy);
+        (0..2).for_each(|shard| joint.join(&copy, shard, &leader).unwrap());
+        (copy, joint)
+    }
+
+    fn pass((copy, joint): &(MemoryStore, ShardBarrier), shard: u8, epoch: &Epoch) -> Result<bool> {
+        let (reached, barrier) =
+            (Reached { epoch: 1, catalogue: 0 }, Barrier::Epoch(epoch.clone().into()));
+        joint.pass(copy, shard, reached, &barrier, Duration::ZERO)
+    }
+
+    #[test]
+    fn a_shard_does_not_pass_an_epoch_that_only_has_the_number_of_the_stores() {
+        let (follower, former, present) = (joined(), epoch(1, [0, 0]), epoch(2, [0, 0]));
+        assert!(!pass(&follower, 0, &former).unwrap());
+        assert!(pass(&follower, 1, &present).unwrap());
+        assert!(matches!(pass(&follower, 0, &former), Err(StoreError::Unavailable(_))));
+        assert!(pass(&follower, 0, &present).unwrap());
+    }
+
+    #[test]
+    fn an_epoch_does_not_begin_beside_the_image_of_another_history() {
+        let (follower, former, present) = (joined(), epoch(1, [0, 0]), epoch(2, [0, 0]));
+        let end = ImageEnd { sequence: 0, catalogue: 0, epochs: vec![former.clone()] };
+        follower.0.begin_image(0, None, None).unwrap();
+        follower.0.finish_image(0, end).unwrap();
+        assert!(!pass(&follower, 0, &former).unwrap());
+        assert!(!pass(&follower, 1, &present).unwrap());
+        assert!(pass(&follower, 1, &former).unwrap());
     }
 }

@@ -12,7 +12,7 @@ use slotcask_replication::follower::{
 };
 use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
 use slotcask_replication::store::LeaderStore;
-use slotcask_replication::wire::{BATCH_IMAGE, Frame};
+use slotcask_replication::wire::{BATCH_IMAGE, ErrorCode, ErrorFrame, Frame};
 use slotcask_replication::work::{FollowerWork, LeaderWork};
 use std::collections::VecDeque;
 use std::path::Path;
@@ -46,6 +46,8 @@ struct Run {
     live: usize,
     /// The test ended the session early.
     cut: bool,
+    /// Why the follower ended the session, if it did.
+    end: Option<SessionEnd>,
 }
 
 /// Runs a session for `shard` until it waits, ends, or has received `frames` batches.
@@ -106,6 +108,7 @@ fn session(env: &Env, source: &Source, work: &FollowerWork, shard: u8, frames: u
             }
             FollowerEffect::End(end) => {
                 assert!(!matches!(end, SessionEnd::Protocol(_)), "{end}");
+                run.end = Some(end);
                 return run;
             }
             effect => work.perform(shard, effect),
@@ -330,6 +333,27 @@ fn other_followers_do_not_end_the_log_that_is_kept_for_a_copy() {
         slow.follow(&source, usize::MAX);
     }
     assert!(keeps_log(&store, &source, &begun), "for the interrupted copy");
+}
+
+/// Both lives of the leader begin an epoch with the same number, at different sequences.
+#[test]
+fn shards_do_not_mix_the_histories_of_a_leader_that_got_an_old_disk() {
+    let (_, leads, store) = leader(100);
+    let (_, disk) = world(2);
+    let mut follower = Process::start(&disk, 3);
+    follower.finish(&store);
+    let old = leads.after_kill();
+    write(&store, 1000, 1010);
+    let restarted = options().open_in(env_of(4, &leads.after_kill()), ROOT).unwrap();
+    write(&restarted, 2000, 2010);
+    // This shard gets records that the old disk lacks, and waits at the new epoch.
+    follower.session(&restarted, 1, usize::MAX);
+    let restored = options().open_in(env_of(5, &old), ROOT).unwrap();
+    write(&restored, 3000, 3100);
+    follower.session(&restored, 0, usize::MAX);
+    let end = follower.session(&restored, 1, usize::MAX).end;
+    let is_ahead = |error: &ErrorFrame| error.code == ErrorCode::FollowerAhead;
+    assert!(matches!(&end, Some(SessionEnd::Told(error)) if is_ahead(error)), "{end:?}");
 }
 
 /// Promotes a follower after its leader was killed. The follower lacks the last `more` writes. Returns the leader's
