@@ -22,7 +22,7 @@ impl Lineage {
         self.in_images.remove(&shard);
     }
 
-    /// Returns whether all shards have exactly the records before `epoch`, or an image that continues with it.
+    /// Returns whether all shards have exactly the records before `epoch` durable, or an image that continues with it.
     pub(crate) fn fits(&mut self, store: &dyn FollowerStore, epoch: &Epoch) -> bool {
         let id = EpochId::of(epoch);
         (0..=u8::MAX).zip(&epoch.cuts).all(|(shard, cut)| {
@@ -31,7 +31,8 @@ impl Lineage {
                 return true;
             }
             let Some(image) = store.finished_image(shard) else {
-                return store.held(shard).applied == *cut;
+                let held = store.held(shard);
+                return held.applied == *cut && held.durable >= *cut;
             };
             *passed = image.epochs.iter().map(EpochId::of).collect();
             // The epoch may have been announced after the image was finished.

@@ -2,7 +2,8 @@
 //!
 //! A copy that is being made acknowledges nothing as durable. Once it is opened, it has a new [`FollowerId`], and the
 //! protocol does not name the former one. So a follower that is new to this leader takes over the hold of a finished
-//! copy: the latest one that is not beyond its own position. If two copies swap their holds in this way, the earlier
+//! copy: the latest one that is not beyond its own position, and among those the one that is silent for the longest
+//! time. If two copies swap their holds in this way, the earlier
 //! hold remains, and retains the log for both.
 
 use parking_lot::Mutex;
@@ -10,6 +11,7 @@ use slotcask_log::Keeping;
 use slotcask_replication::position::FollowerId;
 use slotcask_replication::wire::Ack;
 use slotcask_shard::Shard;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -26,6 +28,8 @@ struct Holds {
     by_follower: BTreeMap<FollowerId, Hold>,
     /// Followers that have acknowledged durable records.
     known: BTreeSet<FollowerId>,
+    /// Number of messages of copies.
+    messages: u64,
 }
 
 #[derive(Debug)]
@@ -33,13 +37,21 @@ struct Hold {
     keeping: Keeping,
     /// The position of a copy that has the whole image, and whose follower is not known yet.
     finished_at: Option<u64>,
+    /// Number of the copy's last message.
+    heard: u64,
 }
 
 impl CopyHolds {
     /// Retains the log of `shard` after `sequence`, for a copy that begins or continues.
     pub(super) fn begin(&self, follower: FollowerId, shard: &Shard, sequence: u64) {
-        // The image of an empty shard is finished at once.
-        self.0.lock().keep(follower, shard, sequence, sequence == 0);
+        self.0.lock().keep(follower, shard, sequence, false);
+    }
+
+    /// Records that the whole image was sent, up to `sequence`. The follower may open its copy without another message.
+    pub(super) fn finish(&self, follower: FollowerId, sequence: u64) {
+        if let Some(hold) = self.0.lock().by_follower.get_mut(&follower) {
+            hold.finished_at = Some(sequence);
+        }
     }
 
     /// Advances the hold to the follower's position, and releases it once the opened copy has caught up.
@@ -49,8 +61,8 @@ impl CopyHolds {
             holds.follow(follower, shard, ack);
         } else if ack.applied > 0 {
             holds.keep(follower, shard, ack.applied, true);
-        } else if let Some(hold) = holds.by_follower.get(&follower) {
-            hold.keeping.end_in(GRACE);
+        } else {
+            holds.extend(follower);
         }
     }
 }
@@ -58,9 +70,17 @@ impl CopyHolds {
 impl Holds {
     fn keep(&mut self, follower: FollowerId, shard: &Shard, sequence: u64, is_finished: bool) {
         let keeping = shard.log.keep_from(sequence + 1);
-        keeping.end_in(GRACE);
         let finished_at = is_finished.then_some(sequence);
-        self.by_follower.insert(follower, Hold { keeping, finished_at });
+        self.by_follower.insert(follower, Hold { keeping, finished_at, heard: 0 });
+        self.extend(follower);
+    }
+
+    fn extend(&mut self, follower: FollowerId) {
+        if let Some(hold) = self.by_follower.get_mut(&follower) {
+            self.messages += 1;
+            hold.heard = self.messages;
+            hold.keeping.end_in(GRACE);
+        }
     }
 
     /// Handles an acknowledgement of an opened copy. It does not extend the hold, so that a follower that never catches
@@ -80,9 +100,10 @@ impl Holds {
     fn take_over(&mut self, follower: FollowerId, applied: u64) {
         self.by_follower.retain(|_, hold| !hold.keeping.has_ended());
         let others = self.by_follower.iter().filter(|(id, _)| **id != follower);
-        let finished = others.filter_map(|(id, hold)| Some((hold.finished_at?, *id)));
-        let latest = finished.filter(|(position, _)| *position <= applied).max();
-        if let Some(hold) = latest.and_then(|(_, id)| self.by_follower.remove(&id)) {
+        let finished =
+            others.filter_map(|(id, hold)| Some((hold.finished_at?, Reverse(hold.heard), *id)));
+        let latest = finished.filter(|(position, ..)| *position <= applied).max();
+        if let Some(hold) = latest.and_then(|(.., id)| self.by_follower.remove(&id)) {
             self.by_follower.insert(follower, hold);
         }
     }

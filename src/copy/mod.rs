@@ -20,6 +20,8 @@ mod marks;
 #[cfg(feature = "replication")]
 mod place;
 #[cfg(feature = "replication")]
+mod sending;
+#[cfg(feature = "replication")]
 mod source;
 mod steps;
 #[cfg(feature = "replication")]

@@ -12,7 +12,8 @@ const RECORD: u32 = 2;
 ///
 /// The image omits a live record that was replaced while the image was read, because the log has the replacement. If
 /// the leader then loses the end of its log, the older record is live again, but missing from the image. Such an image
-/// must not be resumed.
+/// must not be resumed. The leader checks this while it sends live records; afterwards only the follower knows the
+/// position, and checks it before it uses the image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reached {
     pub place: Place,
@@ -70,11 +71,14 @@ impl Reached {
         (epoch > 0).then_some(Self { place, epoch, tag: kind >> 8, end })
     }
 
-    /// Returns whether a leader with this history still has all records that it had when this position was reached.
-    pub(super) fn is_in(&self, history: &History, shard: usize) -> bool {
+    /// Returns whether a shard with this history, which ends at `last`, has all records that the leader had when this
+    /// position was reached. A leader that has lost records begins its next epoch only with its first write.
+    pub(super) fn is_in(&self, history: &History, shard: usize, last: u64) -> bool {
         let mut later = history.epochs.iter().filter(|epoch| epoch.number > self.epoch);
         let is_same = |epoch: &Epoch| epoch.number == self.epoch && tag_of(epoch) == self.tag;
-        history.epochs.iter().any(is_same) && later.all(|epoch| epoch.cuts[shard] >= self.end)
+        self.end <= last
+            && history.epochs.iter().any(is_same)
+            && later.all(|epoch| epoch.cuts[shard] >= self.end)
     }
 }
 
@@ -106,7 +110,8 @@ mod tests {
         };
         let history = History { epochs: vec![epoch(1, 0)] };
         let reached = Reached::new(Place::Slot { table: 1, slot: 4 }, &history, 62);
-        let is_in = |epochs| reached.is_in(&History { epochs }, 0);
+        let is_in = |epochs| reached.is_in(&History { epochs }, 0, 80);
+        assert!(reached.is_in(&history, 0, 62) && !reached.is_in(&history, 0, 61));
         assert!(is_in(vec![epoch(1, 0)]));
         assert!(is_in(vec![epoch(1, 0), epoch(2, 62)]));
         assert!(!is_in(vec![epoch(1, 0), epoch(2, 61), epoch(3, 70)]));

@@ -3,23 +3,20 @@
 use crate::copy::complete::DurableTime;
 use crate::copy::holds::CopyHolds;
 use crate::copy::place::Reached;
+use crate::copy::sending::Sending;
 use crate::store::{Store, StoreInner};
 use parking_lot::Mutex;
 use slotcask_directory::look;
 use slotcask_format::history::History;
-use slotcask_format::mutants;
-use slotcask_format::record::{RecordKind, decode};
-use slotcask_format::schema::Ddl;
 use slotcask_log::{Cursor, LogError};
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_replication::position::{FollowerId, HashSecret, StoreIdentity};
 use slotcask_replication::progress::Progress;
 use slotcask_replication::store::{
-    ImagePart, ImageSource, Kept, LeaderStore, LogReader, OpenedImage, Read, Result, Run,
-    StoreError,
+    Kept, LeaderStore, LogReader, OpenedImage, Read, Result, Run, StoreError,
 };
 use slotcask_replication::wire::{Ack, ImageMark, Upstream};
-use slotcask_shard::{Error, Image, Shard};
+use slotcask_shard::{Error, Shard};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,7 +28,7 @@ pub struct ReplicaReader {
     durable: Vec<Arc<DurableCursor>>,
     /// How up to date each shard's durable log is. Used only if this store is itself a follower.
     complete: Vec<Mutex<DurableTime>>,
-    holds: Vec<CopyHolds>,
+    holds: Vec<Arc<CopyHolds>>,
 }
 
 impl ReplicaReader {
@@ -47,7 +44,7 @@ impl ReplicaReader {
         }
         let durable = store.inner.durable_cursors();
         let complete = durable.iter().map(|_| Mutex::default()).collect();
-        let holds = durable.iter().map(|_| CopyHolds::default()).collect();
+        let holds = durable.iter().map(|_| Arc::default()).collect();
         Ok(Self { store: store.clone(), identity, durable, complete, holds })
     }
 
@@ -118,7 +115,7 @@ impl LeaderStore for ReplicaReader {
 
     fn reader(&self, shard: u8) -> Result<Box<dyn LogReader>> {
         let shard = Arc::clone(&self.store.inner.shards[usize::from(shard)]);
-        Ok(Box::new(Reader { shard, place: None }))
+        Ok(Box::new(Reader::new(shard)))
     }
 
     fn durable(&self, shard: u8) -> Arc<DurableCursor> {
@@ -137,17 +134,20 @@ impl LeaderStore for ReplicaReader {
             // Retain the log before the check, so that its segments cannot be removed in between.
             holds.begin(follower, &shard, mark.sequence);
             let is_kept = shard.log.oldest() <= mark.sequence + 1;
+            // Read the end before the history, so that the history has the epoch of all records up to the end.
+            let last = shard.lock().last_sequence();
             let history = shard.history.lock();
             let go_on = |place| {
                 let reached = Reached::decode(&place)?;
-                reached.is_in(&history, shard.id() as usize).then_some(Some(reached.place))
+                reached.is_in(&history, shard.id() as usize, last).then_some(Some(reached.place))
             };
             let place = mark.place.map_or(Some(None), go_on);
             Some((mark, place?)).filter(|_| is_kept)
         });
         let resumed = from.is_some();
+        let hold = (Arc::clone(holds), follower);
         let source = match from {
-            Some((mark, None)) => Sending::log(shard, mark.sequence)?,
+            Some((mark, None)) => Sending::log(shard, mark.sequence, hold)?,
             from => {
                 let mut image = shard.image().map_err(|error| of_store(&error))?;
                 if let Some((mark, Some(place))) = from {
@@ -155,7 +155,7 @@ impl LeaderStore for ReplicaReader {
                 }
                 image.keep_log_from(image.up_to() + 1);
                 holds.begin(follower, &shard, image.up_to());
-                Sending::live(shard, image)
+                Sending::live(shard, image, hold)
             }
         };
         Ok(OpenedImage { source: Box::new(source), resumed })
@@ -195,15 +195,19 @@ impl LeaderStore for ReplicaReader {
 }
 
 /// Reads the log of a shard for a session.
-struct Reader {
-    shard: Arc<Shard>,
+pub(super) struct Reader {
+    pub shard: Arc<Shard>,
     /// The cursor, and the sequence before its position.
     place: Option<(u64, Cursor)>,
 }
 
 impl Reader {
+    pub(super) const fn new(shard: Arc<Shard>) -> Self {
+        Self { shard, place: None }
+    }
+
     /// Waits until the last accepted sequence is durable, and returns that sequence.
-    fn end(&self) -> Result<u64> {
+    pub(super) fn end(&self) -> Result<u64> {
         let end = self.shard.lock().last_sequence();
         self.shard.wait_durable(end, None).map_err(|error| of_store(&error))?;
         Ok(end)
@@ -236,102 +240,4 @@ impl LogReader for Reader {
             Err(error) => Err(of_store(&Error::of_log(error, self.shard.id()))),
         }
     }
-}
-
-/// Progress of sending live records.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Live {
-    /// Nothing was sent. The first part is sent even without records, because it tells the follower at which sequence
-    /// the log continues.
-    First,
-    More,
-    /// All live records were sent. The follower's shard is consistent once it also has the log up to this sequence.
-    Sent(u64),
-}
-
-struct Sending {
-    reader: Reader,
-    /// The image, which retains the log while it exists. `None` if the follower has all live records.
-    image: Option<Image>,
-    live: Live,
-    last: u64,
-    catalogue: u64,
-}
-
-impl ImageSource for Sending {
-    fn next(&mut self, max: usize) -> Result<ImagePart> {
-        let end = match self.live {
-            Live::Sent(end) => end,
-            Live::First | Live::More => {
-                if let Some(image) = &mut self.image {
-                    let mut records = Vec::new();
-                    let more = image.next(max, &mut records).map_err(|error| of_store(&error))?;
-                    if more || self.live == Live::First {
-                        self.live = Live::More;
-                        let shard = &self.reader.shard;
-                        // Read the history before the end. An epoch that begins in between then counts as a later
-                        // epoch, and its cut is compared with `end`.
-                        let history = shard.history.lock().clone();
-                        let end = shard.lock().last_sequence();
-                        let place = image.place();
-                        let place = place.map(|place| Reached::new(place, &history, end).encode());
-                        return Ok(ImagePart::Live { up_to: image.up_to(), place, records });
-                    }
-                }
-                // Include all records that were accepted during the copy.
-                let is_short = mutants::active("image_without_log");
-                let end = if is_short { self.last } else { self.reader.end()? };
-                self.live = Live::Sent(end);
-                end
-            }
-        };
-        if self.last < end {
-            match self.reader.read(self.last, max)? {
-                Read::Run(run) => {
-                    self.last = run.last;
-                    self.catalogue = self.catalogue.max(self.newest_change(&run.records));
-                    return Ok(ImagePart::Log(run));
-                }
-                Read::Nothing => {}
-                Read::Gone { .. } => {
-                    let reason = "the leader had no room to keep its log until the copy was complete; the copy starts again";
-                    return Err(StoreError::Unavailable(reason.into()));
-                }
-            }
-        }
-        Ok(ImagePart::Complete { sequence: self.last, catalogue: self.catalogue })
-    }
-}
-
-impl Sending {
-    fn live(shard: Arc<Shard>, image: Image) -> Self {
-        let (last, catalogue) = (image.up_to(), image.catalogue());
-        let reader = Reader { shard, place: None };
-        Self { reader, image: Some(image), live: Live::First, last, catalogue }
-    }
-
-    /// Sends only the log after `last`.
-    fn log(shard: Arc<Shard>, last: u64) -> Result<Self> {
-        let reader = Reader { shard, place: None };
-        let live = Live::Sent(reader.end()?);
-        let catalogue = reader.shard.lock().state_ref().catalogue.number();
-        Ok(Self { reader, image: None, live, last, catalogue })
-    }
-
-    /// Number of the newest change of the catalogue in `records`; 0 for none.
-    fn newest_change(&self, records: &[u8]) -> u64 {
-        let seed = self.reader.shard.log.ident().record_seed();
-        let (mut rest, mut newest) = (records, 0);
-        while let Ok((record, size)) = decode(seed, rest) {
-            if is_ddl(record.kind) {
-                newest = Ddl::decode(record.value).map_or(newest, |ddl| ddl.number.max(newest));
-            }
-            rest = &rest[size..];
-        }
-        newest
-    }
-}
-
-const fn is_ddl(kind: RecordKind) -> bool {
-    matches!(kind, RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable)
 }

@@ -44,7 +44,7 @@ pub(super) struct State {
     store: Option<(Store, StoreIdentity)>,
     pub(super) shards: Vec<ShardCopy>,
     /// Epochs that all shards of a new copy have reached.
-    begun: History,
+    pub(super) begun: History,
     turn: Option<CopyOutcome>,
     /// The leader's epoch at which its history diverged from this copy's.
     parted: Option<Epoch>,
@@ -56,6 +56,8 @@ pub(super) struct ShardCopy {
     pub part: ShardProgress,
     /// Position in the image; `None` if the leader cannot resume the image.
     pub mark: Option<ImageMark>,
+    /// Position after the last live records.
+    pub last_live: Option<ImageMark>,
     /// Last saved position.
     pub saved: Option<ImageMark>,
     /// Bytes of live records since the last saved position.
@@ -289,6 +291,8 @@ impl ReplicaWriter {
             ImagePart::Log(run) => {
                 self.state.lock().shards[at].has_log = true;
                 self.end_live(&store, shard, run.first - 1)?;
+                // A finished image is unfinished again, because its end is unknown if this run fails half-way.
+                self.set(shard, ShardProgress::Log);
                 store.inner.know_epoch(run.epoch)?;
                 // An interrupted session may have applied a part of the run.
                 let new = store.behind_end(at, &run.records)?;
@@ -313,6 +317,8 @@ impl ReplicaWriter {
                 format!("received {found} live records for an image that ends at sequence {up_to}");
             return Err(Error::Replication { reason });
         }
+        // After a restart, the position of the last live records must be known.
+        self.save_now(at)?;
         store.end_live(at, up_to)?;
         self.set(shard, ShardProgress::Log);
         Ok(())
@@ -448,6 +454,12 @@ impl FollowerStore for ReplicaWriter {
     }
 
     fn install_image(&self, shard: u8) -> Result<()> {
+        let last = self.finished_image(shard).map_or(u64::MAX, |end| end.sequence);
+        if !self.has_replacements(usize::from(shard), last) {
+            self.turn(CopyOutcome::Anew);
+            let reason = "the leader has lost records since the copy began; the copy starts again";
+            return Err(StoreError::Unavailable(reason.into()));
+        }
         self.set(shard, ShardProgress::Whole);
         let is_whole = |part: &ShardProgress| {
             *part == ShardProgress::Whole || mutants::active("copy_at_first_shard")

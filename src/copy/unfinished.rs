@@ -1,6 +1,7 @@
 //! Continues a new copy that was interrupted.
 
 use super::marks;
+use super::place::Reached;
 use super::target::{ReplicaWriter, ShardCopy, ShardProgress};
 use crate::options::Options;
 use crate::store::Store;
@@ -46,7 +47,7 @@ impl ReplicaWriter {
     fn found(&self, store: &Store) -> Result<Option<Vec<ShardCopy>>> {
         let mut shards = Vec::new();
         for (number, shard) in store.inner.shards.iter().enumerate() {
-            let mark = marks::read(&self.env, &self.root, number)?;
+            let [mark, last_live] = marks::read(&self.env, &self.root, number)?;
             let part = match &mark {
                 None if shard.lock().last_sequence() > 0 => return Ok(None),
                 None => ShardProgress::Nothing,
@@ -57,6 +58,7 @@ impl ReplicaWriter {
                 part,
                 saved: mark,
                 mark,
+                last_live,
                 has_log: mark.is_some(),
                 ..ShardCopy::default()
             });
@@ -98,6 +100,7 @@ impl ReplicaWriter {
             let mut state = self.state.lock();
             let copy = &mut state.shards[shard];
             copy.mark = mark;
+            copy.last_live = mark.filter(|mark| mark.place.is_some()).or(copy.last_live);
             copy.unsaved += bytes;
             // Once the shard receives the log, its last sequence is its position. So only a change of stage or epoch
             // must be saved.
@@ -116,18 +119,32 @@ impl ReplicaWriter {
         let at = &store.inner.shards[shard];
         let last = at.lock().last_sequence();
         at.wait_durable(last, None)?;
-        marks::write(&self.env, &self.root, shard, &mark)?;
+        let last_live = self.state.lock().shards[shard].last_live;
+        marks::write(&self.env, &self.root, shard, &mark, last_live)?;
         let copy = &mut self.state.lock().shards[shard];
         (copy.saved, copy.unsaved) = (Some(mark), 0);
         Ok(())
     }
 
+    /// Saves the position of a shard, unless it is saved.
+    pub(super) fn save_now(&self, shard: usize) -> Result<()> {
+        let ShardCopy { mark, saved, .. } = self.state.lock().shards[shard];
+        mark.filter(|_| mark != saved).map_or(Ok(()), |mark| self.save(shard, mark))
+    }
+
+    /// Returns whether the finished image of a shard has the replacements of all live records that it omitted. It lacks
+    /// some if the leader got an old disk while the copy was interrupted.
+    pub(super) fn has_replacements(&self, shard: usize, last: u64) -> bool {
+        let state = self.state.lock();
+        let place = state.shards[shard].last_live.and_then(|mark| Reached::decode(&mark.place?));
+        place.is_none_or(|place| place.is_in(&state.begun, shard, last))
+    }
+
     /// Saves the positions of all shards before the process ends.
     pub(super) fn save_all(&self) {
-        let shards = self.state.lock().shards.clone();
-        for (number, copy) in shards.iter().enumerate() {
-            let Some(mark) = copy.mark.filter(|mark| copy.saved != Some(*mark)) else { continue };
-            if let Err(error) = self.save(number, mark) {
+        let count = self.state.lock().shards.len();
+        for shard in 0..count {
+            if let Err(error) = self.save_now(shard) {
                 tracing::warn!(%error, "could not save the progress of a copy");
             }
         }

@@ -12,7 +12,7 @@ use slotcask_replication::follower::{
 };
 use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
 use slotcask_replication::store::LeaderStore;
-use slotcask_replication::wire::{BATCH_IMAGE, ErrorCode, ErrorFrame, Frame};
+use slotcask_replication::wire::{BATCH_IMAGE, BATCH_IMAGE_LOG, ErrorCode, ErrorFrame, Frame};
 use slotcask_replication::work::{FollowerWork, LeaderWork};
 use std::collections::VecDeque;
 use std::path::Path;
@@ -23,7 +23,6 @@ const SHARDS: u32 = 2;
 
 fn options() -> Options {
     Options::new()
-        .shards(SHARDS)
         .segment_size(32 << 10)
         .log_size(384 << 10)
         .background(false)
@@ -44,6 +43,8 @@ fn source(store: &Store) -> Source {
 struct Run {
     /// Bytes of records received as part of an image.
     live: usize,
+    /// Records of the log came as part of an image.
+    has_log: bool,
     /// The test ended the session early.
     cut: bool,
     /// Why the follower ended the session, if it did.
@@ -96,6 +97,7 @@ fn session(env: &Env, source: &Source, work: &FollowerWork, shard: u8, frames: u
                     run.cut = true;
                     return run;
                 }
+                run.has_log |= matches!(&frame, Frame::SlotBatch(it) if it.has(BATCH_IMAGE_LOG));
                 FollowerEvent::Frame(frame)
             }
             FollowerEffect::Pass { barrier, reached, within } => {
@@ -105,6 +107,13 @@ fn session(env: &Env, source: &Source, work: &FollowerWork, shard: u8, frames: u
                     FollowerEvent::Passed(false) if !within.is_zero() => return run,
                     event => event,
                 }
+            }
+            // As if the store had failed after it took the last batch.
+            FollowerEffect::FinishImage(_) if taken == frames => return run,
+            // The follower ends the sessions of a complete copy at once.
+            FollowerEffect::InstallImage if work.shard_count() == 1 => {
+                work.perform(shard, FollowerEffect::InstallImage);
+                return run;
             }
             FollowerEffect::End(end) => {
                 assert!(!matches!(end, SessionEnd::Protocol(_)), "{end}");
@@ -157,7 +166,7 @@ impl Process {
 
     /// Runs a session of at most `frames` batches for each shard.
     fn follow(&self, source: &Source, frames: usize) {
-        for shard in 0..2 {
+        for shard in 0..source.identity().shard_count {
             self.session_with(source, shard, frames);
         }
     }
@@ -192,7 +201,7 @@ impl Process {
 }
 
 fn ends(store: &Store) -> Vec<u64> {
-    (0..SHARDS).map(|shard| store.accepted(shard).unwrap().sequence()).collect()
+    (0..store.shard_count()).map(|shard| store.accepted(shard).unwrap().sequence()).collect()
 }
 
 fn write(store: &Store, from: u64, to: u64) {
@@ -220,7 +229,7 @@ fn rows(store: &Store) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 fn leader(rows: u64) -> (Env, SimDisk, Store) {
     let (env, disk) = world(1);
-    let store = options().open_in(env.clone(), ROOT).unwrap();
+    let store = options().shards(SHARDS).open_in(env.clone(), ROOT).unwrap();
     write(&store, 0, rows);
     (env, disk, store)
 }
@@ -286,14 +295,19 @@ fn keeps_log(store: &Store, source: &Source, ends: &[u64]) -> bool {
         store.checkpoint().unwrap();
         store.merge().unwrap();
     }
-    let kept = [0, 1].map(|shard| source.kept(shard).oldest <= ends[usize::from(shard)]);
-    assert_eq!(kept[0], kept[1]);
+    let kept: Vec<_> = (0..).zip(ends).map(|(at, end)| source.kept(at).oldest <= *end).collect();
+    assert_eq!(kept.first(), kept.last());
     kept[0]
 }
 
 #[test]
 fn a_leader_keeps_its_log_only_until_a_new_copy_has_caught_up() {
-    let (_, _, store) = leader(300);
+    [1, 2].into_iter().for_each(keeps_log_until_caught_up);
+}
+
+fn keeps_log_until_caught_up(shards: u32) {
+    let store = options().shards(shards).open_in(world(1).0, ROOT).unwrap();
+    write(&store, 0, 300);
     let (source, (_, disk)) = (source(&store), world(2));
     let mut follower = Process::start(&disk, 3);
     // The second copy replaces the first one.
@@ -333,6 +347,77 @@ fn other_followers_do_not_end_the_log_that_is_kept_for_a_copy() {
         slow.follow(&source, usize::MAX);
     }
     assert!(keeps_log(&store, &source, &begun), "for the interrupted copy");
+}
+
+#[test]
+fn two_copies_at_one_position_leave_no_hold_behind() {
+    for seeds in [[3, 4], [4, 3]] {
+        let (_, _, store) = leader(300);
+        let source = source(&store);
+        let [mut first, mut second] = seeds.map(|seed| Process::start(&world(seed).1, seed));
+        first.copy(&source);
+        second.session_with(&source, 0, usize::MAX);
+        first.follow(&source, usize::MAX);
+        second.copy(&source);
+        second.follow(&source, usize::MAX);
+        assert!(!keeps_log(&store, &source, &ends(&store)));
+    }
+}
+
+/// Opens an old disk of a leader, which keeps its whole log.
+fn restored(old: &SimDisk) -> Store {
+    options().history_time(Duration::from_secs(60)).open_in(env_of(5, old), ROOT).unwrap()
+}
+
+/// An image omits the rows that are replaced while it is read. The leader then loses the replacements.
+#[test]
+fn an_image_does_not_go_on_before_the_first_write_of_a_leader_that_lost_records() {
+    let (_, leads, store) = leader(300);
+    let (source, mut follower) = (source(&store), Process::start(&world(2).1, 3));
+    follower.session_with(&source, 0, 2);
+    let old = leads.after_kill();
+    write(&store, 0, 150);
+    assert!(follower.session_with(&source, 0, 1).live > 0);
+    let store = restored(&old);
+    follower.finish(&store);
+    assert_eq!(rows(&follower.dir.store().unwrap()), rows(&store));
+}
+
+/// As above, but the follower has all live records, and a part of the log that the leader still has.
+#[test]
+fn a_copy_is_made_anew_if_the_leader_has_lost_the_end_of_its_image() {
+    for (restarts, writes) in [(false, false), (false, true), (true, false), (true, true)] {
+        let ((_, leads, store), (_, disk)) = (leader(300), world(2));
+        let (source, mut follower) = (source(&store), Process::start(&disk, 3));
+        follower.session_with(&source, 0, 2);
+        write(&store, 1000, 1200);
+        let old = leads.after_kill();
+        write(&store, 0, 300);
+        assert!((0..50).any(|_| follower.session_with(&source, 0, 2).has_log));
+        if restarts {
+            follower = Process::start(&disk.after_kill(), 4);
+        }
+        let store = restored(&old);
+        if writes {
+            write(&store, 2000, 2600);
+        }
+        follower.finish(&store);
+        assert_eq!(rows(&follower.dir.store().unwrap()), rows(&store));
+    }
+}
+
+#[test]
+fn a_finished_image_names_all_records_that_it_took_before_a_failure() {
+    let (_, leads, store) = leader(300);
+    let (source, mut follower) = (source(&store), Process::start(&world(2).1, 3));
+    follower.session_with(&source, 0, usize::MAX);
+    let old = leads.after_kill();
+    write(&store, 1000, 1010);
+    follower.session_with(&source, 0, 1);
+    let store = restored(&old);
+    write(&store, 2000, 2100);
+    follower.finish(&store);
+    assert_eq!(rows(&follower.dir.store().unwrap()), rows(&store));
 }
 
 /// Both lives of the leader begin an epoch with the same number, at different sequences.

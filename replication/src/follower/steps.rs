@@ -39,8 +39,9 @@ impl FollowerSession {
             let epoch = later.map_or(history, EpochId::of);
             position = Position { epoch, sequence: *sequence };
         }
-        // A copy that has begun but has no epoch yet is treated as empty.
-        let is_known = own.whole || own.image.is_some() || position.epoch.number != 0;
+        // A copy that has begun but has no epoch yet is treated as empty. So is an unfinished shard of a new copy.
+        let has_epoch = own.is_lasting && position.epoch.number != 0;
+        let is_known = own.whole || own.image.is_some() || has_epoch;
         let request = SyncRequest {
             protocol_min: 1,
             protocol_max: PROTOCOL_VERSION,
