@@ -37,6 +37,7 @@ impl fmt::Display for Divergence {
         write!(
             f,
             "{since}shard {} of the follower has {} that the leader lacks, and that of the leader {} that the follower lacks. \
+             `slotcask promote FOLLOWER --dry-run --compare LEADER` counts them on all shards. \
              To keep the leader's: start the follower with an empty directory, and keep the old one until its records are not needed. \
              To keep the follower's: promote it with --accept-loss, and start the leader as its follower, with an empty directory. \
              If the leader is a copy that is yet to be promoted: promote it, then repeat REPLICAOF",

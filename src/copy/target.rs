@@ -1,8 +1,8 @@
 //! The follower's side of replication: writes the records of the leader to a copy.
 
 use crate::copy::apply::Sequences;
-use crate::copy::give_away;
 use crate::copy::source::of_store;
+use crate::copy::{give_away, marks};
 use crate::options::{Durability, Options};
 use crate::store::Store;
 use parking_lot::{Condvar, Mutex};
@@ -30,7 +30,7 @@ pub struct ReplicaWriter {
     /// Directory of the copy, which may not exist yet.
     pub(super) root: PathBuf,
     options: Options,
-    follower: FollowerId,
+    pub(super) follower: FollowerId,
     /// The copy is being made.
     is_new: bool,
     /// Directory of an unfinished newer copy, and the shards that can follow the leader without that copy.
@@ -105,9 +105,11 @@ impl ReplicaWriter {
         older: Option<FollowerId>,
     ) -> Self {
         let follower = older.unwrap_or_else(|| {
-            let mut nonce = [0; 8];
-            env.entropy.fill(&mut nonce);
-            FollowerId { node: [0; 16], nonce: u64::from_le_bytes(nonce) }
+            let mut random = [0; 8];
+            env.entropy.fill(&mut random);
+            // An unfinished copy keeps its id, so that the leader does not retain its log for a second one.
+            let saved = marks::read(&env, &root, 0).ok().flatten().and_then(|saved| saved.nonce);
+            FollowerId { node: [0; 16], nonce: saved.unwrap_or(u64::from_le_bytes(random)) }
         });
         let (state, beside, turned) = (Mutex::default(), Mutex::default(), Condvar::new());
         Self { env, root, options, follower, is_new: true, beside, state, turned }

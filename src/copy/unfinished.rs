@@ -1,6 +1,6 @@
 //! Continues a new copy that was interrupted.
 
-use super::marks;
+use super::marks::{self, Saved};
 use super::place::Reached;
 use super::target::{ReplicaWriter, ShardCopy, ShardProgress};
 use crate::options::Options;
@@ -47,7 +47,8 @@ impl ReplicaWriter {
     fn found(&self, store: &Store) -> Result<Option<Vec<ShardCopy>>> {
         let mut shards = Vec::new();
         for (number, shard) in store.inner.shards.iter().enumerate() {
-            let [mark, last_live] = marks::read(&self.env, &self.root, number)?;
+            let saved = marks::read(&self.env, &self.root, number)?;
+            let mark = saved.map(|saved| saved.mark);
             let part = match &mark {
                 None if shard.lock().last_sequence() > 0 => return Ok(None),
                 None => ShardProgress::Nothing,
@@ -58,7 +59,7 @@ impl ReplicaWriter {
                 part,
                 saved: mark,
                 mark,
-                last_live,
+                last_live: saved.and_then(|saved| saved.last_live),
                 has_log: mark.is_some(),
                 ..ShardCopy::default()
             });
@@ -120,7 +121,8 @@ impl ReplicaWriter {
         let last = at.lock().last_sequence();
         at.wait_durable(last, None)?;
         let last_live = self.state.lock().shards[shard].last_live;
-        marks::write(&self.env, &self.root, shard, &mark, last_live)?;
+        let saved = Saved { mark, last_live, nonce: Some(self.follower.nonce) };
+        marks::write(&self.env, &self.root, shard, &saved)?;
         let copy = &mut self.state.lock().shards[shard];
         (copy.saved, copy.unsaved) = (Some(mark), 0);
         Ok(())

@@ -350,6 +350,17 @@ fn other_followers_do_not_end_the_log_that_is_kept_for_a_copy() {
 }
 
 #[test]
+fn a_follower_that_is_killed_during_its_copy_leaves_no_hold_behind() {
+    let ((_, _, store), (_, disk)) = (leader(300), world(2));
+    let (source, first) = (source(&store), Process::start(&disk, 3));
+    first.follow(&source, 3);
+    let mut second = Process::start(&disk.after_kill(), 4);
+    second.copy(&source);
+    second.follow(&source, usize::MAX);
+    assert!(!keeps_log(&store, &source, &ends(&store)));
+}
+
+#[test]
 fn two_copies_at_one_position_leave_no_hold_behind() {
     for seeds in [[3, 4], [4, 3]] {
         let (_, _, store) = leader(300);
