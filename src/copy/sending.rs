@@ -95,10 +95,14 @@ impl Sending {
         let mut records = Vec::new();
         let more = image.next(max, &mut records).map_err(|error| of_store(&error))?;
         let shard = &self.reader.shard;
-        // Read the history before the end. An epoch that begins in between then counts as a later epoch, and its cut is
-        // compared with `end`.
-        let history = shard.history.lock().clone();
-        let end = shard.lock().last_sequence();
+        let (history, end) = loop {
+            let history = shard.history.lock().clone();
+            let end = shard.lock().last_sequence();
+            // If an epoch began in between, `end` may lie beyond its cut, and would look like lost records.
+            if shard.history.lock().last() == history.last() {
+                break (history, end);
+            }
+        };
         // If the shard has changed, this read may have omitted records. A last part without records then names the end.
         if !more && self.live == Live::More(end) {
             return Ok(None);

@@ -293,12 +293,15 @@ impl ReplicaWriter {
             ImagePart::Log(run) => {
                 self.state.lock().shards[at].has_log = true;
                 self.end_live(&store, shard, run.first - 1)?;
-                // A finished image is unfinished again, because its end is unknown if this run fails half-way.
-                self.set(shard, ShardProgress::Log);
                 store.inner.know_epoch(run.epoch)?;
                 // An interrupted session may have applied a part of the run.
                 let new = store.behind_end(at, &run.records)?;
-                store.apply(at, new, Sequences::Same)?;
+                let applied = store.apply(at, new, Sequences::Same);
+                // A finished image that has grown is unfinished until its new end is known, also after a failure.
+                if store.inner.shards[at].lock().last_sequence() >= run.first {
+                    self.set(shard, ShardProgress::Log);
+                }
+                applied?;
             }
             ImagePart::Complete { sequence, .. } => self.end_live(&store, shard, sequence)?,
         }

@@ -82,6 +82,8 @@ impl ReplicaWriter {
                 part = ShardProgress::Live;
                 mark
             }
+            // The process ended after the first records of the log, and had not saved their epoch.
+            ShardProgress::Live if last > mark.sequence => return Ok(None),
             ShardProgress::Live => {
                 store.end_live(at, mark.sequence)?;
                 ImageMark { place: None, ..mark }

@@ -254,6 +254,24 @@ fn a_copy_goes_on_when_its_follower_starts_again() {
 }
 
 #[test]
+fn a_copy_goes_on_after_a_crash_between_its_live_records_and_its_log() {
+    let ((_, _, store), (_, disk)) = (leader(60), world(2));
+    let (source, follower) = (source(&store), Process::start(&disk, 3));
+    follower.session_with(&source, 0, 2);
+    write(&store, 30, 120);
+    let cuts: Arc<std::sync::Mutex<Vec<SimDisk>>> = Arc::default();
+    let taken = Arc::clone(&cuts);
+    disk.watch(move |disk| taken.lock().unwrap().push(disk));
+    assert!(follower.session_with(&source, 0, usize::MAX).has_log);
+    disk.unwatch();
+    for cut in std::mem::take(&mut *cuts.lock().unwrap()) {
+        let mut again = Process::start(&cut.after_kill(), 4);
+        again.finish(&store);
+        assert_eq!(rows(&again.dir.store().unwrap()), rows(&store));
+    }
+}
+
+#[test]
 fn a_finished_shard_is_not_copied_again() {
     let (_, _, store) = leader(600);
     let (_, disk) = world(2);
