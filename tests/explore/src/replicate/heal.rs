@@ -124,6 +124,10 @@ fn late(machine: &Machine, ends: &[u64]) -> Option<String> {
         let ends: Vec<_> = running.shards.iter().map(|shard| shard.last_end.clone()).collect();
         return Some(format!("machine {number} has no copy yet: {ends:?}"));
     }
+    // A shard that was refused may end at the leader's sequence by chance.
+    if let Some(end) = running.shards.iter().find_map(|shard| shard.stopped.as_ref()) {
+        return Some(format!("machine {number} has stopped: {end}"));
+    }
     (0..SHARDS as usize).find_map(|shard| {
         let (has, end) = (follows.dir.ends()[shard], ends[shard]);
         let last: Vec<_> =
