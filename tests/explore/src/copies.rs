@@ -25,6 +25,8 @@ pub enum Scenario {
     Backups,
     /// The same for the first copies of followers, with lost connections and kills.
     FirstCopies,
+    /// Followers must pass a change of the catalogue during which their leader failed.
+    CutChanges,
     /// No durable write may succeed while its followers confirm nothing.
     Waits,
     /// Fencing tokens must grow through restarts, restores and reshards.
@@ -35,8 +37,14 @@ pub enum Scenario {
 
 impl Scenario {
     /// All kinds, the quickest first.
-    pub const ALL: [Self; 5] =
-        [Self::Waits, Self::Clocks, Self::Tokens, Self::Backups, Self::FirstCopies];
+    pub const ALL: [Self; 6] = [
+        Self::Waits,
+        Self::Clocks,
+        Self::Tokens,
+        Self::Backups,
+        Self::CutChanges,
+        Self::FirstCopies,
+    ];
 
     /// Runs a simulation for each of `seeds` seeds from `first` on. Returns the first violation.
     #[must_use]
@@ -45,6 +53,7 @@ impl Scenario {
             let verdict = match self {
                 Self::Backups => backups::live(seed),
                 Self::FirstCopies => replicate::first_copies(seed).map_err(Into::into),
+                Self::CutChanges => replicate::cut_changes(seed).map_err(Into::into),
                 Self::Waits => waits::live(seed),
                 Self::Tokens => tokens::live(seed),
                 Self::Clocks => clocks::live(seed),

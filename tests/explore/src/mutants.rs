@@ -139,6 +139,7 @@ pub fn catcher(name: &str) -> Part {
         "copy_finds_tables_by_name"
         | "catalogue_skips_followers"
         | "restore_reuses_epochs"
+        | "change_never_gives_way"
         | "closed_time_stands" => Copies,
         _ if component(name) == "replication" => Replication,
         "trust_found_restart" | "trust_found_names" => Killed,

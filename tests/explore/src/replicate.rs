@@ -4,6 +4,7 @@
 //! Each shard of a follower must always be a prefix of its leader's history. After the last fault, all stores must
 //! become equal.
 
+mod cut_change;
 mod first_copy;
 mod heal;
 mod link;
@@ -14,6 +15,7 @@ mod truth;
 mod world;
 mod writer;
 
+pub use cut_change::cut_changes;
 pub use first_copy::first_copies;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 pub use world::Counts;

@@ -284,7 +284,7 @@ impl World {
     }
 
     /// Fails the leader's disk during a change of the catalogue.
-    fn cut_change(&mut self) -> Result<(), String> {
+    pub(super) fn cut_change(&mut self) -> Result<(), String> {
         let Some(store) = self.leads().map(|leads| leads.store.clone()) else { return Ok(()) };
         let calls = self.random.below(12);
         self.machines[self.leader].have_fail(calls, true, &mut self.random);
