@@ -35,7 +35,7 @@ struct Holds {
 #[derive(Debug)]
 struct Hold {
     keeping: Keeping,
-    /// The position of a copy that has the whole image, and whose follower is not known yet.
+    /// The position of a copy that has the whole image. `None` again once its follower is known.
     finished_at: Option<u64>,
     /// Number of the copy's last message.
     heard: u64,

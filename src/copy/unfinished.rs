@@ -6,6 +6,7 @@ use super::target::{ReplicaWriter, ShardCopy, ShardProgress};
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_format::file_name::SUPERBLOCK;
+use slotcask_format::mutants;
 use slotcask_replication::position::StoreIdentity;
 use slotcask_replication::wire::ImageMark;
 use slotcask_shard::{Error, Result};
@@ -142,6 +143,7 @@ impl ReplicaWriter {
         let state = self.state.lock();
         let place = state.shards[shard].last_live.and_then(|mark| Reached::decode(&mark.place?));
         place.is_none_or(|place| place.is_in(&state.begun, shard, last))
+            || mutants::active("image_without_log")
     }
 
     /// Saves the positions of all shards before the process ends.
