@@ -21,6 +21,9 @@ use std::time::Duration;
 const SEEDS: u64 = 12;
 const LEASES: u64 = 100;
 const STEPS: u64 = 400;
+/// The changes are read after this many grants or steps at the latest. The kept history holds about 100 synced writes
+/// of a shard.
+const UNHEARD: u64 = 25;
 const KEYS: u64 = 150;
 const SHARDS: u32 = 2;
 const HOUR_MS: u64 = 3_600_000;
@@ -315,15 +318,21 @@ impl World {
 /// Runs one workload. Returns the number of keys that expired with their leases.
 fn live(seed: u64) -> u64 {
     let mut world = World::new(seed);
-    for _ in 0..LEASES {
+    for grant in 1..=LEASES {
         let ttl = Duration::from_millis(1 + world.random.below(30_000));
         let after = world.now();
         let lease = world.store().leases().grant(ttl).unwrap();
         let held = Held { ttl, after, before: world.now(), is_over: false };
         world.leases.insert(lease, held);
+        if grant % UNHEARD == 0 {
+            world.hear();
+        }
     }
-    for _ in 0..STEPS {
+    for step in 1..=STEPS {
         world.step();
+        if step % UNHEARD == 0 {
+            world.hear();
+        }
     }
     world.clock.advance(Duration::from_secs(40));
     world.round();
