@@ -76,9 +76,7 @@ impl Outcome {
 #[derive(Debug)]
 pub struct Interpreter {
     lua: Lua,
-    /// The real tables behind the read-only ones.
-    globals: Table,
-    redis: Table,
+    /// A Lua function that gives a script its keys, arguments and commands, and runs it.
     enter: Function,
     /// The `loadstring` of scripts, which checks the clock.
     load: Function,
@@ -104,9 +102,8 @@ impl Interpreter {
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
         lua.set_app_data(MemoryMax(memory_max));
         let resp3 = Arc::<AtomicBool>::default();
-        let redis = api::redis(&lua, &resp3)?;
         let libraries = lua.create_table()?;
-        libraries.raw_set("redis", &redis)?;
+        libraries.raw_set("redis", api::redis(&lua, &resp3)?)?;
         libraries.raw_set("cjson", json::library(&lua)?)?;
         libraries.raw_set("cmsgpack", msgpack::library(&lua)?)?;
         libraries.raw_set("struct", packing::library(&lua)?)?;
@@ -132,7 +129,7 @@ impl Interpreter {
         part(include_str!("tables.lua")).call::<()>((&native, &outside))?;
         part(include_str!("chunks.lua")).call::<()>((&native, &outside))?;
         let load = outside.raw_get("loadstring")?;
-        let (environment, globals, enter, is_clean): (Table, Table, Function, Function) =
+        let (environment, enter, is_clean): (Table, Function, Function) =
             part(include_str!("sandbox.lua")).call((native, outside, libraries))?;
         lua.set_globals(environment)?;
         lua.set_named_registry_value("pinned", PINNED)?;
@@ -140,8 +137,6 @@ impl Interpreter {
         let (known, has_hook, is_usable) = (HashMap::new(), false, true);
         Ok(Self {
             lua,
-            globals,
-            redis,
             enter,
             load,
             is_clean,
@@ -243,7 +238,7 @@ impl Interpreter {
     ) -> Result<Outcome, Stop> {
         let stop = RefCell::new(None);
         let ready = self.prepare(keys, arguments, guard);
-        let result = ready.and_then(|()| self.enter(script, call, &stop));
+        let result = ready.and_then(|words| self.enter(script, words, call, &stop));
         let resp3 = self.resp3.swap(false, Ordering::Relaxed);
         let stopped = self.release(guard);
         if let Some(stop) = stop.into_inner().or(stopped) {
@@ -271,22 +266,25 @@ impl Interpreter {
         Ok(Outcome { result, resp3 })
     }
 
-    /// Sets the limits and the arguments of a script.
+    /// Sets the limits of a script, and returns its tables `KEYS` and `ARGV`.
     fn prepare(
         &mut self,
         keys: &[&[u8]],
         arguments: &[&[u8]],
         guard: &Arc<Guard>,
-    ) -> mlua::Result<()> {
+    ) -> mlua::Result<(Table, Table)> {
         self.limit(guard)?;
         let lua = &self.lua;
         lua.set_app_data(json::Settings::default());
         lua.set_app_data(Random::new());
-        for (name, words) in [("KEYS", keys), ("ARGV", arguments)] {
-            let words = words.iter().enumerate().map(|(at, word)| Word(at + 1, word));
-            self.globals.raw_set(name, lua.create_sequence_from(words)?)?;
+        let table = |words: &[&[u8]]| {
+            lua.create_sequence_from(words.iter().enumerate().map(|(at, word)| Word(at + 1, word)))
+        };
+        let tables = (table(keys)?, table(arguments)?);
+        if lua.used_memory() > MEMORY_KEPT {
+            pace(lua)?;
         }
-        if lua.used_memory() > MEMORY_KEPT { pace(lua) } else { Ok(()) }
+        Ok(tables)
     }
 
     fn limit_memory(&self) -> mlua::Result<()> {
@@ -305,8 +303,10 @@ impl Interpreter {
         Ok(())
     }
 
-    /// Removes a hook that the script has changed. Returns the reason if the script was aborted.
+    /// Lifts the time limit, and removes a hook that the script has changed. Returns the reason if the script was
+    /// aborted.
     fn release(&mut self, guard: &Guard) -> Option<Stop> {
+        self.lua.remove_app_data::<Arc<Guard>>();
         let stop = guard.stop();
         if stop.is_some() || guard.was_paced() {
             self.unhook();
@@ -322,6 +322,7 @@ impl Interpreter {
     fn enter(
         &self,
         script: &Script,
+        (keys, arguments): (Table, Table),
         call: Call<'_>,
         stop: &RefCell<Option<Stop>>,
     ) -> mlua::Result<(bool, Value)> {
@@ -364,9 +365,7 @@ impl Interpreter {
                     Err(error) => Err(error),
                 }
             })?;
-            self.redis.raw_set("call", call)?;
-            self.redis.raw_set("pcall", pcall)?;
-            self.enter.call(function)
+            self.enter.call((function, keys, arguments, call, pcall))
         })
     }
 

@@ -289,6 +289,25 @@ mod tests {
     }
 
     #[test]
+    fn a_limit_that_ends_after_its_script_costs_no_interpreter() {
+        let script = Script::new(b"for _ = 1, ARGV[1] do end return redis.call('ping')").unwrap();
+        let mut interpreter = Interpreter::new(1 << 20).unwrap();
+        interpreter.compile(&script).unwrap();
+        // The length of the loop moves the next clock check through all that follows the script.
+        for length in 0..INSTRUCTIONS {
+            let guard = Guard::new(Instant::now() + Duration::from_secs(3600));
+            let mut call = |_: crate::serve::request::Arguments<'_>, _| {
+                guard.kill();
+                Ok(":1\r\n".into())
+            };
+            let argument = length.to_string();
+            let ran = interpreter.run(&script, &[], &[argument.as_bytes()], &guard, &mut call);
+            assert!(matches!(ran, Ok(_) | Err(Stop::Killed)), "{ran:?}");
+            assert!(interpreter.is_usable, "after a loop of {length}");
+        }
+    }
+
+    #[test]
     fn a_large_script_is_checked_more_often_near_its_end() {
         let at = |seconds, memory| interval(Duration::from_secs(seconds), memory);
         assert_eq!([at(0, 1 << 20), at(5, 8 << 20), at(5, 64 << 20)], [200, 200, 25]);

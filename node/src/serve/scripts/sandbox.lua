@@ -169,19 +169,24 @@ for name, library in pairs(libraries) do globals[name] = protect(library) end
 globals._G = environment
 getmetatable("").__metatable = protect { __index = globals.string }
 
+-- The tables that must stay empty.
+local empty = { metatable }
+for proxy in pairs(contents) do empty[#empty + 1] = proxy end
+
 -- Returns whether no script has left anything behind, for example by `table.insert(math, 1)`.
 local function is_clean()
-  for proxy in pairs(contents) do
-    if next(proxy) ~= nil then return false end
+  for at = 1, #empty do
+    if next(empty[at]) ~= nil then return false end
   end
-  return next(metatable) == nil
+  return true
 end
 
 -- Runs a script. Returns whether it succeeded, and its result or error.
-local explain = native.explain
-local function enter(script)
+local explain, redis = native.explain, libraries.redis
+local function enter(script, keys, arguments, call, pcall)
+  globals.KEYS, globals.ARGV, redis.call, redis.pcall = keys, arguments, call, pcall
   local is_ok, result = raw_xpcall(script, explain)
   return is_ok, result
 end
 
-return environment, globals, enter, is_clean
+return environment, enter, is_clean
