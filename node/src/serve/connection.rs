@@ -123,7 +123,8 @@ struct Connection {
 
 /// Serves a client until either side closes the connection, or the next role of the server takes it over.
 pub async fn serve(server: Arc<Server>, transfer: Transfer) {
-    let Transfer { client, stream, input, unsent, session } = transfer;
+    let Transfer { client, stream, input, unsent, mut session } = transfer;
+    session.expects_short_scripts = true;
     client.register_waker().await;
     let mut replies = Replies::new(server.settings.answer_max).within(&server.clients.buffers);
     replies.resp3 = client.resp3.load(Ordering::Relaxed);

@@ -205,6 +205,22 @@ fn clients_end_a_long_script() {
 }
 
 #[test]
+fn long_and_short_scripts_of_one_pipeline_run_once_each() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--script-time", "1h"]);
+    let mut client = server.client();
+    let script = b"local count = redis.call('incr', 'a') for _ = 1, ARGV[1] do end return count";
+    let eval = |loops: &str| encode(&[b"EVAL", script, b"0", loops.as_bytes()]);
+    let (long, short) = (eval("5000000"), eval("0"));
+    let (multi, exec) = (encode(&[b"MULTI"]), encode(&[b"EXEC"]));
+    let pipeline = [&long, &short, &long, &multi, &short, &long, &exec, &short];
+    client.raw(&pipeline.map(Vec::as_slice).concat());
+    for expected in [":1", ":2", ":3", "OK", "QUEUED", "QUEUED", "[:4 :5]", ":6"] {
+        assert_eq!(client.text(), expected);
+    }
+}
+
+#[test]
 fn messages_of_a_script_follow_its_writes() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);

@@ -53,7 +53,7 @@ use crate::serve::commands::stats::InnerCalls;
 use crate::serve::commands::transaction::Watched;
 use crate::serve::feed::Feed;
 use crate::serve::figures::Tally;
-use crate::serve::lanes::Lane;
+use crate::serve::lanes::{Lane, may_block};
 use crate::serve::replicas::Count;
 use crate::serve::reply::Replies;
 use crate::serve::request::Arguments;
@@ -86,6 +86,10 @@ pub struct Session {
     pub inner_calls: InnerCalls,
     /// Answers that the client does not want.
     pub muted: Muted,
+    /// Scripts of the next command run as short ones also in a lane, until one proves slow. A slow script takes a
+    /// snapshot and locks out other writers for its commit, which sends their scripts into the lane too. If those counted
+    /// as slow, they would keep each other there.
+    pub expects_short_scripts: bool,
 }
 
 impl Session {
@@ -112,6 +116,11 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// Returns whether scripts get their whole time, and read a snapshot.
+    pub fn runs_long_scripts(&self) -> bool {
+        may_block() && !self.session.expects_short_scripts
+    }
+
     /// The same context with another buffer for answers, for commands that a script runs.
     pub const fn with_replies<'b>(&'b mut self, replies: &'b mut Replies) -> Context<'b> {
         Context {

@@ -14,8 +14,7 @@ use std::time::{Duration, Instant};
 
 type Done = Result<(), CommandError>;
 
-/// Time limit for a script on a thread shared with other connections. A slower script is restarted on a blocking
-/// thread.
+/// Time limit for the first run of a script. A slower script is restarted on a blocking thread.
 const MOMENT: Duration = Duration::from_millis(1);
 
 /// `EVAL script numkeys key .. argument ..`.
@@ -80,11 +79,12 @@ fn run(
     is_read_only: bool,
 ) -> Done {
     let server = context.server;
-    let (scripts, is_long) = (&server.clients.scripts, may_block());
+    let (scripts, is_long) = (&server.clients.scripts, context.runs_long_scripts());
     let guard = Guard::new(Instant::now() + if is_long { scripts.time_max } else { MOMENT });
     let _shown = is_long.then(|| scripts.show(&guard));
     let mut interpreter = scripts.lend().map_err(CommandError::Text)?;
     if !is_long && interpreter.is_slow_to_compile(script) {
+        context.session.expects_short_scripts = false;
         return Err(Error::WouldBlock.into());
     }
     interpreter.compile(script).map_err(CommandError::Text)?;
@@ -110,7 +110,10 @@ fn run(
     let (max, memory_max) = (server.settings.answer_max, interpreter.memory_max());
     let is_whole = outcome.and_then(|outcome| outcome.write(context.replies, max, &guard));
     let is_whole = is_whole.map_err(|stop| match stop {
-        Stop::Time if !is_long => Error::WouldBlock.into(),
+        Stop::Time | Stop::Command(CommandError::Store(Error::WouldBlock)) if !is_long => {
+            context.session.expects_short_scripts = false;
+            Error::WouldBlock.into()
+        }
         Stop::Command(error) => error,
         Stop::Time => CommandError::ScriptEnded(format!(
             "ERR the script ran for more than {:?} (--script-time) and was ended. Nothing was written",

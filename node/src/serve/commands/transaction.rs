@@ -6,7 +6,6 @@ use crate::serve::commands::queue::Queue;
 use crate::serve::commands::table::{self, Command};
 use crate::serve::commands::{CommandError, Context, Session, dispatch};
 use crate::serve::keyspace::Keyspace;
-use crate::serve::lanes::may_block;
 use crate::serve::request::Arguments;
 use slotcask::Error;
 use std::collections::BTreeMap;
@@ -120,7 +119,8 @@ fn run(context: &mut Context<'_>, queue: &Queue) -> Done {
     context.view.join_transaction(false);
     // A long script reads a snapshot, which must begin before the commands in front of it.
     let is_script = |command: &Command| command.name.starts_with("eval");
-    if may_block() && queue.commands().filter_map(|it| table::find(it.get(0))).any(is_script) {
+    let mut commands = queue.commands().filter_map(|it| table::find(it.get(0)));
+    if context.runs_long_scripts() && commands.any(is_script) {
         context.view.begin_snapshot()?;
     }
     for (key, seen) in &context.session.watched.keys {

@@ -152,6 +152,7 @@ impl Connection {
                         }
                     };
                     (self.large_answer, self.session.blocked) = (0, None);
+                    self.session.expects_short_scripts = true;
                     used += len;
                     let end = self.replies.len();
                     // Without an answer, nothing waits for the sync.
