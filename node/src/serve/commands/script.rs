@@ -160,6 +160,10 @@ fn call(
         Some(command) if *is_full && command.needs_memory() => {
             Some("OOM command not allowed when used memory > 'maxmemory'.")
         }
+        // Such a command takes long, and no clock check interrupts it.
+        Some(command) if command.lane(|| false).is_some() && !context.runs_long_scripts() => {
+            return Err(Error::WouldBlock.into());
+        }
         Some(command) => {
             *is_full &= !command.is_write();
             None
