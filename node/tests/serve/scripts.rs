@@ -213,11 +213,34 @@ fn long_and_short_scripts_of_one_pipeline_run_once_each() {
     let eval = |loops: &str| encode(&[b"EVAL", script, b"0", loops.as_bytes()]);
     let (long, short) = (eval("5000000"), eval("0"));
     let (multi, exec) = (encode(&[b"MULTI"]), encode(&[b"EXEC"]));
-    let pipeline = [&long, &short, &long, &multi, &short, &long, &exec, &short];
+    let keys = encode(&[b"EVAL", b"redis.call('incr', 'a') return redis.call('keys', '*')", b"0"]);
+    let pipeline = [&long, &short, &long, &multi, &short, &long, &exec, &keys, &short];
     client.raw(&pipeline.map(Vec::as_slice).concat());
-    for expected in [":1", ":2", ":3", "OK", "QUEUED", "QUEUED", "[:4 :5]", ":6"] {
+    for expected in [":1", ":2", ":3", "OK", "QUEUED", "QUEUED", "[:4 :5]", "['a']", ":7"] {
         assert_eq!(client.text(), expected);
     }
+}
+
+#[test]
+fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--script-time", "1h"]);
+    let (mut client, mut other) = (server.client(), server.client());
+    let script = "while redis.call('pubsub', 'numpat') == 0 do end";
+    let sha = eval(&mut other, "return redis.sha1hex(ARGV[1])", &[], &[script]);
+    for line in ["SET k first", "WATCH k", "MULTI"] {
+        assert_eq!(client.ask(line), "OK");
+    }
+    assert_eq!([client.ask("SET k stale"), client.ask("UNWATCH")], ["QUEUED"; 2]);
+    assert_eq!(eval(&mut client, script, &[], &[]), "QUEUED");
+    client.send("EXEC");
+    // The server keeps the script from its first run on, which follows the check of the watched keys.
+    let exists = format!("SCRIPT EXISTS {}", sha.trim_matches('\''));
+    wait_for("the script to run", || (other.ask(&exists) == "[:1]").then_some(()));
+    assert_eq!(other.ask("SET k second"), "OK");
+    other.ask("PSUBSCRIBE end");
+    assert_eq!(client.text(), "nil");
+    assert_eq!(client.ask("GET k"), "'second'");
 }
 
 #[test]

@@ -106,12 +106,14 @@ pub fn exec(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     let Some(queue) = context.session.queue.take() else {
         return Err(CommandError::text("ERR EXEC without MULTI"));
     };
-    let done = run(context, &queue);
-    context.session.queue = Some(queue);
+    // `EXEC` may be repeated, so a queued `UNWATCH` must not reach the watched keys.
+    let watched = std::mem::take(&mut context.session.watched);
+    let done = run(context, &queue, &watched);
+    (context.session.queue, context.session.watched) = (Some(queue), watched);
     done
 }
 
-fn run(context: &mut Context<'_>, queue: &Queue) -> Done {
+fn run(context: &mut Context<'_>, queue: &Queue, watched: &Watched) -> Done {
     if queue.is_aborted {
         let reason = "EXECABORT Transaction discarded because of previous errors.";
         return Err(CommandError::text(reason));
@@ -123,7 +125,7 @@ fn run(context: &mut Context<'_>, queue: &Queue) -> Done {
     if context.runs_long_scripts() && commands.any(is_script) {
         context.view.begin_snapshot()?;
     }
-    for (key, seen) in &context.session.watched.keys {
+    for (key, seen) in &watched.keys {
         let version = context.view.version(key)?;
         let is_same = match seen {
             Seen::Version(seen) => version == Some(*seen),
