@@ -172,7 +172,9 @@ impl Trio {
     pub fn values(&self, name: &str) -> Vec<u64> {
         let members: Vec<&Cluster> = self.members.iter().flatten().collect();
         wait_for("members that agree", || {
-            let applied: Vec<_> = members.iter().map(|member| member.status().applied).collect();
+            // The index in the status may still be below that of a write that was answered.
+            let applied = members.iter().map(|member| member.wait_for_entry(0, Duration::ZERO));
+            let applied: Vec<u64> = applied.collect::<Option<_>>()?;
             applied.iter().all(|last| *last == applied[0]).then_some(())
         });
         members.iter().map(|member| counter(&member.store(), name.as_bytes())).collect()
