@@ -91,11 +91,24 @@ impl Server {
         Client::to(self.address)
     }
 
-    /// Sends a signal.
+    /// Sends a signal. After `STOP`, waits until all threads have stopped: they run on until one of them has taken the
+    /// signal.
     pub fn signal(&self, name: &str) {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill").args([&format!("-{name}"), &pid]).status();
         assert!(sent.expect("there is kill").success());
+        if name == "STOP" {
+            wait_for("all threads to stop", || self.has_stopped().then_some(()));
+        }
+    }
+
+    fn has_stopped(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
+        threads.into_iter().flatten().flatten().all(|thread| {
+            // A thread that has ended has no status.
+            let status = std::fs::read_to_string(thread.path().join("status"));
+            status.ok().is_none_or(|status| status.contains("State:\tT"))
+        })
     }
 
     /// Waits for the end of the process.
