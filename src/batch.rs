@@ -14,7 +14,7 @@ use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_shard::{Error, Result, Shard};
 use slotcask_typed::Writes;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Writes that are applied atomically: after a crash, either all or none of them exist. All keys must lie on one shard:
 /// pin the tables to it, or give the keys a common prefix. A concurrent read without a snapshot may see only some of
@@ -38,7 +38,8 @@ pub struct Batch {
     operations: Vec<Operation>,
     /// At least one put keeps the expiry time of the previous value.
     keeps_ttl: bool,
-    newest: Option<Box<search::Newest>>,
+    /// Index of the writes by key. Built when a large batch is first read.
+    newest: OnceLock<Box<search::Newest>>,
     /// Index of the puts by table and key. Built when a transaction first reads a range.
     sorted: Option<Box<search::Sorted>>,
     /// Only the batch of a transaction has a ledger.
@@ -57,8 +58,6 @@ struct Operation {
     packed: Option<Vec<u8>>,
     /// Options of this put, instead of those of the batch.
     options: Option<WriteOptions>,
-    /// Index of the previous operation with the same key hash.
-    before: Option<usize>,
     /// Index of the previous operation on the same key. Set only in transactions, and for puts with `keep_ttl`.
     replaces: Option<usize>,
 }
@@ -118,7 +117,7 @@ impl Store {
             shard: None,
             operations: Vec::new(),
             keeps_ttl: false,
-            newest: None,
+            newest: OnceLock::new(),
             sorted: None,
             ledger: None,
             now_ms: None,
@@ -226,7 +225,7 @@ impl Batch {
             (Some(keeping), Some(_)) => Some(WriteOptions { keeps_ttl: false, ..keeping }),
             _ => options.copied(),
         };
-        let operation = Operation { table, key, value, packed, options, before: None, replaces };
+        let operation = Operation { table, key, value, packed, options, replaces };
         self.check_size(&operation)?;
         self.keeps_ttl |= options.is_some_and(|options| options.keeps_ttl);
         self.push(operation);

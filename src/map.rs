@@ -6,9 +6,11 @@
 
 mod backend;
 mod byte_table;
+mod scan;
 mod table;
 
-pub(crate) use byte_table::{Scan, range};
+pub(crate) use byte_table::range;
+pub(crate) use scan::Scan;
 pub use table::MapTable;
 pub(crate) use table::either;
 

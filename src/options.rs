@@ -52,6 +52,7 @@ pub struct Options {
     pub(crate) direct_io: bool,
     pub(crate) io_uring: bool,
     pub(crate) checkpoint_batch: usize,
+    pub(crate) flush_size: Option<usize>,
     pub(crate) value_cache: u64,
     pub(crate) snapshot_size: u64,
     pub(crate) merge_rate: Option<u64>,
@@ -106,6 +107,7 @@ impl Default for Options {
             direct_io: true,
             io_uring: true,
             checkpoint_batch: 1 << 20,
+            flush_size: None,
             value_cache: VALUE_CACHE_DEFAULT,
             snapshot_size: SNAPSHOT_SIZE_DEFAULT,
             merge_rate: None,
@@ -302,6 +304,14 @@ impl Options {
     #[must_use]
     pub fn checkpoint_batch(mut self, bytes: usize) -> Self {
         self.checkpoint_batch = bytes;
+        self
+    }
+
+    /// Lowers the usual size of a flush, so that the small log of a simulation can stream.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn flush_size(mut self, bytes: usize) -> Self {
+        self.flush_size = Some(bytes.max(1).next_multiple_of(BLOCK_SIZE));
         self
     }
 

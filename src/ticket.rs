@@ -46,12 +46,20 @@ impl Ticket {
         if self.shard.process.is_this() { Ok(()) } else { Err(Error::Forked) }
     }
 
+    /// Keeps the flushes of the shard small, if the caller must wait for one.
+    fn note_wait(&self) {
+        if self.shard.log.durable() < self.sequence {
+            self.shard.log.note_waiter();
+        }
+    }
+
     /// Waits until the write is durable. This thread flushes the log unless another thread is already doing so.
     ///
     /// # Errors
     /// [`Error::Poisoned`] when the shard failed before the write was durable; [`Error::Forked`].
     pub fn wait(self) -> Result<()> {
         refuse_in_update()?;
+        self.note_wait();
         self.shard.wait_durable(self.sequence, None)
     }
 
@@ -62,6 +70,7 @@ impl Ticket {
     pub fn wait_timeout(&self, timeout: Duration) -> Result<bool> {
         refuse_in_update()?;
         let deadline = self.shard.env.clock.monotonic().saturating_add(timeout);
+        self.note_wait();
         match self.shard.wait_durable(self.sequence, Some(deadline)) {
             Ok(()) => Ok(true),
             Err(Error::TimedOut { .. }) => Ok(false),
@@ -110,6 +119,7 @@ impl Future for Ticket {
         refuse_in_update()?;
         self.check_process()?;
         if self.shard.log.register(self.sequence, context.waker()) {
+            self.note_wait();
             self.shard.flush_soon();
             return Poll::Pending;
         }

@@ -14,7 +14,7 @@ use slotcask_shard::{
 use std::sync::Arc;
 
 /// Number of keys whose memory is prefetched together.
-pub(crate) const GROUP: usize = 32;
+pub(crate) const GROUP: usize = slotcask_ordered::GROUP;
 
 /// Either kind of table, for writes.
 pub(crate) trait WriteTable {
@@ -26,6 +26,8 @@ pub(crate) trait WriteTable {
     fn prefetch_put(&self, shard: usize, key: HashedKey<'_>);
     /// Prefetches the memory whose address depends on the result of [`WriteTable::prefetch_put`].
     fn prefetch_more(&self, _shard: usize, _key: HashedKey<'_>) {}
+    /// Reads the memory that a put of a key will change, without the shard lock.
+    fn touch(&self, shard: usize, hashed: HashedKey<'_>, key: &[u8]);
     /// Returns an error if the key or value has an invalid length. For a delete, `value` is `None`.
     fn check_lengths(&self, key: &[u8], value: Option<&[u8]>) -> Result<()>;
     /// Returns an error if the expected value of a compare-and-swap has a length that the table cannot store.
@@ -117,12 +119,12 @@ pub(crate) fn put<T: WriteTable>(
     let expires_ms = if expires { table.expires_ms(options)? } else { None };
     let packed = table.pack(value);
     let change = Change::put(key, value, packed.as_deref(), expires_ms);
-    let (shard, key) = table.locate(key);
+    let (bytes, (shard, key)) = (key, table.locate(key));
     let _lease = if expires { store.attach(options, || shard)? } else { None };
     // The prefetch overlaps with appending the record.
     table.prefetch_put(shard, key);
-    let sequence = store.accept(shard, policy, |guard| guard.write(guard.find(key)?, &change))?;
-    Ok((shard, sequence))
+    let touch = || table.touch(shard, key, bytes);
+    Ok((shard, store.accept_put((shard, key, &change), policy, touch)?))
 }
 
 /// A pair waiting to be stored, with its shard; `None` once it is stored.
@@ -181,6 +183,9 @@ fn put_staged(
     shard: usize,
     group: &mut [Staged<'_>; GROUP],
 ) -> std::result::Result<u64, WriteBlocked> {
+    if put_run(guard, shard, group)? {
+        group.iter_mut().for_each(|staged| _ = staged.take_if(|(at, ..)| *at == shard));
+    }
     for staged in group {
         if let Some((at, key, change)) = staged
             && *at == shard
@@ -190,4 +195,26 @@ fn put_staged(
         }
     }
     Ok(guard.last_sequence())
+}
+
+/// Stores the pairs of a group that belong to `shard` as a run. Returns false if they must be stored one by one.
+#[inline]
+fn put_run(
+    guard: &mut ShardGuard<'_>,
+    shard: usize,
+    group: &[Staged<'_>; GROUP],
+) -> std::result::Result<bool, WriteBlocked> {
+    let pairs = group.iter().flatten().filter(|(at, ..)| *at == shard);
+    let Some((_, key @ HashedKey::Cask(_, hash), change)) = pairs.clone().next() else {
+        return Ok(false);
+    };
+    let Some(table) = guard.paged(guard.find(*key)?) else { return Ok(false) };
+    let (mut run, mut count) = ([(*hash, change); GROUP], 0);
+    for (_, key, change) in pairs {
+        if let HashedKey::Cask(_, hash) = key {
+            run[count] = (*hash, change);
+            count += 1;
+        }
+    }
+    Ok(guard.put_run(table, &run[..count]))
 }

@@ -169,6 +169,16 @@ impl Cache {
         self.pages.growth_for(bytes)
     }
 
+    /// Gets memory for the next pages of ordered tables; see [`slotcask_io::BlockPool::stock`].
+    pub fn stock_pages(&self) {
+        self.pages.pool().stock();
+    }
+
+    /// Returns the memory of free pages; see [`slotcask_io::BlockPool::trim`].
+    pub fn trim_pages(&self) {
+        self.pages.pool().trim();
+    }
+
     /// Lets the cache and the log's memory grow by `change` bytes, or makes them shrink, within the configured limit.
     /// `beside` is the present size of the log's memory. Tables thus get the memory below a limit of the process.
     pub fn fit(&self, beside: usize, change: isize) {
@@ -189,7 +199,13 @@ impl Cache {
     /// whether there is room. The caller must not hold any page lock.
     #[inline]
     pub(crate) fn make_room(&self, row: &Row<'_>) -> bool {
-        self.has_room(row) || self.shrink_pages(Budget::cost(row) + 1)
+        self.make_room_for(Budget::cost(row))
+    }
+
+    /// Like [`Cache::make_room`], for values that raise the budget of the pages by `cost` bytes.
+    #[inline]
+    pub(crate) fn make_room_for(&self, cost: usize) -> bool {
+        self.pages.bytes() + cost < self.room_for_pages() || self.shrink_pages(cost + 1)
     }
 
     /// Tries to free `cost` bytes for values in pages, with at most [`STEPS_MAX`] eviction steps.

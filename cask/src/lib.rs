@@ -27,6 +27,7 @@ mod moves;
 mod ordered;
 mod recency;
 mod record;
+mod record_heads;
 mod run;
 mod sorting;
 mod stripe;
@@ -48,7 +49,7 @@ pub use hints::{
 pub use key_place::KeyPlace;
 pub use keydir::Keydir;
 pub use load::{Expiring, FileFigures, Loaded, TableToLoad, load};
-pub use load_pages::load_pages;
+pub use load_pages::{LiveFile, load_pages};
 pub use location::{GENERATION_MAX, Location};
 pub use merge::{Input, Limits, Merge, Merged, Vanished, View};
 pub use moves::{Move, Moves, MovesRead};

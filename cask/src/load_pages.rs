@@ -1,20 +1,23 @@
 //! Fills the pages of ordered tables when a store is opened.
 //!
-//! Hints contain no keys, so every file with live records of an ordered table is read in full, newest first. The log
-//! has been replayed by then, so rows that it removes are never loaded. Values are cached while the cache has room, so
-//! that the first scan of a small table needs no disk reads.
+//! Hints contain no keys, so every file with live records of an ordered table is read, newest first. The log has been
+//! replayed by then, so rows that it removes are never loaded. A file of small records is read in full. Its values are
+//! cached while the cache has room, so that the first scan of a small table needs no disk reads. Of a file of large or
+//! mostly dead records, only the [keys](crate::record_heads) are read.
 
 use crate::CaskIdent;
 use crate::cache::Cache;
 use crate::compression::row_of;
-use crate::data::{Frames, walk_prepared};
+use crate::data::{Frames, frames_of, walk_prepared};
 use crate::error::Result;
 use crate::hash::KeyHash;
 use crate::keydir::Keydir;
 use crate::load::{ENTRIES_MIN, parts_of};
 use crate::location::Location;
+use crate::record_heads::{is_sparse, read_heads};
+use slotcask_format::manifest::DataFileState;
 use slotcask_format::record::{Record, RecordKind};
-use slotcask_io::{AlignedBuf, FreeMemory, check_memory, side_by_side};
+use slotcask_io::{AlignedBuf, Env, File, FreeMemory, check_memory, side_by_side};
 use slotcask_ordered::{BATCH_PART, Batch, Budget, Row, Run};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,14 +33,17 @@ const WINDOW_MIN: usize = 1 << 20;
 const WINDOW_MAX: usize = 16 << 20;
 const WHAT: &str = "the sorted keys of a table";
 
+/// An open data file, and its number of live records.
+pub type LiveFile<'a> = (&'a DataFileState, &'a dyn File, u64);
+
 /// Reads `files`, which are sorted newest first, and adds their live rows to the pages of the ordered tables among
 /// `keydirs`. Also removes the stale rows that replaying the log has left in those pages.
 ///
 /// # Errors
 /// Fails if a file is damaged or cannot be read, or if a limit leaves too little memory.
 pub fn load_pages(
-    ident: &CaskIdent,
-    files: &[Frames<'_>],
+    (env, ident): (&Env, &CaskIdent),
+    files: &[LiveFile<'_>],
     (hash_seed, cache): (u64, &Cache),
     keydirs: &BTreeMap<u32, Arc<Keydir>>,
     threads: usize,
@@ -62,6 +68,13 @@ pub fn load_pages(
         // One more byte, because the cost is rounded down.
         room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(Budget::cost(row) + 1)).is_ok()
     };
+    let sparse: BTreeMap<u64, &DataFileState> = files
+        .iter()
+        .filter(|(state, _, live)| is_sparse(state, *live))
+        .map(|(state, ..)| (state.generation, *state))
+        .collect();
+    let files: &[Frames<'_>] =
+        &files.iter().map(|(state, file, _)| frames_of(state, *file)).collect::<Vec<_>>();
     let parts = parts_of(files, threads);
     let batch_max = (keys * ROW_SIZE / BATCH_PART / parts.len()).clamp(BATCH_MIN, BATCH_MAX);
     let window = window_for(files, keys, parts.len());
@@ -80,6 +93,19 @@ pub fn load_pages(
             Ok(())
         };
         for frames in files {
+            if let Some(state) = sparse.get(&frames.generation)
+                && let Some(heads) =
+                    read_heads((env, ident), (state, frames.file), hash_seed, keydirs)?
+            {
+                for head in heads {
+                    size += batches.entry(head.table).or_default().push(&head.row());
+                    if size >= batch_max {
+                        size = 0;
+                        sort(std::mem::take(&mut batches))?;
+                    }
+                }
+                continue;
+            }
             walk_prepared(ident, *frames, &mut buf, prepare, |record, offset, bytes, found| {
                 if let Some((rows, hash)) = found
                     && let Some(at) = Location::new(frames.generation, offset, bytes.len())

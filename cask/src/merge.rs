@@ -129,8 +129,8 @@ struct Tombstone {
 
 /// The record that removed the key.
 enum Remover {
-    /// Encoded delete or expiry.
-    One(Vec<u8>),
+    /// Place of a delete or expiry among the encoded ones.
+    One(Range<usize>),
     /// Index in the list of range deletes.
     Range(usize),
 }
@@ -157,6 +157,8 @@ pub struct Merge {
     writer: Option<DataWriter>,
     run: Run,
     tombstones: Vec<Tombstone>,
+    /// Encoded deletes and expiries of the inputs, one after the other.
+    encoded: Vec<u8>,
     /// Encoded range deletes of the inputs.
     ranges: Vec<Vec<u8>>,
     /// Buffer for reading the current file.
@@ -200,6 +202,7 @@ impl Merge {
             writer: None,
             run: Run::default(),
             tombstones: Vec::new(),
+            encoded: Vec::new(),
             ranges: Vec::new(),
             buf: None,
             keeps_frames: false,
@@ -272,7 +275,9 @@ impl Merge {
 
     /// Returns the most bytes that the next step allocates: each list may double, and the hint may be copied.
     fn growth_max(&self) -> usize {
-        let lists = size_of_val(&*self.tombstones) + size_of_val(&*self.merged.vanished);
+        let lists = size_of_val(&*self.tombstones)
+            + self.encoded.len()
+            + size_of_val(&*self.merged.vanished);
         let hint = self.writer.as_ref().map_or(0, DataWriter::hint_size);
         lists + self.run.size() + self.merged.moves.size() + hint + STEP_GROWTH
     }
@@ -387,9 +392,9 @@ impl Merge {
                 continue;
             }
             self.merged.tombstones_kept += 1;
-            match &mut self.tombstones[at].record {
-                Remover::One(bytes) => {
-                    let bytes = std::mem::take(bytes);
+            match &self.tombstones[at].record {
+                Remover::One(place) => {
+                    let bytes = self.encoded[place.clone()].to_vec();
                     self.append_bytes(view, &bytes, &[])?;
                 }
                 Remover::Range(_) if mutants::active("merge_drops_range_deletes") => {}
@@ -435,7 +440,7 @@ impl Merge {
             RecordKind::Put => self.put(view, input, record, hash, offset, bytes),
             RecordKind::Delete | RecordKind::Expire => {
                 let (table, sequence) = (record.table, record.sequence);
-                let record = Remover::One(bytes.to_vec());
+                let record = self.remover_of(bytes);
                 self.tombstones.push(Tombstone { table, hash, sequence, record });
                 Ok(())
             }
@@ -455,6 +460,12 @@ impl Merge {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Keeps an encoded delete or expiry until the merge has decided about it.
+    fn remover_of(&mut self, bytes: &[u8]) -> Remover {
+        self.encoded.extend_from_slice(bytes);
+        Remover::One(self.encoded.len() - bytes.len()..self.encoded.len())
     }
 
     fn put(
@@ -494,7 +505,7 @@ impl Merge {
             };
             let mut bytes = vec![0; expire.size()];
             expire.encode(record_seed(self.ident.store, self.ident.shard), &mut bytes);
-            let (sequence, record) = (record.sequence, Remover::One(bytes));
+            let (sequence, record) = (record.sequence, self.remover_of(&bytes));
             self.tombstones.push(Tombstone { table, hash, sequence, record });
             return Ok(());
         }

@@ -21,7 +21,9 @@ use crate::location::Location;
 use crate::record::CachedRecord;
 use slotcask_format::mutants;
 use slotcask_io::NoMemory;
-use slotcask_ordered::{Batch, Chunk, CopiedRow, Direction, Keys, Pages, Row, Run, Value, Wanted};
+use slotcask_ordered::{
+    Batch, Budget, Chunk, CopiedRow, Direction, GROUP, Keys, Pages, Row, Run, Value, Wanted,
+};
 use std::ops::Bound;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -138,9 +140,19 @@ impl Ordered<'_> {
     /// writers need. It may read the keydir, but must not otherwise use the store.
     #[inline]
     pub fn get<T>(self, key: &[u8], f: impl FnOnce(Option<Row<'_>>) -> T) -> T {
-        self.state.pages.get(key, |row| {
-            f(row.filter(|row| !self.moment(0).may_be_stale(row.expires_ms) || self.has(key)))
-        })
+        self.state.pages.get(key, |row| f(row.filter(|row| self.stands(row))))
+    }
+
+    /// See [`Pages::warm`].
+    #[inline]
+    pub fn warm(self, key: &[u8]) {
+        self.state.pages.warm(key);
+    }
+
+    /// False for a stale row. The caller holds the lock of its page.
+    #[inline]
+    fn stands(self, row: &Row<'_>) -> bool {
+        !self.moment(0).may_be_stale(row.expires_ms) || self.has(row.key)
     }
 
     /// Copies the rows of a range to `chunk`, including stale ones; see [`Pages::read`].
@@ -158,16 +170,23 @@ impl Ordered<'_> {
         moment
     }
 
+    /// Like [`Ordered::is_current`], but false after any change of the table.
+    #[must_use]
+    #[inline(always)]
+    pub fn is_unchanged(self, moment: Moment, row: &CopiedRow) -> bool {
+        !moment.may_be_stale(row.expires_ms)
+            && self.state.changes.count.load(Acquire) == moment.changes
+    }
+
     /// Returns true if a row that [`Ordered::read`] has copied is still current. False negatives
     /// are possible.
     #[must_use]
     #[inline]
     pub fn is_current(self, moment: Moment, key: &[u8], row: &CopiedRow) -> bool {
-        let changes = &self.state.changes;
-        let may_be_stale = moment.may_be_stale(row.expires_ms);
-        if !may_be_stale && changes.count.load(Acquire) == moment.changes {
+        if self.is_unchanged(moment, row) {
             return true;
         }
+        let (changes, may_be_stale) = (&self.state.changes, moment.may_be_stale(row.expires_ms));
         let hash = self.hash(key);
         // Check the keydir first: if a later put has added the key, that put is then already
         // counted.
@@ -188,13 +207,83 @@ impl Ordered<'_> {
         })
     }
 
+    /// Like [`Ordered::put`] for each of up to [`GROUP`] rows. `record` returns the hash and the location of a row, and
+    /// `dead` receives the previous locations.
+    #[inline]
+    pub fn put_all<'r>(
+        self,
+        cache: &Cache,
+        (count, row): (usize, impl Fn(usize) -> Row<'r>),
+        record: impl Fn(usize) -> (KeyHash, Location),
+        mut dead: impl FnMut(Location),
+    ) {
+        let (mut rows, mut cost) = ([Row { key: &[], expires_ms: None, value: None }; GROUP], 0);
+        for (at, place) in rows[..count].iter_mut().enumerate() {
+            let row = row(at);
+            let fits = |value: &Value<'_>| Row::fits(row.key.len(), value.bytes.len());
+            let has_room = || cache.make_room_for(cost + Budget::cost(&row));
+            *place = Row { value: row.value.filter(|value| fits(value) && has_room()), ..row };
+            cost += Budget::cost(place);
+        }
+        self.state.pages.put_all(&rows[..count], |at, had_row| {
+            let (hash, to) = record(at);
+            self.touch(hash);
+            self.settle(had_row, self.keydir.put(hash, to)).into_iter().for_each(&mut dead);
+        });
+    }
+
     /// Applies a delete, or removes a stale row. Returns the previous location.
     #[inline]
     pub fn remove(self, hash: KeyHash, key: &[u8]) -> Option<Location> {
-        self.state.pages.remove(key, |had_row| {
-            self.touch(hash);
-            self.settle(had_row, self.keydir.remove(hash))
-        })
+        self.state.pages.remove(key, |had_row| self.forget(hash, had_row))
+    }
+
+    /// Applies the deletes of up to [`GROUP`] keys for which `is_wanted` returns true. That callback receives the index
+    /// and the row of the key under the lock of its page. `dead` receives the index and the previous location.
+    #[inline]
+    pub fn remove_all<'k>(
+        self,
+        (count, key): (usize, impl Fn(usize) -> (KeyHash, &'k [u8])),
+        mut is_wanted: impl FnMut(usize, Option<Row<'_>>) -> bool,
+        mut dead: impl FnMut(usize, Location),
+    ) {
+        self.state.pages.remove_all(
+            count,
+            |at| key(at).1,
+            |at, row| {
+                let is_wanted = is_wanted(at, row.filter(|row| self.stands(row)));
+                if is_wanted && let Some(old) = self.forget(key(at).0, row.is_some()) {
+                    dead(at, old);
+                }
+                is_wanted
+            },
+        );
+    }
+
+    /// Passes the first row in `direction` and its hash to `log`, under the lock of its page. Removes the row if `log`
+    /// returns the location of a delete, and returns the previous location. Does nothing if that row is stale.
+    #[inline]
+    pub fn pop(
+        self,
+        direction: Direction,
+        log: impl FnOnce(KeyHash, Row<'_>) -> Option<Location>,
+    ) -> Option<Location> {
+        let mut old = None;
+        self.state.pages.pop(direction, |row, next| {
+            next.into_iter().for_each(|key| self.keydir.prefetch(self.hash(key)));
+            let hash = self.hash(row.key);
+            let is_taken = self.stands(&row) && log(hash, row).is_some();
+            old = is_taken.then(|| self.forget(hash, true)).flatten();
+            is_taken
+        });
+        old
+    }
+
+    /// Removes a key from the keydir, under the lock of its page. Returns the previous location.
+    #[inline]
+    fn forget(self, hash: KeyHash, had_row: bool) -> Option<Location> {
+        self.touch(hash);
+        self.settle(had_row, self.keydir.remove(hash))
     }
 
     /// Decrements the count of stale rows if the replaced or removed row was stale. Returns `old`.

@@ -332,7 +332,29 @@ pub const PAGES: &[(&str, &str)] = &[
     ("page_copy_ignores_changes", "a scan gives a row that has changed since it was copied"),
     ("page_trusts_stale_row", "a row that was removed by its hash is read from its page"),
     ("page_snapshot_ignores_sequence", "a scan at a snapshot gives newer values from pages"),
+    ("group_stays_on_page", "ascending keys of a group are all put in the page of the first"),
+    ("run_ignores_snapshots", "a group of changes keeps no versions for a snapshot"),
+    ("pop_takes_expired", "a pop returns a value that has expired"),
+    ("head_trusts_key", "an opening takes a damaged key from the start of a large record"),
     ("merge_loses_last_run", "a merge forgets the records that it has gathered for sorting"),
+];
+
+/// Planted bugs of streams, of the threads that help a shard, and of puts that another writer applies.
+/// `tests/faults/streams.rs` and `tests/calls/crowded_shard.rs` catch them.
+pub const LOAD: &[(&str, &str)] = &[
+    ("stream_outgrows_spare", "a flush is larger than the spare in which an opening rewrites it"),
+    ("stream_keeps_its_end", "the last flush of a stream is not written within the flush interval"),
+    ("merge_outlives_its_end", "the copying thread keeps a merge that was cancelled"),
+    ("post_loses_expiry", "a put that another writer applies never expires"),
+    (
+        "post_is_applied_twice",
+        "a writer repeats a put that was applied while it waited for the lock",
+    ),
+    ("post_ignores_clear", "a posted put is applied to a table whose clear was interrupted"),
+    (
+        "stream_leaves_empty_flush",
+        "a flush without records is left to the flusher, which waits for records",
+    ),
 ];
 
 /// Planted bugs of watches. The tests of `watch/` and `tests/watch_model.rs` catch them, not the
@@ -404,6 +426,7 @@ pub fn active(name: &str) -> bool {
             MEMORY,
             AHEAD,
             PAGES,
+            LOAD,
             WATCH
         ]
         .concat()

@@ -173,10 +173,13 @@ impl Front {
 
     #[inline(always)]
     pub(crate) fn places_of(self, tag: u8) -> impl Iterator<Item = usize> {
-        use std::arch::x86_64::{_mm_cmpeq_epi8, _mm_movemask_epi8, _mm_set1_epi8};
+        use std::arch::x86_64::{_mm_cmpeq_epi8, _mm_movemask_epi8, _mm_set1_epi32};
         // SAFETY: the intrinsics use only registers, and SSE2 is part of x86-64.
-        let equal =
-            unsafe { _mm_movemask_epi8(_mm_cmpeq_epi8(self.0, _mm_set1_epi8(tag.cast_signed()))) };
+        let equal = unsafe {
+            // A multiplication repeats the tag with fewer instructions than the shuffles of SSE2.
+            let tags = _mm_set1_epi32((u32::from(tag) * 0x0101_0101).cast_signed());
+            _mm_movemask_epi8(_mm_cmpeq_epi8(self.0, tags))
+        };
         // The first four bytes are the version.
         let mut left = equal.cast_unsigned() >> TAGS_LOW;
         std::iter::from_fn(move || {

@@ -17,6 +17,8 @@ pub(crate) struct Geometry {
     pub(crate) slots_per_page: u32,
     pub(crate) slot_max: u32,
     has_deadline: bool,
+    /// Words after the last slot of a page.
+    gap_words: usize,
     /// 2^63 / slots_per_page, rounded up.
     page_factor: u64,
     /// Mask of the version counter in a slot's version word. The upper bits store part of the key's
@@ -44,6 +46,7 @@ impl Geometry {
             page_words: layout.page_size / 8,
             slots_per_page: layout.slots_per_page as u32,
             slot_max,
+            gap_words: (layout.page_size - layout.slots_per_page * layout.slot_size) / 8,
             has_deadline: layout.deadline_offset.is_some(),
             page_factor: (1_u64 << 63).div_ceil(slots_per_page),
             version_mask: u64::MAX >> (u32::BITS - bucket_max.leading_zeros()),
@@ -62,9 +65,7 @@ impl Geometry {
     /// First word of a slot, counted from the start of the arena.
     #[inline(always)]
     pub(crate) const fn word_of(&self, slot: u32) -> usize {
-        let page = self.page_of(slot);
-        let within = slot - page * self.slots_per_page;
-        page as usize * self.page_words + within as usize * self.slot_words
+        slot as usize * self.slot_words + self.page_of(slot) as usize * self.gap_words
     }
 
     /// Pages that `slot_count` slots take.

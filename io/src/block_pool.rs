@@ -4,11 +4,11 @@
 //! block costs a TLB miss on top of the cache miss.
 //!
 //! Invariant: each block of the mappings is in exactly one state: never allocated, in one of the
-//! free lists, or owned by one [`Block`].
+//! free lists, owned by one [`Block`], or owned by a call that gets or returns its memory.
 
 use crate::limits::TableBytes;
 use crate::pages::{Pages, STEP};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::alloc::{Layout, handle_alloc_error};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -17,8 +17,10 @@ use std::sync::Arc;
 
 /// Each mapping adds 1/`GROWTH_PART` to the pool, or one huge page. Memory limits count a mapping in full.
 const GROWTH_PART: usize = 64;
-/// The pool keeps the memory of this many free blocks, plus an eighth of the number in use.
+/// A trimmed pool keeps the memory of this many free blocks, plus an eighth of the number in use.
 const WARM_MIN: usize = STEP / Block::SIZE;
+/// Maximum number of blocks that get their memory in advance.
+const STOCK_MAX: usize = 4 * WARM_MIN;
 
 /// A thread-safe allocator of [`Block`]s.
 #[derive(Default)]
@@ -41,6 +43,12 @@ struct State {
     cold: Vec<Start>,
     /// Number of blocks in use.
     used: usize,
+    /// Blocks taken since the last call of [`BlockPool::stock`].
+    demand: usize,
+    /// A block was taken since the last call of [`BlockPool::trim`].
+    has_grown: bool,
+    /// Some warm blocks have got their memory in advance.
+    is_stocked: bool,
 }
 
 /// The first byte of a block.
@@ -82,9 +90,55 @@ impl BlockPool {
     pub fn take(self: &Arc<Self>) -> Block {
         let mut state = self.state.lock();
         state.used += 1;
-        let free = state.warm.pop().or_else(|| state.cold.pop());
-        let start = free.unwrap_or_else(|| state.fresh(self.huge_pages));
+        (state.demand, state.has_grown) = (state.demand + 1, true);
+        let start = state.warm.pop().unwrap_or_else(|| state.without_memory(self.huge_pages));
         Block { start, pool: Arc::clone(self) }
+    }
+
+    /// Gets the memory for twice as many blocks as were taken since the last call, so that [`BlockPool::take`] and the
+    /// first write to its block do not wait for the system. Meant for a background thread.
+    pub fn stock(&self) {
+        let mut state = self.state.lock();
+        let wanted = (2 * std::mem::take(&mut state.demand)).min(STOCK_MAX);
+        let missing = state.warm.len()..wanted;
+        let blocks: Vec<Start> = missing.map(|_| state.without_memory(self.huge_pages)).collect();
+        drop(state);
+        for start in &blocks {
+            for offset in (0..Block::SIZE).step_by(4096) {
+                // SAFETY: the byte lies in a mapped block, which this call owns.
+                unsafe { start.0.add(offset).write_volatile(0) };
+            }
+        }
+        let mut state = self.state.lock();
+        state.is_stocked |= !blocks.is_empty();
+        // The oldest free blocks are taken first, and neighbours in ascending order.
+        state.warm.splice(..0, blocks.into_iter().rev());
+    }
+
+    /// Returns the memory of free blocks to the system, if there are many, or if they were stocked and no block was
+    /// taken since the last call. Meant for a background thread.
+    pub fn trim(&self) {
+        let mut state = self.state.lock();
+        let rests = !std::mem::take(&mut state.has_grown);
+        let stocked = if state.is_stocked { STOCK_MAX } else { 0 };
+        if state.warm.len() > WARM_MIN + stocked + state.used / 8 || rests && state.is_stocked {
+            self.give_back(state);
+        }
+    }
+
+    /// Returns the memory of the free blocks to the system.
+    #[cold]
+    fn give_back(&self, mut state: MutexGuard<'_, State>) {
+        let mut blocks = std::mem::take(&mut state.warm);
+        state.is_stocked = false;
+        drop(state);
+        blocks.sort_unstable();
+        // Blocks of different mappings are never neighbours, because each mapping has a margin.
+        for run in blocks.chunk_by(|a, b| a.0.addr().get() + Block::SIZE == b.0.addr().get()) {
+            // SAFETY: the blocks are adjacent in one mapping of `self`, and this call owns them.
+            unsafe { discard(run[0].0, run.len() * Block::SIZE) };
+        }
+        self.state.lock().cold.append(&mut blocks);
     }
 }
 
@@ -94,7 +148,11 @@ impl State {
         (self.mapped / GROWTH_PART / STEP).max(1) * STEP
     }
 
-    fn fresh(&mut self, huge_pages: bool) -> Start {
+    /// Takes a block whose memory was returned, or else a new one.
+    fn without_memory(&mut self, huge_pages: bool) -> Start {
+        if let Some(start) = self.cold.pop() {
+            return start;
+        }
         loop {
             if let Some(start) = self.mappings.last().and_then(|last| last.at(self.taken)) {
                 self.taken += Block::SIZE;
@@ -112,19 +170,6 @@ impl State {
             self.counted.add(len);
             self.taken = 0;
         }
-    }
-
-    /// Returns the memory of the free blocks to the system.
-    #[cold]
-    fn give_back(&mut self) {
-        self.warm.sort_unstable();
-        // Blocks of different mappings are never neighbours, because each mapping has a margin.
-        for run in self.warm.chunk_by(|a, b| a.0.addr().get() + Block::SIZE == b.0.addr().get()) {
-            // SAFETY: the blocks are adjacent in one mapping of `self`, and no reference to a free
-            // block exists.
-            unsafe { discard(run[0].0, run.len() * Block::SIZE) };
-        }
-        self.cold.append(&mut self.warm);
     }
 }
 
@@ -176,8 +221,9 @@ impl Drop for Block {
         let mut state = self.pool.state.lock();
         state.used -= 1;
         state.warm.push(self.start);
-        if state.warm.len() > WARM_MIN + state.used / 8 {
-            state.give_back();
+        // Usually `trim` comes first, on another thread.
+        if state.warm.len() > WARM_MIN + STOCK_MAX + state.used {
+            self.pool.give_back(state);
         }
     }
 }
@@ -208,11 +254,26 @@ mod tests {
         };
         let mut blocks: Vec<_> = (0..1000).map(take).collect();
         blocks.retain(|(number, _)| number % 5 == 0);
+        pool.trim();
         assert!(!pool.state.lock().cold.is_empty());
         blocks.extend((1000..1800).map(take));
         assert_eq!(pool.state.lock().mappings.len(), 4, "free blocks are used again");
         for (number, block) in &blocks {
             assert!(**block == [(number % 255 + 1) as u8; Block::SIZE], "block {number}");
         }
+    }
+
+    #[test]
+    fn stocked_blocks_are_taken_first_and_given_back_when_the_pool_rests() {
+        let pool = Arc::new(BlockPool::new(true));
+        let mut blocks: Vec<_> = (0..100).map(|_| pool.take()).collect();
+        blocks.iter_mut().for_each(|block| block.fill(7));
+        pool.stock();
+        blocks.extend((0..50).map(|_| pool.take()));
+        pool.trim();
+        assert_eq!(pool.state.lock().warm.len(), 150);
+        pool.trim();
+        assert_eq!(pool.state.lock().cold.len(), 150);
+        assert!(blocks[..100].iter().all(|block| **block == [7; Block::SIZE]));
     }
 }

@@ -1,5 +1,6 @@
 //! Buffers that O_DIRECT accepts.
 
+use crate::pages::STEP;
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -65,6 +66,30 @@ impl AlignedBuf {
     pub fn with_capacity(capacity: usize) -> Self {
         let capacity = capacity.max(1).next_multiple_of(ALIGN);
         Self { data: allocate(capacity), capacity, len: 0 }
+    }
+
+    /// Like [`AlignedBuf::with_capacity`], but asks for huge pages if the buffer can fill one. Its first use then costs
+    /// one page fault instead of 512. The capacity may be up to an eighth larger.
+    #[must_use]
+    pub fn on_huge_pages(capacity: usize) -> Self {
+        // Linux 6.7 and later align a mapping of whole huge pages.
+        let whole = capacity.next_multiple_of(STEP);
+        let buf =
+            Self::with_capacity(if whole - capacity <= capacity / 8 { whole } else { capacity });
+        #[cfg(all(target_os = "linux", not(miri)))]
+        if buf.capacity >= STEP {
+            // SAFETY: a buffer of this capacity is a mapping of its own, and the advice keeps its contents. Errors are
+            // ignored: small pages are slower but correct.
+            unsafe { libc::madvise(buf.data.cast(), buf.capacity, libc::MADV_HUGEPAGE) };
+        }
+        buf
+    }
+
+    /// Writes to each page, so that the system gives it memory now. The contents become unspecified.
+    pub fn touch(&mut self) {
+        let len = std::mem::replace(&mut self.len, self.capacity);
+        self.chunks_mut(ALIGN).for_each(|page| page[0] = 0);
+        self.len = len;
     }
 
     /// A buffer of `len` zeros.

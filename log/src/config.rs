@@ -17,6 +17,8 @@ const STEP_MIN_MAX: u64 = 128 << 10;
 /// 1/`STEP_MAX_PART` of a full segment.
 const STEP_PART_OF_LOG: u64 = 16;
 const STEP_MAX_PART: u64 = 4;
+/// A flush of a stream has up to this many times the usual size.
+const STREAM_TIMES: usize = 8;
 
 /// Identity and directory of a log.
 #[derive(Debug, Clone)]
@@ -50,7 +52,7 @@ pub struct LogConfig {
     pub segment_size: u64,
     /// Maximum number of segments on disk.
     pub segment_count: u32,
-    /// Maximum bytes in one flush, unless a single batch is larger.
+    /// Maximum bytes in one flush, unless a single batch is larger or the log streams.
     pub gather_size: usize,
     /// Maximum bytes of unflushed records before writers are blocked.
     pub queue_size_max: usize,
@@ -88,6 +90,13 @@ impl LogConfig {
     pub fn batch_len_max(&self) -> usize {
         let segment = (self.segment_size - SEGMENT_DATA_OFFSET) as usize - FlushHeader::SIZE;
         segment.min(BATCH_LEN_MAX)
+    }
+
+    /// Size of a flush while the log streams; `None` if the segments are too small for that.
+    #[must_use]
+    pub fn stream_size(&self) -> Option<usize> {
+        let most = whole_blocks(self.segment_size / STEP_MAX_PART) as usize;
+        Some(most.min(STREAM_TIMES * self.gather_size)).filter(|size| *size >= 2 * self.gather_size)
     }
 
     /// Initial size of a prepared segment. A segment grows while it is written.

@@ -8,7 +8,6 @@ use slotcask_format::flush::{FLUSH_MAGIC, FlushHeader, flush_seed};
 use slotcask_format::mutants;
 use slotcask_io::IoError;
 use std::sync::atomic::Ordering;
-use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
 
 impl<S> ShardLog<S> {
@@ -85,6 +84,13 @@ impl<S> ShardLog<S> {
         led
     }
 
+    /// The last sequence of the oldest full flush that waits in the queue.
+    #[must_use]
+    pub fn first_queued(&self) -> Option<u64> {
+        let writer = &self.locked.lock().writer;
+        writer.queue.iter().map(OpenFlush::last_sequence).find(|last| *last > self.durable())
+    }
+
     /// True when records wait to be flushed.
     #[must_use]
     pub fn has_unflushed(&self) -> bool {
@@ -102,12 +108,12 @@ impl<S> ShardLog<S> {
     fn take_flush(&self) -> Option<OpenFlush> {
         let mut locked = self.locked.lock();
         let writer = &mut locked.writer;
-        writer.kicked = false;
         if writer.queue.is_empty() {
             if writer.open_flush.as_ref().is_none_or(|open| open.count == 0) {
                 return None;
             }
             writer.close_gather();
+            writer.stream.interrupt(self.config.stream_size());
         }
         let open = writer.queue.pop_front()?;
         writer.queued_bytes -= open.size();
@@ -145,9 +151,9 @@ impl<S> ShardLog<S> {
             time_floor_ms: U64::new(chain.time_floor_ms),
         };
         let zeros = chain.filled.ahead(flight);
-        let len = flight.seal(zeros, |bytes| {
-            header.seal(seed, &bytes[FlushHeader::SIZE..]);
-            bytes[..FlushHeader::SIZE].copy_from_slice(header.as_bytes());
+        let len = flight.seal(zeros, |body| {
+            header.seal(seed, body);
+            header
         });
         // Errors must name the segment. The open file still has the name that it had as a spare.
         if mutants::active("reader_serves_unsynced") {

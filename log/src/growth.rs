@@ -25,6 +25,10 @@ use std::sync::Arc;
 
 /// The active segment grows when less than 1/`AHEAD_PART` of its file is free.
 const AHEAD_PART: u64 = 4;
+/// While writers fill flushes, it also grows when there is room for fewer than this many. It then gets room for
+/// `GROWN_FLUSHES` more.
+const AHEAD_FLUSHES: u64 = 3;
+const GROWN_FLUSHES: u64 = 8;
 
 /// A file and its new length in bytes.
 struct Growth {
@@ -65,7 +69,8 @@ impl Writer {
     /// True when the active segment should grow before writers have to wait for it.
     pub(crate) fn grows_soon(&self) -> bool {
         let place = &self.place;
-        place.len < place.limit && (place.room() as u64) < place.len / AHEAD_PART
+        let ahead = (place.len / AHEAD_PART).max(AHEAD_FLUSHES * self.stream.hoped as u64);
+        place.len < place.limit && (place.room() as u64) < ahead
     }
 
     /// The next growth of the active segment, if it is due.
@@ -77,7 +82,8 @@ impl Writer {
         if place.len >= place.limit || (place.len >= needed && !self.grows_soon()) {
             return None;
         }
-        let len = (2 * place.len).max(needed).min(place.limit);
+        let hoped = end + GROWN_FLUSHES * self.stream.hoped as u64;
+        let len = (2 * place.len).max(needed).max(hoped).min(place.limit);
         let len = file_len_for(len, self.segment_size);
         Some(Growth { generation: place.generation, file: place.file.clone(), len })
     }
@@ -115,9 +121,22 @@ impl<S> ShardLog<S> {
     /// Grows the active segment if it is running out of room. Returns false if no growth was due. On a full disk, marks
     /// the segment as unable to grow and returns true, so that writers move on to the next segment.
     pub(crate) fn grow_active(&self) -> Result<bool> {
-        let Some(growth) = self.locked.lock().writer.growth() else { return Ok(false) };
+        let (growth, is_for_stream) = {
+            let writer = &self.locked.lock().writer;
+            (writer.growth(), writer.stream.hoped > 0)
+        };
+        let Some(growth) = growth else { return Ok(false) };
+        // Without room for the stream, the segment grows in its usual steps.
+        let cramp = || {
+            self.locked.lock().writer.cramp();
+            self.grow_active()
+        };
+        if is_for_stream && !self.has_room_for_stream() {
+            return cramp();
+        }
         let grown = match self.grow_file(&growth) {
             Ok(()) => Some(growth.len),
+            Err(error) if error.is_out_of_resources() && is_for_stream => return cramp(),
             Err(error) if error.is_out_of_resources() => None,
             Err(error) => return Err(error),
         };
@@ -176,8 +195,10 @@ impl<S> ShardLog<S> {
 
     /// Grows the prepared segments and the spare for the next opening to at least `step` bytes, and then allows flushes
     /// of that size.
-    fn set_step(&self, maintenance: &mut Maintenance, step: u64) -> Result<()> {
-        maintenance.stock(&self.env, &self.ident, step, SPARES_OF_OPENING)?;
+    pub(crate) fn set_step(&self, maintenance: &mut Maintenance, step: u64) -> Result<()> {
+        if !mutants::active("stream_outgrows_spare") {
+            maintenance.stock(&self.env, &self.ident, step, SPARES_OF_OPENING)?;
+        }
         let short: Vec<Growth> = {
             let writer = &self.locked.lock().writer;
             let short = writer.prepared.iter().filter(|prepared| prepared.len < step);
@@ -202,23 +223,32 @@ impl<S> ShardLog<S> {
     /// # Errors
     /// Fails on I/O errors. No data is lost.
     pub fn shrink(&self) -> Result<()> {
+        self.shrink_to(self.config.step_min(), false)
+    }
+
+    /// Like [`ShardLog::shrink`], to `step` bytes. Keeps the blocks that were written before, which make syncs faster.
+    pub(crate) fn shrink_unwritten(&self, step: u64) -> Result<()> {
+        self.shrink_to(step, true)
+    }
+
+    fn shrink_to(&self, step: u64, keeps_written: bool) -> Result<()> {
         let mut maintenance = self.maintenance.lock();
-        let (step, segment_size) = (self.config.step_min(), self.config.segment_size);
+        let segment_size = self.config.segment_size;
+        let kept = |len: u64, filled: u64| if keeps_written { len.max(filled) } else { len };
         let (active, mut prepared) = {
             let writer = &mut self.locked.lock().writer;
-            // Do not shrink until the last flush with records is followed by another flush. The next opening may
-            // otherwise need the space to rewrite those records.
-            let is_settled = writer.queue.is_empty()
-                && !writer.is_writing
-                && writer.open_flush.as_ref().is_none_or(|open| open.count == 0)
-                && writer.proven + 1 == writer.next_sequence;
-            if !is_settled {
+            // The next opening may otherwise need the space to rewrite the last records.
+            if !writer.is_settled() {
                 return Ok(());
             }
             writer.close_gather();
             (writer.step, writer.wanted) = (step, 0);
+            (writer.stream.hoped, writer.stream.needed_at) = (0, None);
             let place = &mut writer.place;
-            let end = (place.offset + step).min(place.len);
+            // With less room than `ahead`, the segment would grow again at once.
+            let ahead = (place.offset / (AHEAD_PART - 1) + 1).next_multiple_of(BLOCK_SIZE as u64);
+            let end =
+                kept(place.offset + step, place.filled.max(place.offset + ahead)).min(place.len);
             // No thread writes beyond `end` from now on, nor to the prepared segments, which this block takes out of
             // the writer.
             place.filled = place.filled.min(end);
@@ -231,28 +261,28 @@ impl<S> ShardLog<S> {
             self.chain.lock().filled.cut(generation, len);
             file.truncate(len)
         });
-        for file in prepared.iter_mut().filter(|file| file.len > step) {
-            cut = cut.and_then(|()| file.file.truncate(step));
+        for file in prepared.iter_mut().filter(|file| file.len > kept(step, file.filled)) {
+            let len = kept(step, file.filled);
+            cut = cut.and_then(|()| file.file.truncate(len));
             if cut.is_ok() {
-                (file.len, file.filled) = (step, file.filled.min(step));
+                (file.len, file.filled) = (len, file.filled.min(len));
             }
         }
         self.locked.lock().writer.prepared = prepared;
         cut?;
-        self.shrink_spares(&mut maintenance, step)
-    }
-
-    fn shrink_spares(&self, maintenance: &mut Maintenance, step: u64) -> Result<()> {
-        while maintenance.spares.len() > SPARES_OF_OPENING {
+        while !keeps_written && maintenance.spares.len() > SPARES_OF_OPENING {
             let spare = maintenance.spares.remove(0);
             self.env.disk.remove(&spare.path(&self.ident))?;
         }
-        for spare in maintenance.spares.iter_mut().filter(|spare| spare.len > step) {
-            let file = self.env.disk.open(&spare.path(&self.ident), OpenMode::ReadWrite)?;
-            file.truncate(step)?;
-            (spare.len, spare.filled) = (step, spare.filled.min(step));
-        }
-        Ok(())
+        let mut long = maintenance.spares.iter_mut().filter(|it| it.len > kept(step, it.filled));
+        let cut = long.try_for_each(|spare| {
+            let len = kept(step, spare.filled);
+            self.env.disk.open(&spare.path(&self.ident), OpenMode::ReadWrite)?.truncate(len)?;
+            (spare.len, spare.filled) = (len, spare.filled.min(len));
+            Ok(())
+        });
+        maintenance.spares.sort_by_key(|spare| (spare.len, spare.filled));
+        cut
     }
 
     /// Truncates a segment to its used length after it has become a data file.

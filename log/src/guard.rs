@@ -105,7 +105,7 @@ impl<S> Guard<'_, S> {
             return Err(self.poisoned());
         }
         if let Some(open) = &self.locked.writer.open_flush
-            && open.fits(size, self.log.config.gather_size)
+            && open.fits(size, self.locked.writer.flush_size)
         {
             return Ok(());
         }
@@ -113,12 +113,12 @@ impl<S> Guard<'_, S> {
     }
 
     /// True if [`Guard::reserve`] would succeed within the open flush, and the flush would stay within `len` bytes.
-    /// `len` must not exceed [`crate::LogConfig::gather_size`].
     #[inline]
     #[must_use]
     pub fn has_room(&self, size: usize, len: usize) -> bool {
+        let Writer { open_flush, flush_size, .. } = &self.locked.writer;
         !self.log.commit.is_poisoned()
-            && self.locked.writer.open_flush.as_ref().is_some_and(|open| open.fits(size, len))
+            && open_flush.as_ref().is_some_and(|open| open.fits(size, len.min(*flush_size)))
     }
 
     /// Generation and offset of the next record. The caller must have reserved room for it.
@@ -145,7 +145,7 @@ impl<S> Guard<'_, S> {
     ///
     /// # Panics
     /// Panics if no room was reserved.
-    #[inline]
+    #[inline(always)]
     pub fn append(&mut self, record: Append<'_>) -> u64 {
         let writer = &mut self.locked.writer;
         let sequence = writer.next_sequence;
@@ -219,14 +219,18 @@ impl<S> Guard<'_, S> {
                 return Err(Refusal::NoSegment);
             }
         }
+        let is_cacheable = writer.open_flush.as_ref().is_none_or(OpenFlush::is_cacheable);
         writer.close_gather();
         if rolls {
             writer.roll(self.log);
         }
-        self.log.note_fill(&self.locked.writer);
-        let writer = &mut self.locked.writer;
-        let size = config.gather_size.max(needed);
+        writer.flush_size = self.log.next_flush_size(writer, closing, is_cacheable);
+        self.log.note_fill(writer);
+        let size = writer.flush_size.max(needed);
         writer.open_flush = Some(writer.begin_flush(size, writer.flush_max()));
+        if let Some(on_full) = self.log.on_full.get().filter(|_| !writer.queue.is_empty()) {
+            on_full();
+        }
         if !writer.queue.is_empty() || rolls || writer.grows_soon() {
             self.log.kick();
         }
@@ -392,6 +396,8 @@ impl<S> ShardLog<S> {
         let permille = u32::try_from(permille).unwrap_or(u32::MAX);
         self.fill.store(permille, Ordering::Relaxed);
         if permille > PACE_FROM_PERMILLE || self.behind_permille() > 0 {
+            let weight = writer.flush_size / self.config.gather_size;
+            self.pace_weight.store(weight as u32, Ordering::Relaxed);
             self.pace_anew.store(true, Ordering::Relaxed);
             self.pace_due.store(true, Ordering::Relaxed);
         }

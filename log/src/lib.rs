@@ -29,6 +29,7 @@ pub mod recovery;
 mod segments;
 mod shard;
 mod spares;
+mod stream;
 mod sync;
 
 pub use commit::is_waking;

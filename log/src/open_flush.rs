@@ -10,7 +10,7 @@ use slotcask_format::round_up;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use slotcask_io::File;
 use std::sync::Arc;
-use zerocopy::FromBytes;
+use zerocopy::{FromBytes, IntoBytes};
 
 /// A flush that is accepting records, queued, or being written. Its position in the log is fixed
 /// when it begins, so an accepted record can never fail later for lack of room. Its records are
@@ -117,7 +117,7 @@ impl OpenFlush {
         true
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn append(&mut self, seed: Seed, record: &Record<'_>) {
         debug_assert_eq!(record.sequence, self.first_sequence + u64::from(self.count));
         self.used += self.image.append(|room| record.encode(seed, room));
@@ -153,15 +153,23 @@ impl OpenFlush {
         self.used - FlushHeader::SIZE
     }
 
-    /// Zeroes the padding and up to `ahead` bytes after the flush, then lets `seal` write the header. Returns the
-    /// number of bytes to write.
-    pub(crate) fn seal(&self, ahead: usize, seal: impl FnOnce(&mut [u8])) -> usize {
-        self.image.change(|bytes, used| {
+    /// True if reads will look for most of the records in the log's memory.
+    pub(crate) fn is_cacheable(&self) -> bool {
+        self.cacheable * 2 >= self.payload_len()
+    }
+
+    /// Zeroes the padding and up to `ahead` bytes after the flush, and writes the header that `seal` makes for the
+    /// body. Returns the number of bytes to write.
+    pub(crate) fn seal(&self, ahead: usize, seal: impl FnOnce(&[u8]) -> FlushHeader) -> usize {
+        let len = self.image.change(|bytes, used| {
             let len = bytes.len().min(self.size() + ahead);
             bytes[used..len].fill(0);
-            seal(&mut bytes[..self.size()]);
             len
-        })
+        });
+        // Readers go on while the checksum is computed.
+        let header = self.image.with_bytes(|bytes, _| seal(&bytes[FlushHeader::SIZE..self.size()]));
+        self.image.change(|bytes, _| bytes[..FlushHeader::SIZE].copy_from_slice(header.as_bytes()));
+        len
     }
 
     /// Passes the first `len` bytes to `write`; `len` is the result of [`OpenFlush::seal`].

@@ -25,7 +25,7 @@ use zerocopy::IntoBytes;
 
 /// Number of segments to keep prepared: one for writers to continue in, and one reserved for operations that free
 /// space.
-const PREPARED_TARGET: usize = 2;
+pub(crate) const PREPARED_TARGET: usize = 2;
 
 /// A segment that is ready for flushes.
 #[derive(Debug)]
@@ -151,7 +151,7 @@ impl<S> ShardLog<S> {
             Err(error) if error.is_out_of_resources() => Some(error),
             grown => return grown.map(|_| self.made(&mut maintenance)),
         };
-        if self.grow_active()? {
+        if self.grow_active()? | self.grow_for_stream(&mut maintenance)? {
             return Ok(self.made(&mut maintenance));
         }
         let enough = match self.lock().prepared() >= PREPARED_TARGET {

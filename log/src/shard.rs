@@ -11,6 +11,7 @@ use crate::keeping::Keeps;
 use crate::open_flush::{OpenFlush, Place};
 use crate::reader::{Holds, Hooks, Recent, SequenceMap};
 use crate::segments::{Maintenance, Prepared};
+use crate::stream::Stream;
 use parking_lot::{Mutex, MutexGuard};
 use slotcask_format::checksum::Seed;
 use slotcask_format::manifest::{DataFileState, ManifestState};
@@ -55,7 +56,15 @@ pub struct ShardLog<S> {
     pub(crate) pace_due: AtomicBool,
     /// True if `pace_due` was set because the log grew, and not by [`ShardLog::owe_pace`].
     pub(crate) pace_anew: AtomicBool,
+    /// Size of the last flush that set `pace_anew`, in usual flushes.
+    pub(crate) pace_weight: AtomicU32,
+    /// Writers fill large flushes; see [`crate::stream`].
+    pub(crate) is_streaming: AtomicBool,
+    /// Flushes keep their usual size until this time of the monotonic clock, in microseconds.
+    pub(crate) small_until_us: AtomicU64,
     pub(crate) kick: OnceLock<Kick>,
+    /// Called when writers have filled a flush.
+    pub(crate) on_full: OnceLock<Kick>,
     pub(crate) time: OnceLock<Time>,
     pub(crate) files: Arc<Files>,
     /// Maps sequences to segments, for readers.
@@ -78,6 +87,9 @@ pub(crate) struct Writer {
     pub next_sequence: u64,
     pub epoch: u32,
     pub open_flush: Option<OpenFlush>,
+    /// The open flush is full at this size, unless a single batch is larger.
+    pub flush_size: usize,
+    pub stream: Stream,
     pub queue: VecDeque<OpenFlush>,
     pub queued_bytes: usize,
     /// A flush is being written, or could not be written.
@@ -97,7 +109,6 @@ pub(crate) struct Writer {
     /// Last sequence whose flush is followed by another flush (written or queued). The later flush
     /// proves to recovery that the sequence is durable.
     pub proven: u64,
-    pub kicked: bool,
     /// A write was refused for lack of a segment, and no room has been made since.
     pub turned_away: bool,
     /// Full size of a segment in bytes.
@@ -183,18 +194,24 @@ impl<S> ShardLog<S> {
         Guard { log: self, locked }
     }
 
+    /// Takes the shard lock if it is free.
+    #[inline]
+    pub fn try_lock(&self) -> Option<Guard<'_, S>> {
+        self.locked.try_lock().map(|locked| Guard { log: self, locked })
+    }
+
     /// Spins before sleeping: most holders release the lock sooner than a sleeping thread could wake.
     #[cold]
     fn lock_patiently(&self) -> MutexGuard<'_, Locked<S>> {
-        for _ in 0..LOCK_SPINS {
+        self.spin_for_lock(LOCK_SPINS).map_or_else(|| self.locked.lock(), |guard| guard.locked)
+    }
+
+    /// Takes the shard lock if it becomes free within `spins` spins.
+    pub fn spin_for_lock(&self, spins: u32) -> Option<Guard<'_, S>> {
+        (0..spins).find_map(|_| {
             std::hint::spin_loop();
-            if !self.locked.is_locked()
-                && let Some(locked) = self.locked.try_lock()
-            {
-                return locked;
-            }
-        }
-        self.locked.lock()
+            if self.locked.is_locked() { None } else { self.try_lock() }
+        })
     }
 
     /// Store, shard and directory of the log.
@@ -264,12 +281,20 @@ impl<S> ShardLog<S> {
     /// [`LogError::Poisoned`] if the log has failed.
     pub fn sync(&self) -> Result<()> {
         let last = self.lock().last_sequence();
-        self.wait_durable(last, None)
+        self.wait_durable(last, None)?;
+        self.files.images().release_large();
+        Ok(())
     }
 
     /// Sets the function that wakes the shard's thread. Only the first call has an effect.
     pub fn set_kick(&self, kick: impl Fn() + Send + Sync + 'static) {
         let _ = self.kick.set(Box::new(kick));
+    }
+
+    /// Sets a function that runs under the shard lock when writers have filled a flush. Only the first call has an
+    /// effect.
+    pub fn set_on_full(&self, on_full: impl Fn() + Send + Sync + 'static) {
+        let _ = self.on_full.set(Box::new(on_full));
     }
 
     /// Sets the expiry clock, in milliseconds since 1970. Flushes and checkpoints record its time.
@@ -342,6 +367,12 @@ impl<S> ShardLog<S> {
         self.pace_anew.swap(false, Ordering::Relaxed)
     }
 
+    /// Number of usual flushes for which the present pause is due.
+    #[must_use]
+    pub fn pace_weight(&self) -> u32 {
+        self.pace_weight.load(Ordering::Relaxed)
+    }
+
     /// Makes the next call of [`ShardLog::take_pace`] return true.
     pub fn owe_pace(&self) {
         self.pace_due.store(true, Ordering::Relaxed);
@@ -399,6 +430,15 @@ impl<S> ShardLog<S> {
 }
 
 impl Writer {
+    /// True if all records are on disk, and the last flush with records is followed by another. The next opening then
+    /// has no records to write again.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.queue.is_empty()
+            && !self.is_writing
+            && self.open_flush.as_ref().is_none_or(|open| open.count == 0)
+            && self.proven + 1 == self.next_sequence
+    }
+
     /// Returns the size of the log, from the start of the oldest segment to the position of the
     /// next flush.
     pub(crate) fn used_bytes(&self, segment_size: u64) -> u64 {

@@ -1,6 +1,6 @@
 //! Byte strings packed into one allocation.
 
-use slotcask_io::prefetch;
+use slotcask_io::prefetch_at;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -254,9 +254,13 @@ impl Keys {
 #[inline]
 pub(crate) fn prefetch_all<T>(items: &[T]) {
     const { assert!(size_of::<T>() <= 64) };
-    for line in items.chunks(64 / size_of::<T>()).take(32) {
-        prefetch(&line[0]);
-    }
+    prefetch_lines(items.as_ptr().cast(), size_of_val(items).div_ceil(64).min(32));
+}
+
+/// Prefetches `count` cache lines from any address on.
+#[inline(always)]
+pub(crate) fn prefetch_lines(start: *const u8, count: usize) {
+    (0..count).for_each(|line| prefetch_at(start.wrapping_add(line * 64)));
 }
 
 /// Reserves memory for `count` more items, in steps of an eighth. Doubling would waste a quarter of the memory of all

@@ -22,6 +22,6 @@ mod tree;
 pub use keys::{Keys, compare, word_of};
 pub use load::Slots;
 pub use order::Order;
-pub use pages::{Batch, Budget, Pages, Row, Run, Value, Wanted};
+pub use pages::{Batch, Budget, GROUP, Pages, Row, Run, Value, Wanted};
 pub use scan::{CHUNK_BYTES_MAX, Chunk, CopiedRow, Direction};
 pub use sorted::BATCH_PART;

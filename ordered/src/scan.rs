@@ -81,6 +81,26 @@ impl Chunk {
         Some(&self.values[start as usize..end as usize])
     }
 
+    /// Returns the key at index `at`, with the results of [`Chunk::row`] and [`Chunk::value`].
+    #[must_use]
+    #[inline(always)]
+    pub fn get(&self, at: usize) -> (&[u8], CopiedRow, Option<&[u8]>) {
+        let row = self.row(at);
+        let value = row.value.map(|(start, end)| &self.values[start as usize..end as usize]);
+        (self.keys.get(at), row, value)
+    }
+
+    /// Allocated memory in bytes.
+    #[must_use]
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        let rows = self.rows.capacity() * size_of::<CopiedRow>();
+        self.keys.memory_bytes()
+            + self.slots.capacity() * size_of::<u32>()
+            + rows
+            + self.values.capacity()
+    }
+
     pub(crate) fn has_rows(&self) -> bool {
         !self.rows.is_empty()
     }

@@ -94,6 +94,7 @@ impl Shard {
         small: &mut SmallTables,
     ) -> Result<()> {
         let started = self.env.clock.monotonic();
+        self.shelf.cache.trim_pages();
         let number = self.log.manifest_state().checkpoint + 1;
         let (redo, position, mut checkpoints) = {
             let mut guard = self.lock();
@@ -229,6 +230,7 @@ impl Shard {
         }
         guard.state().tables.iter_mut().flatten().for_each(|table| table.trim_memory());
         drop(guard);
+        self.shelf.cache.trim_pages();
         self.count_held_files();
         let bytes = leaving.bytes();
         drop(leaving);

@@ -65,10 +65,30 @@ pub struct FileUsage {
 }
 
 impl Counted {
-    fn list(&mut self, listed: &Listed<'_>) {
-        if self.unlisted {
-            return;
+    #[inline]
+    fn count(&mut self, kind: RecordKind, at: Location) {
+        let (file, size) = (&mut self.used, at.size_max() as u64);
+        file.bytes += size;
+        file.records += 1;
+        if kind == RecordKind::Put {
+            file.live_bytes += size;
+            file.live_records += 1;
+        } else {
+            file.tombstones += 1;
+            file.tombstone_bytes += size;
         }
+    }
+
+    #[inline]
+    fn list(&mut self, listed: &Listed<'_>) {
+        match listed.kind != RecordKind::Put && mutants::active("listing_omits_deletes") {
+            _ if self.unlisted => {}
+            true => self.list_within_limit(&Listed { hashes: &[], ..*listed }),
+            false => self.list_within_limit(listed),
+        }
+    }
+
+    fn list_within_limit(&mut self, listed: &Listed<'_>) {
         let new = || Box::new(HintBuilder::new(listed.at.generation(), DataOrigin::Sealed));
         let listing = self.listing.get_or_insert_with(new);
         // A range delete can name millions of keys.
@@ -86,10 +106,7 @@ impl FileUsage {
     /// already.
     pub(crate) fn list(&mut self, listed: &Listed<'_>) {
         let Some(file) = self.files.get_mut(&listed.at.generation()) else { return };
-        match listed.kind != RecordKind::Put && mutants::active("listing_omits_deletes") {
-            true => file.list(&Listed { hashes: &[], ..*listed }),
-            false => file.list(listed),
-        }
+        file.list(listed);
     }
 
     /// Takes the in-memory hint of a segment. Returns `None` unless the hint covers all of the
@@ -103,17 +120,15 @@ impl FileUsage {
 
     /// Counts a new record: a live put, or a record that removes keys.
     pub(crate) fn count(&mut self, kind: RecordKind, at: Location) {
-        let (file, size) =
-            (&mut self.files.entry(at.generation()).or_default().used, at.size_max() as u64);
-        file.bytes += size;
-        file.records += 1;
-        if kind == RecordKind::Put {
-            file.live_bytes += size;
-            file.live_records += 1;
-        } else {
-            file.tombstones += 1;
-            file.tombstone_bytes += size;
-        }
+        self.files.entry(at.generation()).or_default().count(kind, at);
+    }
+
+    /// Counts a new log record, and adds it to its segment's in-memory hint.
+    #[inline]
+    pub(crate) fn add(&mut self, listed: &Listed<'_>) {
+        let file = self.files.entry(listed.at.generation()).or_default();
+        file.count(listed.kind, listed.at);
+        file.list(listed);
     }
 
     /// Counts a record as dead.

@@ -22,6 +22,8 @@ mod error;
 mod evict;
 mod expiry;
 mod file_usage;
+mod flushing;
+mod helper;
 mod image;
 mod leases;
 mod log_memory;
@@ -33,6 +35,7 @@ mod record_reader;
 mod recover;
 mod report;
 pub mod scan;
+mod scan_lengths;
 mod scrub;
 mod shard;
 mod shared;
@@ -45,8 +48,8 @@ mod witness;
 mod worker;
 
 pub use apply::{
-    Absent, Change, HashedKey, KeyRange, Row, ShardGuard, Step, TableRef, WaitPolicy, WriteBlocked,
-    prefix_end,
+    Absent, Change, Hashed, HashedKey, KeyRange, Paged, Row, ShardGuard, Step, TableRef, Turn,
+    WaitPolicy, WriteBlocked, prefix_end,
 };
 pub use catalogue::{Catalogue, CatalogueEntry};
 pub use clock_mark::{ClockMark, ClockMarks};
@@ -65,6 +68,7 @@ pub use past::{
 pub use record_reader::RecordReader;
 pub use recover::{OpenedShard, Redo};
 pub use report::{RecoveryReport, ShardRecovery};
+pub use scan_lengths::ScanLength;
 pub use scrub::ScrubReport;
 pub use shard::{Shard, ShardOptions, Timer, Upkeep};
 pub use shared::{CaskShared, EXTENSION_ROOM, TableHead, TableInfo, TableShared};

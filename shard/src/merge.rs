@@ -25,6 +25,7 @@
 mod choice;
 pub(crate) mod job;
 mod leaving;
+pub(crate) mod loan;
 mod reclaim;
 mod removal;
 
@@ -35,6 +36,7 @@ use crate::merge::job::{Due, MergeJob, MergeView, Stage};
 use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
 use choice::INPUTS_MAX;
+use loan::Copied;
 use parking_lot::MutexGuard;
 use slotcask_cask::{
     CacheKey, CaskIdent, Frame, HintBuilder, Input, KeyHash, KeyPlace, Keydir, Limits, Location,
@@ -491,27 +493,23 @@ impl Shard {
         running.stage = match stage {
             Stage::Ended => return Ok(Progress::Ended(None)),
             Stage::Copying(mut merge) => {
-                let view = ShardView { shard: self, seen: &running.seen };
                 let before = merge.bytes_read();
-                let more = merge.step(&view).map_err(|error| Error::of_cask(error, self.id()))?;
-                self.keep_copies(&mut merge);
+                let copied = self.copy_step(&mut merge, &running.seen)?;
                 if mutants::active("merge_removes_as_read") {
                     for input in running.inputs.iter().take(merge.inputs_read()) {
                         let _ = slotcask_cask::remove_data(&self.env, &self.cask_ident(), input);
                     }
                 }
-                if self.gives_up(&merge) {
-                    return Ok(Progress::Ended(None));
-                }
                 if let Some(rate) = self.options.merge_rate {
                     let bytes = merge.bytes_read() - before;
                     running.due.note_done(self.env.clock.monotonic(), bytes, rate);
                 }
-                match more {
-                    true => Stage::Copying(merge),
-                    false => self.commit_merge(&running, *merge)?,
-                }
+                self.after_copying(&running, merge, copied)?
             }
+            Stage::Lent(loan) => match loan.end() {
+                Some((merge, copied)) => self.after_copying(&running, merge, copied?)?,
+                None => Stage::Ended,
+            },
             Stage::Telling(merged, mut read) => {
                 if !self.tell_moves(&merged, &mut read, MOVES_PER_STEP) {
                     return Ok(Progress::Ended(Some(self.end_merge(&running, *merged))));
@@ -519,8 +517,25 @@ impl Shard {
                 Stage::Telling(merged, read)
             }
         };
+        if matches!(running.stage, Stage::Ended) {
+            return Ok(Progress::Ended(None));
+        }
         upkeep.merge = Some(running);
         Ok(Progress::More)
+    }
+
+    /// Returns the stage that follows a step of copying.
+    fn after_copying(
+        &self,
+        running: &MergeJob,
+        merge: Box<Merge>,
+        copied: Copied,
+    ) -> Result<Stage> {
+        match copied {
+            Copied::Partly => Ok(Stage::Copying(merge)),
+            Copied::Wholly => self.commit_merge(running, *merge),
+            Copied::GivenUp => Ok(Stage::Ended),
+        }
     }
 
     /// Replaces the inputs of a merge by its outputs in the manifest.

@@ -112,6 +112,11 @@ pub fn serve_shard(
         pause_owed_us: AtomicU64::new(0),
         pause_late: AtomicBool::new(false),
         bell: Arc::default(),
+        flusher: Default::default(),
+        flush_handed: AtomicBool::new(false),
+        copier: Default::default(),
+        desk: Arc::default(),
+        posts: Default::default(),
         flush_asked: AtomicBool::new(false),
         served_us: AtomicU64::new(0),
         merge_at_us: AtomicU64::new(0),
@@ -129,6 +134,7 @@ pub fn serve_shard(
         history: Mutex::new(context.history.clone()),
     });
     shard.log.files().images().set_policy(EvictToCache(Arc::downgrade(&shard)));
+    shard.log.files().images().use_huge_pages(context.huge_pages);
     Some(shard)
 }
 

@@ -1,16 +1,16 @@
 //! Range scans: merges the sorted keys of a table from all shards.
 
 use crate::past::{KeySpan, OpenSnapshot};
+use crate::scan_lengths::GUESS_FIRST;
 use crate::shard::Shard;
 use slotcask_cask::{Keydir, Moment};
 use slotcask_format::mutants;
 use slotcask_ordered::{Chunk, CopiedRow, Direction, Order, Wanted, word_of};
+use std::cell::Cell;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Number of keys in the first chunk. A single shard uses `CHUNK_FIRST`; many shards use at least `CHUNK_FEWEST` each.
-/// Most scans are short.
-const CHUNK_FIRST: usize = 16;
+/// Each of several shards contributes at least this many keys to the first chunk.
 const CHUNK_FEWEST: usize = 4;
 /// Size of the second chunk of keys from a shard, and the maximum size. Copying a leaf costs little
 /// more than finding it.
@@ -21,9 +21,16 @@ const CHUNK_WITH_VALUES_MAX: usize = 128;
 /// A scan that has passed this many keys counts as long. A long scan does not evict cached values to make room for the
 /// values that it reads.
 const SHORT_MAX: usize = 200;
-/// Initial and maximum number of keys to merge at once.
+/// Minimum and maximum number of keys to merge at once, after the expected ones.
 const MERGED_FIRST: usize = 16;
 const MERGED_MAX: usize = 256;
+/// A thread keeps this many chunks of cask tables for its next scans, each with at most this many bytes.
+const SPARE_CHUNKS: usize = 2;
+const SPARE_BYTES: usize = 192 << 10;
+
+thread_local! {
+    static SPARE: [Cell<Option<Chunk>>; SPARE_CHUNKS] = const { [const { Cell::new(None) }; SPARE_CHUNKS] };
+}
 
 /// The sorted keys of a table on a shard.
 #[derive(Debug, Clone)]
@@ -56,7 +63,10 @@ impl Source {
     pub fn chunk(&self) -> Chunk {
         match self {
             Self::Fixed(order) => order.chunk(),
-            Self::Cask(_) => Chunk::default(),
+            Self::Cask(_) => {
+                let spare = SPARE.try_with(|spare| spare.iter().find_map(Cell::take));
+                spare.ok().flatten().unwrap_or_default()
+            }
             Self::Past(past) => past.now.chunk(),
         }
     }
@@ -154,8 +164,8 @@ struct Stream {
     moment: Moment,
     low: usize,
     high: usize,
-    /// Number of keys to copy next; 0 after the last key, and before the first merge.
-    next: usize,
+    /// False after the last key, and before the first merge.
+    has_more: bool,
 }
 
 /// A key that a scan has found.
@@ -178,6 +188,21 @@ pub struct Copied {
     pub moment: Moment,
 }
 
+/// The current key of a scan, with all that was copied from its page.
+#[derive(Debug, Clone, Copy)]
+pub struct Current<'a> {
+    /// Shard of the key.
+    pub shard: usize,
+    /// The key.
+    pub key: &'a [u8],
+    /// The row, as in [`Copied`].
+    pub row: CopiedRow,
+    /// The value, if it was copied.
+    pub value: Option<&'a [u8]>,
+    /// The state of the table before the copy.
+    pub moment: Moment,
+}
+
 /// Position of a scan.
 #[derive(Debug)]
 pub struct Cursor {
@@ -194,8 +219,9 @@ pub struct Cursor {
     has_begun: bool,
     /// Values are copied from pages along with their keys.
     with_values: bool,
-    /// Number of keys that the caller will probably read, at most [`CHUNK_FIRST`].
+    /// Number of keys that the caller will probably read, and whether it has said so itself.
     expected: usize,
+    is_told: bool,
     /// Number of keys to merge next.
     next: usize,
     /// Buffer for the comparison word of each stream's next key.
@@ -207,7 +233,15 @@ impl Cursor {
     pub fn new(sources: Vec<(usize, Source)>, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> Self {
         let stream = |(shard, source): (usize, Source)| {
             let chunk = source.chunk();
-            Stream { shard, source, chunk, moment: Moment::default(), low: 0, high: 0, next: 0 }
+            Stream {
+                shard,
+                source,
+                chunk,
+                moment: Moment::default(),
+                low: 0,
+                high: 0,
+                has_more: false,
+            }
         };
         Self {
             streams: sources.into_iter().map(stream).collect(),
@@ -219,7 +253,8 @@ impl Cursor {
             passed: 0,
             has_begun: false,
             with_values: false,
-            expected: CHUNK_FIRST,
+            expected: GUESS_FIRST,
+            is_told: false,
             next: MERGED_FIRST,
             words: Vec::new(),
         }
@@ -230,11 +265,28 @@ impl Cursor {
         self.with_values = yes;
     }
 
-    /// Hints that only `count` keys will be read, fewer than in a typical short scan. Restarts the
-    /// scan.
+    /// Hints that the caller will read `count` more keys.
     pub fn expect(&mut self, count: usize) {
+        (self.expected, self.is_told) = (self.returned().saturating_add(count), true);
+    }
+
+    /// Like [`Cursor::expect`], for a guess before the first key.
+    pub fn guess(&mut self, count: usize) {
         self.expected = count;
-        self.restart();
+    }
+
+    fn returned(&self) -> usize {
+        self.passed + self.at
+    }
+
+    /// Number of keys that a guess should have named; `None` if the scan has not begun, or was told its length.
+    #[must_use]
+    #[inline]
+    pub fn needed(&self) -> Option<usize> {
+        // The end of a range is known only if a chunk is shorter than requested.
+        let has_ended = self.merged.is_empty();
+        let is_guessed = self.has_begun && !self.is_told;
+        is_guessed.then(|| self.returned() + usize::from(has_ended))
     }
 
     /// Reverses the direction and restarts the scan.
@@ -274,17 +326,27 @@ impl Cursor {
         }
     }
 
-    /// Number of keys to copy from each shard at first.
-    fn chunk_first(&self) -> usize {
+    /// Number of keys to copy from each shard next, after `last` keys; `last` is 0 at first.
+    fn chunk_len(&self, last: usize) -> usize {
         let is_ascending = self.direction == Direction::Ascending;
-        let end = if is_ascending { &self.to } else { &self.from };
-        // A bounded range is likely to be read to its end, and no key beyond the end is copied, so
-        // use a larger chunk. Values are too expensive to copy speculatively.
-        if self.expected == CHUNK_FIRST && *end != Bound::Unbounded && !self.with_values {
-            return CHUNK_NEXT;
-        }
-        // With more shards, each shard contributes fewer of the first keys.
-        self.expected.min((2 * CHUNK_FIRST / (self.streams.len() + 1)).max(CHUNK_FEWEST))
+        let is_bounded = *(if is_ascending { &self.to } else { &self.from }) != Bound::Unbounded;
+        let max = if self.with_values { CHUNK_WITH_VALUES_MAX } else { CHUNK_MAX };
+        let left = self.expected.saturating_sub(self.passed);
+        // A bounded range is likely to be read to its end, and no key beyond the end is copied, so use a larger chunk.
+        // Values are too expensive to copy speculatively.
+        let len = match (last, self.streams.len()) {
+            (0, _) if is_bounded && !self.with_values && !self.is_told => CHUNK_NEXT,
+            _ if last > 0 && (left == 0 || !self.is_told) => {
+                match is_bounded || !self.with_values {
+                    true => (last * 4).max(CHUNK_NEXT),
+                    false => (last * 2).max(GUESS_FIRST),
+                }
+            }
+            (_, 1) => left,
+            // With more shards, each shard contributes fewer of the keys.
+            (_, shards) => left.min((left.saturating_mul(2) / (shards + 1)).max(CHUNK_FEWEST)),
+        };
+        len.clamp(1, max)
     }
 
     /// Returns whether the scan has passed `key`.
@@ -308,6 +370,12 @@ impl Cursor {
                 cursor
             }
         }
+    }
+
+    /// True if all keys that were copied have been returned.
+    #[must_use]
+    pub fn is_between_copies(&self) -> bool {
+        self.at == self.merged.len() && self.streams.iter().any(|stream| stream.low == stream.high)
     }
 
     /// Returns true until the scan has passed about 200 keys.
@@ -378,6 +446,18 @@ impl Cursor {
         self.streams[stream].chunk.value(at)
     }
 
+    /// Returns the current key with its shard, its row, and the value that was copied with it.
+    ///
+    /// # Panics
+    /// Panics if there is no current key.
+    #[inline(always)]
+    pub fn current(&self) -> Current<'_> {
+        let (stream, at) = self.place();
+        let Stream { shard, chunk, moment, .. } = &self.streams[stream];
+        let (key, row, value) = chunk.get(at);
+        Current { shard: *shard, key, row, value, moment: *moment }
+    }
+
     /// Returns the index of the current key in the current batch of merged keys.
     #[inline]
     pub fn number(&self) -> usize {
@@ -413,14 +493,14 @@ impl Cursor {
         self.merged.clear();
         self.at = 0;
         if !std::mem::replace(&mut self.has_begun, true) {
-            let first = self.chunk_first();
-            self.streams.iter_mut().for_each(|stream| stream.next = first);
+            self.streams.iter_mut().for_each(|stream| stream.has_more = true);
+            self.next = self.expected.clamp(1, MERGED_MAX);
         }
         for number in 0..self.streams.len() {
             self.fill(number);
         }
         let max = self.next;
-        self.next = (max * 4).min(MERGED_MAX);
+        self.next = (max * 4).clamp(MERGED_FIRST, MERGED_MAX);
         let Self { streams, merged, words, direction, .. } = self;
         match streams.as_mut_slice() {
             [] => return,
@@ -441,7 +521,7 @@ impl Cursor {
             merged.push((best as u32, stream.take(*direction)));
             words[best] = stream.word(*direction, same);
             // The next key of this stream must be copied first.
-            if stream.low == stream.high && stream.next > 0 {
+            if stream.low == stream.high && stream.has_more {
                 return;
             }
         }
@@ -449,15 +529,17 @@ impl Cursor {
 
     /// Copies the next chunk of a stream, if all its keys were merged.
     fn fill(&mut self, number: usize) {
-        let (wanted, max) = match (self.with_values, self.is_short()) {
-            (false, _) => (Wanted::Keys, CHUNK_MAX),
-            (true, true) => (Wanted::Values, CHUNK_WITH_VALUES_MAX),
-            (true, false) => (Wanted::ValuesInPassing, CHUNK_WITH_VALUES_MAX),
+        let wanted = match (self.with_values, self.is_short()) {
+            (false, _) => Wanted::Keys,
+            (true, true) => Wanted::Values,
+            (true, false) => Wanted::ValuesInPassing,
         };
-        let stream = &mut self.streams[number];
-        if stream.low < stream.high || stream.next == 0 {
+        let stream = &self.streams[number];
+        if stream.low < stream.high || !stream.has_more {
             return;
         }
+        let count = self.chunk_len(stream.chunk.len());
+        let stream = &mut self.streams[number];
         let last = match self.direction {
             Direction::Ascending => stream.chunk.len().checked_sub(1),
             Direction::Descending => (!stream.chunk.is_empty()).then_some(0),
@@ -471,7 +553,7 @@ impl Cursor {
             }
         }
         stream.chunk.clear();
-        let (range, count, chunk) = ((from, to), stream.next, &mut stream.chunk);
+        let (range, chunk) = ((from, to), &mut stream.chunk);
         let (moment, is_cut) = match &stream.source {
             Source::Past(past) => past.read(range, self.direction, count, wanted, chunk),
             source => (source.read(range, self.direction, count, wanted, chunk), false),
@@ -481,10 +563,21 @@ impl Cursor {
         if last.is_some() && stream.high > 0 && mutants::active("scan_skips_a_key") {
             stream.low = 1;
         }
-        stream.next = match stream.chunk.len() {
-            len if len < stream.next && !is_cut => 0,
-            len => (len * 4).clamp(CHUNK_NEXT, max),
-        };
+        stream.has_more = stream.chunk.len() >= count || is_cut;
+    }
+}
+
+impl Drop for Stream {
+    /// Keeps the memory of the chunk for the next scan of this thread.
+    fn drop(&mut self) {
+        if matches!(self.source, Source::Cask(_)) && self.chunk.memory_bytes() <= SPARE_BYTES {
+            self.chunk.clear();
+            let chunk = Some(std::mem::take(&mut self.chunk));
+            // Each chunk moves on by one place, and the last is dropped.
+            let _ = SPARE.try_with(|spare| {
+                spare.iter().try_fold(chunk, |chunk, place| place.replace(chunk).map(Some))
+            });
+        }
     }
 }
 

@@ -1,8 +1,11 @@
 //! A running shard: its log, its tables and its upkeep.
 
+use crate::apply::Posts;
 use crate::error::{Error, Result};
 use crate::expiry::{Freeing, Passes};
+use crate::helper::Helper;
 use crate::merge::job::MergeJob;
+use crate::merge::loan::Desk;
 use crate::past::Snapshots;
 use crate::record_reader::RecordReader;
 use crate::state::ShardState;
@@ -55,6 +58,15 @@ pub struct Shard {
     pub removals: Mutex<Removals>,
     /// Wakes the shard's thread. Shared, because a reference from the log to its shard would be a cycle.
     pub bell: Arc<Wakeup>,
+    /// The thread that writes the flushes of a stream.
+    pub(crate) flusher: Helper,
+    /// The flusher must also write the open flush.
+    pub(crate) flush_handed: AtomicBool,
+    /// The thread that copies the records of merges, and the merge that it has.
+    pub(crate) copier: Helper,
+    pub(crate) desk: Arc<Desk>,
+    /// The puts that wait for the holder of the shard lock.
+    pub(crate) posts: Posts,
     /// Remaining pause time that writers owe for the last flush-sized amount of log, in
     /// microseconds.
     pub pause_owed_us: AtomicU64,

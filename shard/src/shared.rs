@@ -1,6 +1,7 @@
 //! Data shared by all handles of a table.
 
 use crate::error::Error;
+use crate::scan_lengths::ScanLength;
 use parking_lot::Mutex;
 use slotcask_cask::{CacheLimits, Keydir};
 use slotcask_fixed::{SlotBudget, SlotReader};
@@ -57,11 +58,19 @@ pub struct TableHead {
     pub dropped: AtomicBool,
     /// The error that interrupted a clear.
     pub interrupted: OnceLock<String>,
+    /// The guessed length of the next scan.
+    pub scan_length: ScanLength,
 }
 
 impl TableHead {
     fn new(id: u32, schema: TableSchema) -> Self {
-        Self { id, schema, dropped: AtomicBool::new(false), interrupted: OnceLock::new() }
+        Self {
+            id,
+            schema,
+            dropped: AtomicBool::new(false),
+            interrupted: OnceLock::new(),
+            scan_length: ScanLength::default(),
+        }
     }
 
     /// The error for a table that was dropped, or cleared on some shards only.

@@ -238,6 +238,7 @@ impl Shard {
         }
         // A failure here must not prevent the remaining work, especially flushes.
         let (mut done, mut first) = (false, Ok(()));
+        self.serve_stream();
         match self.prepare() {
             Ok(made) => done |= made,
             // Writers that need a segment receive this error. Reads and deletes continue.
@@ -259,7 +260,10 @@ impl Shard {
             upkeep.trim_due = upkeep.checkpoint_failed.is_some();
             done |= !upkeep.trim_due;
         }
-        if self.flush_is_due(idle, upkeep.merge.is_some()) {
+        if idle && let Err(error) = self.log.rest() {
+            tracing::warn!(%error, "could not release unused space of the log");
+        }
+        if self.flush_is_due(idle, upkeep.merge.as_ref().is_some_and(|merge| !merge.is_away())) {
             self.flush()?;
             done = true;
         }
@@ -279,6 +283,7 @@ impl Shard {
             expired = self.free_expired(upkeep);
         }
         if idle {
+            self.shelf.cache.trim_pages();
             let mut guard = self.lock();
             guard.state().tables.iter_mut().flatten().for_each(|table| table.trim_memory());
         }
@@ -323,7 +328,7 @@ impl Shard {
     /// fast writers, a checkpoint would always be due, and merges would free no space.
     fn may_checkpoint(&self, upkeep: &Upkeep) -> bool {
         let now = self.env.clock.monotonic();
-        upkeep.merge.as_ref().is_none_or(|merge| now >= merge.checkpoint_from)
+        upkeep.merge.as_ref().is_none_or(|merge| now >= merge.checkpoint_from || merge.is_away())
     }
 
     fn checkpoint_beside_merge(
@@ -367,9 +372,13 @@ impl Shard {
                 return Ok(self.end_freeing(upkeep));
             }
         }
-        let Some(merge) = upkeep.merge.as_ref().filter(|merge| !merge.driven) else {
+        let Some(merge) = upkeep.merge.as_mut().filter(|merge| !merge.driven) else {
             return Ok(false);
         };
+        self.lend(merge);
+        if merge.is_away() {
+            return Ok(true);
+        }
         if let Some(early) = self.early(merge) {
             self.merge_at_us.store((now + early).as_micros() as u64, Ordering::Relaxed);
             return Ok(false);
@@ -417,54 +426,6 @@ impl Shard {
         let again = MergeRefused { position: Some(position), ..refused };
         upkeep.merge_refused = (!won).then_some(again);
         Ok(won)
-    }
-
-    /// Flushes all accepted records. If another thread is flushing, waits until all records are durable, because that
-    /// thread's flush may not contain all of them.
-    fn flush(&self) -> Result<()> {
-        if self.log.flush_background() {
-            return Ok(());
-        }
-        self.log.sync().map_err(|error| Error::of_log(error, self.id()))
-    }
-
-    /// Prepares segments, and flushes the log if a flush is due. Called between the steps of a checkpoint, so that
-    /// writers do not wait longer than usual.
-    pub fn between(&self) {
-        let _ = self.prepare();
-        self.flush_between();
-    }
-
-    /// Like [`Shard::between`], without preparing segments.
-    pub(crate) fn flush_between(&self) {
-        let now = self.env.clock.monotonic();
-        let before = Duration::from_micros(self.served_us.load(Ordering::Relaxed));
-        let interval_passed = now.saturating_sub(before) >= self.options.flush_interval;
-        if interval_passed {
-            self.served_us.store(now.as_micros() as u64, Ordering::Relaxed);
-        }
-        if !self.flush_awaited(interval_passed) && self.log.has_queued() {
-            // Returns at once if another thread is flushing.
-            self.log.flush_background();
-        }
-    }
-
-    /// Flushes if it was requested, or if buffered writes have waited long enough. Returns whether it did.
-    fn flush_awaited(&self, interval_passed: bool) -> bool {
-        let asked = self.flush_asked.swap(false, Ordering::Relaxed);
-        let is_due = (asked || interval_passed) && self.log.has_unflushed();
-        if is_due {
-            // A failure poisons the shard, which also ends the current operation.
-            let _ = self.flush();
-        }
-        is_due
-    }
-
-    /// Returns whether the shard's thread should flush. During a merge it leaves full flushes to
-    /// the writers that fill the queue: flushing here as well measured up to twice as slow.
-    fn flush_is_due(&self, idle: bool, merges: bool) -> bool {
-        let asked = self.flush_asked.swap(false, Ordering::Relaxed);
-        if idle || asked { self.log.has_unflushed() } else { !merges && self.log.has_queued() }
     }
 
     /// Returns an error after the store was closed. Call it with the upkeep lock held, before accessing the directory.

@@ -1,9 +1,9 @@
-//! Wakes the thread of a shard.
+//! Wakes a thread of a shard.
 
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Wakes the shard's thread.
+/// Wakes one thread.
 #[derive(Debug, Default)]
 pub struct Wakeup {
     pub state: Mutex<BellState>,
@@ -21,10 +21,26 @@ pub struct BellState {
 impl Wakeup {
     /// Wakes the thread. Cheap if it was woken already.
     pub fn ring(&self) {
-        if self.rung.swap(true, Ordering::Relaxed) {
+        if self.rung.swap(true, Ordering::AcqRel) {
             return;
         }
         self.state.lock().rung = true;
         self.wake.notify_one();
+    }
+
+    /// Tells the thread to end.
+    pub fn stop(&self) {
+        self.state.lock().stop = true;
+        self.wake.notify_one();
+    }
+
+    /// Sleeps until the next call of [`Wakeup::ring`]. Returns false if the thread must end.
+    pub(crate) fn wait(&self) -> bool {
+        let mut state = self.state.lock();
+        self.wake.wait_while(&mut state, |state| !state.rung && !state.stop);
+        state.rung = false;
+        // Reads the flag too, so that this thread sees the work of a caller that found it set.
+        self.rung.swap(false, Ordering::AcqRel);
+        !state.stop
     }
 }

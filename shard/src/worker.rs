@@ -1,10 +1,12 @@
-//! The thread of a shard.
+//! The threads of a shard.
 //!
-//! The thread only runs upkeep that is due. In stores opened with `background(false)`,
-//! `Store::poll` and the writers do the same work. The thread uses the kernel's batch scheduling
-//! policy, so that its wake-ups do not preempt writers.
+//! The shard's thread runs the upkeep that is due. Two [helpers](crate::helper) join it under load: one writes the
+//! flushes of a stream, and one copies the records of merges. In stores opened with `background(false)`, `Store::poll`
+//! and the writers do all of this work. The threads use the kernel's batch scheduling policy, so that their wake-ups do
+//! not preempt writers.
 
 use crate::error::{Error, Result};
+use crate::helper::Helper;
 use crate::shard::Shard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,48 +23,79 @@ pub struct Worker {
 impl Worker {
     /// Starts the thread of `shard`. `batch` selects the kernel's batch scheduling policy.
     pub fn start(shard: &Arc<Shard>, batch: bool) -> Result<Self> {
+        allow(shard, |shard| &shard.flusher, ("flush", batch), Shard::flush_stream);
+        allow(shard, |shard| &shard.copier, ("merge", batch), Shard::copy_lent);
         let name = format!("slotcask-{}", shard.number);
-        let own = Arc::clone(shard);
-        let thread = std::thread::Builder::new()
-            .name(name)
-            .spawn(move || {
-                if batch {
-                    slotcask_io::work_in_background();
-                }
-                run(&Watched(own).0);
-            })
-            .map_err(|error| Error::NoThread {
-                what: "the thread of a shard",
-                cause: error.to_string(),
-            })?;
-        let bell = Arc::clone(&shard.bell);
+        let thread = spawn(Arc::clone(shard), name, batch, run).map_err(|error| {
+            Error::NoThread { what: "the thread of a shard", cause: error.to_string() }
+        })?;
+        let (bell, flusher) = (Arc::clone(&shard.bell), Arc::clone(&shard.flusher.bell));
         shard.log.set_kick(move || bell.ring());
+        shard.log.set_on_full(move || flusher.ring());
         Ok(Self { shard: Arc::clone(shard), thread: Some(thread) })
     }
 
-    /// Tells the thread to end, without waiting for it.
+    /// Tells the threads to end, without waiting for them.
     pub fn stop_alone(self) {
-        self.tell_to_stop();
+        self.shard.bell.stop();
+        self.shard.flusher.stop();
+        self.shard.copier.stop();
     }
 
-    fn tell_to_stop(&self) {
-        self.shard.bell.state.lock().stop = true;
-        self.shard.bell.wake.notify_one();
-    }
-
-    /// Ends the thread. Waits for it, unless this is called on the same thread.
+    /// Ends the threads. Waits for each, unless this is called on the same thread.
     pub fn stop(&mut self) {
-        if let Some(thread) = self.thread.take() {
-            self.tell_to_stop();
-            if thread.thread().id() != std::thread::current().id() {
-                // If the thread panicked, it has already poisoned its shard.
-                let _ = thread.join();
-            }
-        }
+        let Some(thread) = self.thread.take() else { return };
+        self.shard.bell.stop();
+        // The shard's thread ends first, because it hands work to the others.
+        join(thread);
+        [&self.shard.flusher, &self.shard.copier]
+            .into_iter()
+            .filter_map(Helper::stop)
+            .for_each(join);
     }
 }
 
-/// Poisons the shard if its thread panics, because buffered writes would no longer be flushed.
+fn join(thread: JoinHandle<()>) {
+    if thread.thread().id() != std::thread::current().id() {
+        // If the thread panicked, it has already poisoned its shard.
+        let _ = thread.join();
+    }
+}
+
+fn spawn(
+    shard: Arc<Shard>,
+    name: String,
+    batch: bool,
+    work: impl FnOnce(&Shard) + Send + 'static,
+) -> std::io::Result<JoinHandle<()>> {
+    std::thread::Builder::new().name(name).spawn(move || {
+        if batch {
+            slotcask_io::work_in_background();
+        }
+        work(&Watched(shard).0);
+    })
+}
+
+/// Lets a helper start when it is needed. It then runs `job` each time that it is woken.
+fn allow(
+    shard: &Arc<Shard>,
+    helper: fn(&Shard) -> &Helper,
+    (name, batch): (&'static str, bool),
+    job: fn(&Shard),
+) {
+    let weak = Arc::downgrade(shard);
+    helper(shard).allow(Box::new(move || {
+        let shard = weak.upgrade().ok_or(std::io::ErrorKind::NotFound)?;
+        let name = format!("slotcask-{name}{}", shard.number);
+        spawn(shard, name, batch, move |shard| {
+            while helper(shard).bell.wait() {
+                job(shard);
+            }
+        })
+    }));
+}
+
+/// Poisons the shard if one of its threads panics, because buffered writes would no longer be flushed.
 struct Watched(Arc<Shard>);
 
 impl Drop for Watched {

@@ -14,13 +14,33 @@ const SEARCHED_MAX: usize = 32;
 pub(super) struct Newest {
     hasher: RandomState,
     by_hash: HashMap<u64, usize>,
+    /// For each operation, the previous one with the same hash.
+    before: Vec<Option<usize>>,
 }
 
 impl Newest {
-    /// Adds operation `number`. Returns the previous operation with the same hash.
-    fn add(&mut self, number: usize, operation: &Operation) -> Option<usize> {
-        let hash = self.hasher.hash_one((operation.table.id(), operation.key.as_slice()));
-        self.by_hash.insert(hash, number)
+    fn of(operations: &[Operation]) -> Box<Self> {
+        let mut newest = Box::<Self>::default();
+        operations.iter().for_each(|operation| newest.push(operation));
+        newest
+    }
+
+    fn hash(&self, operation: &Operation) -> u64 {
+        self.hasher.hash_one((operation.table.id(), operation.key.as_slice()))
+    }
+
+    fn push(&mut self, operation: &Operation) {
+        let before = self.by_hash.insert(self.hash(operation), self.before.len());
+        self.before.push(before);
+    }
+
+    /// Removes `operation`, which is the last.
+    fn pop(&mut self, operation: &Operation) {
+        let hash = self.hash(operation);
+        match self.before.pop().flatten() {
+            Some(before) => self.by_hash.insert(hash, before),
+            None => self.by_hash.remove(&hash),
+        };
     }
 }
 
@@ -69,17 +89,9 @@ impl Batch {
         writes
     }
 
-    pub(super) fn push(&mut self, mut operation: Operation) {
-        let count = self.operations.len();
-        if let Some(newest) = &mut self.newest {
-            operation.before = newest.add(count, &operation);
-        } else if count == SEARCHED_MAX {
-            let mut newest = Box::<Newest>::default();
-            for (number, known) in self.operations.iter_mut().enumerate() {
-                known.before = newest.add(number, known);
-            }
-            operation.before = newest.add(count, &operation);
-            self.newest = Some(newest);
+    pub(super) fn push(&mut self, operation: Operation) {
+        if let Some(newest) = self.newest.get_mut() {
+            newest.push(&operation);
         }
         if let Some(ledger) = &mut self.ledger {
             ledger.add(&operation, &self.operations);
@@ -90,12 +102,8 @@ impl Batch {
     /// Removes the newest operation.
     pub(super) fn pop(&mut self) -> Option<Operation> {
         let operation = self.operations.pop()?;
-        if let Some(Newest { hasher, by_hash }) = self.newest.as_deref_mut() {
-            let hash = hasher.hash_one((operation.table.id(), operation.key.as_slice()));
-            match operation.before {
-                Some(before) => by_hash.insert(hash, before),
-                None => by_hash.remove(&hash),
-            };
+        if let Some(newest) = self.newest.get_mut() {
+            newest.pop(&operation);
         }
         if let Some(ledger) = &mut self.ledger {
             ledger.remove(&operation, &self.operations);
@@ -107,9 +115,12 @@ impl Batch {
     /// Index of the newest operation on a key.
     pub(super) fn newest_of(&self, table: u32, key: &[u8]) -> Option<usize> {
         let is_it = |operation: &Operation| operation.table.id() == table && operation.key == key;
-        let Some(newest) = &self.newest else { return self.operations.iter().rposition(is_it) };
+        if self.operations.len() <= SEARCHED_MAX {
+            return self.operations.iter().rposition(is_it);
+        }
+        let newest = self.newest.get_or_init(|| Newest::of(&self.operations));
         let first = newest.by_hash.get(&newest.hasher.hash_one((table, key))).copied();
-        let mut chain = std::iter::successors(first, |at| self.operations[*at].before);
+        let mut chain = std::iter::successors(first, |at| newest.before[*at]);
         chain.find(|at| is_it(&self.operations[*at]))
     }
 }

@@ -34,6 +34,15 @@ impl WriteTable for CaskTable {
         }
     }
 
+    #[inline(never)]
+    fn touch(&self, shard: usize, hashed: HashedKey<'_>, key: &[u8]) {
+        if let HashedKey::Cask(_, hash) = hashed {
+            let keydir = self.keydir(shard);
+            keydir.ordered().into_iter().for_each(|rows| rows.warm(key));
+            std::hint::black_box(keydir.get(hash));
+        }
+    }
+
     #[inline]
     fn check_lengths(&self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         self.check_key(key)?;

@@ -1,24 +1,23 @@
 //! Implements the byte-level access that typed maps need from their tables.
 
 use super::FIXED_ROW_MAX;
+use super::scan::Scan;
 use super::table::{MapTable, either};
 use crate::batch::{Batch, BatchTable};
 use crate::conditional;
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
-use crate::ordered::{OrderedTable, Pair, Range, pop};
+use crate::ordered::{OrderedTable, Range, pop};
 use crate::snapshot::{Snapshot, whole};
 use crate::store::refuse_in_update;
 use crate::table::Table;
 use crate::ticket::Ticket;
+use slotcask_ordered::Direction;
 use slotcask_shard::{Error, Reads, Result};
 use slotcask_typed::{Malformed, ReadRows, Rows, Span, Update};
-use std::ops::Bound;
 use std::time::Duration;
 
 /// Iterator over the rows of a table of either kind.
-pub type Scan = Box<dyn Iterator<Item = Result<Pair>> + Send + Sync>;
-
 impl ReadRows for MapTable {
     type Error = Error;
     type Scan = Scan;
@@ -51,7 +50,12 @@ impl ReadRows for MapTable {
     }
 
     fn scan(&self, span: Span, descending: bool) -> Result<Scan> {
-        either!(self, table => Ok(Box::new(range(table, span, descending)?)))
+        either!(self, table => Ok(Scan::of_range(range(table, span, descending)?)))
+    }
+
+    #[inline]
+    fn next_with<T>(scan: &mut Scan, f: impl FnOnce(&[u8], &[u8]) -> T) -> Option<Result<T>> {
+        scan.next_with(f)
     }
 
     fn scan_all(&self, descending: bool) -> Result<Scan> {
@@ -107,10 +111,8 @@ impl Rows for MapTable {
 
     fn pop<T>(&self, last: bool, read: impl FnMut(&[u8], &[u8]) -> Result<T>) -> Result<Option<T>> {
         refuse_in_update()?;
-        let all = (Bound::Unbounded, Bound::Unbounded);
-        either!(self, table => {
-            pop(table, range(table, all, last)?, &WriteOptions::default(), read)
-        })
+        let direction = if last { Direction::Descending } else { Direction::Ascending };
+        either!(self, table => pop(table, direction, &WriteOptions::default(), read))
     }
 
     fn update(

@@ -6,6 +6,7 @@ use crate::ordered::delete::delete_range;
 use crate::ordered::range::{Pair, Range};
 use crate::ordered::remove;
 use crate::table::Table;
+use slotcask_ordered::Direction;
 use slotcask_shard::{KeyRange, Result, TableRef};
 use std::ops::RangeBounds;
 
@@ -81,7 +82,7 @@ macro_rules! ordered {
             /// As `pop_first`, and [`crate::Error::TimedOut`].
             pub fn pop_first_with(&self, options: &WriteOptions) -> Result<Option<Pair>> {
                 self.store.check_writable("delete")?;
-                remove::pop(self, self.scan()?, options, remove::pair)
+                remove::pop(self, Direction::Ascending, options, remove::pair)
             }
 
             /// Removes and returns the pair with the highest key. Otherwise works like `pop_first`.
@@ -98,7 +99,7 @@ macro_rules! ordered {
             /// As `pop_first_with`.
             pub fn pop_last_with(&self, options: &WriteOptions) -> Result<Option<Pair>> {
                 self.store.check_writable("delete")?;
-                remove::pop(self, self.scan()?.descending(), options, remove::pair)
+                remove::pop(self, Direction::Descending, options, remove::pair)
             }
 
             /// Removes the pairs within `bounds` for which `keep` returns false, and returns their number.

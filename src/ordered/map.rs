@@ -73,6 +73,13 @@ impl<K: FixedKey, V: FixedValue> MapRange<K, V> {
         self.range = self.range.after(key.as_bytes());
         self
     }
+
+    /// Ends the scan after `count` more pairs; see [`Range::limit`].
+    #[must_use]
+    pub fn limit(mut self, count: usize) -> Self {
+        self.range = self.range.limit(count);
+        self
+    }
 }
 
 impl<K: FixedKey, V: FixedValue> Iterator for MapRange<K, V> {

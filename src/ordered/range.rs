@@ -3,7 +3,7 @@
 use crate::error_fuse::ErrorFuse;
 use crate::ordered::ahead::Ahead;
 use crate::ordered::tables::{Fetched, OrderedTable};
-use slotcask_shard::scan::Cursor;
+use slotcask_shard::scan::{Current, Cursor};
 use slotcask_shard::{Result, prefix_end};
 use std::ops::{Bound, RangeBounds};
 
@@ -25,6 +25,8 @@ pub struct Range<T: OrderedTable> {
     /// The current value, unless the cursor has it.
     value: Vec<u8>,
     ahead: Ahead,
+    /// Maximum number of further pairs.
+    left: usize,
     pub(crate) ended: ErrorFuse,
 }
 
@@ -58,8 +60,9 @@ impl<T: OrderedTable> Range<T> {
         let (from, to) = (owned(bounds.start_bound()), owned(bounds.end_bound()));
         let mut cursor = Cursor::new(table.sources()?, from, to);
         cursor.copy_values(T::HAS_PAGES);
+        cursor.guess(table.scan_length().guess());
         let (table, ahead, ended) = (table.clone(), Ahead::default(), ErrorFuse::default());
-        Ok(Self { table, cursor, value: Vec::new(), ahead, ended })
+        Ok(Self { table, cursor, value: Vec::new(), ahead, left: usize::MAX, ended })
     }
 
     pub(crate) fn of_prefix(table: &T, prefix: &[u8]) -> Result<Self> {
@@ -81,7 +84,26 @@ impl<T: OrderedTable> Range<T> {
         self
     }
 
-    /// Hints that only `count` pairs will be read. Intended for counts below the length of a short scan.
+    /// Ends the scan after `count` more pairs. Faster than [`Iterator::take`] if the count varies, because the scan
+    /// copies no more rows than it returns.
+    ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+    /// let words = store.cask_or_create("words", slotcask::CaskOptions::new().ordered(true))?;
+    /// words.put_many(&[("ant", "1"), ("bee", "2"), ("cat", "3"), ("dog", "4")])?;
+    /// let keys: Vec<_> = words.range("b"..)?.limit(2).keys().collect::<Result<_, _>>()?;
+    /// assert_eq!(keys, [b"bee", b"cat"]);
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    #[must_use]
+    pub fn limit(mut self, count: usize) -> Self {
+        self.left = self.left.min(count);
+        let left = self.left;
+        self.expect(left)
+    }
+
+    /// Hints that `count` more pairs will be read.
     pub(super) fn expect(mut self, count: usize) -> Self {
         self.cursor.expect(count);
         self
@@ -102,6 +124,7 @@ impl<T: OrderedTable> Range<T> {
     /// As [`crate::Table::get`] and [`crate::CaskTable::get`].
     pub fn page(mut self, limit: usize) -> Result<Page> {
         let mut pairs = Vec::new();
+        self.cursor.expect(limit.min(self.left));
         while pairs.len() < limit {
             match self.next_ref()? {
                 Some((key, value)) => pairs.push((key.to_vec(), value.to_vec())),
@@ -128,22 +151,51 @@ impl<T: OrderedTable> Range<T> {
         mut before: impl FnMut(&T, &Cursor) -> S,
     ) -> Result<Option<Seen<'_, S>>> {
         self.table.check_readable()?;
-        while self.cursor.advance() {
+        if self.left == 0 || !self.cursor.advance() {
+            // The cursor also runs dry when its snapshot has ended. Report that as an error.
+            return self.table.check_readable().map(|()| None);
+        }
+        let first = before(&self.table, &self.cursor);
+        if !T::HAS_PAGES || !self.table.is_copied(&self.cursor.current()) {
+            return self.fetch_next(first, before);
+        }
+        self.left -= 1;
+        let Current { shard, key, value, .. } = self.cursor.current();
+        Ok(Some(Seen { shard, before: first, key, value: value.unwrap_or_default() }))
+    }
+
+    /// Fetches the value of the current key, or of the next key that has one. `before` has returned `seen` for the
+    /// current key.
+    #[inline]
+    fn fetch_next<S>(
+        &mut self,
+        mut seen: S,
+        mut before: impl FnMut(&T, &Cursor) -> S,
+    ) -> Result<Option<Seen<'_, S>>> {
+        loop {
             if !T::HAS_PAGES {
                 self.look_ahead();
             }
-            let before = before(&self.table, &self.cursor);
             let value = match self.table.fetch(&self.cursor, &mut self.ahead, &mut self.value)? {
-                Fetched::Nothing => continue,
+                Fetched::Nothing if !self.cursor.advance() => {
+                    return self.table.check_readable().map(|()| None);
+                }
+                Fetched::Nothing => {
+                    seen = before(&self.table, &self.cursor);
+                    continue;
+                }
                 Fetched::Copied => &self.value,
                 Fetched::InCursor => self.cursor.value().expect("the value was copied"),
             };
+            self.left -= 1;
             let hit = self.cursor.hit();
-            return Ok(Some(Seen { shard: hit.shard, before, key: hit.key, value }));
+            return Ok(Some(Seen { shard: hit.shard, before: seen, key: hit.key, value }));
         }
-        // The cursor also runs dry when its snapshot has ended. Report that as an error.
-        self.table.check_readable()?;
-        Ok(None)
+    }
+
+    /// True if the next pair needs a new copy from the tree.
+    pub(super) fn is_between_copies(&self) -> bool {
+        self.cursor.is_between_copies()
     }
 
     /// Prefetches the slots that are needed soon.
@@ -152,6 +204,12 @@ impl<T: OrderedTable> Range<T> {
         let first = if self.cursor.is_fresh() { 0 } else { AHEAD };
         let hits = (first..=AHEAD).map_while(|steps| self.cursor.ahead(steps));
         hits.for_each(|hit| self.table.prefetch_hit(hit));
+    }
+}
+
+impl<T: OrderedTable> Drop for Range<T> {
+    fn drop(&mut self) {
+        self.cursor.needed().into_iter().for_each(|len| self.table.scan_length().note(len));
     }
 }
 
@@ -179,10 +237,11 @@ impl<T: OrderedTable> Keys<T> {
     /// As [`Range::next_ref`].
     #[inline]
     pub fn next_ref(&mut self) -> Result<Option<&[u8]>> {
-        let Range { table, cursor, .. } = &mut self.range;
+        let Range { table, cursor, left, .. } = &mut self.range;
         table.check_readable()?;
-        while cursor.advance() {
+        while *left > 0 && cursor.advance() {
             if table.is_there(cursor)? {
+                *left -= 1;
                 return Ok(Some(cursor.key()));
             }
         }

@@ -10,12 +10,14 @@ use crate::error_fuse::ErrorFuse;
 use crate::options::WriteOptions;
 use crate::ordered::range::{Pair, Range, Seen};
 use crate::ordered::tables::OrderedTable;
+use crate::store::{Closure, ReentryGuard};
 use crate::table::Table;
-use crate::write::WriteTable;
-use slotcask_cask::Location;
+use crate::write::{self, WriteTable};
+use slotcask_cask::{KeyHash, Location};
 use slotcask_format::record::RecordKind;
+use slotcask_ordered::Direction;
 use slotcask_shard::scan::{Cursor, Hit};
-use slotcask_shard::{Change, Result, Row, ShardGuard, WaitPolicy, WriteBlocked};
+use slotcask_shard::{Change, HashedKey, Result, Row, ShardGuard, WaitPolicy, WriteBlocked};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
@@ -33,6 +35,11 @@ pub(crate) trait RemoveMany: OrderedTable + WriteTable {
     /// Returns the stamp of the scan's current key, or `None` if it has no value. Take the stamp before reading the
     /// value; comparing it later shows whether the value has changed.
     fn stamp(&self, scan: &Cursor) -> Option<Stamp>;
+
+    /// Returns the shard of a table whose rows all lie in the pages of one shard.
+    fn only_pages(&self) -> Option<(usize, HashedKey<'_>)> {
+        None
+    }
 }
 
 /// Identifies a value of a key.
@@ -45,6 +52,15 @@ pub(crate) enum Stamp {
 }
 
 impl RemoveMany for CaskTable {
+    #[inline]
+    fn only_pages(&self) -> Option<(usize, HashedKey<'_>)> {
+        let keydirs = self.shared.keydirs.iter().enumerate();
+        let mut there = keydirs.filter_map(|(shard, keydir)| Some((shard, keydir.as_ref()?)));
+        let (shard, keydir) = there.next()?;
+        let any_key = HashedKey::Cask(&self.shared, KeyHash { stripe: 0, stored: 0 });
+        (keydir.ordered().is_some() && there.next().is_none()).then_some((shard, any_key))
+    }
+
     #[inline]
     fn stamp(&self, scan: &Cursor) -> Option<Stamp> {
         scan.copied().row.sequence.map(Stamp::Sequence).or_else(|| {
@@ -90,15 +106,36 @@ fn remove_stamped(
     guard.write(row, &Change::remove(key, RecordKind::Delete)).map(Some)
 }
 
-/// Removes the first pair of a range, and returns the result of `read` for it. If `read` fails, the pair stays.
+/// Removes the first pair in `direction`, and returns the result of `read` for it. If `read` fails, the pair stays.
 pub(crate) fn pop<T: RemoveMany, A>(
     table: &T,
-    range: Range<T>,
+    direction: Direction,
     options: &WriteOptions,
     mut read: impl FnMut(&[u8], &[u8]) -> Result<A>,
 ) -> Result<Option<A>> {
     let store = table.store();
     let deadline = store.deadline(options);
+    // An empty table is left to the scan, which writes nothing. The scan also reports why a table cannot be changed.
+    if let Some((shard, any_key @ HashedKey::Cask(shared, _))) = table.only_pages()
+        && shared.keydirs[shard].as_ref().is_some_and(|keydir| !keydir.is_empty())
+        && table.check_readable().is_ok()
+        && store.check_writable("delete").is_ok()
+    {
+        let popped = store.accept(shard, WaitPolicy::Until(deadline), |guard| {
+            let Some(paged) = guard.paged(guard.find(any_key)?) else { return Ok(None) };
+            let answer = guard.pop_row(paged, direction, |key, value| {
+                let _mark = ReentryGuard::set(Closure::Update);
+                read(key, value)
+            })?;
+            Ok(answer.map(|answer| (answer, guard.last_sequence())))
+        })?;
+        if let Some((answer, sequence)) = popped {
+            store.finish(shard, sequence, options, deadline)?;
+            return Ok(Some(answer));
+        }
+    }
+    let range = Range::new::<&[u8]>(table, ..)?;
+    let range = if direction == Direction::Descending { range.descending() } else { range };
     let mut keys = range.expect(POPPED).keys();
     while let Some(key) = keys.next_ref()?.map(<[u8]>::to_vec) {
         keys.prepare_next();
@@ -134,6 +171,41 @@ enum State {
     Changed,
 }
 
+impl State {
+    const fn of(is_removed: bool) -> Self {
+        if is_removed { Self::Removed } else { Self::Changed }
+    }
+}
+
+/// Like [`remove_stamped`] for neighbouring keys of one shard, with one lock for each page. Returns false if they must be
+/// removed one by one.
+fn remove_run(
+    table: &impl WriteTable,
+    guard: &mut ShardGuard<'_>,
+    staged: &mut [&mut Staged],
+) -> std::result::Result<bool, WriteBlocked> {
+    let key = table.locate(&staged[0].pair.0).1;
+    let HashedKey::Cask(..) = key else { return Ok(false) };
+    let row = guard.find(key)?;
+    let (Row::Cask(_, keydir, _), Some(paged)) = (row, guard.paged(row)) else { return Ok(false) };
+    let changes: Vec<Change<'_>> =
+        staged.iter().map(|next| Change::remove(&next.pair.0, RecordKind::Delete)).collect();
+    let hashes = staged.iter().map(|next| KeyHash::of(table.store().hash_seed, &next.pair.0));
+    let run: Vec<_> = hashes.zip(&changes).collect();
+    let mut states = [State::Staged; write::GROUP];
+    let is_done = guard.remove_run(paged, &run, |at, sequence| {
+        let stands = match staged[at].stamp {
+            Some(Stamp::Sequence(read)) => sequence == Some(read),
+            Some(Stamp::Place(read)) => keydir.get(run[at].0) == Some(read),
+            None => false,
+        };
+        states[at] = State::of(stands);
+        stands
+    });
+    staged.iter_mut().zip(states).for_each(|(next, state)| next.state = state);
+    Ok(is_done)
+}
+
 /// Scans a range, and removes the pairs for which a closure returns true.
 struct Removal<T: RemoveMany, F> {
     table: T,
@@ -163,6 +235,10 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
         self.staged.clear();
         let (mut bytes, mut has_more) = (0, true);
         while self.staged.len() < GROUP && bytes < GROUP_BYTES {
+            // After a removal, the scan would read the rest of its present copy again.
+            if self.staged.len() >= GROUP / 2 && self.range.is_between_copies() {
+                break;
+            }
             let next = self.range.next_after(RemoveMany::stamp)?;
             let Some(Seen { shard, before: stamp, key, value }) = next else {
                 has_more = false;
@@ -198,10 +274,16 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
             let shard = self.staged[first].shard;
             let (table, staged) = (&self.table, &mut self.staged[first..]);
             let accepted = store.accept(shard, WaitPolicy::Until(deadline), |guard| {
-                let of_shard = staged.iter_mut().filter(|next| next.shard == shard);
-                for next in of_shard.filter(|next| next.state == State::Staged) {
-                    let removed = remove_stamped(table, guard, &next.pair.0, next.stamp)?;
-                    next.state = if removed.is_some() { State::Removed } else { State::Changed };
+                let due = staged.iter_mut().filter(|next| next.shard == shard);
+                let mut due: Vec<_> = due.filter(|next| next.state == State::Staged).collect();
+                for run in due.chunks_mut(write::GROUP) {
+                    if remove_run(table, guard, run)? {
+                        continue;
+                    }
+                    for next in run {
+                        let removed = remove_stamped(table, guard, &next.pair.0, next.stamp)?;
+                        next.state = State::of(removed.is_some());
+                    }
                 }
                 Ok(guard.last_sequence())
             })?;

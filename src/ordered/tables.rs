@@ -7,8 +7,8 @@ use crate::store::refuse_in_update;
 use crate::table::Table;
 use slotcask_cask::KeyHash;
 use slotcask_format::mutants;
-use slotcask_shard::scan::{Copied, Cursor, Hit, Source};
-use slotcask_shard::{Error, Result};
+use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Source};
+use slotcask_shard::{Error, Result, ScanLength};
 
 /// Result of fetching the value of a scan's current key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl Fetched {
 }
 
 mod sealed {
-    use super::{Ahead, Cursor, Fetched, Hit, Result, Source};
+    use super::{Ahead, Current, Cursor, Fetched, Hit, Result, ScanLength, Source};
 
     pub trait Sealed: Clone {
         /// Whether values are stored in the tree's pages, beside their keys.
@@ -40,6 +40,14 @@ mod sealed {
         fn prefetch_hit(&self, hit: Hit<'_>);
         /// Fetches the value of the scan's current key. May read ahead the values of the next keys.
         fn fetch(&self, scan: &Cursor, ahead: &mut Ahead, value: &mut Vec<u8>) -> Result<Fetched>;
+        /// True if the value that the scan has copied with its current key is all that [`Sealed::fetch`] would find.
+        /// May be false in any case.
+        #[inline(always)]
+        fn is_copied(&self, _current: &Current<'_>) -> bool {
+            false
+        }
+        /// The guessed length of the table's next scan.
+        fn scan_length(&self) -> &ScanLength;
         /// Returns whether the scan's current key has a value.
         fn is_there(&self, scan: &Cursor) -> Result<bool>;
     }
@@ -60,6 +68,11 @@ impl OrderedTable for TableView<CaskTable> {}
 
 impl sealed::Sealed for Table {
     const HAS_PAGES: bool = false;
+
+    #[inline]
+    fn scan_length(&self) -> &ScanLength {
+        &self.shared.scan_length
+    }
 
     fn sources(&self) -> Result<Vec<(usize, Source)>> {
         if !self.shared.schema.ordered {
@@ -127,6 +140,20 @@ impl CaskTable {
 impl sealed::Sealed for CaskTable {
     const HAS_PAGES: bool = true;
 
+    #[inline]
+    fn scan_length(&self) -> &ScanLength {
+        &self.shared.scan_length
+    }
+
+    #[inline(always)]
+    fn is_copied(&self, current: &Current<'_>) -> bool {
+        let Current { shard, row, value, moment, .. } = current;
+        value.is_some()
+            && row.expires_ms.is_none()
+            && self.keydir(*shard).ordered().is_some_and(|rows| rows.is_unchanged(*moment, row))
+            && refuse_in_update().is_ok()
+    }
+
     fn sources(&self) -> Result<Vec<(usize, Source)>> {
         if !self.shared.schema.ordered {
             return Err(Error::NotOrdered { table: self.name().to_owned() });
@@ -177,6 +204,11 @@ impl sealed::Sealed for CaskTable {
 impl sealed::Sealed for TableView<Table> {
     const HAS_PAGES: bool = false;
 
+    #[inline]
+    fn scan_length(&self) -> &ScanLength {
+        &self.table.shared.scan_length
+    }
+
     fn sources(&self) -> Result<Vec<(usize, Source)>> {
         self.check()?;
         Ok(self.snapshot.sources(self.table.shared.id, self.table.sources()?))
@@ -212,6 +244,11 @@ impl sealed::Sealed for TableView<Table> {
 
 impl sealed::Sealed for TableView<CaskTable> {
     const HAS_PAGES: bool = true;
+
+    #[inline]
+    fn scan_length(&self) -> &ScanLength {
+        &self.table.shared.scan_length
+    }
 
     fn sources(&self) -> Result<Vec<(usize, Source)>> {
         self.check()?;

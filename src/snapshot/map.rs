@@ -64,7 +64,12 @@ impl ReadRows for MapTableView {
         either!(self, view => keys.iter().map(|key| view.get(key)).collect())
     }
 
+    #[inline]
+    fn next_with<T>(scan: &mut Scan, f: impl FnOnce(&[u8], &[u8]) -> T) -> Option<Result<T>> {
+        scan.next_with(f)
+    }
+
     fn scan(&self, span: Span, descending: bool) -> Result<Scan> {
-        either!(self, view => Ok(Box::new(range(view, span, descending)?)))
+        either!(self, view => Ok(Scan::of_range(range(view, span, descending)?)))
     }
 }

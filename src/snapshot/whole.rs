@@ -20,7 +20,7 @@ where
             let mut ended = ErrorFuse::default();
             let next =
                 move || ended.item(check_in_update().and_then(|()| pairs.next().transpose()));
-            return Ok(Box::new(std::iter::from_fn(next)));
+            return Ok(Scan::of(std::iter::from_fn(next)));
         }
         snapshot => snapshot?,
     };
@@ -30,7 +30,7 @@ where
         return Ok(turning_live(pairs, view.table, descending));
     }
     let snapshot = view.snapshot;
-    Ok(Box::new(pairs.inspect(move |pair: &Result<Pair>| {
+    Ok(Scan::of(pairs.inspect(move |pair: &Result<Pair>| {
         if let (Ok((key, _)), Some(open)) = (pair, snapshot.state()) {
             open.pass_key(key, descending);
         }
@@ -43,13 +43,13 @@ where
     T: OrderedTable + Send + Sync + 'static,
     TableView<T>: OrderedTable,
 {
-    let (mut pairs, mut last): (Scan, _) = (Box::new(pairs), Unbounded);
-    Box::new(std::iter::from_fn(move || {
+    let (mut pairs, mut last): (Scan, _) = (Scan::of_range(pairs), Unbounded);
+    Scan::of(std::iter::from_fn(move || {
         let mut pair = pairs.next()?;
         if let Err(Error::SnapshotOver { .. }) = pair {
             let rest =
                 if descending { (Unbounded, last.clone()) } else { (last.clone(), Unbounded) };
-            pairs = Box::new(range(&table, rest, descending).ok()?);
+            pairs = Scan::of_range(range(&table, rest, descending).ok()?);
             pair = pairs.next()?;
         }
         Some(pair.inspect(|(key, _)| last = Excluded(key.clone())))

@@ -2,7 +2,9 @@
 
 use crate::options::{Durability, WriteOptions};
 use crate::store::StoreInner;
-use slotcask_shard::{Result, ShardGuard, WaitPolicy, WriteBlocked};
+use slotcask_shard::{
+    Change, HashedKey, Result, Shard, ShardGuard, Turn, WaitPolicy, WriteBlocked,
+};
 use std::time::Duration;
 
 impl StoreInner {
@@ -13,16 +15,55 @@ impl StoreInner {
         &self,
         shard: usize,
         policy: WaitPolicy,
-        mut write: impl FnMut(&mut ShardGuard<'_>) -> std::result::Result<T, WriteBlocked>,
+        write: impl FnMut(&mut ShardGuard<'_>) -> std::result::Result<T, WriteBlocked>,
     ) -> Result<T> {
         let shard = &self.shards[shard];
+        self.accept_locked((shard, shard.lock()), policy, write)
+    }
+
+    /// Applies a put, and the puts that other writers have posted meanwhile. If another writer has the lock, that
+    /// writer may apply this put. See [`Shard::lock_or_post`] for `touch`. Returns the sequence.
+    #[inline]
+    pub(crate) fn accept_put(
+        &self,
+        (shard, key, change): (usize, HashedKey<'_>, &Change<'_>),
+        policy: WaitPolicy,
+        touch: impl FnOnce(),
+    ) -> Result<u64> {
+        let shard = &self.shards[shard];
+        match shard.lock_or_post(key, change, touch) {
+            Turn::Locked(guard) => self.accept_locked((shard, guard), policy, |guard| {
+                let sequence = guard.write(guard.find(key)?, change)?;
+                guard.serve_posts();
+                Ok(sequence)
+            }),
+            Turn::Served(sequence) => {
+                if policy != WaitPolicy::None && shard.log.take_pace() {
+                    shard.wait(
+                        WriteBlocked::Behind(matches!(key, HashedKey::Cask(..))),
+                        0,
+                        policy,
+                    )?;
+                }
+                Ok(sequence)
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn accept_locked<'a, T>(
+        &self,
+        (shard, mut guard): (&'a Shard, ShardGuard<'a>),
+        policy: WaitPolicy,
+        mut write: impl FnMut(&mut ShardGuard<'_>) -> std::result::Result<T, WriteBlocked>,
+    ) -> Result<T> {
         loop {
-            let mut guard = shard.lock();
             let state = guard.state_ref();
             if state.closed || !state.epoch_open {
                 drop(guard);
                 // Returns an error if the store was closed.
                 self.begin_epoch()?;
+                guard = shard.lock();
                 continue;
             }
             match write(&mut guard) {
@@ -47,6 +88,7 @@ impl StoreInner {
                     let made = guard.made();
                     drop(guard);
                     shard.wait(blocked, made, policy)?;
+                    guard = shard.lock();
                 }
             }
         }
@@ -64,21 +106,29 @@ impl StoreInner {
         match options.durability.unwrap_or(self.durability) {
             Durability::Buffered => Ok(()),
             Durability::Sync => {
-                self.shards[shard].wait_durable(sequence, deadline)?;
-                self.role.replicas.wait(shard, sequence)
+                self.shards[shard].log.note_waiter();
+                self.await_write(shard, sequence, deadline)
             }
         }
     }
 
-    /// As [`StoreInner::finish`], for the last write to each shard.
+    fn await_write(&self, shard: usize, sequence: u64, deadline: Option<Duration>) -> Result<()> {
+        self.shards[shard].wait_durable(sequence, deadline)?;
+        self.role.replicas.wait(shard, sequence)
+    }
+
+    /// As [`StoreInner::finish`], for the last of many writes to each shard. The log goes on streaming.
     pub(crate) fn finish_all(
         &self,
         last: &[Option<u64>],
         options: &WriteOptions,
         deadline: Option<Duration>,
     ) -> Result<()> {
+        if options.durability.unwrap_or(self.durability) == Durability::Buffered {
+            return Ok(());
+        }
         let written = last.iter().enumerate();
         let mut written = written.filter_map(|(shard, last)| Some((shard, (*last)?)));
-        written.try_for_each(|(shard, last)| self.finish(shard, last, options, deadline))
+        written.try_for_each(|(shard, last)| self.await_write(shard, last, deadline))
     }
 }

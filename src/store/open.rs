@@ -316,6 +316,10 @@ fn context(
     let mut context = ShardContext::to_read(env, root, superblock, history);
     context.log.history_size = options.history_size / shards;
     context.log.history_time = options.history_time;
+    if let Some(bytes) = options.flush_size {
+        context.log.gather_size = context.log.gather_size.min(bytes);
+        context.log.queue_size_max = context.log.queue_size_max.min(bytes.saturating_mul(16));
+    }
     ShardContext {
         huge_pages: options.huge_pages,
         checkpoint_batch: options.checkpoint_batch,

@@ -40,6 +40,14 @@ impl WriteTable for Table {
         }
     }
 
+    #[inline(never)]
+    fn touch(&self, shard: usize, hashed: HashedKey<'_>, key: &[u8]) {
+        if let HashedKey::Fixed(_, hash, _) = hashed {
+            self.reader(shard).prefetch_slot(hash);
+            std::hint::black_box(self.reader(shard).contains(hash, key));
+        }
+    }
+
     #[inline]
     fn check_lengths(&self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let layout = &self.shared.layout;

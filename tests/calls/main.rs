@@ -8,6 +8,7 @@ mod calls_after_close;
 mod catalogue;
 mod catalogue_readers;
 mod conditional;
+mod crowded_shard;
 mod error_page;
 mod expired_rows;
 mod expiry;

@@ -75,20 +75,69 @@ impl Life {
         }
     }
 
-    fn put(&mut self, key: Vec<u8>) {
+    fn value(&mut self) -> Vec<u8> {
         let len = match self.random.below(12) {
             0 => self.random.below(3000),
             _ => self.random.below(200),
         };
         let first = self.random.below(256);
-        let value: Vec<u8> = (first..first + len).map(|byte| byte as u8).collect();
+        (first..first + len).map(|byte| byte as u8).collect()
+    }
+
+    /// Returns the options of a put, and the second at which it expires.
+    fn expiry(&mut self) -> (WriteOptions, u64) {
         let (mut options, mut expires) = (WriteOptions::new(), u64::MAX);
         if self.random.below(5) == 0 {
             let seconds = 1 + self.random.below(6);
             (options, expires) = (options.ttl(Duration::from_secs(seconds)), self.second + seconds);
         }
+        (options, expires)
+    }
+
+    fn put(&mut self, key: Vec<u8>) {
+        let (value, (options, expires)) = (self.value(), self.expiry());
         self.table.put_with(&key, &value, &options).unwrap();
         self.rows.insert(key, (value, expires));
+    }
+
+    /// Returns up to 70 pairs: in random order with repeated keys, or ascending.
+    fn pairs(&mut self) -> Vec<Pair> {
+        let mut pairs: Vec<Pair> =
+            (0..self.random.below(70)).map(|_| (self.key(), self.value())).collect();
+        if self.random.below(2) == 0 {
+            pairs.sort();
+            pairs.dedup_by(|a, b| a.0 == b.0);
+        } else {
+            let again: Vec<_> =
+                pairs.iter().step_by(5).map(|(key, _)| (key.clone(), vec![7])).collect();
+            pairs.extend(again);
+        }
+        pairs
+    }
+
+    fn put_many(&mut self) {
+        let (pairs, (options, expires)) = (self.pairs(), self.expiry());
+        self.table.put_many_with(&pairs, &options).unwrap();
+        self.rows.extend(pairs.into_iter().map(|(key, value)| (key, (value, expires))));
+    }
+
+    /// Commits puts and deletes in stretches of random length.
+    fn batch(&mut self) {
+        let (mut batch, mut deletes) = (self.store.batch(), self.random.below(2) == 0);
+        for (key, value) in self.pairs() {
+            deletes ^= self.random.below(20) == 0;
+            let (options, expires) = self.expiry();
+            let staged = match deletes {
+                true => batch.delete(&self.table, &key).map(|_| None),
+                false => batch.put_with(&self.table, &key, &value, &options).map(|_| Some(value)),
+            };
+            match staged {
+                Ok(Some(value)) => drop(self.rows.insert(key, (value, expires))),
+                Ok(None) => drop(self.rows.remove(&key)),
+                Err(error) => assert!(matches!(error, slotcask::Error::BatchOverShards { .. })),
+            }
+        }
+        batch.commit().unwrap();
     }
 
     fn delete(&mut self, key: &[u8]) {
@@ -109,6 +158,8 @@ impl Life {
             false => rows.into_iter().take(count).collect(),
         };
         assert!(range().take(count).map(Result::unwrap).eq(rows.iter().cloned()), "pairs");
+        assert!(range().limit(count).map(Result::unwrap).eq(rows.iter().cloned()), "a limit");
+        assert_eq!(range().limit(count).keys().count(), rows.len(), "a limit of keys");
         let keys = range().keys().take(count).map(Result::unwrap);
         assert!(keys.eq(rows.into_iter().map(|(key, _)| key)), "keys");
     }
@@ -150,7 +201,9 @@ impl Life {
         let (from, to) = (key.clone().min(other.clone()), key.clone().max(other));
         let is_within = |key: &Vec<u8>| (&from..&to).contains(&key);
         match self.random.below(1000) {
-            0..640 => self.put(key),
+            0..615 => self.put(key),
+            615..625 => self.put_many(),
+            625..640 => self.batch(),
             640..760 => self.delete(&key),
             760..900 => self.read(&from, &to),
             900..930 => self.write_ahead_of_scan(&key),
@@ -219,6 +272,52 @@ fn pages_are_as_a_map() {
 
 fn numbered(number: u64) -> [u8; 8] {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes()
+}
+
+fn open_large_values() {
+    let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
+    let open = |disk: &SimDisk| {
+        let env = Env { clock: clock.clone(), ..env_of(1, disk) };
+        let store = options(1, 0).open_in(env, ROOT)?;
+        store.cask_or_create("c", ordered()).map(|table| (store, table))
+    };
+    // Some keys reach into the next block.
+    let key = |n: u64| format!("key {n:03} {}", "-".repeat(n as usize % 4 * 1300)).into_bytes();
+    let (store, table) = open(&disk).unwrap();
+    let brief = WriteOptions::new().ttl(Duration::from_secs(60));
+    for n in 0..100 {
+        let options = if n % 3 == 0 { brief } else { WriteOptions::new() };
+        table.put_with(key(n), vec![n as u8; 50_000], &options).unwrap();
+    }
+    (90..100).for_each(|n| assert!(table.delete(key(n)).unwrap()));
+    store.rotate().unwrap();
+    store.close().unwrap();
+
+    // A damaged value shows that it was not read.
+    let damaged = |wanted: &[u8]| {
+        let disk = disk.fork();
+        let (path, at) = (disk.files().into_iter())
+            .find_map(|(path, _)| {
+                let bytes = disk.read_all(&path)?;
+                Some((path, bytes.windows(wanted.len()).position(|found| found == wanted)?))
+            })
+            .unwrap();
+        disk.flip_bit(&path, 8 * at as u64);
+        disk
+    };
+    let (_, table) = open(&damaged(&[7; 1000])).unwrap();
+    assert!(matches!(table.get(key(7)), Err(slotcask::Error::Corrupt { .. })));
+    assert_eq!(table.get(key(8)).unwrap(), Some(vec![8; 50_000]));
+    assert!(table.scan().unwrap().keys().map(Result::unwrap).eq((0..90).map(key)));
+    clock.advance(Duration::from_secs(60));
+    let lasting = (0..90).filter(|n| n % 3 > 0).map(key);
+    assert!(table.scan().unwrap().keys().map(Result::unwrap).eq(lasting));
+    assert!(matches!(open(&damaged(b"key 020")), Err(slotcask::Error::Corrupt { .. })));
+}
+
+#[test]
+fn an_opening_reads_only_the_keys_of_large_values() {
+    open_large_values();
 }
 
 /// Eviction removes rows by hash, so evicted rows stay in the table's pages for a while.
@@ -320,6 +419,7 @@ fn every_planted_bug_is_caught() {
         let caught = std::panic::catch_unwind(|| match *bug {
             "page_return_ignores_location" => (0..50).for_each(|round| race(12_000 + round)),
             "page_trusts_stale_row" => evict_rows(),
+            "head_trusts_key" => open_large_values(),
             _ => live(LIVES),
         });
         pick(None);

@@ -26,6 +26,7 @@ mod shared_blocks;
 #[path = "../common/skip.rs"]
 mod skip;
 mod small_disk;
+mod streams;
 mod torn_pages;
 mod unwritable;
 mod upkeep_goes_on;

@@ -44,6 +44,14 @@ pub trait ReadRows {
     /// As `get_with`.
     fn scan(&self, span: Span, descending: bool) -> Result<Self::Scan, Self::Error>;
 
+    /// Passes the next row of a scan to `f`. Returns `None` at the end. A table may lend the row instead of copying it.
+    fn next_with<T>(
+        scan: &mut Self::Scan,
+        f: impl FnOnce(&[u8], &[u8]) -> T,
+    ) -> Option<Result<T, Self::Error>> {
+        Some(scan.next()?.map(|(key, value)| f(&key, &value)))
+    }
+
     /// Iterates over all rows, at a snapshot if the table supports that.
     ///
     /// # Errors

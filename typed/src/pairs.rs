@@ -61,10 +61,7 @@ impl<K: Key, V: Value, R: ReadRows> Iterator for Pairs<K, V, R> {
                 }
             },
         };
-        let pair = scan.next()?.and_then(|(key, value)| {
-            let pair = K::of_bytes(&key).and_then(|key| Ok((key, V::of_value(&value)?)));
-            pair.map_err(|error| self.table.malformed(error))
-        });
-        Some(pair)
+        let pair = R::next_with(scan, |key, value| Ok((K::of_bytes(key)?, V::of_value(value)?)))?;
+        Some(pair.and_then(|pair| pair.map_err(|error| self.table.malformed(error))))
     }
 }

@@ -20,6 +20,7 @@
 //! Lock order: shard lock, list, body of an image. A thread must not hold the shard lock when it locks `kept`, because
 //! the policy may take the shard lock.
 
+mod buffers;
 mod file;
 mod image;
 
@@ -27,6 +28,7 @@ pub(crate) use file::MemoryFirst;
 pub(crate) use image::Image;
 
 use crate::files::place;
+use buffers::Buffers;
 use parking_lot::{Mutex, RwLock};
 use slotcask_format::flush::FlushHeader;
 use slotcask_format::mutants;
@@ -42,8 +44,6 @@ use std::sync::{Arc, OnceLock};
 /// Number of identical copies of the image list. A reader picks a copy by location, so that readers
 /// rarely share a lock.
 const LISTS: usize = 8;
-/// Number of free buffers to keep for the next flushes.
-const BUFFERS_KEPT: usize = 2;
 /// A flush larger than 1/`LARGE_PART` of the memory budget is not kept.
 const LARGE_PART: usize = 4;
 /// A packed image takes 1/`PACKED_PART` of the memory budget, up to `PACKED_MAX` bytes.
@@ -115,9 +115,7 @@ pub struct Images {
     /// Bytes of the images in `kept`.
     bytes: AtomicUsize,
     policy: OnceLock<Box<dyn ImagePolicy>>,
-    /// Buffers for the next flushes, of at least `buffer_size` bytes.
-    buffers: Mutex<Vec<AlignedBuf>>,
-    buffer_size: usize,
+    buffers: Buffers,
 }
 
 /// An image list on its own cache line.
@@ -152,8 +150,7 @@ impl Images {
             kept: Mutex::default(),
             bytes: AtomicUsize::new(0),
             policy: OnceLock::new(),
-            buffers: Mutex::default(),
-            buffer_size,
+            buffers: Buffers::new(buffer_size),
         }
     }
 
@@ -161,6 +158,31 @@ impl Images {
     /// kept.
     pub fn set_policy(&self, policy: impl ImagePolicy + 'static) {
         let _ = self.policy.set(Box::new(policy));
+    }
+
+    /// Sets whether large buffers lie on huge pages. At first they do not.
+    pub fn use_huge_pages(&self, yes: bool) {
+        self.buffers.huge_pages.store(yes, Ordering::Relaxed);
+    }
+
+    /// Returns the largest flush size up to `large` that would stay in memory. If not even `usual` would, the size does
+    /// not matter, and the result is `large`.
+    pub(crate) fn kept_size(&self, large: usize, usual: usize) -> usize {
+        let most = self.room() / LARGE_PART;
+        [large, (large / 2).max(usual), usual]
+            .into_iter()
+            .find(|size| *size <= most)
+            .unwrap_or(large)
+    }
+
+    /// Prepares buffers for flushes of `size` bytes.
+    pub(crate) fn stock(&self, size: usize) {
+        self.buffers.stock(size);
+    }
+
+    /// Frees the spare buffers of large flushes.
+    pub(crate) fn release_large(&self) {
+        self.buffers.release_large();
     }
 
     /// Bytes of written flushes in memory.
@@ -226,7 +248,7 @@ impl Images {
 
     /// Creates the image of a new flush, with a buffer of `size` bytes.
     pub(crate) fn begin(&self, generation: u64, offset: u64, size: usize) -> Arc<Image> {
-        let bytes = self.take_buffer(size);
+        let bytes = self.buffers.take(size);
         let image = Arc::new(Image::new(generation, offset, bytes, FlushHeader::SIZE));
         self.list(&image);
         image
@@ -395,24 +417,11 @@ impl Images {
         }
     }
 
-    fn take_buffer(&self, size: usize) -> AlignedBuf {
-        let kept = self.buffers.lock().pop_if(|buffer| buffer.capacity() >= size);
-        kept.unwrap_or_else(|| AlignedBuf::with_capacity(size))
-    }
-
-    /// Recycles the buffer of a removed image, unless a reader has pinned it or enough buffers are
-    /// free.
+    /// Recycles the buffer of a removed image, unless a reader has pinned it.
     fn reuse(&self, image: Arc<Image>) {
-        let Ok(image) = Arc::try_unwrap(image) else { return };
-        let bytes = image.into_bytes();
-        let mut buffers = self.buffers.lock();
-        if bytes.capacity() >= self.buffer_size && buffers.len() < BUFFERS_KEPT {
-            buffers.push(bytes);
-            return;
+        if let Ok(image) = Arc::try_unwrap(image) {
+            self.buffers.give(image.into_bytes());
         }
-        // Freed without the lock: unmapping a buffer takes about 0.1 ms.
-        drop(buffers);
-        drop(bytes);
     }
 }
 

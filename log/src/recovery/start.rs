@@ -15,6 +15,7 @@ use crate::recovery::scan::{Pending, ScanEnd};
 use crate::segments::{Maintenance, Prepared};
 use crate::shard::{Chain, Locked, ShardLog, Writer};
 use crate::spares::{Spare, is_segment_len};
+use crate::stream::Stream;
 use parking_lot::Mutex;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::flush::{FLUSH_RESTART, FlushHeader};
@@ -301,6 +302,8 @@ impl Opening {
             next_sequence: begin + 1,
             epoch: end.epoch,
             open_flush: None,
+            flush_size: self.config.gather_size,
+            stream: Stream::default(),
             queue: VecDeque::new(),
             queued_bytes: 0,
             is_writing: false,
@@ -311,7 +314,6 @@ impl Opening {
             files: files.clone(),
             position: 0,
             proven: begin,
-            kicked: false,
             turned_away: false,
             segment_size: self.config.segment_size,
             step,
@@ -341,7 +343,11 @@ impl Opening {
             behind: AtomicU32::new(0),
             pace_due: AtomicBool::new(false),
             pace_anew: AtomicBool::new(false),
+            pace_weight: AtomicU32::new(1),
+            is_streaming: AtomicBool::new(false),
+            small_until_us: AtomicU64::new(0),
             kick: OnceLock::new(),
+            on_full: OnceLock::new(),
             time: OnceLock::new(),
             files,
             trail: Mutex::new(trail),

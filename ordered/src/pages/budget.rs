@@ -60,6 +60,12 @@ impl Budget {
         self.pool.growth_for(bytes) as u64
     }
 
+    /// The memory of the pages.
+    #[must_use]
+    pub fn pool(&self) -> &BlockPool {
+        &self.pool
+    }
+
     pub(super) fn add(&self, pages: &Arc<Pages>) {
         let mut hand = self.hand.lock();
         if hand.tables.len() == hand.tables.capacity() {

@@ -4,7 +4,7 @@
 //! of the table, with the memory of the pages that it has read.
 
 use super::node::Node;
-use super::page::{Bytes, FILL, PAGE_SIZE, Page};
+use super::page::{Bytes, FILL, Moved, PAGE_SIZE, Page};
 use super::row::{Row, Value, take};
 use super::table::Pages;
 use crate::keys::separator;
@@ -113,7 +113,7 @@ impl Pages {
             let mut size = 0;
             while let Some(row) = sorted.next_if(|row| size + row.size() <= PAGE_SIZE) {
                 size += row.size();
-                rows.push((row, false));
+                rows.push(row.into());
             }
             let mut page = match sorted.peek() {
                 Some(_) => self.new_page(is_small),
@@ -152,7 +152,7 @@ impl Pages {
                 check_memory(WHAT, pooled + (2 * size_of_val(&*pages)) as u64)?;
             }
             let before = if pages.is_empty() { &[] } else { separator(&last, first.key) }.to_vec();
-            let (mut rows, mut size) = (Vec::with_capacity(count), 0);
+            let (mut rows, mut size) = (Vec::<Moved<'_>>::with_capacity(count), 0);
             let mut previous = (!pages.is_empty()).then_some(&last[..]);
             let is_last = loop {
                 let run = merge.first();
@@ -163,7 +163,7 @@ impl Pages {
                 assert!(previous.replace(row.key) < Some(row.key), "keys to be loaded ascend");
                 size += row.size();
                 sizes = (sizes.0 + row.value_size(), sizes.1 + row.long_size());
-                rows.push((row, false));
+                rows.push(row.into());
                 let (page, at) = (&runs[run].0[next[run].page], &mut next[run]);
                 at.row += 1;
                 if at.row == page.len() {
@@ -180,7 +180,7 @@ impl Pages {
             };
             page.fill(&rows);
             count = rows.len();
-            last = rows[count - 1].0.key.to_vec();
+            last = rows[count - 1].row.key.to_vec();
             pages.push((before, page));
             for run in finished.drain(..) {
                 runs[run].0.pop_front();

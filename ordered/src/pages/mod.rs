@@ -4,7 +4,7 @@
 //! | operation | tree lock | page lock |
 //! | --- | --- | --- |
 //! | get, range | shared | shared |
-//! | put, delete or restore of a value, within one page | shared | exclusive |
+//! | put, delete or restore of a value, or a [group](groups) of them, within their pages | shared | exclusive |
 //! | split, pack, eviction, clear | exclusive | |
 //!
 //! The tree lock is sharded, so that readers on different threads do not share a cache line.
@@ -12,6 +12,7 @@
 //! the page. Such a closure must not use the pages.
 
 mod budget;
+mod groups;
 mod load;
 mod node;
 mod page;
@@ -24,6 +25,7 @@ mod table;
 mod tests;
 
 pub use budget::Budget;
+pub use groups::GROUP;
 pub use load::{Batch, Run};
 pub use read::Wanted;
 pub use row::{Row, Value};

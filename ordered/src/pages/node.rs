@@ -109,10 +109,42 @@ impl Node {
     pub(super) fn page_of(&self, key: &[u8]) -> &RwLock<Page> {
         let mut node = self;
         loop {
+            match &node.children {
+                Children::Nodes(nodes) => node = &nodes[node.separators.child_of(key)],
+                Children::Pages(pages) => {
+                    prefetch_ends(pages);
+                    return &pages[node.separators.child_of(key)].0;
+                }
+            }
+        }
+    }
+
+    /// Finds the page for `key`, and the lowest key of the next page.
+    #[inline]
+    pub(super) fn page_and_end(&self, key: &[u8]) -> (&RwLock<Page>, Option<&[u8]>) {
+        let (mut node, mut end) = (self, None);
+        loop {
             let at = node.separators.child_of(key);
+            end = node.separators.get(at).or(end);
             match &node.children {
                 Children::Nodes(nodes) => node = &nodes[at],
-                Children::Pages(pages) => return &pages[at].0,
+                Children::Pages(pages) => return (&pages[at].0, end),
+            }
+        }
+    }
+
+    /// Returns the first page in `direction`, and the second if it has the same parent.
+    #[inline]
+    pub(super) fn edge(&self, direction: Direction) -> (&RwLock<Page>, Option<&RwLock<Page>>) {
+        let mut node = self;
+        loop {
+            let (at, next) = match direction {
+                Direction::Ascending => (0, 1),
+                Direction::Descending => (node.len() - 1, node.len().wrapping_sub(2)),
+            };
+            match &node.children {
+                Children::Nodes(nodes) => node = &nodes[at],
+                Children::Pages(pages) => return (&pages[at].0, pages.get(next).map(|it| &it.0)),
             }
         }
     }
@@ -129,6 +161,9 @@ impl Node {
             Direction::Ascending => (0, 1),
             Direction::Descending => (self.len() - 1, -1),
         };
+        if let Children::Pages(pages) = &self.children {
+            prefetch_ends(pages);
+        }
         let mut at = start.map_or(first, |key| self.separators.child_of(key));
         while at < self.len() {
             let next = at.wrapping_add_signed(step);
@@ -249,6 +284,12 @@ impl Node {
     }
 }
 
+/// Prefetches the first and the last slot, so that their addresses are translated while the separators are searched.
+#[inline(always)]
+fn prefetch_ends(pages: &[Slot]) {
+    pages.first().into_iter().chain(pages.last()).for_each(slotcask_io::prefetch);
+}
+
 /// Inserts a child at index `at`, which must be at least 1.
 fn insert_child<T>(
     separators: &mut Separators,
@@ -257,7 +298,7 @@ fn insert_child<T>(
     separator: &[u8],
     child: T,
 ) {
-    separators.change(|keys| keys.insert(at - 1, separator));
+    separators.insert(at - 1, separator);
     grow(children, 1);
     children.insert(at, child);
 }

@@ -9,9 +9,9 @@
 //! Holes remain until the page is rebuilt.
 
 use super::row::{ENTRY, HAS_VALUE, IS_LONG, OFFSET, Row, take};
-use crate::keys::{common_len, separator, word_of};
+use crate::keys::{common_len, compare, prefetch_lines, separator, word_of};
 use slotcask_format::mutants;
-use slotcask_io::{Block, prefetch};
+use slotcask_io::Block;
 use std::cmp::Ordering;
 use std::ops::{Bound, Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -24,6 +24,8 @@ pub(super) const FILL: usize = PAGE_SIZE / 8 * 7;
 /// compacting again.
 const COMPACTED_MAX: usize = PAGE_SIZE / 16 * 15;
 const PREFIX_MAX: usize = 128;
+/// Prefetch distance of scans, in rows.
+const AHEAD: usize = 10;
 /// Bytes of a page covered by one read mark.
 const MARKED: usize = PAGE_SIZE / 64;
 
@@ -69,8 +71,21 @@ impl DerefMut for Bytes {
 #[derive(Debug, Default)]
 struct LongKeys(Vec<Box<[u8]>>);
 
-/// A row, and whether it was read since the last eviction sweep.
-pub(super) type Marked<'a> = (Row<'a>, bool);
+/// A row on its way to a page.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Moved<'a> {
+    pub row: Row<'a>,
+    /// The row was read since the last eviction sweep.
+    was_read: bool,
+    /// The flags and the bytes of the row in its old page, if they can be copied as they are.
+    encoded: Option<(u16, &'a [u8])>,
+}
+
+impl<'a> From<Row<'a>> for Moved<'a> {
+    fn from(row: Row<'a>) -> Self {
+        Self { row, was_read: false, encoded: None }
+    }
+}
 
 /// Result of a search: `Ok` with the index of the key's entry, or `Err` with its insertion point.
 pub(super) type Found = Result<usize, usize>;
@@ -94,6 +109,12 @@ pub(super) struct Page {
 
 fn head_of(rest: &[u8]) -> u32 {
     (word_of(rest) >> 32) as u32
+}
+
+/// The key bytes in an entry.
+#[inline(always)]
+const fn head([a, b, c, d, ..]: &[u8; ENTRY]) -> u32 {
+    u32::from_le_bytes([*a, *b, *c, *d])
 }
 
 impl Page {
@@ -146,15 +167,48 @@ impl Page {
     #[inline(always)]
     pub(super) fn row(&self, at: usize) -> Row<'_> {
         let place = self.place(at);
-        let long = |number: usize| self.long.as_ref().map_or(&[][..], |long| &long.0[number]);
-        Row::read(place, &self.bytes[usize::from(place & OFFSET)..], long)
+        Row::read(place, &self.bytes[usize::from(place & OFFSET)..], |number| self.long_key(number))
+    }
+
+    #[inline(always)]
+    fn long_key(&self, number: usize) -> &[u8] {
+        self.long.as_ref().map_or(&[], |long| &long.0[number])
     }
 
     /// Prefetches the first `lines` cache lines of a row.
     #[inline(always)]
     pub(super) fn prefetch_row(&self, at: usize, lines: usize) {
-        let row = &self.bytes[usize::from(self.place(at) & OFFSET)..];
-        row.chunks(64).take(lines).for_each(|line| prefetch(&line[0]));
+        prefetch_lines(
+            self.bytes.as_ptr().wrapping_add(usize::from(self.place(at) & OFFSET)),
+            lines,
+        );
+    }
+
+    /// Prefetches the entries. A binary search would load one cache line after another.
+    #[inline(always)]
+    pub(super) fn prefetch_entries(&self) {
+        let front = usize::from(self.prefix) + self.len() * ENTRY;
+        prefetch_lines(self.bytes.as_ptr(), front.div_ceil(64).min(12));
+        // The upper half may lie on another page of the system, whose address is translated meanwhile.
+        prefetch_lines(self.bytes.as_ptr().wrapping_add(PAGE_SIZE - 64), 1);
+    }
+
+    /// Prefetches the entries, and the place of a new row of `size` bytes.
+    #[inline(always)]
+    pub(super) fn prefetch_for(&self, size: usize) {
+        self.prefetch_entries();
+        let start = self.bytes.as_ptr().wrapping_add(usize::from(self.heap).saturating_sub(size));
+        prefetch_lines(start, if size == 0 { 0 } else { (size / 64 + 2).min(8) });
+    }
+
+    /// Prefetches the row that a search for `key` will probably read.
+    #[inline]
+    pub(super) fn prefetch_found(&self, key: &[u8]) {
+        let wanted = head_of(key.get(self.prefix.into()..).unwrap_or_default());
+        let at = self.entries().partition_point(|entry| head(entry) < wanted);
+        if at < self.len() {
+            self.prefetch_row(at, 2);
+        }
     }
 
     #[inline(always)]
@@ -165,7 +219,12 @@ impl Page {
     /// Notes that rows were read, so that their values survive the next eviction.
     #[inline]
     pub(super) fn mark(&self, rows: std::ops::Range<usize>) {
-        let marks = rows.fold(0, |marks, at| marks | self.mark_of(at));
+        self.set_marks(rows.fold(0, |marks, at| marks | self.mark_of(at)));
+    }
+
+    /// Like [`Page::mark`], with the result of [`Page::visit`].
+    #[inline]
+    pub(super) fn set_marks(&self, marks: u64) {
         if self.marks.load(Relaxed) & marks != marks {
             self.marks.fetch_or(marks, Relaxed);
         }
@@ -178,19 +237,15 @@ impl Page {
     #[inline]
     pub(super) fn search(&self, key: &[u8]) -> Found {
         let (entries, prefix) = (self.entries(), usize::from(self.prefix));
-        // Prefetch all entries at once, because a binary search would load one cache line after
-        // another.
-        let front = &self.bytes[..prefix + entries.len() * ENTRY];
-        front.chunks(64).take(12).for_each(|line| prefetch(&line[0]));
+        self.prefetch_entries();
         if prefix > 0 {
-            match key[..prefix.min(key.len())].cmp(&front[..prefix]) {
+            match compare(&key[..prefix.min(key.len())], &self.bytes[..prefix]) {
                 Ordering::Less => return Err(0),
                 Ordering::Greater => return Err(entries.len()),
                 Ordering::Equal => {}
             }
         }
         let wanted = head_of(&key[prefix..]);
-        let head = |[a, b, c, d, ..]: &[u8; ENTRY]| u32::from_le_bytes([*a, *b, *c, *d]);
         let mut low = entries.partition_point(|entry| head(entry) < wanted);
         let is_tied = |at: usize| entries.get(at).is_some_and(|entry| head(entry) == wanted);
         let mut high = match (is_tied(low), is_tied(low + 1)) {
@@ -312,31 +367,84 @@ impl Page {
         Self { bytes, long: self.long.take(), marks, soonest: self.soonest().into(), ..*self }
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = Marked<'_>> {
-        (0..self.len()).map(|at| (self.row(at), self.is_marked(at)))
+    /// Passes rows to `each`, and prefetches `LINES` cache lines of the rows that follow. Returns their read marks.
+    #[inline(always)]
+    pub(super) fn visit<const LINES: usize>(
+        &self,
+        rows: std::ops::Range<usize>,
+        mut each: impl FnMut(Row<'_>),
+    ) -> u64 {
+        let (bytes, entries) = (&*self.bytes, &self.entries()[rows]);
+        let place_of = |[.., low, high]: &[u8; ENTRY]| u16::from_le_bytes([*low, *high]);
+        let prefetch = |entry| {
+            prefetch_lines(
+                bytes.as_ptr().wrapping_add(usize::from(place_of(entry) & OFFSET)),
+                LINES,
+            );
+        };
+        entries.iter().take(AHEAD).for_each(prefetch);
+        let mut marks = 0;
+        for (at, entry) in entries.iter().enumerate() {
+            entries.get(at + AHEAD).into_iter().for_each(prefetch);
+            let offset = usize::from(place_of(entry) & OFFSET);
+            marks |= 1 << (offset / MARKED);
+            each(Row::read(place_of(entry), &bytes[offset..], |number| self.long_key(number)));
+        }
+        marks
     }
 
-    fn rows_with<'a>(&'a self, found: Found, row: &Row<'a>) -> Vec<Marked<'a>> {
+    pub(super) fn rows(&self) -> impl Iterator<Item = Moved<'_>> {
+        let (bytes, marks) = (&*self.bytes, self.marks.load(Relaxed));
+        self.entries().iter().map(move |[.., low, high]| {
+            let place = u16::from_le_bytes([*low, *high]);
+            let offset = usize::from(place & OFFSET);
+            let row = Row::read(place, &bytes[offset..], |number| self.long_key(number));
+            // A long key gets another number in its new page.
+            let encoded = (place & IS_LONG == 0)
+                .then(|| (place & !OFFSET, &bytes[offset..offset + row.size() - ENTRY]));
+            Moved { row, was_read: marks >> (offset / MARKED) & 1 == 1, encoded }
+        })
+    }
+
+    fn rows_with<'a>(&'a self, found: Found, row: &Row<'a>) -> Vec<Moved<'a>> {
         let mut rows = Vec::with_capacity(self.len() + 1);
         rows.extend(self.rows());
         match found {
-            Ok(at) => rows[at].0 = *row,
-            Err(at) => rows.insert(at, (*row, false)),
+            Ok(at) => rows[at] = Moved { was_read: rows[at].was_read, ..Moved::from(*row) },
+            Err(at) => rows.insert(at, Moved::from(*row)),
         }
         rows
     }
 
     /// Replaces the contents with ascending rows, which must fit in [`PAGE_SIZE`] bytes.
-    pub(super) fn fill(&mut self, rows: &[Marked<'_>]) {
+    pub(super) fn fill(&mut self, rows: &[Moved<'_>]) {
         let prefix = match rows {
-            [(first, _), .., (last, _)] => &first.key[..common_len(first.key, last.key)],
+            [first, .., last] => &first.row.key[..common_len(first.row.key, last.row.key)],
             _ => &[],
         };
         self.fill_behind(prefix, rows);
     }
 
-    fn fill_behind(&mut self, prefix: &[u8], rows: &[Marked<'_>]) {
-        let size: usize = rows.iter().map(|(row, _)| row.size()).sum();
+    /// Appends a row as the bytes that it had in another page.
+    #[inline]
+    fn append_encoded(&mut self, row: &Row<'_>, flags: u16, encoded: &[u8]) {
+        let prefix = usize::from(self.prefix);
+        let entry = prefix + self.len() * ENTRY;
+        self.count += 1;
+        self.heap -= encoded.len() as u16;
+        self.used += (encoded.len() + ENTRY) as u16;
+        if let Some(expires_ms) = row.expires_ms {
+            self.set_soonest(self.soonest().min(expires_ms));
+        }
+        let (heap, bytes) = (self.heap, &mut *self.bytes);
+        bytes[heap.into()..][..encoded.len()].copy_from_slice(encoded);
+        let head = head_of(row.key.get(prefix..).unwrap_or_default());
+        bytes[entry..entry + 4].copy_from_slice(&head.to_le_bytes());
+        bytes[entry + 4..entry + ENTRY].copy_from_slice(&(heap | flags).to_le_bytes());
+    }
+
+    fn fill_behind(&mut self, prefix: &[u8], rows: &[Moved<'_>]) {
+        let size: usize = rows.iter().map(|moved| moved.row.size()).sum();
         if self.capacity() < PAGE_SIZE && size + size / 4 > self.capacity() {
             self.bytes = Bytes::heap((size + size / 4).next_power_of_two().min(PAGE_SIZE));
         }
@@ -350,10 +458,11 @@ impl Page {
         (self.count, self.used, self.long) = (0, 0, None);
         self.set_soonest(u64::MAX);
         let (mut marks, loses_expiry) = (0, mutants::active("page_move_loses_expiry"));
-        for (at, (row, was_read)) in rows.iter().enumerate() {
-            match loses_expiry {
-                true => self.insert(at, &Row { expires_ms: None, ..*row }),
-                false => self.insert(at, row),
+        for (at, Moved { row, was_read, encoded }) in rows.iter().enumerate() {
+            match encoded {
+                _ if loses_expiry => self.insert(at, &Row { expires_ms: None, ..*row }),
+                Some((flags, encoded)) => self.append_encoded(row, *flags, encoded),
+                None => self.insert(at, row),
             }
             marks |= u64::from(*was_read) << (usize::from(self.heap) / MARKED);
         }
@@ -369,7 +478,7 @@ impl Page {
         if ascending == Some(self.len()) {
             // Guess that the coming keys will share a prefix as long as this page's.
             let prefix = &row.key[..common_len(self.row(0).key, row.key)];
-            right.fill_behind(prefix, &[(*row, false)]);
+            right.fill_behind(prefix, &[Moved::from(*row)]);
             return separator(self.row(self.len() - 1).key, row.key).to_vec();
         }
         let old = self.detach();
@@ -378,7 +487,7 @@ impl Page {
         let cut = half.max(ascending.unwrap_or(0));
         self.fill(&rows[..cut]);
         right.fill(&rows[cut..]);
-        separator(rows[cut - 1].0.key, rows[cut].0.key).to_vec()
+        separator(rows[cut - 1].row.key, rows[cut].row.key).to_vec()
     }
 
     /// Fills this page up to [`FILL`] bytes with rows from the page `right`. This page must not already exceed that
@@ -389,7 +498,7 @@ impl Page {
         let cut = count_within(&rows, FILL);
         self.fill(&rows[..cut]);
         right.fill(&rows[cut..]);
-        rows.get(cut).map(|(first, _)| separator(rows[cut - 1].0.key, first.key).to_vec())
+        rows.get(cut).map(|first| separator(rows[cut - 1].row.key, first.row.key).to_vec())
     }
 
     /// Drops the values that were not read since the last call. Returns the number of bytes freed.
@@ -416,10 +525,10 @@ impl Page {
 }
 
 /// Returns how many leading rows fit in `size` bytes.
-fn count_within(rows: &[Marked<'_>], size: usize) -> usize {
+fn count_within(rows: &[Moved<'_>], size: usize) -> usize {
     let mut sum = 0;
-    let fits = |(row, _): &&Marked<'_>| {
-        sum += row.size();
+    let fits = |moved: &&Moved<'_>| {
+        sum += moved.row.size();
         sum <= size
     };
     rows.iter().take_while(fits).count()

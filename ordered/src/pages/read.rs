@@ -1,12 +1,11 @@
 //! Copies ranges of rows out of the pages.
 
 use super::page::Page;
+use super::row::Row;
 use super::table::Pages;
 use crate::scan::{CHUNK_BYTES_MAX, Chunk, Direction};
 use std::ops::{Bound, Range};
 
-/// Prefetch distance, in rows.
-const AHEAD: usize = 8;
 /// Maximum number of rows for which a chunk reserves memory in advance.
 const RESERVED_MAX: usize = 512;
 
@@ -79,19 +78,18 @@ fn copy(page: &Page, rows: Range<usize>, wanted: Wanted, expected: usize, chunk:
         return;
     }
     let with_values = wanted != Wanted::Keys;
-    let lines = if with_values { (page.used() / page.len()).div_ceil(64).min(4) + 1 } else { 1 };
-    let mut ahead = rows.clone();
-    ahead.by_ref().take(AHEAD).for_each(|at| page.prefetch_row(at, lines));
-    if !chunk.has_rows() {
-        chunk.reserve_rows(expected.min(RESERVED_MAX), &page.row(rows.start), with_values);
-    }
-    for at in rows.clone() {
-        if let Some(at) = ahead.next() {
-            page.prefetch_row(at, lines);
+    let mut push = |row: Row<'_>, with_value: bool| {
+        if !chunk.has_rows() {
+            chunk.reserve_rows(expected.min(RESERVED_MAX), &row, with_value);
         }
-        chunk.push_row(&page.row(at), with_values);
-    }
+        chunk.push_row(&row, with_value);
+    };
+    let marks = match (with_values, page.used() / page.len()) {
+        (false, _) => page.visit::<1>(rows, |row| push(row, false)),
+        (true, ..=64) => page.visit::<2>(rows, |row| push(row, true)),
+        (true, _) => page.visit::<4>(rows, |row| push(row, true)),
+    };
     if wanted == Wanted::Values {
-        page.mark(rows);
+        page.set_marks(marks);
     }
 }

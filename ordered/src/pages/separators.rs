@@ -49,6 +49,16 @@ impl Separators {
         low
     }
 
+    /// Inserts a key, which must lie between its neighbours.
+    pub(super) fn insert(&mut self, at: usize, key: &[u8]) {
+        if key.get(..self.prefix) == self.get(0).map(|first| &first[..self.prefix]) && at > 0 {
+            self.keys.insert(at, key);
+            self.heads.insert(at, word_of(&key[self.prefix..]));
+        } else {
+            self.change(|keys| keys.insert(at, key));
+        }
+    }
+
     /// Changes the keys, which must still ascend afterwards.
     pub(super) fn change<T>(&mut self, f: impl FnOnce(&mut Keys) -> T) -> T {
         let result = f(&mut self.keys);

@@ -29,7 +29,7 @@ impl Pages {
                 return true;
             }
             let mut soonest = u64::MAX;
-            for (row, _) in page.rows() {
+            for row in (0..page.len()).map(|at| page.row(at)) {
                 let expires_ms = row.expires_ms.unwrap_or(u64::MAX);
                 soonest = soonest.min(expires_ms);
                 if expired_by.is_none_or(|time| expires_ms <= time) {

@@ -23,10 +23,10 @@ pub struct Pages {
 }
 
 /// Bytes that a row adds to [`Pages::values`] and [`Pages::long`].
-type Sizes = (usize, usize);
+pub(super) type Sizes = (usize, usize);
 
 #[inline]
-fn sizes_of(row: Option<&Row<'_>>) -> Sizes {
+pub(super) fn sizes_of(row: Option<&Row<'_>>) -> Sizes {
     row.map_or((0, 0), |row| (row.value_size(), row.long_size()))
 }
 
@@ -51,7 +51,7 @@ impl Pages {
 
     /// Updates the totals after a change of a row, under the same lock.
     #[inline]
-    fn count(&self, before: Sizes, after: Sizes) {
+    pub(super) fn count(&self, before: Sizes, after: Sizes) {
         if after.0 != before.0 {
             self.values.fetch_add(after.0.wrapping_sub(before.0), Relaxed);
             self.budget.values.fetch_add(after.0.wrapping_sub(before.0), Relaxed);
@@ -82,6 +82,15 @@ impl Pages {
         }))
     }
 
+    /// Brings the memory that a put of `key` will change into the processor's cache.
+    pub fn warm(&self, key: &[u8]) {
+        let root = self.shared();
+        let page = root.page_of(key).read();
+        if page.search(key).is_err() {
+            page.prefetch_for(64);
+        }
+    }
+
     /// Adds or replaces a row, whose value must [fit](Row::fits). The callback `then` runs before any reader sees the
     /// change. Its argument is true if a row was replaced.
     #[inline]
@@ -103,25 +112,34 @@ impl Pages {
         then: impl FnOnce(bool) -> T,
     ) -> Option<T> {
         debug_assert!(row.value.is_none_or(|value| Row::fits(row.key.len(), value.bytes.len())));
-        let find = |page: &Page| -> Option<(Found, Sizes)> {
-            let found = page.search(row.key);
-            let old = found.ok().map(|at| page.row(at));
-            allows(old.as_ref()).then(|| (found, sizes_of(old.as_ref())))
-        };
         {
             let root = self.shared();
             let mut page = root.page_of(row.key).write();
-            let (found, before) = find(&page)?;
+            let (found, before) = find(&page, row, &allows)?;
             if page.put(found, row) {
                 self.count(before, sizes_of(Some(row)));
                 return Some(then(found.is_ok()));
             }
         }
+        self.split_if(row, allows, then)
+    }
+
+    /// Like [`Pages::put`], for a row whose page is full.
+    pub(super) fn put_splitting<T>(&self, row: &Row<'_>, then: impl FnOnce(bool) -> T) -> T {
+        self.split_if(row, |_| true, then).expect("the put has no condition")
+    }
+
+    fn split_if<T>(
+        &self,
+        row: &Row<'_>,
+        allows: impl Fn(Option<&Row<'_>>) -> bool,
+        then: impl FnOnce(bool) -> T,
+    ) -> Option<T> {
         let mut root = self.exclusive();
         let is_small = root.is_small();
         let (found, before) = root.change(row.key, |mut siblings, at| {
             let page = siblings.page(at);
-            let (found, before) = find(page)?;
+            let (found, before) = find(page, row, allows)?;
             if !page.put(found, row) {
                 let mut right = self.new_page(is_small);
                 let separator = page.split(found, row, &mut right);
@@ -137,20 +155,24 @@ impl Pages {
     /// the row existed.
     #[inline]
     pub fn remove<T>(&self, key: &[u8], then: impl FnOnce(bool) -> T) -> T {
-        let (result, has_shrunk) = {
+        let (result, is_sparse) = {
             let root = self.shared();
             let mut page = root.page_of(key).write();
             let Ok(at) = page.search(key) else { return then(false) };
             self.count(sizes_of(Some(&page.row(at))), (0, 0));
             let before = page.used();
             page.remove(at);
-            let has_passed = |size| before >= size && page.used() < size;
-            (then(true), [PAGE_SIZE / 4, PAGE_SIZE / 16, 1].into_iter().any(has_passed))
+            (then(true), has_shrunk(before, page.used()))
         };
-        if has_shrunk {
-            self.exclusive().change(key, join);
-        }
+        self.join_pages(is_sparse.then_some(key).into_iter());
         result
+    }
+
+    /// Removes the pages of these keys if they are empty, and joins small ones with a neighbour.
+    #[inline]
+    pub(super) fn join_pages<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let mut root = None;
+        keys.for_each(|key| root.get_or_insert_with(|| self.exclusive()).change(key, join));
     }
 
     /// Removes all rows. The callback `then` runs before any reader sees the change.
@@ -197,6 +219,25 @@ impl Pages {
         let keys = all.saturating_sub(charged(values)).max(all.saturating_sub(values) / 2);
         (keys + self.long.load(Relaxed)) as u64
     }
+}
+
+/// Finds the place of a row in its page, and the sizes of the row that it replaces. Returns `None` unless `allows`
+/// accepts that row.
+#[inline]
+fn find(
+    page: &Page,
+    row: &Row<'_>,
+    allows: impl Fn(Option<&Row<'_>>) -> bool,
+) -> Option<(Found, Sizes)> {
+    let found = page.search(row.key);
+    let old = found.ok().map(|at| page.row(at));
+    allows(old.as_ref()).then(|| (found, sizes_of(old.as_ref())))
+}
+
+/// True if removals have taken a page below a size at which it tries to join a neighbour.
+#[inline]
+pub(super) fn has_shrunk(before: usize, used: usize) -> bool {
+    [PAGE_SIZE / 4, PAGE_SIZE / 16, 1].into_iter().any(|size| before >= size && used < size)
 }
 
 /// Returns whether page `left` should take rows from its right neighbour. Well-filled pages are packed only if all

@@ -78,7 +78,8 @@ impl ShardGuard<'_> {
     ) -> Result<(), WriteBlocked> {
         // Rows of fixed tables after the changes planned so far.
         let mut changed: HashMap<SlotKey<'a>, Row<'a>, ByHash> = HashMap::default();
-        if steps.len() > 1 {
+        if steps.len() > 1 && steps.iter().any(|(key, _)| matches!(key, Some(HashedKey::Fixed(..))))
+        {
             changed.reserve(steps.len());
         }
         for (key, change) in steps {
@@ -115,16 +116,20 @@ impl ShardGuard<'_> {
     /// Applies planned changes as one batch, and returns the sequence of the last one. The caller
     /// has reserved their slots and log space.
     fn apply_all(&mut self, planned: &[(Row<'_>, &Change<'_>)]) -> u64 {
-        let mut sequence = self.last_sequence();
-        for (number, (row, change)) in planned.iter().enumerate() {
-            if number > 0 && mutants::active("split_batch") {
+        let mut next = 0;
+        while let Some((row, change)) = planned.get(next) {
+            if next > 0 && mutants::active("split_batch") {
                 self.split_flush();
                 let size = planned.iter().map(|(_, change)| change.size).sum();
                 let _ = self.reserve(size, Urgency::Reserve);
             }
-            sequence = self.apply(*row, &change.in_batch(number, planned.len()));
+            let count = self.apply_run(planned, next);
+            if count == 0 {
+                self.apply(*row, change, Change::batch_flags(next, planned.len()));
+            }
+            next += count.max(1);
         }
-        sequence
+        self.last_sequence()
     }
 
     /// Removes keys as one batch, and returns the last sequence. The caller found the rows under the same lock.

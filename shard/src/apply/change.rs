@@ -6,9 +6,7 @@ use slotcask_format::record::{
     deadline_extension, record_size,
 };
 use slotcask_log::Urgency;
-
-/// Flags that mark the records of a batch.
-pub(super) const BATCH_FLAGS: u8 = FLAG_BATCH | FLAG_BATCH_FIRST | FLAG_BATCH_LAST;
+use slotcask_ordered::{Row, Value};
 
 /// A put, delete or expiry of one key.
 #[derive(Debug, Clone, Copy)]
@@ -76,13 +74,23 @@ impl<'a> Change<'a> {
         if matches!(self.kind, RecordKind::Put) { Urgency::Normal } else { Urgency::Reserve }
     }
 
-    /// Sets the batch flags for the change at index `number` in a batch of `count` changes.
-    pub(super) fn in_batch(mut self, number: usize, count: usize) -> Self {
-        if count > 1 {
-            let first = if number == 0 { FLAG_BATCH_FIRST } else { 0 };
-            let last = if number + 1 == count { FLAG_BATCH_LAST } else { 0 };
-            self.flags |= FLAG_BATCH | first | last;
-        }
-        self
+    /// True if the log stores another form of the value.
+    pub(super) fn is_packed(&self) -> bool {
+        !std::ptr::eq(self.stored, self.value)
+    }
+
+    /// The row of a put with this sequence, for the page of an ordered table.
+    #[inline]
+    pub(super) const fn row(&self, sequence: u64) -> Row<'a> {
+        let value = Some(Value { sequence, bytes: self.value });
+        Row { key: self.key, expires_ms: self.expires_ms, value }
+    }
+
+    /// The flags of the change at index `number` in a batch of `count` changes.
+    #[inline]
+    pub(super) const fn batch_flags(number: usize, count: usize) -> u8 {
+        let first = if number == 0 { FLAG_BATCH_FIRST } else { 0 };
+        let last = if number + 1 == count { FLAG_BATCH_LAST } else { 0 };
+        if count > 1 { FLAG_BATCH | first | last } else { 0 }
     }
 }

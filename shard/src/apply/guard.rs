@@ -16,20 +16,39 @@ pub struct ShardGuard<'a> {
     pub(super) over: Option<u32>,
 }
 
-/// The kinds of tables that a writer has changed since it took the lock.
+/// What a writer has written since it took the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Written {
     Nothing,
-    Fixed,
-    /// Cask tables, and perhaps fixed ones. Writers to cask tables pause while merges are behind.
-    Cask,
+    /// Removals. They may use the reserved segment, and pause only there.
+    Removal,
+    /// Puts to fixed tables, and perhaps removals. These writers pause for a nearly full log.
+    FixedPut,
+    /// Puts to cask tables, and perhaps more. These writers also pause while merges are behind.
+    CaskPut,
 }
 
 impl Shard {
     /// Takes the shard lock.
     #[inline]
     pub fn lock(&self) -> ShardGuard<'_> {
-        ShardGuard { shard: self, log: self.log.lock(), written: Written::Nothing, over: None }
+        self.guard_of(self.log.lock())
+    }
+
+    /// Takes the shard lock if it is free.
+    #[inline]
+    pub(super) fn try_lock(&self) -> Option<ShardGuard<'_>> {
+        self.log.try_lock().map(|log| self.guard_of(log))
+    }
+
+    /// See [`slotcask_log::ShardLog::spin_for_lock`].
+    pub(super) fn spin_for_lock(&self, spins: u32) -> Option<ShardGuard<'_>> {
+        self.log.spin_for_lock(spins).map(|log| self.guard_of(log))
+    }
+
+    #[inline]
+    const fn guard_of<'a>(&'a self, log: Guard<'a, ShardState>) -> ShardGuard<'a> {
+        ShardGuard { shard: self, log, written: Written::Nothing, over: None }
     }
 }
 
@@ -46,8 +65,13 @@ impl ShardGuard<'_> {
     pub fn finish(self) -> Option<WriteBlocked> {
         let Self { shard, log, written, .. } = self;
         drop(log);
-        let is_due = written != Written::Nothing && shard.log.take_pace();
-        is_due.then_some(WriteBlocked::Behind(written == Written::Cask))
+        let may_pause = match written {
+            Written::Nothing => false,
+            Written::Removal => shard.log.fill_permille() > 1000,
+            Written::FixedPut | Written::CaskPut => true,
+        };
+        let is_due = may_pause && shard.log.take_pace();
+        is_due.then_some(WriteBlocked::Behind(written == Written::CaskPut))
     }
 }
 

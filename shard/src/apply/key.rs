@@ -1,8 +1,7 @@
 //! Writes one key: prepare, then apply.
 
-use crate::apply::change::BATCH_FLAGS;
 use crate::apply::guard::Written;
-use crate::apply::{Change, ShardGuard, WriteBlocked, follow_record};
+use crate::apply::{Change, ShardGuard, WriteBlocked, follow_key};
 use crate::deadlines::SlotPlace;
 use crate::error::Error;
 use crate::past::RowId;
@@ -13,10 +12,11 @@ use slotcask_format::mutants;
 use slotcask_format::record::{EVICTED, RecordKind, SLOT_NONE, deadline_extension};
 use slotcask_format::slot::SlotKind;
 use slotcask_log::Append;
-use slotcask_ordered::Value;
 
 /// Number of inserts after which a fixed table checks whether it must grow.
 const INSERTS_PER_CHECK: u32 = 256;
+/// A stream of records of this size does not stay in memory, where new pages would take most of its processor time.
+const PASSING_FROM: usize = 1 << 20;
 
 /// A table, and the hash of a key in it.
 #[derive(Debug, Clone, Copy)]
@@ -66,20 +66,24 @@ impl ShardGuard<'_> {
     pub fn find<'t>(&self, key: HashedKey<'t>) -> Result<Row<'t>, WriteBlocked> {
         let (number, state) = (usize::from(self.shard.number), self.state_ref());
         match key {
-            HashedKey::Fixed(table, hash, key) => match state.tables.get(table.id as usize) {
-                Some(Some(slots)) if state.interrupted != table.id => {
-                    let found = slots.find(hash, key);
-                    let slot = found.map_or(SLOT_NONE, |(slot, _)| slot);
-                    let at = SlotPlace { table: table.id, slot };
-                    Ok(Row::Fixed(at, hash, found.map(|(_, meta)| meta)))
-                }
-                _ => Err(WriteBlocked::Error(table.gone())),
-            },
+            HashedKey::Fixed(table, hash, key) => {
+                self.find_slot(table.id, hash, key).ok_or_else(|| WriteBlocked::Error(table.gone()))
+            }
             HashedKey::Cask(table, hash) => match &table.keydirs[number] {
                 Some(keydir) if state.has_cask(table.id) => Ok(Row::Cask(table.id, keydir, hash)),
                 _ => Err(WriteBlocked::Error(table.gone())),
             },
         }
+    }
+
+    /// Finds a key of a fixed table. Returns `None` if the table was dropped.
+    #[inline(always)]
+    pub(super) fn find_slot(&self, table: u32, hash: u64, key: &[u8]) -> Option<Row<'static>> {
+        let state = self.state_ref();
+        let slots = state.tables.get(table as usize)?.as_ref();
+        let found = slots.filter(|_| state.interrupted != table)?.find(hash, key);
+        let slot = found.map_or(SLOT_NONE, |(slot, _)| slot);
+        Some(Row::Fixed(SlotPlace { table, slot }, hash, found.map(|(_, meta)| meta)))
     }
 
     /// Changes a key that was found under the same lock. Returns the sequence of the record.
@@ -95,7 +99,7 @@ impl ShardGuard<'_> {
             Row::Cask(..) => _ = self.next_location(change.size)?,
             _ => {}
         }
-        Ok(self.apply(row, change))
+        Ok(self.apply(row, change, 0))
     }
 
     /// Reserves a free slot.
@@ -131,36 +135,53 @@ impl ShardGuard<'_> {
     }
 
     /// Appends the record of a change, and applies the change. The caller reserved a slot and room in the log under the
-    /// same lock.
+    /// same lock. `flags` are further flags of the record.
     #[inline]
-    pub(super) fn apply(&mut self, row: Row<'_>, change: &Change<'_>) -> u64 {
-        let (table, slot, place) = match row {
-            Row::Fixed(at, ..) => (at.table, at.slot, None),
-            Row::Cask(table, ..) => (table, SLOT_NONE, self.next_location(change.size).ok()),
-            Row::Nowhere => return self.skip(change.flags),
-        };
-        let (kind, flags, key) = (change.kind, change.flags, change.key);
+    pub(super) fn apply(&mut self, row: Row<'_>, change: &Change<'_>, flags: u8) -> u64 {
+        let sequence = self.next_sequence();
+        if self.state_ref().past.is_some() {
+            self.keep_previous(row, change.kind, change.key, sequence);
+        }
+        match row {
+            Row::Fixed(at, hash, before) => {
+                self.log_change((at.table, at.slot), change, flags);
+                self.change_slot(at, hash, before, change, sequence);
+            }
+            Row::Cask(table, keydir, hash) => {
+                let at = self.log_cask((table, keydir, hash), change, flags);
+                let (cache, usage) = (&self.shard.shelf.cache, &mut self.state().usage);
+                follow_key((keydir, cache), usage, (change.kind, hash, at), || {
+                    change.row(sequence)
+                });
+                if change.kind == RecordKind::Put && keydir.excess() > 0 {
+                    self.over = Some(table);
+                }
+            }
+            Row::Nowhere => return self.skip(flags),
+        }
+        sequence
+    }
+
+    /// Appends and counts the record of a change. Returns its sequence.
+    #[inline(always)]
+    fn log_change(&mut self, (table, slot): (u32, u32), change: &Change<'_>, flags: u8) -> u64 {
+        let Change { kind, key, stored: value, .. } = *change;
         let deadline = change.expires_ms.map(deadline_extension);
         let extension = match &deadline {
             Some(bytes) => &bytes[..],
             None if change.is_evicted => &EVICTED,
             None => &[],
         };
-        let value = change.stored;
-        let sequence = self.append(Append { table, slot, kind, flags, extension, key, value });
-        if self.state_ref().past.is_some() {
-            self.keep_previous(row, kind, key, sequence);
-        }
         self.state().counters.count(kind, 1);
-        match row {
-            Row::Fixed(at, hash, before) => self.change_slot(at, hash, before, change, sequence),
-            Row::Cask(table, keydir, hash) => {
-                let place = place.expect("the place was checked");
-                self.change_keydir((table, keydir, hash), change, place, sequence);
-            }
-            Row::Nowhere => {}
-        }
-        sequence
+        self.append(Append {
+            table,
+            slot,
+            kind,
+            flags: change.flags | flags,
+            extension,
+            key,
+            value,
+        })
     }
 
     #[inline]
@@ -172,7 +193,8 @@ impl ShardGuard<'_> {
         change: &Change<'_>,
         sequence: u64,
     ) {
-        self.written = self.written.max(Written::Fixed);
+        let is_put = change.kind == RecordKind::Put;
+        self.written = self.written.max(if is_put { Written::FixedPut } else { Written::Removal });
         let (epoch, deadline_ms) = (self.epoch(), change.expires_ms.unwrap_or(0));
         let state = self.state();
         if deadline_ms != 0 {
@@ -180,7 +202,7 @@ impl ShardGuard<'_> {
             state.slot_expiry.replace(before_ms, deadline_ms, at);
         }
         let table = state.table(at.table).expect("the table was there under this lock");
-        if change.kind == RecordKind::Put {
+        if is_put {
             let meta = SlotMeta { sequence, epoch, kind: SlotKind::Live, deadline_ms };
             table.put(hash, at.slot, before.is_some(), meta, change.key, change.stored);
         } else {
@@ -189,35 +211,30 @@ impl ShardGuard<'_> {
         }
     }
 
-    /// Updates the keydir for a record at `at`.
+    /// Appends the record of a change to a cask table, and notes it everywhere but in the keydir. Returns its location.
     #[inline]
-    fn change_keydir(
+    pub(super) fn log_cask(
         &mut self,
         (table, keydir, hash): (u32, &Keydir, KeyHash),
         change: &Change<'_>,
-        at: Location,
-        sequence: u64,
-    ) {
-        self.written = Written::Cask;
-        let (epoch, shard) = (self.epoch(), self.shard);
+        flags: u8,
+    ) -> Location {
+        let at = self.next_location(change.size).ok().expect("the place was checked");
+        let (sequence, epoch) = (self.log_change((table, SLOT_NONE), change, flags), self.epoch());
         let Change { kind, key, value, expires_ms: deadline_ms, .. } = *change;
+        let is_put = kind == RecordKind::Put;
+        self.written = self.written.max(if is_put { Written::CaskPut } else { Written::Removal });
         let state = self.state();
-        follow_record((keydir, &shard.shelf.cache), &mut state.usage, (kind, hash, at), || {
-            let value = Some(Value { sequence, bytes: value });
-            slotcask_ordered::Row { key, expires_ms: deadline_ms, value }
-        });
-        let hashes = &[hash];
-        state.usage.list(&Listed { table, kind, sequence, epoch, hashes, deadline_ms, at });
+        state.usage.add(&Listed { table, kind, sequence, epoch, hashes: &[hash], deadline_ms, at });
         if let Some(deadline_ms) = deadline_ms {
             state.expiry.add(table, deadline_ms, KeyPlace::new(hash, at));
         }
-        if kind == RecordKind::Put && keydir.excess() > 0 {
-            self.over = Some(table);
-        }
-        if kind == RecordKind::Put && !keydir.is_for_pages(key, value) {
+        let is_passing = change.size >= PASSING_FROM && self.shard.log.is_streaming();
+        if is_put && !keydir.is_for_pages(key, value) && !is_passing {
             // Reads will find this record in the log's memory.
             self.note_cacheable(change.size);
         }
+        at
     }
 
     /// Removes a key whose expired value a merge has dropped. No file contains the record any more,
@@ -256,7 +273,7 @@ impl ShardGuard<'_> {
             return self.last_sequence();
         }
         let (table, slot, kind) = (0, SLOT_NONE, RecordKind::Skip);
-        let (flags, extension, key, value) = (flags & BATCH_FLAGS, &[][..], &[][..], &[][..]);
+        let (extension, key, value) = (&[][..], &[][..], &[][..]);
         self.append(Append { table, slot, kind, flags, extension, key, value })
     }
 }

@@ -16,6 +16,17 @@ pub(crate) fn follow_record<'a>(
     row: impl FnOnce() -> Row<'a>,
 ) {
     usage.count(kind, at);
+    follow_key((keydir, cache), usage, (kind, hash, at), row);
+}
+
+/// Like [`follow_record`], for a record that the statistics have counted.
+#[inline(always)]
+pub(crate) fn follow_key<'a>(
+    (keydir, cache): (&Keydir, &Cache),
+    usage: &mut FileUsage,
+    (kind, hash, at): (RecordKind, KeyHash, Location),
+    row: impl FnOnce() -> Row<'a>,
+) {
     let old = match (keydir.ordered(), kind == RecordKind::Put) {
         (None, true) => keydir.put(hash, at),
         (None, false) => keydir.remove(hash),

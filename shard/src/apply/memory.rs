@@ -1,7 +1,7 @@
 //! Refuses puts before a memory limit of the process would abort it.
 //!
-//! A writer checks the limits when it begins a flush, at most once for each [`CHECK_BYTES`] of log. While memory is
-//! short, every write is checked.
+//! A writer checks the limits when it begins a flush, at most once for each [`CHECK_BYTES`] of log. Under a limit it
+//! also checks within a large flush. While memory is short, every write is checked.
 //!
 //! | free memory | effect |
 //! | --- | --- |
@@ -34,6 +34,8 @@ const UPKEEP_MARGIN: u64 = 12 << 20;
 const OPENING_PART: u64 = 8;
 /// The value cache may take this part of the spare memory until the next check.
 const CACHE_PART: i64 = 4;
+/// The log streams only if this many bytes are spare.
+const STREAM_SPARE: i64 = 256 << 20;
 
 /// The result of the last check of the memory limits.
 #[derive(Debug, Default)]
@@ -84,10 +86,16 @@ impl ShardGuard<'_> {
         urgency: Urgency,
         new_rows: impl FnOnce(&Self) -> u64,
     ) -> Result<(), WriteBlocked> {
-        if self.has_room(size, self.state_ref().memory.unchecked_len) {
+        if self.has_unchecked_room(size) {
             return Ok(());
         }
         self.admit_checked(size, urgency, new_rows)
+    }
+
+    /// True if the open flush has room for `size` bytes of records, and no check of the memory is due.
+    #[inline]
+    pub(super) fn has_unchecked_room(&self, size: usize) -> bool {
+        self.has_room(size, self.state_ref().memory.unchecked_len)
     }
 
     #[cold]
@@ -146,8 +154,9 @@ impl ShardGuard<'_> {
         }
         let change = if spare > 0 { spare / CACHE_PART } else { spare };
         cache.fit(self.shard.log.files().images().bytes(), change as isize);
-        let (due, len) =
-            (self.position() + CHECK_BYTES as u64, self.shard.log.config().gather_size);
+        self.allow_streams(spare >= STREAM_SPARE);
+        let due = self.position() + CHECK_BYTES as u64;
+        let len = if spare == i64::MAX { usize::MAX } else { self.shard.log.config().gather_size };
         let memory = &mut self.state().memory;
         let spent = memory.shortage.as_ref().map_or(removed, |shortage| shortage.spent);
         *memory = MemoryState {

@@ -9,7 +9,8 @@
 //!
 //! Puts, deletes, conditional writes and expiry use [`ShardGuard::find`] and [`ShardGuard::write`]; batches,
 //! transactions and replicated records use [`ShardGuard::write_batch`]; range deletes have a record that names all keys
-//! they remove. A writer that is refused waits without the lock, in [`Shard::wait`](crate::Shard::wait).
+//! they remove. Neighbouring changes of an ordered cask table form [runs](run), and the holder of the lock also applies
+//! the puts that other writers have [posted](posted). A writer that is refused waits without the lock, in [`Shard::wait`](crate::Shard::wait).
 
 mod batch;
 mod change;
@@ -17,18 +18,23 @@ mod guard;
 mod key;
 mod keydir;
 mod memory;
+mod posted;
 mod previous;
 mod range;
+mod run;
 mod wait;
 
 pub use batch::{Absent, Step};
 pub use change::Change;
 pub use guard::ShardGuard;
 pub use key::{HashedKey, Row};
+pub use posted::Turn;
 pub use range::{KeyRange, TableRef, prefix_end};
+pub use run::{Hashed, Paged};
 pub use wait::{WaitPolicy, WriteBlocked};
 
-pub(crate) use keydir::{follow_range_delete, follow_record};
+pub(crate) use keydir::{follow_key, follow_range_delete, follow_record};
 pub(crate) use memory::{CHECK_BYTES, MemoryState, growth_for};
+pub(crate) use posted::Posts;
 pub(crate) use previous::{Known, Old, OldValue, PreviousValues};
 pub(crate) use range::EXPIRED;

@@ -247,7 +247,7 @@ impl ShardGuard<'_> {
         slots.sort_unstable_by_key(|slot| slot.get());
         let value = RangeDelete { end: range.end(), removed: Removed::Slots(&slots) }.encode();
         let (sequence, _) = self.append_removal(table.id, &range.from, &value, &[])?;
-        self.written = self.written.max(Written::Fixed);
+        self.written = self.written.max(Written::Removal);
         let (epoch, seed) = (self.epoch(), self.shard.hash_seed);
         let meta = SlotMeta { sequence, epoch, kind: SlotKind::Tombstone, deadline_ms: 0 };
         if self.state_ref().past.is_some() {
@@ -280,7 +280,7 @@ impl ShardGuard<'_> {
         let marks: Vec<KeyMark> = hashes.iter().map(|hash| hash.mark()).collect();
         let range = RangeDelete { end, removed: Removed::Keys(&marks) };
         let (sequence, at) = self.append_removal(table, from, &range.encode(), extension)?;
-        self.written = Written::Cask;
+        self.written = self.written.max(Written::Removal);
         let epoch = self.epoch();
         let is_expiry = range.is_expiry(from);
         if self.state_ref().past.is_some() {
@@ -369,7 +369,7 @@ impl ShardGuard<'_> {
         }
         if self.last_sequence() == before {
             self.reserve(record.size(), Urgency::Normal)?;
-            self.apply(Row::Nowhere, &Change::remove(&[], RecordKind::Delete));
+            self.apply(Row::Nowhere, &Change::remove(&[], RecordKind::Delete), 0);
         }
         Ok(())
     }

@@ -4,10 +4,11 @@
 //! | --- | --- |
 //! | the active segment can grow | none: it grows ahead of the writers |
 //! | no segment is ready | the writer prepares one: a spare, a recycled segment, or one that a checkpoint frees |
-//! | the log is over 85 % full (writers may use all segments but two) | the writer pauses |
+//! | the log is over 85 % full (writers may use all segments but two) | a writer of puts pauses; removals pause in the segment that is reserved for them |
 //! | the disk is full | the write is refused before it changes anything; deletes may use the last segment |
 //!
-//! Writers to cask tables also pause while merges are behind.
+//! Writers of puts to cask tables also pause while merges are behind. Removals do not: they make merges due, but add
+//! little to the disk.
 
 use crate::error::{Error, Result};
 use crate::shard::{Shard, Upkeep};
@@ -34,7 +35,7 @@ pub enum WriteBlocked {
     /// count.
     Slots(u32, u32),
     /// The write succeeded, but the writer must pause because checkpoints or merges are behind. The
-    /// flag is true after a write to a cask table.
+    /// flag is true after a put to a cask table.
     Behind(bool),
     /// The write is refused.
     Error(Error),
@@ -88,6 +89,7 @@ impl Shard {
             WriteBlocked::Log(Refusal::QueueFull) => self.wait_for_flush(deadline),
             // The log or the disk is full.
             WriteBlocked::Log(Refusal::NoSegment) => {
+                self.flusher.bell.ring();
                 self.make_segment(made, deadline)?;
                 match self.log.refusal() {
                     // No other thread will prepare a segment.
@@ -252,7 +254,7 @@ impl Shard {
         let share = (f64::from(over) / f64::from(rest)).max(f64::from(behind) / 1000.0);
         let anew = self.log.take_pace_anew();
         let (owed, late) = match self.pause_owed_us.swap(0, Ordering::Relaxed) {
-            0 => (PAUSES_MAX.mul_f64(share * share), false),
+            0 => (PAUSES_MAX.mul_f64(share * share) * self.log.pace_weight(), false),
             left => (Duration::from_micros(left), anew || self.pause_late.load(Ordering::Relaxed)),
         };
         self.pause_late.store(late, Ordering::Relaxed);

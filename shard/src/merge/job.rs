@@ -1,10 +1,12 @@
-//! A running merge. It advances in steps under the upkeep lock, and releases the lock between them.
+//! A running merge. It advances in steps under the upkeep lock, and releases the lock between them. In a store with
+//! threads, the steps that copy records are usually [lent](super::loan) to another thread.
 //!
 //! A step copies about a mebibyte. Between steps the shard's thread does the work that writers need: segments, flushes,
 //! room in fixed tables, expiry, and a checkpoint that is due. After a checkpoint the merge continues for at least as
 //! long as the checkpoint took. Records that leave the log during a merge are newer than all of its inputs, and its
 //! commit adds its outputs to the current list of data files.
 
+use crate::merge::loan::Loan;
 use slotcask_cask::{Keydir, Merge, Merged, MovesRead};
 use slotcask_format::history::History;
 use slotcask_format::manifest::DataFileState;
@@ -47,6 +49,8 @@ pub struct MergeJob {
 pub enum Stage {
     /// Copying records.
     Copying(Box<Merge>),
+    /// Another thread is copying records.
+    Lent(Loan),
     /// Committed; updating the keydirs with the new locations.
     Telling(Box<Merged>, MovesRead),
     /// Complete.

@@ -36,6 +36,9 @@ impl Shard {
             let input = Input { generation, origin: DataOrigin::Sealed, end, file };
             if used.live_bytes * 1000 >= end * KEEP_PERMILLE || self.is_copied() {
                 leaving.data.push(self.seal(&input, checksum)?);
+                if self.log.is_streaming() {
+                    between();
+                }
             } else {
                 inputs.push((input, checksum));
             }

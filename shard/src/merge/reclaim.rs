@@ -289,7 +289,7 @@ impl Shard {
     /// otherwise.
     fn clear_way(&self, upkeep: &mut MutexGuard<'_, Upkeep>) {
         while let Some(running) = &upkeep.merge {
-            let is_copying = matches!(running.stage, Stage::Copying(_));
+            let is_copying = matches!(running.stage, Stage::Copying(_) | Stage::Lent(_));
             if running.full || !is_copying {
                 if running.driven {
                     MutexGuard::unlocked_fair(upkeep, || std::thread::sleep(LOOK_INTERVAL));

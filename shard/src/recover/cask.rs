@@ -7,9 +7,7 @@ use crate::error::{Error, Result};
 use crate::expiry::ExactDeadlines;
 use crate::expiry::stale_from;
 use crate::file_usage::{FileUsage, FileUse};
-use slotcask_cask::{
-    Cache, Expiring, KeyHash, KeyPlace, Keydir, Location, TableToLoad, frames_of, row_of,
-};
+use slotcask_cask::{Cache, Expiring, KeyHash, KeyPlace, Keydir, Location, TableToLoad, row_of};
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, ManifestState};
@@ -162,11 +160,18 @@ impl CaskRedo {
                 && !mutants::active("order_not_loaded")
         };
         let files = self.files.iter().filter(is_needed).rev();
-        let files: Vec<_> = files.map(|(state, file)| frames_of(state, &**file)).collect();
+        let live = |state: &DataFileState| self.usage.of(state.generation).live_records;
+        let files: Vec<_> = files.map(|(state, file)| (state, &**file, live(state))).collect();
         let (ident, seed) = (context.cask_ident(shard), (self.hash_seed, &self.cache));
-        slotcask_cask::load_pages(&ident, &files, seed, &self.keydirs, context.threads_now())
-            .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
-        slotcask_io::give_back(files.iter().map(|file| file.end).sum());
+        slotcask_cask::load_pages(
+            (&context.env, &ident),
+            &files,
+            seed,
+            &self.keydirs,
+            context.threads_now(),
+        )
+        .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
+        slotcask_io::give_back(files.iter().map(|(state, ..)| state.end).sum());
         if let Some(free) = FreeMemory::now() {
             // Writers adjust this share; see `apply::memory`.
             self.cache.fit(0, (free.bytes / 8) as isize);

@@ -13,12 +13,25 @@ use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Env, SimDisk};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+static STREAMS: AtomicBool = AtomicBool::new(false);
+
+/// Sets whether the logs of the explored stores can stream.
+pub fn let_logs_stream(yes: bool) {
+    STREAMS.store(yes, Ordering::Relaxed);
+}
+
+/// The options from which those of explored stores are made.
+pub(crate) fn base_options() -> Options {
+    if STREAMS.load(Ordering::Relaxed) { Options::new().flush_size(4096) } else { Options::new() }
+}
 
 /// Options of all explored stores: one shard, a tiny log, no threads.
 #[must_use]
 pub fn options(protected: bool) -> Options {
-    let options = Options::new()
+    let options = base_options()
         .shards(1)
         .segment_size(32 << 10)
         .log_size(192 << 10)

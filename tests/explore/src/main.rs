@@ -34,6 +34,9 @@ struct Args {
     /// Print one JSON object instead of text.
     #[arg(long, global = true)]
     json: bool,
+    /// Give the simulated stores flushes of one block, so that their small logs stream. A replay needs it too.
+    #[arg(long, global = true)]
+    streams: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -292,6 +295,7 @@ fn pair_of(text: &str) -> Result<(u64, u64), String> {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    slotcask_explore::life::let_logs_stream(args.streams);
     let started = Instant::now();
     // Panics inside an explored store are reported as violations, together with their script.
     std::panic::set_hook(Box::new(|info| {

@@ -168,7 +168,7 @@ impl Machine {
     }
 
     fn options(&self) -> Options {
-        Options::new()
+        crate::life::base_options()
             .shards(SHARDS)
             .segment_size(32 << 10)
             .log_size(384 << 10)

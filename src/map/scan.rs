@@ -1,0 +1,51 @@
+//! The scans behind the iterators of typed maps.
+
+use crate::error_fuse::ErrorFuse;
+use crate::ordered::{OrderedTable, Pair, Range};
+use slotcask_shard::Result;
+
+/// The rows of a map, as bytes.
+pub struct Scan(Rows);
+
+enum Rows {
+    Lent(Box<dyn Lend>),
+    Owned(Box<dyn Iterator<Item = Result<Pair>> + Send + Sync>),
+}
+
+/// A scan that returns rows without allocating.
+trait Lend: Send + Sync {
+    fn next_lent(&mut self) -> Option<Result<(&[u8], &[u8])>>;
+}
+
+impl<T: OrderedTable + Send + Sync> Lend for (Range<T>, ErrorFuse) {
+    fn next_lent(&mut self) -> Option<Result<(&[u8], &[u8])>> {
+        self.1.item(self.0.next_ref())
+    }
+}
+
+impl Scan {
+    pub(crate) fn of_range<T: OrderedTable + Send + Sync + 'static>(range: Range<T>) -> Self {
+        Self(Rows::Lent(Box::new((range, ErrorFuse::default()))))
+    }
+
+    pub(crate) fn of(pairs: impl Iterator<Item = Result<Pair>> + Send + Sync + 'static) -> Self {
+        Self(Rows::Owned(Box::new(pairs)))
+    }
+
+    /// Passes the next row to `f`. Returns `None` at the end.
+    #[inline]
+    pub(crate) fn next_with<T>(&mut self, f: impl FnOnce(&[u8], &[u8]) -> T) -> Option<Result<T>> {
+        Some(match &mut self.0 {
+            Rows::Lent(rows) => rows.next_lent()?.map(|(key, value)| f(key, value)),
+            Rows::Owned(rows) => rows.next()?.map(|(key, value)| f(&key, &value)),
+        })
+    }
+}
+
+impl Iterator for Scan {
+    type Item = Result<Pair>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_with(|key, value| (key.to_vec(), value.to_vec()))
+    }
+}
