@@ -11,7 +11,7 @@ use std::time::Duration;
 #[command(name = "compare", args_override_self = true)]
 pub struct Args {
     /// Number of keys for the data, tickets, open, memory and ordered rows, and for cask rows without an option of
-    /// their own; the public rows use half as many
+    /// their own; the public and writers rows use half as many, the ycsb rows a tenth
     #[arg(long, value_name = "N", default_value_t = KEYS, default_value_if("tiny", "true", "10000"),
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub keys: u64,
@@ -23,11 +23,11 @@ pub struct Args {
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub cask_keys: u64,
     /// Number of rounds; each figure is their median
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub rounds: u64,
     /// Groups of rows: data, sync, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge,
-    /// cask-space, cask-memory, cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold, public; `cask` and
-    /// `ordered` select all groups with that prefix [default: all]
+    /// cask-space, cask-memory, cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold, public, ycsb,
+    /// writers, beside-load; `cask` and `ordered` select all groups with that prefix [default: all]
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     pub only: Vec<String>,
     /// Engines: slotcask, armdb-const, armdb-fixed, armdb-varmap, armdb-vartree, armdb-fixedtree, fjall, lmdb, redb
@@ -52,6 +52,10 @@ pub struct Args {
     /// Exit with 1 if a figure misses its required limit
     #[arg(long)]
     pub strict: bool,
+    /// An earlier build of this program. Runs it and this build in turns, without peers, and exits with 1 if a row
+    /// became slower
+    #[arg(long, value_name = "PROGRAM")]
+    pub earlier: Option<PathBuf>,
 }
 
 fn millis(text: &str) -> Result<Duration, std::num::ParseIntError> {

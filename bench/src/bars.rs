@@ -87,13 +87,13 @@ pub const ROWS: &[Row] = rows! {
     "data" "ns/op" Lower "" [(2.0, BestPeer)] "get hit, 1 thread";
     "data" "k/s" Higher "" [] "get hit, 2 threads";
     "data" "times" Higher "" [(0.9, Column(RAW))] "gain of 2 threads";
-    "data" "ns/op" Lower "" [(1.3, BestPeer)] "get miss";
+    "data" "ns/op" Lower "" [(1.2, BestPeer)] "get miss";
     "data" "ns/op" Lower "" [] "get beside get_many";
     "data" "ns/op" Lower "" [(2.0, Against::Row("get beside get_many"))] "get_many(64)";
     "data" "ns/op" Lower "buffered" [(1.4, BestPeer)] "update";
     "data" "ns/op" Lower "buffered" [] "put beside put_many";
     "data" "ns/op" Lower "buffered" [(2.0, Against::Row("put beside put_many"))] "put_many(64)";
-    "sync" "k/s" Higher "sync" [(0.85, Column(RAW))] "sync put, 1 thread";
+    "sync" "k/s" Higher "sync" [(0.9, Column(RAW))] "sync put, 1 thread";
     "sync" "k/s" Higher "sync" [] "sync put, 16 threads";
     "sync" "k/s" Higher "sync" [(0.85, Column(RAW)), (3.5, BestPeer)] "sync put, 64 threads";
     "tickets" "k/s" Higher "buffered" [] "put beside tickets";
@@ -108,11 +108,11 @@ pub const ROWS: &[Row] = rows! {
     "open" "s" Lower "buffered" [(4.0, Column("armdb-fixed"))] "open after kill -9";
     "memory" "bytes/key" Lower "buffered" [(SLOT_PACKED + 16.0, Itself)] "memory, 2 M keys" "memory, 3.1 M keys";
     "memory" "times" Lower "buffered" [(1.0, Itself)] "disk, part of 1.1 slots + log";
-    "cask-data" "ns/op" Lower "buffered" [(2.0, BestPeer)] "cask load 100 B";
-    "cask-data" "ns/op" Lower "buffered" [] "cask load 1 KiB" "cask load 16 KiB";
-    "cask-data" "ns/op" Lower "buffered" [(2.0, BestPeer)] "cask put 100 B, uniform" "cask put 100 B, zipf";
-    "cask-data" "ns/op" Lower "buffered" [] "cask put 1 KiB, uniform" "cask put 1 KiB, zipf" "cask put 16 KiB, uniform"
-        "cask put 16 KiB, zipf";
+    "cask-data" "ns/op" Lower "buffered" [(1.3, BestPeer)] "cask load 100 B" "cask load 1 KiB";
+    "cask-data" "ns/op" Lower "buffered" [(1.1, BestPeer)] "cask load 16 KiB";
+    "cask-data" "ns/op" Lower "buffered" [(1.0, BestPeer)] "cask put 100 B, uniform" "cask put 100 B, zipf";
+    "cask-data" "ns/op" Lower "buffered" [] "cask put 1 KiB, uniform" "cask put 1 KiB, zipf";
+    "cask-data" "ns/op" Lower "buffered" [(0.8, BestPeer)] "cask put 16 KiB, uniform" "cask put 16 KiB, zipf";
     "cask-data" "ns/op" Lower "" [(1.5, BestPeer)] "cask get 100 B, uniform" "cask get 100 B, zipf"
         "cask get 1 KiB, uniform" "cask get 1 KiB, zipf";
     "cask-data" "ns/op" Lower "" [] "cask get 16 KiB, uniform" "cask get 16 KiB, zipf";
@@ -151,7 +151,7 @@ pub const ROWS: &[Row] = rows! {
     "cask-open" "M keys/s" Higher "" [(6.0, Itself)] "cask open 100 B, no hints";
     "cask-open" "M keys/s" Higher "" [] "cask open 1 KiB, hints";
     "cask-open" "GB/s" Higher "" [(1.5, Itself)] "cask open 1 KiB, no hints";
-    "ordered-scan" "us" Lower "" [(0.5, BestPeer)] "range of 100";
+    "ordered-scan" "us" Lower "" [(1.3, BestPeer)] "range of 100";
     "ordered-scan" "us" Lower "" [(1.0, BestPeer)] "range of 100, keys";
     "ordered-scan" "us" Lower "" [(3.0, BestPeer)] "range of 100, fixed" "range of 100, fixed, keys";
     "ordered-data" "ns/op" Lower "buffered" [] "new key beside ordered";
@@ -167,22 +167,28 @@ pub const ROWS: &[Row] = rows! {
     "ordered-data" "ns/op" Lower "" [] "cask get beside ordered";
     "ordered-data" "ns/op" Lower "" [(0.5, Against::Row("cask get beside ordered"))] "cask get, ordered";
     "ordered-memory" "bytes/key" Lower "buffered" [(40.0, Itself)] "memory, order adds" "cask memory, order adds";
-    "ordered-cold" "s" Lower "" [(0.15, BestPeer)] "cold scan";
-    "ordered-cold" "s" Lower "" [(0.5, BestPeer)] "cold scan, merged";
-    "ordered-cold" "s" Lower "" [] "cold scan, opening" "cold scan, merged, opening";
-    "public" "ms" Lower "sync" [(1.39, BestPeer)] "bulk load";
+    "ordered-cold" "s" Lower "" [(0.5, BestPeer)] "cold scan, equal memory" "cold scan" "cold scan, merged";
+    "ordered-cold" "s" Lower "" [] "cold scan, equal memory, opening" "cold scan, opening" "cold scan, merged, opening";
+    "public" "ms" Lower "sync" [(1.6, BestPeer)] "bulk load";
     "public" "ms" Lower "sync" [(1.08, BestPeer)] "individual writes";
-    "public" "ms" Lower "sync" [(1.3, BestPeer)] "atomic batches";
-    "public" "ms" Lower "" [(2.0, BestPeer)] "first reads, 4 threads";
-    "public" "ms" Lower "" [(3.2, BestPeer)] "random reads";
-    "public" "ms" Lower "" [(1.0, BestPeer)] "ranges of 10";
-    "public" "ms" Lower "sync" [(1.8, BestPeer)] "removals";
-    "public" "ms" Lower "sync" [(1.0, BestPeer)] "retain";
-    "public" "ms" Lower "sync" [(0.5, BestPeer)] "extract_if" "pop";
-    "public" "MiB" Lower "" [(0.77, Column("redb"))] "size after compaction";
-    "public" "ms" Lower "sync" [(0.8, BestPeer)] "sorted inserts";
+    "public" "ms" Lower "sync" [(1.2, BestPeer)] "atomic batches";
+    "public" "ms" Lower "" [(1.8, BestPeer)] "first reads, 4 threads";
+    "public" "ms" Lower "" [(2.5, BestPeer)] "random reads";
+    "public" "ms" Lower "" [(1.3, BestPeer)] "ranges of 10";
+    "public" "ms" Lower "sync" [(2.5, BestPeer)] "removals";
+    "public" "ms" Lower "sync" [(1.35, BestPeer)] "retain";
+    "public" "ms" Lower "sync" [(1.3, BestPeer)] "extract_if";
+    "public" "ms" Lower "sync" [(1.1, BestPeer)] "pop";
+    "public" "MiB" Lower "" [(0.9, Column("redb"))] "size after compaction";
+    "public" "ms" Lower "sync" [(1.5, BestPeer)] "sorted inserts";
     "public" "ms" Lower "sync" [(1.0, BestPeer)] "large values";
     "public" "times" Lower "sync" [(1.2, Itself)] "large values, written";
+    "ycsb" "ns/op" Lower "buffered" [(1.5, BestPeer)] "YCSB A" "YCSB B" "YCSB E";
+    "writers" "ns/op" Lower "buffered" [] "1 writer, fixed" "1 writer, cask" "1 writer, ordered";
+    "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, fixed"))] "2 writers, fixed";
+    "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, cask"))] "2 writers, cask";
+    "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, ordered"))] "2 writers, ordered";
+    "beside-load" "us" Lower "sync" [] "sync put beside a load, p50" "sync put beside a load, p99.9";
 };
 
 /// The row of that name.

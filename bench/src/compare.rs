@@ -5,7 +5,7 @@ use crate::child::{self, CHILD};
 use crate::engine::Outcome;
 use crate::report::Report;
 use crate::rows::{Part, parts};
-use crate::{machine, workload};
+use crate::{earlier, machine, workload};
 use clap::Parser;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -29,6 +29,12 @@ pub fn run() -> Outcome<ExitCode> {
     parts.retain(|part| {
         args.engines.is_empty() || args.engines.iter().any(|name| name == part.engine)
     });
+    if let Some(program) = &args.earlier {
+        let mut groups: Vec<&str> = parts.iter().map(|part| part.group).collect();
+        groups.dedup();
+        groups.retain(|group| args.wants(group));
+        return earlier::run(program, &args, &groups);
+    }
     std::fs::create_dir_all(&args.dir)?;
     let machine = machine::facts(&args.dir);
     eprintln!("{machine:#}");
@@ -37,7 +43,7 @@ pub fn run() -> Outcome<ExitCode> {
     // Removes the directory only if it is empty. The rows have removed their own subdirectories.
     let _ = std::fs::remove_dir(&args.dir);
 
-    print!("{}", report.table());
+    print!("{}\n{}", report.cost_table(), report.table());
     let (judged, seconds) = (report.verdicts(), start.elapsed().as_secs());
     let short = judged.iter().filter(|verdict| !verdict.met).count();
     println!("{} bars judged, {short} short, {seconds} s", judged.len());

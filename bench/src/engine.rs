@@ -48,13 +48,15 @@ pub struct Setup {
     pub ordered: bool,
     /// Bytes of memory for values or blocks that were read; `None` for the engine's default.
     pub cache: Option<u64>,
+    /// Number of shards of slotcask.
+    pub shards: u32,
 }
 
 impl Setup {
-    /// A table without an order and with the engine's default cache.
+    /// A table without an order and with the engine's default cache. slotcask gets two shards.
     #[must_use]
     pub const fn new(table: Table, durability: Durability) -> Self {
-        Self { table, durability, ordered: false, cache: None }
+        Self { table, durability, ordered: false, cache: None, shards: 2 }
     }
 }
 
@@ -85,6 +87,11 @@ pub trait Engine: Send + Sync + Sized + 'static {
 
     /// Stores a value. Returns when it is as durable as the store requires.
     fn put(&self, key: &[u8], value: &[u8]) -> Outcome<()>;
+
+    /// Makes all puts durable, or at least hands them to the file system.
+    fn sync(&self) -> Outcome<()> {
+        self.settle()
+    }
 
     /// Syncs everything, and waits for background work if the engine supports that.
     fn settle(&self) -> Outcome<()>;

@@ -9,6 +9,8 @@ mod args;
 mod bars;
 pub mod child;
 pub mod compare;
+mod costs;
+mod earlier;
 pub mod engine;
 pub mod engines;
 pub mod machine;

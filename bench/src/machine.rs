@@ -68,6 +68,42 @@ pub fn written() -> Option<u64> {
     field_of("/proc/self/io", "write_bytes").parse().ok()
 }
 
+/// Number of bytes that this process has read from devices; `None` if the system does not report it.
+#[must_use]
+pub fn read() -> Option<u64> {
+    field_of("/proc/self/io", "read_bytes").parse().ok()
+}
+
+/// Number of flushes that the device of `dir` has completed; `None` if the system does not report it.
+#[must_use]
+pub fn flushes(dir: &Path) -> Option<u64> {
+    let number = fs::metadata(dir).ok()?.dev();
+    let (major, minor) = (rustix::fs::major(number as _), rustix::fs::minor(number as _));
+    let device = Path::new("/sys/dev/block").join(format!("{major}:{minor}"));
+    // Flushes are counted for whole devices only.
+    let stat = if device.join("partition").exists() { "../stat" } else { "stat" };
+    fs::read_to_string(device.join(stat)).ok()?.split_whitespace().nth(15)?.parse().ok()
+}
+
+/// Syncs all files under `dir`. A running engine may delete files meanwhile.
+pub fn sync_files(dir: &Path) -> io::Result<()> {
+    let sync = |entry: io::Result<fs::DirEntry>| {
+        let entry = entry?;
+        let (path, is_dir) = (entry.path(), entry.file_type()?.is_dir());
+        // Closing any descriptor of a lock file would release the engine's lock on it.
+        let is_lock = entry.file_name().to_string_lossy().to_lowercase().contains("lock");
+        match (is_dir, is_lock) {
+            (true, _) => sync_files(&path),
+            (false, true) => Ok(()),
+            (false, false) => fs::File::open(path)?.sync_data(),
+        }
+    };
+    fs::read_dir(dir)?.try_for_each(|entry| match sync(entry) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    })
+}
+
 /// Disk space of the files under `dir` in bytes. A running engine may delete files during the count.
 pub fn disk_used(dir: &Path) -> io::Result<u64> {
     let size = |entry: io::Result<fs::DirEntry>| {

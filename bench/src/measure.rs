@@ -55,6 +55,21 @@ pub fn ns_each(
     })
 }
 
+/// Calls `operation` for each number, until all are done or `time_max` has passed. Returns the number of calls.
+#[inline]
+pub fn each_within(
+    numbers: &[u32],
+    time_max: Duration,
+    mut operation: impl FnMut(u64) -> Outcome<()>,
+) -> Outcome<u64> {
+    let mut done = 0;
+    ns_chunks(numbers, 256, time_max, |chunk| {
+        done += chunk.len() as u64;
+        chunk.iter().try_for_each(|&number| operation(number.into()))
+    })?;
+    Ok(done)
+}
+
 /// Runs `work` on `threads` concurrent threads, and passes each its number. Returns the results in order.
 pub fn by_threads<T: Send>(
     threads: u64,

@@ -1,6 +1,7 @@
 //! The figures of a run, by row, column and round. Produces the table and the JSON.
 
 use crate::bars::{Against, Bar, Better, OURS, RAW, ROWS, Row, row};
+use crate::costs::Cost;
 use crate::measure::median;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ pub struct Verdict {
 #[derive(Debug, Default)]
 pub struct Report {
     figures: BTreeMap<&'static str, BTreeMap<&'static str, Vec<f64>>>,
+    costs: BTreeMap<&'static str, BTreeMap<&'static str, Vec<Cost>>>,
 }
 
 impl Report {
@@ -33,6 +35,46 @@ impl Report {
     pub fn add(&mut self, id: &str, column: &'static str, figure: f64) {
         let row = row(id).unwrap_or_else(|| panic!("{id} is not listed in bars.rs"));
         self.figures.entry(row.id).or_default().entry(column).or_default().push(figure);
+    }
+
+    /// Like [`Report::add`], with the costs of the round.
+    pub fn add_with_cost(&mut self, id: &str, column: &'static str, figure: f64, cost: Cost) {
+        self.add(id, column, figure);
+        if let Some(row) = row(id) {
+            self.costs.entry(row.id).or_default().entry(column).or_default().push(cost);
+        }
+    }
+
+    /// The median of each cost of a row, by column.
+    fn costs_of(&self, id: &str) -> BTreeMap<&'static str, Cost> {
+        let medians = |(column, rounds): (&&'static str, &Vec<Cost>)| {
+            let of = |part: fn(&Cost) -> f64| median(&rounds.iter().map(part).collect::<Vec<_>>());
+            let cost = Cost {
+                processor_ms: of(|cost| cost.processor_ms),
+                flushes: of(|cost| cost.flushes),
+                written_mb: of(|cost| cost.written_mb),
+                read_mb: of(|cost| cost.read_mb),
+            };
+            (*column, cost)
+        };
+        self.costs.get(id).into_iter().flatten().map(medians).collect()
+    }
+
+    /// The table of costs that `compare` prints: a line for each row and engine.
+    #[must_use]
+    pub fn cost_table(&self) -> String {
+        let line = |id: &str, column: &str, [a, b, c, d]: [String; 4]| {
+            format!("{id:<30} {column:<14} {a:>12} {b:>9} {c:>11} {d:>9}\n")
+        };
+        let heads = ["processor ms", "flushes", "written MB", "read MB"];
+        let mut text = line("row", "engine", heads.map(str::to_owned));
+        for row in self.measured() {
+            for (column, cost) in self.costs_of(row.id) {
+                let parts = [cost.processor_ms, cost.flushes, cost.written_mb, cost.read_mb];
+                text += &line(row.id, column, parts.map(|part| format!("{part:.0}")));
+            }
+        }
+        text
     }
 
     /// Adds slotcask's figures to two rows.
@@ -136,11 +178,11 @@ impl Report {
                 columns.push(peer);
             }
         }
-        let mut text = format!("{:<30} {:>9}", "row", "unit");
+        let mut text = format!("{:<32} {:>9}", "row", "unit");
         columns.iter().for_each(|column| text += &format!(" {column:>12}"));
         text.push_str("  bar\n");
         for row in self.measured() {
-            let _ = write!(text, "{:<30} {:>9}", row.id, row.unit);
+            let _ = write!(text, "{:<32} {:>9}", row.id, row.unit);
             for column in &columns {
                 let figure = self.median(row.id, column).map_or_else(|| "-".to_owned(), short);
                 let _ = write!(text, " {figure:>12}");
@@ -168,6 +210,7 @@ impl Report {
                 "better": if row.better == Better::Lower { "lower" } else { "higher" },
                 "durability": row.durability,
                 "figures": figures.collect::<serde_json::Map<_, _>>(),
+                "costs": self.costs_of(row.id),
                 "bars": verdicts.collect::<Vec<_>>(),
             })
         });
@@ -217,6 +260,19 @@ mod tests {
     fn a_bar_against_itself_is_a_ceiling() {
         let is_met = |figure| judge("stalls, p99.9", &[(OURS, figure)]).unwrap().met;
         assert!(is_met(20.0) && !is_met(20.1));
+    }
+
+    #[test]
+    fn each_cost_is_the_median_of_its_rounds() {
+        let mut report = Report::default();
+        for (processor_ms, flushes) in [(9.0, 1.0), (1.0, 2.0), (5.0, 7.0)] {
+            let cost = Cost { processor_ms, flushes, ..Cost::default() };
+            report.add_with_cost("load", OURS, 1.0, cost);
+        }
+        let table = report.cost_table();
+        let line: Vec<&str> = table.lines().nth(1).unwrap().split_whitespace().collect();
+        assert_eq!(line, ["load", OURS, "5", "2", "0", "0"]);
+        assert_eq!(report.json()[0]["costs"][OURS]["flushes"], 2.0);
     }
 
     #[test]

@@ -3,20 +3,25 @@
 //!
 //! To add a row: name it in `bars.rs`, measure it in a function of the type [`Round`], and enter that in [`parts`].
 
+mod beside_load;
 mod cask;
 mod fixed;
+mod mixes;
 mod ordered;
 mod published;
 mod space;
 mod stalls;
 mod stores;
+mod writers;
 
 use crate::args::Args;
 use crate::child::{self, Task};
+use crate::costs::Meter;
 use crate::engine::{Engine, Outcome, Setup};
 use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed};
 #[cfg(feature = "peers")]
 use crate::engines::{armdb::*, fjall::Fjall, lmdb::Lmdb, redb::*};
+use crate::machine;
 use crate::report::Report;
 use std::path::PathBuf;
 
@@ -93,6 +98,10 @@ pub fn parts() -> Vec<Part> {
         each!("ordered-memory", stores::order_memory),
         each!("ordered-cold", published::cold_scans: SlotcaskCask; Fjall, Lmdb, RedbPublished),
         each!("public", published::phases: SlotcaskCask; Fjall, Lmdb, RedbPublished),
+        each!("ycsb", mixes::gets_and_updates: SlotcaskCask; ArmdbVarMap, Fjall, Lmdb, RedbCask),
+        each!("ycsb", mixes::scans_and_inserts: SlotcaskCask; ArmdbVarTree, Fjall, Lmdb, RedbCask),
+        each!("writers", writers::one_and_two),
+        each!("beside-load", beside_load::synced_puts),
     ]
     .concat()
 }
@@ -120,6 +129,29 @@ impl Place {
     #[must_use]
     pub fn store(&self) -> PathBuf {
         self.0.join("store")
+    }
+
+    /// Makes the engine's writes durable, and syncs all files of its store.
+    pub fn sync<E: Engine>(&self, engine: &E) -> Outcome<()> {
+        engine.sync()?;
+        Ok(machine::sync_files(&self.store())?)
+    }
+
+    /// Reports the nanoseconds per operation of `work`, with a final [sync](Place::sync), and their costs. `work`
+    /// returns its number of operations.
+    pub fn writes<E: Engine>(
+        &self,
+        engine: &E,
+        report: &mut Report,
+        id: &str,
+        work: impl FnOnce() -> Outcome<u64>,
+    ) -> Outcome<()> {
+        let meter = Meter::start(&self.0);
+        let count = work()?;
+        self.sync(engine)?;
+        let (elapsed, cost) = meter.stop();
+        report.add_with_cost(id, E::NAME, elapsed.as_secs_f64() * 1e9 / count.max(1) as f64, cost);
+        Ok(())
     }
 
     /// A file beside the store.

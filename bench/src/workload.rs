@@ -120,11 +120,10 @@ impl Size {
         with_value(number, writing, self.len, |value| engine.put(&key(number), value))
     }
 
-    /// Puts all keys in the order of their numbers; returns nanoseconds per put.
-    pub fn load<E: Engine>(self, engine: &E, keys: u64) -> Outcome<f64> {
-        let start = std::time::Instant::now();
+    /// Puts all keys in the order of their numbers; returns their count.
+    pub fn load<E: Engine>(self, engine: &E, keys: u64) -> Outcome<u64> {
         (0..keys).try_for_each(|number| self.put(engine, number, 0))?;
-        Ok(start.elapsed().as_secs_f64() * 1e9 / keys.max(1) as f64)
+        Ok(keys)
     }
 
     /// Gets an existing key. Fails if it is missing, or has the value of another key.

@@ -7,21 +7,24 @@
 pub use heed;
 
 use heed::types::Bytes;
-use heed::{Database, Env, EnvOpenOptions, RwTxn};
+use heed::{Database, Env, EnvFlags, EnvOpenOptions, RwTxn};
 use std::ops::Bound;
 use std::path::Path;
 
 /// Keys and values are bytes.
 pub type Table = Database<'static, Bytes, Bytes>;
 
-/// Opens the environment in `dir`, which the caller made for it and which no other process uses.
+/// Opens the environment in `dir`, which the caller made for it and which no other process uses. Commits are
+/// synced if `syncs` is true.
 ///
 /// # Errors
 /// Errors of LMDB.
-pub fn open(dir: &Path, map_size: usize) -> heed::Result<Env> {
+pub fn open(dir: &Path, map_size: usize, syncs: bool) -> heed::Result<Env> {
+    let flags = if syncs { EnvFlags::empty() } else { EnvFlags::NO_SYNC };
     // SAFETY: the file is memory-mapped, so only LMDB may change it while it is open. The benchmark creates the
     // directory for a single run, opens it once at a time, and touches the file only while no environment is open.
-    unsafe { EnvOpenOptions::new().map_size(map_size).open(dir) }
+    // `NO_SYNC` can damage the file only if the system crashes, and no later run opens it.
+    unsafe { EnvOpenOptions::new().map_size(map_size).flags(flags).open(dir) }
 }
 
 /// Removes the pairs of a range for which `take` returns true. Returns their number.

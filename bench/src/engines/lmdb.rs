@@ -1,7 +1,7 @@
-//! LMDB, using heed. Each writing call is one transaction, synced at its end. LMDB has no cache of its own, and relies
-//! on the page cache.
+//! LMDB, using heed. Each writing call is one transaction, synced at its end except in buffered rows. LMDB has no
+//! cache of its own, and relies on the page cache.
 
-use crate::engine::{Bounds, Engine, LongKey, Outcome, Published, Scan, Setup};
+use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup};
 use slotcask_bench_lmdb::heed::{
     CommitOrAbort, CompactionOption, Env, PutFlags, RoTxn, RwTxn, WithTls,
 };
@@ -19,8 +19,8 @@ pub struct Lmdb {
 }
 
 impl Lmdb {
-    fn open_in(dir: &Path) -> Outcome<Self> {
-        let env = open(dir, MAP_SIZE)?;
+    fn open_in(dir: &Path, durability: Durability) -> Outcome<Self> {
+        let env = open(dir, MAP_SIZE, durability == Durability::Sync)?;
         let created =
             env.create_databases_and_commit(env.write_txn()?, |opener, transaction| {
                 opener.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)
@@ -54,8 +54,8 @@ impl Engine for Lmdb {
     /// A table in one read transaction.
     type Reader<'a> = (Table, RoTxn<'a, WithTls>);
 
-    fn open(dir: &Path, _: Setup) -> Outcome<Self> {
-        Self::open_in(dir)
+    fn open(dir: &Path, setup: Setup) -> Outcome<Self> {
+        Self::open_in(dir, setup.durability)
     }
 
     fn reader(&self) -> Outcome<Self::Reader<'_>> {
@@ -147,6 +147,6 @@ impl Published for Lmdb {
         self.env.copy_to_path(&copy, CompactionOption::Enabled)?;
         self.env.prepare_for_closing().wait();
         std::fs::rename(copy, dir.join("data.mdb"))?;
-        Self::open_in(dir)
+        Self::open_in(dir, Durability::Sync)
     }
 }

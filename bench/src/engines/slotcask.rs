@@ -1,7 +1,7 @@
 //! slotcask: one table, with default options except those that the row names.
 
 use crate::bars::OURS;
-use crate::engine::{Bounds, Engine, LongKey, Outcome, Published, Scan, Setup, Table};
+use crate::engine::{Bounds, Engine, LongKey, Outcome, Published, Scan, Setup};
 use crate::workload::{Key, Random, Size, Value};
 use slotcask::{
     CaskOptions, CaskTable, Durability, Error, FixedMap, Options, Store, TableOptions, WriteOptions,
@@ -41,15 +41,10 @@ pub fn buffered() -> WriteOptions {
     WriteOptions::new().durability(Durability::Buffered)
 }
 
-/// Number of shards, except in the published benchmark.
-const SHARDS: u32 = 2;
-
 /// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
 /// be shortly after its end. This wait is part of opening, and is measured with it.
 fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
-    // In the published benchmark a batch is one atomic commit over all keys.
-    let shards = if setup.table == Table::Published { 1 } else { SHARDS };
-    let mut options = Options::new().durability(setup.durability).shards(shards);
+    let mut options = Options::new().durability(setup.durability).shards(setup.shards);
     if let Some(bytes) = setup.cache {
         options = options.value_cache(bytes);
     }
@@ -72,6 +67,10 @@ macro_rules! common {
             Ok(self)
         }
 
+        fn sync(&self) -> Outcome<()> {
+            Ok(self.store.sync()?)
+        }
+
         fn settle(&self) -> Outcome<()> {
             self.store.sync()?;
             Ok(self.store.checkpoint()?)
@@ -91,9 +90,8 @@ macro_rules! common {
             scan: Scan<'_>,
             mut each: impl FnMut(&[u8], &[u8]),
         ) -> Outcome<()> {
-            let mut range = $table.range::<&[u8]>(scan.bounds)?;
-            for _ in 0..scan.count {
-                let Some((key, value)) = range.next_ref()? else { break };
+            let mut range = $table.range::<&[u8]>(scan.bounds)?.limit(scan.count);
+            while let Some((key, value)) = range.next_ref()? {
                 each(key, value);
             }
             Ok(())
@@ -101,9 +99,8 @@ macro_rules! common {
 
         #[inline]
         fn keys($reader: &&Self, scan: Scan<'_>, mut each: impl FnMut(&[u8])) -> Outcome<()> {
-            let mut keys = $table.range::<&[u8]>(scan.bounds)?.keys();
-            for _ in 0..scan.count {
-                let Some(key) = keys.next_ref()? else { break };
+            let mut keys = $table.range::<&[u8]>(scan.bounds)?.limit(scan.count).keys();
+            while let Some(key) = keys.next_ref()? {
                 each(key);
             }
             Ok(())

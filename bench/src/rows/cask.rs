@@ -4,7 +4,7 @@ use super::{Place, in_turns};
 use crate::args::Args;
 use crate::engine::{Durability::*, Engine, Outcome, Setup, Table::Cask};
 use crate::engines::slotcask::SlotcaskCask;
-use crate::measure::{by_threads, ns_each, rate_by_threads};
+use crate::measure::{by_threads, each_within, rate_by_threads};
 use crate::raw::disk::RawFile;
 use crate::report::Report;
 use crate::values::{Spread, Zipf};
@@ -28,12 +28,13 @@ pub fn data<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
         let keys = (size.keys(args.keys) / E::SHARE).max(64);
         let visits = Spread::ALL.map(|spread| (spread, spread.visits(keys, args.seed + round)));
         let setup = Setup { cache: Some(size.cache(keys)), ..Setup::new(Cask, Buffered) };
-        let (_place, engine) = Place::open::<E>(args, E::NAME, setup)?;
-        report.add(&format!("cask load {}", size.name), E::NAME, size.load(&engine, keys)?);
+        let (place, engine) = Place::open::<E>(args, E::NAME, setup)?;
+        let id = format!("cask load {}", size.name);
+        place.writes(&engine, report, &id, || size.load(&engine, keys))?;
         for (spread, visits) in &visits {
             let put = |number| size.put(&engine, number, round + 1);
             let id = format!("cask put {}, {}", size.name, spread.name());
-            report.add(&id, E::NAME, ns_each(visits, args.time_max(), put)?);
+            place.writes(&engine, report, &id, || each_within(visits, args.time_max(), put))?;
         }
         engine.settle()?;
         warm(&engine, keys, size)?;

@@ -10,7 +10,7 @@ use crate::engine::{
     Table::Fixed,
 };
 use crate::engines::slotcask::{SlotcaskFixed, buffered};
-use crate::measure::{by_threads, ns_chunks, ns_each, rate_by_threads};
+use crate::measure::{by_threads, each_within, ns_chunks, ns_each, rate_by_threads};
 use crate::raw::arena::Arena;
 use crate::raw::disk::{FILE_SIZE, RawFile};
 use crate::raw::group_commit::{GroupCommit, RECORD_SIZE};
@@ -47,8 +47,8 @@ pub fn data<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
     let keys = (args.keys / E::SHARE).max(1);
     let numbers = &shuffled(keys, args.seed + round);
     let (time_max, size) = (args.time_max(), Size::FIXED);
-    let (_place, engine) = Place::open::<E>(args, E::NAME, Setup::new(Fixed, Buffered))?;
-    report.add("load", E::NAME, size.load(&engine, keys)?);
+    let (place, engine) = Place::open::<E>(args, E::NAME, Setup::new(Fixed, Buffered))?;
+    place.writes(&engine, report, "load", || size.load(&engine, keys))?;
     engine.settle()?;
     // Readers may be snapshots, so they are dropped before the next write.
     {
@@ -69,8 +69,8 @@ pub fn data<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
         })?;
         report.add("get miss", E::NAME, miss);
     }
-    let update = ns_each(numbers, time_max, |number| size.put(&engine, number, round + 1))?;
-    report.add("update", E::NAME, update);
+    let update = |number| size.put(&engine, number, round + 1);
+    place.writes(&engine, report, "update", || each_within(numbers, time_max, update))?;
     engine.close()
 }
 

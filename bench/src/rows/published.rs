@@ -3,6 +3,7 @@
 
 use super::Place;
 use crate::args::Args;
+use crate::costs::Meter;
 use crate::engine::{Durability::Sync, LongKey, Outcome, Published, Scan, Setup, Table};
 use crate::machine;
 use crate::measure::by_threads;
@@ -10,12 +11,14 @@ use crate::report::Report;
 use crate::workload::mix;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Instant;
 
 /// Memory limit for cached and buffered data in bytes, for engines with such a limit.
 const CACHE: u64 = 4 << 30;
+/// One shard, because a batch is one atomic commit over all keys.
 const SETUP: Setup =
-    Setup { ordered: true, cache: Some(CACHE), ..Setup::new(Table::Published, Sync) };
+    Setup { ordered: true, cache: Some(CACHE), shards: 1, ..Setup::new(Table::Published, Sync) };
 /// Number of threads in the first multi-threaded read phase.
 const THREADS: u64 = 4;
 /// Pairs that a range reads.
@@ -69,6 +72,7 @@ fn last_key(number: u64) -> LongKey {
 /// The store between two phases.
 struct Phases<'a, E> {
     engine: E,
+    dir: PathBuf,
     seed: u64,
     /// Number of the next new row.
     next: u64,
@@ -78,10 +82,21 @@ struct Phases<'a, E> {
 impl<E: Published> Phases<'_, E> {
     /// Reports the milliseconds that a phase takes.
     fn timed<T>(&mut self, id: &str, phase: impl FnOnce(&E) -> Outcome<T>) -> Outcome<T> {
-        let start = Instant::now();
+        let meter = Meter::start(&self.dir);
         let done = phase(&self.engine).map_err(|error| format!("{id}: {error}"))?;
-        self.report.add(id, E::NAME, start.elapsed().as_secs_f64() * 1e3);
+        let (elapsed, cost) = meter.stop();
+        self.report.add_with_cost(id, E::NAME, elapsed.as_secs_f64() * 1e3, cost);
         Ok(done)
+    }
+
+    /// Like [`Phases::timed`], for a phase that writes. It ends with a sync of all files.
+    fn synced<T>(&mut self, id: &str, phase: impl FnOnce(&E) -> Outcome<T>) -> Outcome<T> {
+        let dir = self.dir.clone();
+        self.timed(id, |engine| {
+            let done = phase(engine)?;
+            machine::sync_files(&dir)?;
+            Ok(done)
+        })
     }
 
     /// Takes the numbers of `count` new rows.
@@ -102,17 +117,17 @@ pub fn phases<E: Published>(args: &Args, round: u64, report: &mut Report) -> Out
     let seed = args.seed + round;
     let count = (args.keys / 2).max(200);
     let (place, engine) = Place::open::<E>(args, E::NAME, SETUP)?;
-    let mut phases = Phases { engine, seed, next: 0, report };
+    let mut phases = Phases { engine, dir: place.store(), seed, next: 0, report };
 
     let new = phases.take(count);
-    phases.timed("bulk load", |engine| engine.load(rows(seed, new)))?;
+    phases.synced("bulk load", |engine| engine.load(rows(seed, new)))?;
     let mut new = phases.take((count / 100).min(1000));
-    phases.timed("individual writes", |engine| {
+    phases.synced("individual writes", |engine| {
         new.try_for_each(|number| engine.commit(rows(seed, number..number + 1)))
     })?;
     let len = (count / 10).min(1000);
     let new = phases.take((count / 10 / len).min(100) * len);
-    phases.timed("atomic batches", |engine| {
+    phases.synced("atomic batches", |engine| {
         let mut firsts = new.step_by(len as usize);
         firsts.try_for_each(|first| engine.commit(rows(seed, first..first + len)))
     })?;
@@ -124,8 +139,8 @@ pub fn phases<E: Published>(args: &Args, round: u64, report: &mut Report) -> Out
     let engine = engine.compact(&place.store())?;
     let disk = machine::disk_used(&place.store())? as f64;
     report.add("size after compaction", E::NAME, disk / f64::from(1 << 20));
-    let mut phases = Phases { engine, seed, next: 0, report };
-    phases.timed("sorted inserts", |engine| {
+    let mut phases = Phases { engine, dir: place.store(), seed, next: 0, report };
+    phases.synced("sorted inserts", |engine| {
         engine.append((0..count / 5).map(|number| (last_key(number), value(seed, number))))
     })?;
     drop(phases);
@@ -181,10 +196,10 @@ fn ranges<E: Published>(reader: &E::Reader<'_>, seed: u64, count: u64) -> Outcom
 fn remove<E: Published>(phases: &mut Phases<'_, E>, count: u64) -> Outcome<()> {
     let (seed, all) = (phases.seed, phases.next);
     phases
-        .timed("removals", |engine| engine.remove((0..all / 2).map(|number| key(seed, number))))?;
+        .synced("removals", |engine| engine.remove((0..all / 2).map(|number| key(seed, number))))?;
     let left = all - all / 2;
     let mut seen = 0;
-    let removed = phases.timed("retain", |engine| {
+    let removed = phases.synced("retain", |engine| {
         engine.retain(|_, _| {
             seen += 1;
             seen % 2 == 1
@@ -195,7 +210,7 @@ fn remove<E: Published>(phases: &mut Phases<'_, E>, count: u64) -> Outcome<()> {
     }
     phases.refill(removed)?;
     let mut seen = 0;
-    let taken = phases.timed("extract_if", |engine| {
+    let taken = phases.synced("extract_if", |engine| {
         engine.extract((Included(&[0x55; 24]), Excluded(&[0xaa; 24])), |_, _| {
             seen += 1;
             seen % 2 == 0
@@ -208,7 +223,7 @@ fn remove<E: Published>(phases: &mut Phases<'_, E>, count: u64) -> Outcome<()> {
     }
     phases.refill(taken)?;
     let (mut ends, mut popped) = ([Vec::new(), Vec::new()], 0);
-    phases.timed("pop", |engine| {
+    phases.synced("pop", |engine| {
         engine.pop(count / 10, |key, _| {
             let end = &mut ends[popped as usize % 2];
             end.clear();
@@ -224,46 +239,48 @@ fn remove<E: Published>(phases: &mut Phases<'_, E>, count: u64) -> Outcome<()> {
 
 /// Loads large values into a new store, and measures the bytes that the device writes per byte of them.
 fn large<E: Published>(args: &Args, seed: u64, count: u64, report: &mut Report) -> Outcome<()> {
-    let (_place, engine) = Place::open::<E>(args, E::NAME, SETUP)?;
+    let (place, engine) = Place::open::<E>(args, E::NAME, SETUP)?;
     let mut values = vec![vec![0; LARGE]; 8];
     values.iter_mut().zip(0..).for_each(|(value, number)| fill(seed ^ mix(number), value));
     let value = |number: u64| values[number as usize % values.len()].as_slice();
-    let before = machine::written();
-    let start = Instant::now();
+    let meter = Meter::start(&place.store());
     engine.load((0..count).map(|number| (key(seed, number), value(number))))?;
-    report.add("large values", E::NAME, start.elapsed().as_secs_f64() * 1e3);
-    if let (Some(before), Some(after)) = (before, machine::written()) {
-        let bytes = count as f64 * LARGE as f64;
-        report.add("large values, written", E::NAME, (after - before) as f64 / bytes);
-    }
+    machine::sync_files(&place.store())?;
+    let (elapsed, cost) = meter.stop();
+    report.add_with_cost("large values", E::NAME, elapsed.as_secs_f64() * 1e3, cost);
+    let megabytes = count as f64 * LARGE as f64 / 1e6;
+    report.add("large values, written", E::NAME, cost.written_mb / megabytes);
     let found = E::get(&engine.reader()?, &key(seed, 1), |found| found == value(1))?;
     if found == Some(true) { Ok(()) } else { Err("a large value is another one".into()) }
 }
 
-/// Scans all rows after an opening with default options and without the page cache: as they were loaded, and again
-/// after one in a hundred was removed and the store was compacted.
+/// Opens a store without the page cache, and scans all rows. First all engines have memory for the whole table. Then
+/// they have their default options, under which the peers still have the page cache: with the rows as they were loaded,
+/// and again after one in a hundred was removed and the store was compacted.
 pub fn cold_scans<E: Published>(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
-    let (seed, count, setup) = (args.seed + round, args.keys, Setup { cache: None, ..SETUP });
-    let (place, engine) = Place::open::<E>(args, E::NAME, setup)?;
-    let mut scan = |engine: E, id: &str, count: u64| -> Outcome<E> {
+    let (seed, count, small) = (args.seed + round, args.keys, Setup { cache: None, ..SETUP });
+    let (place, engine) = Place::open::<E>(args, E::NAME, small)?;
+    let mut scan = |engine: E, id: &str, count: u64, setup: Setup| -> Outcome<E> {
         engine.close()?;
         machine::drop_page_cache(&place.store())?;
-        let start = Instant::now();
+        let (meter, start) = (Meter::start(&place.store()), Instant::now());
         let engine = E::open(&place.store(), setup)?;
         let opened = start.elapsed();
         let (all, mut seen) = (Scan { bounds: (Unbounded, Unbounded), count: usize::MAX }, 0);
         E::pairs(&engine.reader()?, all, |_, value| {
             seen += u64::from(std::hint::black_box(value.last().copied()).is_some());
         })?;
-        report.add(id, E::NAME, (start.elapsed() - opened).as_secs_f64());
+        let (elapsed, cost) = meter.stop();
+        report.add_with_cost(id, E::NAME, elapsed.as_secs_f64(), cost);
         report.add(&format!("{id}, opening"), E::NAME, opened.as_secs_f64());
         if seen == count { Ok(engine) } else { Err(format!("{id}: {seen} of {count} rows").into()) }
     };
     engine.load(rows(seed, 0..count))?;
-    let engine = scan(engine, "cold scan", count)?;
+    let engine = scan(engine, "cold scan, equal memory", count, SETUP)?;
+    let engine = scan(engine, "cold scan", count, small)?;
     engine.remove((0..count).step_by(100).map(|number| key(seed, number)))?;
     let engine = engine.compact(&place.store())?;
-    scan(engine, "cold scan, merged", count - count.div_ceil(100))?.close()
+    scan(engine, "cold scan, merged", count - count.div_ceil(100), small)?.close()
 }
 
 #[cfg(test)]
