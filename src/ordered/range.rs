@@ -70,14 +70,15 @@ impl<T: OrderedTable> Range<T> {
         Self::new::<Vec<u8>>(table, (Bound::Included(prefix.to_vec()), end))
     }
 
-    /// Reverses the order: the highest key comes first.
+    /// Reverses the order: the highest key comes first. Call it before the first pair is read.
     #[must_use]
     pub fn descending(mut self) -> Self {
         self.cursor.turn();
         self
     }
 
-    /// Starts after `key` in the direction of the scan, so call `descending` first. The key need not exist.
+    /// Starts after `key` in the direction of the scan, so call `descending` first. The key need not exist. On a scan
+    /// that has passed `key`, it returns pairs again.
     #[must_use]
     pub fn after(mut self, key: impl AsRef<[u8]>) -> Self {
         self.cursor.skip_to(key.as_ref());

@@ -17,7 +17,7 @@ use slotcask_cask::{KeyHash, Location};
 use slotcask_format::record::RecordKind;
 use slotcask_ordered::Direction;
 use slotcask_shard::scan::{Cursor, Hit};
-use slotcask_shard::{Change, HashedKey, Result, Row, ShardGuard, WaitPolicy, WriteBlocked};
+use slotcask_shard::{Change, Error, HashedKey, Result, Row, ShardGuard, WaitPolicy, WriteBlocked};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
@@ -218,6 +218,8 @@ struct Removal<T: RemoveMany, F> {
     staged: Vec<Staged>,
     /// Sequence of the last removal whose durability has not been awaited yet, by shard.
     accepted: BTreeMap<usize, u64>,
+    /// The error that ended the last group. The caller gets it after the pairs that the group has removed.
+    failure: Option<Error>,
 }
 
 impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
@@ -227,11 +229,21 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
         let hash_seed = store.hash_seed;
         let (table, options) = (table.clone(), *options);
         let (staged, accepted) = (Vec::new(), BTreeMap::new());
-        Ok(Self { table, range, take, options, hash_seed, gives_values: false, staged, accepted })
+        Ok(Self {
+            table,
+            range,
+            take,
+            options,
+            hash_seed,
+            gives_values: false,
+            staged,
+            accepted,
+            failure: None,
+        })
     }
 
-    /// Removes the next group. Returns false at the end of the range.
-    fn next_group(&mut self) -> Result<bool> {
+    /// Removes the next group, and leaves the removed pairs in `staged`. Returns false at the end of the range.
+    fn next_group(&mut self) -> bool {
         self.staged.clear();
         let (mut bytes, mut has_more) = (0, true);
         while self.staged.len() < GROUP && bytes < GROUP_BYTES {
@@ -239,11 +251,18 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
             if self.staged.len() >= GROUP / 2 && self.range.is_between_copies() {
                 break;
             }
-            let next = self.range.next_after(RemoveMany::stamp)?;
-            let Some(Seen { shard, before: stamp, key, value }) = next else {
-                has_more = false;
-                break;
-            };
+            let Seen { shard, before: stamp, key, value } =
+                match self.range.next_after(RemoveMany::stamp) {
+                    Ok(Some(seen)) => seen,
+                    Ok(None) => {
+                        has_more = false;
+                        break;
+                    }
+                    Err(error) => {
+                        self.failure = Some(error);
+                        break;
+                    }
+                };
             if (self.take)(key, value) {
                 self.table.prefetch_hit(Hit { shard, key, slot: None });
                 let value_hash = xxh3_64_with_seed(value, self.hash_seed);
@@ -254,6 +273,14 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
                 self.staged.push(Staged { shard, stamp, value_hash, pair, state });
             }
         }
+        if let Err(error) = self.remove_group() {
+            self.failure.get_or_insert(error);
+        }
+        self.staged.retain(|staged| staged.state == State::Removed);
+        has_more
+    }
+
+    fn remove_group(&mut self) -> Result<()> {
         let deadline = self.table.store().deadline(&self.options);
         self.remove_staged(deadline)?;
         for at in 0..self.staged.len() {
@@ -261,8 +288,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
                 self.remove_changed(at, deadline)?;
             }
         }
-        self.staged.retain(|staged| staged.state == State::Removed);
-        Ok(has_more)
+        Ok(())
     }
 
     fn remove_staged(&mut self, deadline: Option<Duration>) -> Result<()> {
@@ -273,21 +299,26 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
             }
             let shard = self.staged[first].shard;
             let (table, staged) = (&self.table, &mut self.staged[first..]);
-            let accepted = store.accept(shard, WaitPolicy::Until(deadline), |guard| {
+            // A later removal may fail, and the earlier ones must still become durable.
+            let mut last = None;
+            let done = store.accept(shard, WaitPolicy::Until(deadline), |guard| {
                 let due = staged.iter_mut().filter(|next| next.shard == shard);
                 let mut due: Vec<_> = due.filter(|next| next.state == State::Staged).collect();
                 for run in due.chunks_mut(write::GROUP) {
                     if remove_run(table, guard, run)? {
+                        last = Some(guard.last_sequence());
                         continue;
                     }
                     for next in run {
                         let removed = remove_stamped(table, guard, &next.pair.0, next.stamp)?;
                         next.state = State::of(removed.is_some());
+                        last = Some(guard.last_sequence());
                     }
                 }
-                Ok(guard.last_sequence())
-            })?;
-            self.accepted.insert(shard, accepted);
+                Ok(())
+            });
+            self.accepted.extend(last.map(|last| (shard, last)));
+            done?;
         }
         Ok(())
     }
@@ -312,6 +343,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
             if self.staged[at].state == State::Removed {
                 return Ok(());
             }
+            self.table.store().check_in_time(deadline)?;
         }
     }
 
@@ -336,7 +368,8 @@ pub(crate) fn retain<T: RemoveMany>(
         Removal::new(table, range, options, |key: &[u8], value: &[u8]| !keep(key, value))?;
     let mut removed = 0;
     loop {
-        let has_more = removal.next_group()?;
+        let has_more = removal.next_group();
+        removal.failure.take().map_or(Ok(()), Err)?;
         removed += removal.staged.len() as u64;
         if !has_more {
             break;
@@ -361,12 +394,15 @@ pub(crate) fn extract_if<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool>(
             if let Some(pair) = ready.pop_front() {
                 break Ok(Some(pair));
             }
+            if let Some(error) = removal.failure.take() {
+                break Err(error);
+            }
             if !has_more {
                 break Ok(None);
             }
-            match removal.next_group().and_then(|more| removal.finish().map(|()| more)) {
-                Ok(more) => has_more = more,
-                Err(error) => break Err(error),
+            has_more = removal.next_group();
+            if let Err(error) = removal.finish() {
+                break Err(error);
             }
             ready.extend(removal.staged.drain(..).map(|staged| staged.pair));
         };

@@ -3,7 +3,9 @@
 //! return after a crash.
 
 use crate::common::{ROOT, crash, reopen, tiny, world};
-use slotcask::{CaskOptions, CaskTable, Durability, Store, Table, TableOptions, WriteOptions};
+use slotcask::{
+    CaskOptions, CaskTable, Durability, Error, Store, Table, TableOptions, WriteOptions,
+};
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
 use std::collections::BTreeMap;
@@ -232,4 +234,46 @@ fn of_those_who_pop_at_the_same_time_each_gets_other_pairs() {
     all.sort();
     let expected: Vec<_> = (0..4000).map(|number| (key(number), value(number))).collect();
     assert_eq!(all, expected);
+}
+
+#[test]
+fn extract_if_skips_no_pair_beside_a_damaged_one() {
+    let (env, disk) = world(1);
+    let options = || tiny(1).segment_size(256 << 10).log_size(2 << 20).value_cache(0);
+    let store = options().open_in(env, ROOT).unwrap();
+    let table = cask(&store);
+    (0..10).for_each(|n| table.put(key(n), vec![n as u8; 50_000]).unwrap());
+    store.rotate().unwrap();
+    store.close().unwrap();
+    for (path, _) in disk.files() {
+        let bytes = disk.read_all(&path).unwrap();
+        if let Some(at) = bytes.windows(1000).position(|found| found == [3; 1000]) {
+            disk.flip_bit(&path, 8 * at as u64);
+        }
+    }
+    let table = options().open_in(env_of(2, &disk), ROOT).unwrap().cask("t").unwrap();
+    let extracted = table.extract_if::<&[u8], _, _>(.., &WriteOptions::new(), |_, _| true).unwrap();
+    let keys: Vec<_> = extracted.map(|pair| pair.ok().map(|(key, _)| key)).collect();
+    assert_eq!(keys, (0..10).map(|n| (n != 3).then(|| key(n))).collect::<Vec<_>>());
+    assert_eq!(table.len(), 1);
+}
+
+#[test]
+fn retain_times_out_on_a_key_that_keeps_changing() {
+    let clock = Arc::new(SimClock::new());
+    let store = tiny(1).open_in(Env { clock: clock.clone(), ..world(1).0 }, ROOT).unwrap();
+    let table = cask(&store);
+    table.put(key(0), value(0)).unwrap();
+    let mut changes = 1..100;
+    let keep = |key: &[u8], _: &[u8]| {
+        clock.advance(Duration::from_secs(1));
+        if let Some(n) = changes.next() {
+            table.put(key, value(n)).unwrap();
+        }
+        false
+    };
+    let options = WriteOptions::new().timeout(Duration::from_secs(5));
+    let removed = table.retain_with::<&[u8]>(.., &options, keep);
+    assert!(matches!(removed, Err(Error::TimedOut { accepted: false })), "{removed:?}");
+    assert_eq!(table.len(), 1);
 }
