@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// Flushes keep their usual size for this long after a writer has waited for its record.
 const SMALL_FOR: Duration = Duration::from_secs(1);
+/// During that time, writers pause while this many usual flushes are queued. A waiting writer waits for all of them.
+const QUEUED_BESIDE_WAITERS: usize = 4;
 /// Files that grew for a stream shrink this long after its end.
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
 /// Files grow for a stream only while the disk has room for this many segments.
@@ -76,9 +78,12 @@ impl<S> ShardLog<S> {
             return usual;
         }
         let now = self.env.clock.monotonic();
-        let streams = (stream.goes_on || stream.run >= large as u64 / 2)
-            && stream.has_memory
-            && now.as_micros() as u64 >= self.small_until_us.load(Relaxed);
+        let has_waiters = self.has_waiters(now);
+        if has_waiters && writer.queued_bytes >= QUEUED_BESIDE_WAITERS * usual {
+            self.owe_pace();
+        }
+        let streams =
+            (stream.goes_on || stream.run >= large as u64 / 2) && stream.has_memory && !has_waiters;
         let size = match (streams, is_cacheable) {
             (true, true) => self.files.images().kept_size(large, usual),
             (true, false) => large,
@@ -89,6 +94,18 @@ impl<S> ShardLog<S> {
         self.is_streaming.store(size > usual, Relaxed);
         // A buffer that stays half empty would be copied.
         if writer.place.room().min(writer.flush_max()) > size / 2 { size } else { usual }
+    }
+
+    fn has_waiters(&self, now: Duration) -> bool {
+        (now.as_micros() as u64) < self.small_until_us.load(Relaxed)
+    }
+
+    /// True if so many flushes are queued that they delay the writers who wait for their records.
+    #[must_use]
+    pub fn delays_waiters(&self) -> bool {
+        let queued = self.locked.lock().writer.queued_bytes;
+        queued >= QUEUED_BESIDE_WAITERS * self.config.gather_size
+            && self.has_waiters(self.env.clock.monotonic())
     }
 
     /// True while writers fill large flushes.

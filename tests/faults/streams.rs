@@ -176,6 +176,18 @@ fn flushes_stay_small_for_a_second_after_a_writer_has_waited() {
 }
 
 #[test]
+fn few_writes_are_queued_after_a_writer_has_waited() {
+    let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
+    let tables = with_clock(&disk, &clock);
+    tables.plain.write("key", "value").unwrap().wait().unwrap();
+    let tickets: Vec<_> = (0..300).map(|n| tables.plain.write(b(n), value(n)).unwrap()).collect();
+    let image = disk.fork().crash(&mut CrashPlan::random(0));
+    let flushed = Tables::open(options(), env_of(2, &image)).unwrap().plain.len() - 1;
+    let queued = (tickets.len() as u64 - flushed) * VALUE as u64;
+    assert!(queued < 5 * USUAL, "{queued} bytes");
+}
+
+#[test]
 fn files_that_grew_for_a_stream_shrink_when_the_log_rests() {
     let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
     let tables = with_clock(&disk, &clock);

@@ -5,6 +5,7 @@
 //! | the active segment can grow | none: it grows ahead of the writers |
 //! | no segment is ready | the writer prepares one: a spare, a recycled segment, or one that a checkpoint frees |
 //! | the log is over 85 % full (writers may use all segments but two) | a writer of puts pauses; removals pause in the segment that is reserved for them |
+//! | several flushes are queued, and other writers wait for the disk | the writer that fills a flush waits for the oldest ones |
 //! | the disk is full | the write is refused before it changes anything; deletes may use the last segment |
 //!
 //! Writers of puts to cask tables also pause while merges are behind. Removals do not: they make merges due, but add
@@ -103,6 +104,7 @@ impl Shard {
             WriteBlocked::Slots(table, pages) => self.grow(table, pages, deadline),
             // Checkpoints or merges fall behind: pause before the log or the disk is full.
             WriteBlocked::Behind(wrote_cask) => {
+                self.shorten_queue();
                 self.pause(wrote_cask);
                 Ok(())
             }
@@ -126,6 +128,20 @@ impl Shard {
             Err(Error::TimedOut { .. }) => Err(Error::TimedOut { accepted: false }),
             result => result,
         }
+    }
+
+    /// Waits briefly for queued flushes, if they delay writers who wait for the disk. A failed flush poisons the shard,
+    /// so the next call gets the error.
+    fn shorten_queue(&self) {
+        if !self.log.delays_waiters() {
+            return;
+        }
+        let end = self.env.clock.monotonic() + PAUSE_LATE_MAX;
+        while let Some(oldest) = self.log.first_queued()
+            && self.log.wait_durable(oldest, Some(end)).is_ok()
+            && self.env.clock.monotonic() < end
+            && self.log.delays_waiters()
+        {}
     }
 
     /// Prepares a log segment, taking checkpoints if necessary. No-op if the log has made room since `made_before` was
