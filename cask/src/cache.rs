@@ -139,6 +139,12 @@ impl Cache {
         }
     }
 
+    /// The configured limit in bytes.
+    #[must_use]
+    pub const fn limit(&self) -> u64 {
+        self.limit
+    }
+
     /// Creates the pages of an ordered table.
     pub(crate) fn new_pages(&self) -> Arc<Pages> {
         Pages::new(&self.pages)

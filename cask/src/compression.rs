@@ -73,6 +73,16 @@ pub fn row_of<'a>(record: &Record<'a>, value: &'a mut Vec<u8>) -> Row<'a> {
     Row { key: record.key, expires_ms: expires_ms.ok().flatten(), value }
 }
 
+/// Like [`decompress`], but refuses more than `max` bytes before it allocates them.
+pub(crate) fn decompress_up_to(stored: &[u8], max: usize, out: &mut Vec<u8>) -> Result<(), Reason> {
+    match split(stored)?.0 {
+        len if len > max => {
+            Err(Reason::Range { what: "bytes of an LZ4 block", found: len as u64, max: max as u64 })
+        }
+        _ => decompress(stored, out),
+    }
+}
+
 /// Appends the value that `stored` contains to `out`.
 ///
 /// # Errors

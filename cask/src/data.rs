@@ -4,12 +4,14 @@ use crate::CaskIdent;
 use crate::error::{CaskError, Result};
 use crate::location::Location;
 use crate::record::CachedRecord;
+use crate::sorted::{BlockReader, Decoded};
 use slotcask_format::checksum::Seed;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::flush::{FlushHeader, flush_seed};
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::record::{self, Record, RecordKind, record_seed};
 use slotcask_format::segment::{SEGMENT_DATA_OFFSET, SegmentHeader};
+use slotcask_format::sorted::{BlockKind, SORTED_DATA_OFFSET, SortedHeader, block_seed};
 use slotcask_format::{BLOCK_SIZE, Reason, round_up};
 use slotcask_io::{AlignedBuf, File, IoError, IoErrorKind};
 use std::collections::VecDeque;
@@ -29,7 +31,7 @@ const PIECE: usize = 512 << 10;
 /// Number of records by which `prepare` runs ahead of `visit`.
 const AHEAD: usize = 12;
 
-/// An open data file or log segment, as a sequence of frames.
+/// An open data file or log segment, as a sequence of frames or blocks.
 #[derive(Debug, Clone, Copy)]
 pub struct Frames<'a> {
     /// Generation of the file.
@@ -75,7 +77,7 @@ pub struct Walked {
 pub const fn name_of(generation: u64, origin: DataOrigin) -> ShardFile {
     match origin {
         DataOrigin::Sealed => ShardFile::Segment(generation),
-        DataOrigin::Merged => ShardFile::Data(generation),
+        DataOrigin::Merged | DataOrigin::Sorted => ShardFile::Data(generation),
     }
 }
 
@@ -98,6 +100,8 @@ pub(crate) struct Walk {
     frame_checksum: u64,
     /// Minimum size of the next window in bytes.
     wanted: usize,
+    /// The current block, if the file is a sorted one.
+    block: Option<Decoded>,
 }
 
 /// Result of processing the bytes read so far.
@@ -120,12 +124,18 @@ impl Walk {
             let reason = format!("{end} bytes are expected, the file has {size}");
             return Err(CaskError::corrupt(&path, size, reason));
         }
+        let (records, is_sorted) =
+            (record_seed(ident.store, ident.shard), frames.origin == DataOrigin::Sorted);
         Ok(Self {
             path,
             generation: frames.generation,
             end,
-            seed: flush_seed(ident.store, ident.shard, frames.generation),
-            records: record_seed(ident.store, ident.shard),
+            seed: match is_sorted {
+                true => block_seed(records, frames.generation),
+                false => flush_seed(ident.store, ident.shard, frames.generation),
+            },
+            records,
+            block: is_sorted.then(Decoded::default),
             offset: 0,
             frame_checksum: 0,
             wanted: 0,
@@ -155,9 +165,11 @@ impl Walk {
             return Ok(false);
         }
         let window = buf.capacity().max(BLOCK_SIZE);
-        let start = self.offset;
-        let left = usize::try_from(self.end - start).unwrap_or(usize::MAX);
-        let len = self.wanted.max(window).min(left);
+        // Only the blocks of a sorted file begin and end within a block of the device.
+        let skip = self.offset as usize % BLOCK_SIZE;
+        let start = self.offset - skip as u64;
+        let left = usize::try_from(self.end - start).unwrap_or(usize::MAX - BLOCK_SIZE);
+        let len = round_up((skip + self.wanted).max(window).min(left));
         if buf.capacity() < len {
             *buf = AlignedBuf::with_capacity(len);
         }
@@ -166,7 +178,12 @@ impl Walk {
         let read = file.read_in_pieces(start, &mut buf[..len], PIECE, &mut |there| {
             loop {
                 let rest = &there[(self.offset - start) as usize..];
-                match self.step(ident, rest, prepare, visit) {
+                let step = match self.block.is_some() {
+                    true if self.offset >= self.end => return ControlFlow::Break(()),
+                    true => self.step_blocks(ident, rest, prepare, visit),
+                    false => self.step(ident, rest, prepare, visit),
+                };
+                match step {
                     Ok(Step::Done) => {}
                     Ok(Step::Wants(size)) => {
                         self.wanted = size;
@@ -182,6 +199,37 @@ impl Walk {
         // The open file of a segment may still have its old name, from when it was a spare.
         read.map_err(|error| IoError { path: self.path.clone(), ..error })?;
         result.map(|()| true)
+    }
+
+    /// Visits the rows of the next block of a sorted file, if the whole block is in `there`.
+    fn step_blocks<T>(
+        &mut self,
+        ident: &CaskIdent,
+        there: &[u8],
+        prepare: &impl Fn(&Record<'_>) -> T,
+        visit: &mut impl FnMut(&Record<'_>, u64, &[u8], T) -> Result<()>,
+    ) -> Result<Step> {
+        let (offset, left) = (self.offset, self.end - self.offset);
+        let Some(block) = self.block.as_mut().filter(|_| offset > 0) else {
+            let Some(first) = there.get(..BLOCK_SIZE) else { return Ok(Step::Wants(BLOCK_SIZE)) };
+            let header = sorted_header(ident, (self.generation, self.end), &self.path, first)?;
+            (self.offset, self.end) = (SORTED_DATA_OFFSET, header.rows_end.get());
+            return Ok(Step::Done);
+        };
+        let there = &there[..there.len().min(left as usize)];
+        let (size, checksum) = match block.decode((self.seed, offset), BlockKind::Rows, there) {
+            Ok(decoded) => decoded,
+            Err(Reason::Short { expected, .. }) if expected <= left => {
+                return Ok(Step::Wants(expected as usize));
+            }
+            Err(reason) => return Err(CaskError::corrupt(&self.path, offset, reason)),
+        };
+        let prepared: Vec<T> = (0..block.rows.len()).map(|at| prepare(&block.record(at))).collect();
+        for (at, made) in prepared.into_iter().enumerate() {
+            visit(&block.record(at), block.rows.place(at).0, &[], made)?;
+        }
+        (self.offset, self.frame_checksum) = (offset + size as u64, checksum);
+        Ok(Step::Done)
     }
 
     /// Visits the records of the next frame, if the whole frame is in `there`.
@@ -272,7 +320,7 @@ impl FrameReader {
 }
 
 /// Reads all frames of a file, and passes each record to `visit` with its offset and bytes. Verifies all checksums.
-/// `buf` is the working memory.
+/// A row of a sorted file has its position as the offset, and no bytes. `buf` is the working memory.
 ///
 /// # Errors
 /// [`CaskError::Corrupt`] at the first damaged byte. Also returns I/O errors and errors of `visit`.
@@ -297,6 +345,22 @@ pub(crate) fn walk_prepared<T>(
     let mut walk = Walk::new(ident, &frames)?;
     while walk.advance(ident, frames.file, buf, &prepare, &mut visit)? {}
     Ok(Walked { frame_checksum: walk.frame_checksum, bytes: frames.end })
+}
+
+/// Decodes the header in the first block of a sorted file of `end` bytes.
+pub(crate) fn sorted_header(
+    ident: &CaskIdent,
+    (generation, end): (u64, u64),
+    path: &Path,
+    block: &[u8],
+) -> Result<SortedHeader> {
+    let header = SortedHeader::decode(block, (ident.store, ident.shard, generation), end);
+    header.map_err(|reason| match reason {
+        Reason::Version { supported, found } => {
+            CaskError::Newer { path: path.to_owned(), found, supported }
+        }
+        reason => CaskError::corrupt(path, 0, reason),
+    })
 }
 
 fn check_header(ident: &CaskIdent, generation: u64, path: &Path, block: &[u8]) -> Result<()> {
@@ -343,8 +407,14 @@ pub fn read_blocks(
 /// # Errors
 /// [`CaskError::Corrupt`] (with an empty path) if the record is invalid, or an I/O error.
 pub fn read_record(file: &dyn File, at: Location, seed: Seed) -> Result<CachedRecord> {
-    let corrupt =
-        |reason: &dyn ToString| CaskError::corrupt(Path::new(""), at.offset(), reason.to_string());
+    let corrupt = |reason: &dyn ToString| {
+        CaskError::corrupt(Path::new(""), at.span().start, reason.to_string())
+    };
+    if at.is_in_block() {
+        let mut reader = BlockReader::default();
+        let row = reader.row((file, seed), at, || 0)?;
+        return CachedRecord::of_parts(&row).map_err(|reason| corrupt(&reason));
+    }
     let block = BLOCK_SIZE as u64;
     let start = at.offset() / block * block;
     let skip = (at.offset() - start) as usize;
@@ -383,9 +453,11 @@ mod tests {
         let (env, _disk) = sim_env(1, SimOptions::default());
         let file = env.disk.open(Path::new("/file"), OpenMode::Create).unwrap();
         file.allocate(3 * BLOCK_SIZE as u64).unwrap();
-        // The size code `u8::MAX` means 120 GiB.
-        for offset in [0, 8, 8192, 12_280, 12_288, 1 << 20, (1 << 20) + 8] {
-            let at = Location::with_code(1, offset, u8::MAX).unwrap();
+        // The highest size codes of a record, which means 44 MiB, and of a row.
+        let codes = [slotcask_format::sorted::ROW_CODE_MIN - 1, u8::MAX];
+        let offsets = [0, 8, 8192, 12_280, 12_288, 1 << 20, (1 << 20) + 8];
+        for (offset, code) in offsets.into_iter().flat_map(|at| codes.map(|code| (at, code))) {
+            let at = Location::with_code(1, offset, code).unwrap();
             let error = read_record(&*file, at, record_seed(StoreId([7; 16]), 0)).unwrap_err();
             assert!(matches!(error, CaskError::Corrupt { .. }), "{offset}: {error}");
         }

@@ -51,7 +51,9 @@ pub enum CaskError {
 }
 
 impl CaskError {
-    pub(crate) fn corrupt(path: &Path, offset: u64, reason: impl ToString) -> Self {
+    /// Creates [`CaskError::Corrupt`].
+    #[must_use]
+    pub fn corrupt(path: &Path, offset: u64, reason: impl ToString) -> Self {
         Self::Corrupt { path: path.to_owned(), offset, reason: reason.to_string() }
     }
 

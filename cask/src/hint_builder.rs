@@ -61,20 +61,17 @@ impl HintBuilder {
         Self { state, tables: BTreeMap::new(), entries: 0 }
     }
 
-    /// Adds a record that was read from a file.
+    /// Adds a record of a file, and returns its location.
     pub(crate) fn add(
         &mut self,
         record: &Record<'_>,
         offset: u64,
         size: usize,
         hash_seed: u64,
-    ) -> Result<()> {
+    ) -> Result<Location> {
         let generation = self.state.generation;
-        let at = Location::new(generation, offset, size).ok_or(CaskError::Place {
-            generation,
-            offset,
-            size,
-        })?;
+        let at = Location::of(self.state.origin, generation, offset, size)
+            .ok_or(CaskError::Place { generation, offset, size })?;
         let corrupt = |reason| CaskError::corrupt(std::path::Path::new(""), offset, reason);
         let one = [KeyHash::of(hash_seed, record.key)];
         let many: Vec<KeyHash>;
@@ -85,14 +82,14 @@ impl HintBuilder {
                     many = removed.collect();
                     &many
                 }
-                None => return Ok(()),
+                None => return Ok(at),
             },
-            _ => return Ok(()),
+            _ => return Ok(at),
         };
         let deadline_ms = deadline_of(record.extension).map_err(corrupt)?;
         let Record { table, kind, sequence, epoch, .. } = *record;
         self.list(&Listed { table, kind, sequence, epoch, hashes, deadline_ms, at });
-        Ok(())
+        Ok(at)
     }
 
     /// Adds a record.

@@ -139,13 +139,16 @@ pub fn rebuild_hint(
 ) -> Result<(DataFileState, HintTables)> {
     let mut listing = HintBuilder::new(frames.generation, frames.origin);
     let mut checked = 0;
-    let walked = walk(ident, frames, buf, |record, offset, bytes| {
+    let walked = walk(ident, frames, buf, |record, offset, _| {
         if listing.size() > checked + CHECK_SIZE {
             checked = listing.size();
             // Finishing the hint copies its entries.
             check_memory(WHAT, (checked + checked / 8 + CHECK_SIZE) as u64)?;
         }
-        if holds(record) { listing.add(record, offset, bytes.len(), hash_seed) } else { Ok(()) }
+        if holds(record) {
+            listing.add(record, offset, record.size(), hash_seed)?;
+        }
+        Ok(())
     })?;
     Ok(listing.finish(frames.end, walked.frame_checksum))
 }

@@ -19,6 +19,7 @@ use slotcask_format::hint::{HintEntry, HintTables};
 use slotcask_format::manifest::DataFileState;
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind};
+use slotcask_format::sorted::ROW_SIZE_MAX;
 use slotcask_io::{Env, File, FreeMemory, check_memory, side_by_side};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -44,6 +45,8 @@ pub struct FileFigures {
     pub tombstones: u64,
     /// Total size of the deletes and expiries.
     pub tombstone_bytes: u64,
+    /// Total size of the puts that a sorted file could hold.
+    pub sortable_bytes: u64,
 }
 
 /// Result of [`load`].
@@ -105,6 +108,14 @@ impl FileFigures {
         let (mut figures, mut ranges) = (Self::default(), BTreeSet::new());
         hint.iter().for_each(|(_, entries)| figures.count(generation, entries, &mut ranges));
         figures
+    }
+
+    /// Total size of the puts among the entries of an ordered table that a sorted file could hold.
+    #[must_use]
+    pub fn sortable(entries: &[HintEntry]) -> u64 {
+        let puts = entries.iter().filter(|entry| entry.kind == RecordKind::Put as u8);
+        let sizes = puts.filter_map(|entry| place(1, entry)).map(Location::size_max);
+        sizes.filter(|size| *size <= ROW_SIZE_MAX).sum::<usize>() as u64
     }
 
     /// Counts entries of a hint. A range delete has one entry per key, but counts once: `ranges` collects the offsets.
@@ -226,6 +237,9 @@ fn load_tables(
             let stripes = first as u16..end as u16;
             read_round(&mut files, table, &stripes, size / file_count, threads)?;
             if let Some((keydir, known)) = &known {
+                for file in files.iter_mut().filter(|_| known.ordered) {
+                    file.figures.sortable_bytes += FileFigures::sortable(file.hint.entries());
+                }
                 let add = |(deadline_ms, at)| expiring.add(table, deadline_ms, at);
                 load_round(&mut files, (keydir, known.void_until), stripes, threads, add)?;
             }

@@ -3,20 +3,22 @@
 //! Hints contain no keys, so every file with live records of an ordered table is read, newest first. The log has been
 //! replayed by then, so rows that it removes are never loaded. A file of small records is read in full. Its values are
 //! cached while the cache has room, so that the first scan of a small table needs no disk reads. Of a file of large or
-//! mostly dead records, only the [keys](crate::record_heads) are read.
+//! mostly dead records, only the [keys](crate::record_heads) are read. Of a sorted file, only the key list is read,
+//! unless it has none or the cache has room for its values.
 
 use crate::CaskIdent;
 use crate::cache::Cache;
-use crate::compression::row_of;
+use crate::compression::{HAS_LZ4, row_of};
 use crate::data::{Frames, frames_of, walk_prepared};
-use crate::error::Result;
+use crate::error::{CaskError, Result};
 use crate::hash::KeyHash;
 use crate::keydir::Keydir;
 use crate::load::{ENTRIES_MIN, parts_of};
 use crate::location::Location;
 use crate::record_heads::{is_sparse, read_heads};
-use slotcask_format::manifest::DataFileState;
-use slotcask_format::record::{Record, RecordKind};
+use crate::sorted::KeyList;
+use slotcask_format::manifest::{DataFileState, DataOrigin};
+use slotcask_format::record::{Record, RecordKind, deadline_of};
 use slotcask_io::{AlignedBuf, Env, File, FreeMemory, check_memory, side_by_side};
 use slotcask_ordered::{BATCH_PART, Batch, Budget, Row, Run};
 use std::collections::BTreeMap;
@@ -37,7 +39,8 @@ const WHAT: &str = "the sorted keys of a table";
 pub type LiveFile<'a> = (&'a DataFileState, &'a dyn File, u64);
 
 /// Reads `files`, which are sorted newest first, and adds their live rows to the pages of the ordered tables among
-/// `keydirs`. Also removes the stale rows that replaying the log has left in those pages.
+/// `keydirs`. Also removes the stale rows that replaying the log has left in those pages. `has_compression` tells that
+/// a table has compression.
 ///
 /// # Errors
 /// Fails if a file is damaged or cannot be read, or if a limit leaves too little memory.
@@ -46,8 +49,9 @@ pub fn load_pages(
     files: &[LiveFile<'_>],
     (hash_seed, cache): (u64, &Cache),
     keydirs: &BTreeMap<u32, Arc<Keydir>>,
-    threads: usize,
+    (threads, has_compression): (usize, bool),
 ) -> Result<()> {
+    let can_unpack = HAS_LZ4 || !has_compression;
     let ordered = |table: &u32| keydirs.get(table)?.ordered();
     let mut keys = 0;
     for rows in keydirs.keys().filter_map(ordered) {
@@ -68,11 +72,15 @@ pub fn load_pages(
         // One more byte, because the cost is rounded down.
         room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(Budget::cost(row) + 1)).is_ok()
     };
-    let sparse: BTreeMap<u64, &DataFileState> = files
-        .iter()
-        .filter(|(state, _, live)| is_sparse(state, *live))
-        .map(|(state, ..)| (state.generation, *state))
-        .collect();
+    let states: BTreeMap<u64, (&DataFileState, u64)> =
+        files.iter().map(|(state, _, live)| (state.generation, (*state, *live))).collect();
+    // The values of a sorted file are read if pages can hold them, and the cache has room for a quarter of them.
+    let caches = |(state, live): (&DataFileState, u64)| {
+        let size = (state.end / state.records.max(1)) as usize;
+        !is_sparse(state, live)
+            && Row::fits(0, size)
+            && room.load(Relaxed) >= size * live as usize / 4
+    };
     let files: &[Frames<'_>] =
         &files.iter().map(|(state, file, _)| frames_of(state, *file)).collect::<Vec<_>>();
     let parts = parts_of(files, threads);
@@ -92,34 +100,48 @@ pub fn load_pages(
             }
             Ok(())
         };
+        let mut add = |table: u32, row: &Row<'_>| {
+            size += batches.entry(table).or_default().push(row);
+            if size < batch_max {
+                return Ok(());
+            }
+            size = 0;
+            sort(std::mem::take(&mut batches))
+        };
         for frames in files {
-            if let Some(state) = sparse.get(&frames.generation)
+            let (state, live) = states[&frames.generation];
+            let is_sorted = frames.origin == DataOrigin::Sorted;
+            if is_sorted
+                && !(caches((state, live)) && can_unpack)
+                && let Some(keys) = key_list(ident, *frames)?
+            {
+                keys.walk(prepare, |record, at, found| match found {
+                    Some((rows, hash)) if at.is_some() && rows.keydir.get(hash) == at => {
+                        let expires_ms = deadline_of(record.extension).ok().flatten();
+                        add(record.table, &Row { key: record.key, expires_ms, value: None })
+                    }
+                    _ => Ok(()),
+                })?;
+                continue;
+            }
+            if !is_sorted
+                && is_sparse(state, live)
                 && let Some(heads) =
                     read_heads((env, ident), (state, frames.file), hash_seed, keydirs)?
             {
-                for head in heads {
-                    size += batches.entry(head.table).or_default().push(&head.row());
-                    if size >= batch_max {
-                        size = 0;
-                        sort(std::mem::take(&mut batches))?;
-                    }
-                }
+                heads.iter().try_for_each(|head| add(head.table, &head.row()))?;
                 continue;
             }
-            walk_prepared(ident, *frames, &mut buf, prepare, |record, offset, bytes, found| {
-                if let Some((rows, hash)) = found
-                    && let Some(at) = Location::new(frames.generation, offset, bytes.len())
-                    && rows.keydir.get(hash) == Some(at)
-                {
-                    let row = row_of(record, &mut value);
-                    let value = row.value.filter(|_| takes_room(&row));
-                    size += batches.entry(record.table).or_default().push(&Row { value, ..row });
+            walk_prepared(ident, *frames, &mut buf, prepare, |record, offset, _, found| {
+                let at = Location::of(frames.origin, frames.generation, offset, record.size());
+                match found {
+                    Some((rows, hash)) if at.is_some() && rows.keydir.get(hash) == at => {
+                        let row = row_of(record, &mut value);
+                        let value = row.value.filter(|_| takes_room(&row));
+                        add(record.table, &Row { value, ..row })
+                    }
+                    _ => Ok(()),
                 }
-                if size >= batch_max {
-                    size = 0;
-                    sort(std::mem::take(&mut batches))?;
-                }
-                Ok(())
             })?;
         }
         sort(batches)?;
@@ -133,6 +155,19 @@ pub fn load_pages(
         ordered(&table).map_or(Ok(()), |rows| rows.load(runs))?;
     }
     Ok(())
+}
+
+/// Returns the key list of a sorted file, or `None` if the rows must be read instead.
+fn key_list(ident: &CaskIdent, frames: Frames<'_>) -> Result<Option<KeyList>> {
+    match KeyList::read(ident, frames) {
+        Err(error @ (CaskError::Corrupt { .. } | CaskError::Io(_)))
+            if !error.is_out_of_resources() =>
+        {
+            tracing::warn!(%error, "a key list cannot be read; the opening reads the rows of its file");
+            Ok(None)
+        }
+        read => read,
+    }
 }
 
 /// Returns the size of each thread's read buffer. Large buffers read faster, but must stay small beside the keys.

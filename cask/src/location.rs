@@ -1,6 +1,11 @@
 //! The location of a record, encoded in 64 bits.
 
+use slotcask_format::BLOCK_SIZE;
+use slotcask_format::manifest::DataOrigin;
+use slotcask_format::record::RecordHeader;
+use slotcask_format::sorted::{ROW_BLOCK_ALIGN, ROW_CODE_MIN, block_of};
 use std::num::NonZeroU64;
+use std::ops::Range;
 
 /// Highest file generation that a keydir can represent.
 pub const GENERATION_MAX: u64 = (1 << GENERATION_BITS) - 1;
@@ -12,8 +17,21 @@ const _: () = assert!(GENERATION_BITS + OFFSET_BITS + CODE_BITS == u64::BITS);
 /// Sizes below this many 8-byte units are stored exactly.
 const EXACT: u64 = 32;
 const EXACT_LOG: u32 = 5;
+/// Added to the size code of a row in a sorted file. No record is large enough to have such a code by its size.
+const ROW_CODES: u8 = ROW_CODE_MIN - (RecordHeader::SIZE / 8) as u8;
+/// The size of each code.
+const SIZES: [u32; 256] = {
+    let (mut sizes, mut code) = ([0; 256], 0);
+    while code < sizes.len() {
+        let plain = if code as u8 >= ROW_CODE_MIN { code as u8 - ROW_CODES } else { code as u8 };
+        sizes[code] = size_of_code(plain) as u32;
+        code += 1;
+    }
+    sizes
+};
 
-/// File, offset and size of a record. The size is rounded up by at most an eighth.
+/// File, offset and size of a record. The size is rounded up by at most an eighth. A row of a sorted file has the size
+/// of its record, and its [position](slotcask_format::sorted::position_of) in place of an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Location(NonZeroU64);
 
@@ -24,6 +42,24 @@ impl Location {
     #[inline]
     pub fn new(generation: u64, offset: u64, size: usize) -> Option<Self> {
         Self::with_code(generation, offset, code_of(size)?)
+    }
+
+    /// Like [`Location::new`], for the row at `position` of a sorted file.
+    #[must_use]
+    #[inline]
+    pub fn in_block(generation: u64, position: u64, size: usize) -> Option<Self> {
+        let code = code_of(size)?.checked_add(ROW_CODES).filter(|code| *code >= ROW_CODE_MIN)?;
+        Self::with_code(generation, position, code)
+    }
+
+    /// [`Location::new`] or [`Location::in_block`], as a file of this origin needs.
+    #[must_use]
+    #[inline]
+    pub fn of(origin: DataOrigin, generation: u64, offset: u64, size: usize) -> Option<Self> {
+        match origin {
+            DataOrigin::Sorted => Self::in_block(generation, offset, size),
+            DataOrigin::Sealed | DataOrigin::Merged => Self::new(generation, offset, size),
+        }
     }
 
     /// Like [`Location::new`], with an encoded size.
@@ -61,7 +97,7 @@ impl Location {
         self.bits() >> (OFFSET_BITS + CODE_BITS)
     }
 
-    /// Offset of the record in bytes.
+    /// Offset of the record in bytes, or position of the row.
     #[must_use]
     #[inline]
     pub const fn offset(self) -> u64 {
@@ -79,7 +115,25 @@ impl Location {
     #[must_use]
     #[inline]
     pub const fn size_max(self) -> usize {
-        size_of_code(self.code())
+        SIZES[self.code() as usize] as usize
+    }
+
+    /// True for a row of a sorted file.
+    #[must_use]
+    #[inline]
+    pub const fn is_in_block(self) -> bool {
+        self.code() >= ROW_CODE_MIN
+    }
+
+    /// The bytes of the file to read. They may reach beyond its end, and a compressed block may be longer.
+    #[must_use]
+    #[inline]
+    pub fn span(self) -> Range<u64> {
+        let (start, len) = match self.is_in_block() {
+            true => (block_of(self.offset()).0, BLOCK_SIZE.max(self.size_max() + ROW_BLOCK_ALIGN)),
+            false => (self.offset(), self.size_max()),
+        };
+        start..start + len as u64
     }
 }
 
@@ -120,6 +174,22 @@ mod tests {
             size += if size < 4096 { 8 } else { size / 64 / 8 * 8 };
         }
         assert!(Location::new(1, 4096, largest).expect("the largest fits").size_max() >= largest);
+    }
+
+    #[test]
+    fn rows_of_sorted_files_have_the_sizes_of_their_records() {
+        use slotcask_format::sorted::{ROW_SIZE_MAX, ROWS_END_MAX, position_of};
+        let last = ROWS_END_MAX - ROW_BLOCK_ALIGN as u64;
+        for size in (RecordHeader::SIZE..=ROW_SIZE_MAX).step_by(8) {
+            let row = Location::in_block(7, position_of(last, 127), size).expect("rows fit");
+            let record = Location::new(7, 4096, size).expect("records fit");
+            assert!(row.is_in_block() && !record.is_in_block());
+            assert_eq!((row.size_max(), row.span().start), (record.size_max(), last));
+        }
+        assert!(Location::in_block(7, position_of(ROWS_END_MAX, 0), 64).is_none());
+        assert!(Location::in_block(7, position_of(4096, 0), ROW_SIZE_MAX + 8).is_none());
+        let largest = slotcask_format::record::record_size(1024, 65_535, 16 << 20);
+        assert!(!Location::new(1, 4096, largest).expect("the largest fits").is_in_block());
     }
 
     #[test]

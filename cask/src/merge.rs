@@ -10,7 +10,7 @@
 //!  - A range delete counts as one delete per removed key. Its copy lists only the keys that still
 //!    need it.
 //!
-//! Puts of ordered tables are written in sorted runs; see `run.rs`.
+//! Puts of ordered tables are written in sorted runs (see `run.rs`), usually to [sorted files](crate::sorted).
 
 use crate::CaskIdent;
 use crate::data::{Frames, Walk, frames_of, small_walk_buffer};
@@ -19,14 +19,18 @@ use crate::hash::KeyHash;
 use crate::hints::{open_data, read_hint, rebuild_hint, remove_data};
 use crate::location::Location;
 use crate::moves::{Move, Moves};
+use crate::output::Output;
 use crate::run::{GATHERED_MAX, Live, Run};
-use crate::writer::{DataWriter, Frame, Output};
+use crate::sorted::SortedWriter;
+use crate::writer::{DataWriter, Frame};
+use slotcask_format::checksum::Seed;
 use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::mutants;
 use slotcask_format::range_delete::{KeyMark, RangeDelete, Removed};
 use slotcask_format::record::{Record, RecordKind, deadline_of, record_seed, take_apart};
 use slotcask_io::{AlignedBuf, Env, File, check_memory};
+use slotcask_ordered::Row;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU64;
@@ -63,6 +67,10 @@ pub trait View {
     fn holds(&self, record: &Record<'_>) -> bool;
     /// True if the table keeps its keys sorted.
     fn is_ordered(&self, table: u32) -> bool;
+    /// True if the table has compression.
+    fn is_compressed(&self, _table: u32) -> bool {
+        false
+    }
     /// The current time in milliseconds since 1970.
     fn now_ms(&self) -> u64;
     /// True if the merge must keep expired values of this table, because another task logs their expiry.
@@ -83,6 +91,15 @@ pub struct Limits {
     pub file_size: u64,
     /// Write the first output into the space that is reserved for merges on a full disk.
     pub in_reserve: bool,
+}
+
+/// Limits of the sorted files of a merge.
+#[derive(Debug, Clone, Copy)]
+pub struct SortedLimits {
+    /// A file ends when its rows have this many bytes.
+    pub file_size: u64,
+    /// A shorter run begins no sorted file.
+    pub run_min: usize,
 }
 
 /// A put that was replaced by an expiry record.
@@ -155,6 +172,10 @@ pub struct Merge {
     stage: Stage,
     merged: Merged,
     writer: Option<DataWriter>,
+    sorted_limits: Option<SortedLimits>,
+    sorted: Option<SortedWriter>,
+    /// Seed of the records' checksums.
+    seed: Seed,
     run: Run,
     tombstones: Vec<Tombstone>,
     /// Encoded deletes and expiries of the inputs, one after the other.
@@ -200,6 +221,9 @@ impl Merge {
             stage: Stage::Reading { input: 0, walk: None },
             merged: Merged::default(),
             writer: None,
+            sorted_limits: None,
+            sorted: None,
+            seed: record_seed(ident.store, ident.shard),
             run: Run::default(),
             tombstones: Vec::new(),
             encoded: Vec::new(),
@@ -207,6 +231,14 @@ impl Merge {
             buf: None,
             keeps_frames: false,
         }
+    }
+
+    /// Writes the rows of ordered tables to sorted files. A merge into the reserve has only one output, which then
+    /// takes the tombstones too: all its inputs must be sorted files.
+    #[must_use]
+    pub const fn with_sorted_files(mut self, limits: SortedLimits) -> Self {
+        self.sorted_limits = Some(limits);
+        self
     }
 
     /// Takes the output frames that should stay in memory because their source records were in memory. Each frame is
@@ -278,7 +310,8 @@ impl Merge {
         let lists = size_of_val(&*self.tombstones)
             + self.encoded.len()
             + size_of_val(&*self.merged.vanished);
-        let hint = self.writer.as_ref().map_or(0, DataWriter::hint_size);
+        let hint = self.writer.as_ref().map_or(0, DataWriter::hint_size)
+            + self.sorted.as_ref().map_or(0, SortedWriter::memory);
         lists + self.run.size() + self.merged.moves.size() + hint + STEP_GROWTH
     }
 
@@ -288,7 +321,9 @@ impl Merge {
     /// Panics if the merge is not complete.
     #[must_use]
     pub fn finish(mut self) -> Merged {
-        assert!(matches!(self.stage, Stage::Ended) && self.writer.is_none());
+        assert!(
+            matches!(self.stage, Stage::Ended) && self.writer.is_none() && self.sorted.is_none()
+        );
         std::mem::take(&mut self.merged)
     }
 
@@ -419,7 +454,12 @@ impl Merge {
     /// Completes the last output file, and makes all output files durable.
     fn end(&mut self) -> Result<()> {
         if let Some(writer) = self.writer.take() {
-            self.finish_output(writer)?;
+            self.add_output(writer.finish()?);
+        }
+        if let Some(writer) = self.sorted.take()
+            && !mutants::active("merge_loses_sorted_file")
+        {
+            self.add_output(writer.finish()?);
         }
         if !self.merged.outputs.is_empty() && !mutants::active("merge_skips_directory_sync") {
             self.env.disk.sync_dir(&self.ident.dir)?;
@@ -440,7 +480,7 @@ impl Merge {
             RecordKind::Put => self.put(view, input, record, hash, offset, bytes),
             RecordKind::Delete | RecordKind::Expire => {
                 let (table, sequence) = (record.table, record.sequence);
-                let record = self.remover_of(bytes);
+                let record = self.remover_of(record);
                 self.tombstones.push(Tombstone { table, hash, sequence, record });
                 Ok(())
             }
@@ -462,10 +502,12 @@ impl Merge {
         }
     }
 
-    /// Keeps an encoded delete or expiry until the merge has decided about it.
-    fn remover_of(&mut self, bytes: &[u8]) -> Remover {
-        self.encoded.extend_from_slice(bytes);
-        Remover::One(self.encoded.len() - bytes.len()..self.encoded.len())
+    /// Keeps a delete or expiry until the merge has decided about it.
+    fn remover_of(&mut self, record: &Record<'_>) -> Remover {
+        let start = self.encoded.len();
+        self.encoded.resize(start + record.size(), 0);
+        record.encode(self.seed, &mut self.encoded[start..]);
+        Remover::One(start..self.encoded.len())
     }
 
     fn put(
@@ -477,7 +519,7 @@ impl Merge {
         offset: u64,
         bytes: &[u8],
     ) -> Result<()> {
-        let from = Location::new(input.generation, offset, bytes.len());
+        let from = Location::of(input.origin, input.generation, offset, record.size());
         let Some(from) = from.filter(|from| {
             view.location(record.table, hash) == Some(*from) || mutants::active("merge_copies_dead")
         }) else {
@@ -503,79 +545,98 @@ impl Merge {
                 value: &[],
                 ..*record
             };
-            let mut bytes = vec![0; expire.size()];
-            expire.encode(record_seed(self.ident.store, self.ident.shard), &mut bytes);
-            let (sequence, record) = (record.sequence, self.remover_of(&bytes));
+            let (sequence, record) = (record.sequence, self.remover_of(&expire));
             self.tombstones.push(Tombstone { table, hash, sequence, record });
             return Ok(());
         }
         // An expiry time of 0 is always in the past, so a live record cannot have it.
         let deadline_ms = deadline_ms.and_then(NonZeroU64::new);
         let live = Live { hash, from, deadline_ms, is_in_memory: self.keeps_frames };
-        if bytes.len() <= GATHERED_MAX && view.is_ordered(table) {
-            self.run.push(record, bytes, live);
+        if from.is_in_block() || bytes.len() <= GATHERED_MAX && view.is_ordered(table) {
+            self.run.push(record, (bytes, self.seed), live);
             return Ok(());
         }
-        self.copy(view, record, bytes, live)
+        let to = self.append(view, record, bytes)?;
+        self.note_moved(table, live, to);
+        Ok(())
     }
 
-    fn copy(
-        &mut self,
-        view: &dyn View,
-        record: &Record<'_>,
-        bytes: &[u8],
-        live: Live,
-    ) -> Result<()> {
+    fn note_moved(&mut self, table: u32, live: Live, to: Location) {
         let Live { hash, from, deadline_ms, .. } = live;
-        let to = self.append(view, record, bytes)?;
-        self.merged.moves.push(&Move { table: record.table, hash, from, to, deadline_ms });
-        Ok(())
+        self.merged.moves.push(&Move { table, hash, from, to, deadline_ms });
     }
 
     /// Writes the next records of a closed run.
     fn write_run(&mut self, view: &dyn View, run: &mut Run) -> Result<()> {
-        let mut written = 0;
+        let is_long = |limits: &SortedLimits| self.sorted.is_some() || run.len() >= limits.run_min;
+        let (sorted, mut written) = (self.sorted_limits.filter(is_long), 0);
         while written < RUN_BYTES_PER_STEP
             && let Some((bytes, live)) = run.pop()
         {
             let (record, _) = take_apart(bytes)
                 .map_err(|reason| CaskError::corrupt(&self.ident.dir, 0, reason))?;
             self.keeps_frames = live.is_in_memory;
-            self.copy(view, &record, bytes, live)?;
+            // Only a frame can keep a value in memory that is too large for a page.
+            let stays = live.is_in_memory && !Row::fits(record.key.len(), record.value.len());
+            let to = match sorted.filter(|_| !stays) {
+                Some(limits) => self.append_sorted(view, &record, limits)?,
+                None => self.append(view, &record, bytes)?,
+            };
+            self.note_moved(record.table, live, to);
             written += bytes.len();
         }
         Ok(())
     }
 
     fn append(&mut self, view: &dyn View, record: &Record<'_>, bytes: &[u8]) -> Result<Location> {
+        if let Some(limits) = self.sorted_limits.filter(|_| self.limits.in_reserve) {
+            return self.append_sorted(view, record, limits);
+        }
         if let Some(writer) =
             self.writer.take_if(|writer| writer.len() + bytes.len() as u64 > self.limits.file_size)
         {
-            self.finish_output(writer)?;
+            self.add_output(writer.finish()?);
         }
+        let reserved = self.limits.in_reserve && self.merged.outputs.is_empty();
         let writer = match &mut self.writer {
             Some(writer) => writer,
             empty => {
-                let reserved = self.limits.in_reserve && self.merged.outputs.is_empty();
-                let make = if reserved { DataWriter::in_reserve } else { DataWriter::create };
-                let (generation, seed) = (view.generation(), view.hash_seed());
-                empty.insert(make(&self.env, &self.ident, generation, seed)?)
+                let numbers = (view.generation(), view.hash_seed());
+                empty.insert(DataWriter::create((&self.env, &self.ident), numbers, reserved)?)
             }
         };
         writer.keeps_frames = self.keeps_frames;
         writer.append(record, bytes)
     }
 
-    fn finish_output(&mut self, writer: DataWriter) -> Result<()> {
-        let output = writer.finish()?;
+    fn append_sorted(
+        &mut self,
+        view: &dyn View,
+        record: &Record<'_>,
+        limits: SortedLimits,
+    ) -> Result<Location> {
+        if let Some(writer) = self.sorted.take_if(|writer| writer.len() >= limits.file_size) {
+            self.add_output(writer.finish()?);
+        }
+        let reserved = self.limits.in_reserve && self.merged.outputs.is_empty();
+        let writer = match &mut self.sorted {
+            Some(writer) => writer,
+            empty => {
+                let numbers = (view.generation(), view.hash_seed());
+                empty.insert(SortedWriter::create((&self.env, &self.ident), numbers, reserved)?)
+            }
+        };
+        writer.append(record, view.is_compressed(record.table))
+    }
+
+    fn add_output(&mut self, output: Output) {
         self.merged.bytes_written += output.state.end;
         self.merged.outputs.push(output);
-        Ok(())
     }
 
     /// Copies a tombstone. A range delete is copied with only the given keys.
     fn append_bytes(&mut self, view: &dyn View, bytes: &[u8], keys: &[KeyHash]) -> Result<()> {
-        let seed = record_seed(self.ident.store, self.ident.shard);
+        let seed = self.seed;
         let corrupt = |reason| CaskError::corrupt(&self.ident.dir, 0, reason);
         let (record, _) = slotcask_format::record::decode(seed, bytes).map_err(corrupt)?;
         if record.kind != RecordKind::RangeDelete {
@@ -609,9 +670,6 @@ impl Merge {
 impl Drop for Merge {
     /// Deletes the output files that the caller has not taken over.
     fn drop(&mut self) {
-        if let Some(writer) = self.writer.take() {
-            writer.discard();
-        }
         for output in &self.merged.outputs {
             if let Err(left) = remove_data(&self.env, &self.ident, &output.state) {
                 tracing::warn!(%left, "could not remove an output of a merge; the next opening removes it");

@@ -121,6 +121,12 @@ impl Ordered<'_> {
         self.keydir.get(self.hash(key)).is_some()
     }
 
+    /// Number of puts, removals and clears so far. Moves of records do not count.
+    #[must_use]
+    pub fn changes(self) -> u64 {
+        self.state.changes.count.load(Acquire)
+    }
+
     /// Counts a change. Not an atomic increment: there is one writer.
     #[inline]
     fn touch(self, hash: KeyHash) {

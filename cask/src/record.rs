@@ -45,6 +45,16 @@ impl CachedRecord {
         Ok(Self { image: image.into() })
     }
 
+    /// Like [`CachedRecord::of`], for a record that has no encoded form: a row of a sorted file.
+    ///
+    /// # Errors
+    /// Same as [`CachedRecord::of`].
+    pub fn of_parts(record: &Record<'_>) -> Result<Self, Reason> {
+        let mut bytes = vec![0; RecordImage::len_of(record)];
+        RecordImage::write_stored(record, &mut bytes);
+        Self::of(record, &bytes)
+    }
+
     /// Copies a borrowed record.
     #[must_use]
     pub fn of_image(image: RecordImage<'_>) -> Self {
@@ -157,6 +167,16 @@ impl<'a> RecordImage<'a> {
             here.copy_from_slice(part);
             rest = behind;
         }
+    }
+
+    /// Encodes a record as it is stored, but without checksums, for [`slotcask_format::record::take_apart`].
+    ///
+    /// # Panics
+    /// Panics if `out` is too short.
+    #[inline]
+    pub fn write_stored(record: &Record<'_>, out: &mut [u8]) {
+        Self::write(record, out);
+        out[std::mem::offset_of!(RecordHeader, flags)] = record.flags;
     }
 
     #[inline]

@@ -6,6 +6,7 @@
 
 use crate::hash::KeyHash;
 use crate::location::Location;
+use slotcask_format::checksum::Seed;
 use slotcask_format::record::{Record, RecordHeader};
 use slotcask_ordered::word_of;
 use std::num::NonZeroU64;
@@ -13,7 +14,7 @@ use std::num::NonZeroU64;
 /// A run is written when its records have this many bytes.
 const RUN_SIZE: usize = 16 << 20;
 /// Maximum size of a record in a run. Larger records gain nothing from being sorted.
-pub(crate) const GATHERED_MAX: usize = 32 << 10;
+pub(crate) const GATHERED_MAX: usize = slotcask_format::sorted::ROW_SIZE_MAX;
 
 /// A live put that is to be copied.
 #[derive(Debug, Clone, Copy)]
@@ -48,19 +49,28 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Adds a record, which was decoded from `bytes`.
-    pub(crate) fn push(&mut self, record: &Record<'_>, bytes: &[u8], live: Live) {
+    /// Adds a record, which was decoded from `bytes`. A row of a sorted file has no bytes, and is encoded with `seed`.
+    pub(crate) fn push(&mut self, record: &Record<'_>, (bytes, seed): (&[u8], Seed), live: Live) {
         let start = self.bytes.len() as u32;
         let key_start = start + (RecordHeader::SIZE + record.extension.len()) as u32;
-        let (key_end, end) = (key_start + record.key.len() as u32, start + bytes.len() as u32);
+        let (key_end, end) = (key_start + record.key.len() as u32, start + record.size() as u32);
         let (table, head) = (record.table, word_of(record.key));
         self.bytes.extend_from_slice(bytes);
+        if bytes.is_empty() {
+            self.bytes.resize(end as usize, 0);
+            record.encode(seed, &mut self.bytes[start as usize..]);
+        }
         self.items.push(Item { table, head, start, key_start, key_end, end, live });
     }
 
     /// Memory of the records in bytes.
     pub(crate) fn size(&self) -> usize {
         self.bytes.len() + size_of_val(&*self.items)
+    }
+
+    /// Size of the records in bytes, until the last one was returned.
+    pub(crate) const fn len(&self) -> usize {
+        self.bytes.len()
     }
 
     pub(crate) const fn is_full(&self) -> bool {

@@ -1,21 +1,16 @@
-//! Writes the output files of a merge.
+//! Writes a data file of frames, for a merge.
 
 use crate::CaskIdent;
-use crate::error::CaskError;
 use crate::error::Result;
 use crate::hint_builder::HintBuilder;
-use crate::hints::{open_data, write_hint};
-use crate::load::FileFigures;
 use crate::location::Location;
-use slotcask_format::file_name::{MERGE_RESERVE, ShardFile, TEMPORARY};
+use crate::output::{Output, OutputFile};
 use slotcask_format::flush::{FLUSH_MAGIC, FLUSH_MERGED, FlushHeader, flush_seed};
-use slotcask_format::manifest::{DataFileState, DataOrigin};
+use slotcask_format::manifest::DataOrigin;
 use slotcask_format::record::Record;
 use slotcask_format::segment::{SEGMENT_DATA_OFFSET, SegmentHeader};
-use slotcask_format::{BLOCK_SIZE, FORMAT_VERSION, mutants, round_up};
-use slotcask_io::{AlignedBuf, Env, File, OpenMode};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use slotcask_format::{FORMAT_VERSION, round_up};
+use slotcask_io::{AlignedBuf, Env};
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
 
@@ -35,28 +30,10 @@ pub struct Frame {
     pub used: usize,
 }
 
-/// A complete and synced data file that the manifest does not list yet.
-#[derive(Debug)]
-pub struct Output {
-    /// Frames that [`crate::Merge::take_frames`] has not returned yet.
-    pub(crate) frames: Vec<Frame>,
-    /// The manifest entry of the file.
-    pub state: DataFileState,
-    /// Statistics of the file.
-    pub figures: FileFigures,
-    /// The file, open for reading.
-    pub file: Arc<dyn File>,
-}
-
-/// A data file that is being written.
+/// A data file that is being written. Dropping it deletes the file.
 pub(crate) struct DataWriter {
-    env: Env,
-    ident: CaskIdent,
+    file: OutputFile,
     generation: u64,
-    temporary: PathBuf,
-    /// The file uses the space that is reserved for merges.
-    reserved: bool,
-    file: Arc<dyn File>,
     hash_seed: u64,
     listing: HintBuilder,
     offset: u64,
@@ -72,47 +49,15 @@ pub(crate) struct DataWriter {
 }
 
 impl DataWriter {
+    /// See [`OutputFile::create`].
     pub(crate) fn create(
-        env: &Env,
-        ident: &CaskIdent,
-        generation: u64,
-        hash_seed: u64,
+        (env, ident): (&Env, &CaskIdent),
+        (generation, hash_seed): (u64, u64),
+        in_reserve: bool,
     ) -> Result<Self> {
-        let temporary = temporary_of(ident, generation);
-        let file = env.disk.open(&temporary, OpenMode::Create)?;
-        Ok(Self::of(env, ident, generation, hash_seed, (temporary, file)))
-    }
-
-    /// Like [`DataWriter::create`], but writes into the space reserved for merges on a full disk.
-    /// The reserve file is renamed while in use, so that no other task can take the same space.
-    pub(crate) fn in_reserve(
-        env: &Env,
-        ident: &CaskIdent,
-        generation: u64,
-        hash_seed: u64,
-    ) -> Result<Self> {
-        let temporary = temporary_of(ident, generation);
-        env.disk.rename(&ident.dir.join(MERGE_RESERVE), &temporary)?;
-        let opened = env.disk.open(&temporary, OpenMode::ReadWrite);
-        let file = opened.inspect_err(|_| give_reserve_back(env, ident, &temporary))?;
-        let writer = Self::of(env, ident, generation, hash_seed, (temporary, file));
-        Ok(Self { reserved: true, ..writer })
-    }
-
-    fn of(
-        env: &Env,
-        ident: &CaskIdent,
-        generation: u64,
-        hash_seed: u64,
-        (temporary, file): (PathBuf, Arc<dyn File>),
-    ) -> Self {
-        Self {
-            env: env.clone(),
-            ident: ident.clone(),
+        Ok(Self {
+            file: OutputFile::create(env, ident, generation, in_reserve)?,
             generation,
-            temporary,
-            reserved: false,
-            file,
             hash_seed,
             listing: HintBuilder::new(generation, DataOrigin::Merged),
             offset: SEGMENT_DATA_OFFSET,
@@ -124,7 +69,7 @@ impl DataWriter {
             previous: 0,
             keeps_frames: false,
             frames: Vec::new(),
-        }
+        })
     }
 
     /// Current size in bytes.
@@ -153,9 +98,7 @@ impl DataWriter {
         self.count += 1;
         self.sequence_min = self.sequence_min.min(record.sequence);
         self.epoch_max = self.epoch_max.max(record.epoch);
-        self.listing.add(record, offset, bytes.len(), self.hash_seed)?;
-        let (generation, size) = (self.generation, bytes.len());
-        Location::new(generation, offset, size).ok_or(CaskError::Place { generation, offset, size })
+        self.listing.add(record, offset, bytes.len(), self.hash_seed)
     }
 
     fn write_frame(&mut self) -> Result<()> {
@@ -180,11 +123,10 @@ impl DataWriter {
             previous: U64::new(self.previous),
             time_floor_ms: U64::ZERO,
         };
-        let seed = flush_seed(self.ident.store, self.ident.shard, self.generation);
+        let seed = flush_seed(self.file.ident().store, self.file.ident().shard, self.generation);
         header.seal(seed, &self.frame[FlushHeader::SIZE..size]);
         self.frame[..FlushHeader::SIZE].copy_from_slice(header.as_bytes());
-        self.file.allocate(self.offset + size as u64)?;
-        self.file.write_at(self.offset, &self.frame[..size])?;
+        self.file.append(self.offset, &self.frame[..size])?;
         if self.keeps_frames {
             let bytes = std::mem::replace(&mut self.frame, AlignedBuf::with_capacity(FRAME_SIZE));
             let (generation, offset, used) = (self.generation, self.offset, self.used);
@@ -201,70 +143,13 @@ impl DataWriter {
     /// Completes and syncs the file, and writes its hint. The caller syncs the directory. After an error the file is
     /// deleted.
     pub(crate) fn finish(mut self) -> Result<Output> {
-        match self.complete() {
-            Ok(()) => Ok(self.named()),
-            Err(error) => {
-                self.discard();
-                Err(error)
-            }
-        }
-    }
-
-    /// Writes the remaining data and renames the file to its final name.
-    fn complete(&mut self) -> Result<()> {
         if self.count > 0 {
             self.write_frame()?;
         }
-        let mut block = AlignedBuf::zeroed(BLOCK_SIZE);
-        let header =
-            SegmentHeader::new(self.ident.store, self.ident.shard, self.generation, self.offset, 0);
-        block[..SegmentHeader::SIZE].copy_from_slice(header.as_bytes());
-        self.file.write_at(0, &block)?;
-        if self.reserved {
-            // Removes unused space and its old contents.
-            self.file.truncate(self.offset)?;
-        }
-        if !mutants::active("merge_skips_sync") {
-            self.file.sync()?;
-        }
-        let name = self.ident.dir.join(ShardFile::Data(self.generation).name());
-        Ok(self.env.disk.rename(&self.temporary, &name)?)
-    }
-
-    /// Writes the hint of the file and reopens it for reading.
-    fn named(self) -> Output {
-        let (state, hint) = self.listing.finish(self.offset, self.previous);
-        if let Err(error) = write_hint(&self.env, &self.ident, &state, &hint) {
-            // The next opening rebuilds the hint.
-            tracing::warn!(%error, "could not write a hint; the next opening rebuilds it");
-        }
-        let file = open_data(&self.env, &self.ident, &state).unwrap_or_else(|error| {
-            tracing::warn!(%error, "could not reopen a data file; reads use the descriptor of its writer");
-            self.file
-        });
-        let figures = FileFigures::of(self.generation, &hint);
-        Output { frames: self.frames, state, figures, file }
-    }
-
-    /// Deletes the unfinished file.
-    pub(crate) fn discard(self) {
-        if self.reserved {
-            give_reserve_back(&self.env, &self.ident, &self.temporary);
-            return;
-        }
-        if let Err(error) = self.env.disk.remove(&self.temporary) {
-            tracing::warn!(%error, "could not remove an output of a merge; the next opening removes it");
-        }
-    }
-}
-
-fn temporary_of(ident: &CaskIdent, generation: u64) -> PathBuf {
-    ident.dir.join(format!("{}{TEMPORARY}", ShardFile::Data(generation).name()))
-}
-
-/// Renames the file back, so that it reserves the space again.
-fn give_reserve_back(env: &Env, ident: &CaskIdent, temporary: &Path) {
-    if let Err(error) = env.disk.rename(temporary, &ident.dir.join(MERGE_RESERVE)) {
-        tracing::warn!(%error, "could not restore the space reserved for merges on a full disk");
+        let CaskIdent { store, shard, .. } = *self.file.ident();
+        let header = SegmentHeader::new(store, shard, self.generation, self.offset, 0);
+        let output =
+            self.file.finish(header.as_bytes(), self.listing, (self.offset, self.previous));
+        Ok(Output { frames: self.frames, ..output? })
     }
 }

@@ -239,9 +239,11 @@ pub fn decode_hint(ident: &HintIdent, bytes: &[u8]) -> Result<HintTables, Reason
 /// Fails if the entries are not sorted, or if one of them is impossible.
 pub fn check_entries(entries: &[HintEntry], data_end: u64) -> Result<(), Reason> {
     let fits = |entry: &HintEntry| {
+        let (offset, is_row) =
+            (u64::from(entry.offset_8.get()) * 8, entry.size_code >= crate::sorted::ROW_CODE_MIN);
         entry.stripe.get() < HINT_STRIPES
             && matches!(entry.kind, 1..=4)
-            && u64::from(entry.offset_8.get()) * 8 < data_end
+            && (offset < data_end || is_row && crate::sorted::block_of(offset).0 < data_end)
     };
     if !entries.is_sorted_by_key(HintEntry::rank) || !entries.iter().all(fits) {
         let count = entries.len() as u64;

@@ -94,6 +94,8 @@ pub fn tables() -> Vec<Layout> {
         crate::slot::SlotHeader::LAYOUT,
         crate::page_map::MapBlockHeader::LAYOUT,
         crate::double_write::DoubleWriteHeader::LAYOUT,
+        crate::sorted::SortedHeader::LAYOUT,
+        crate::sorted::RowBlockHeader::LAYOUT,
         crate::hint::HintHeader::LAYOUT,
         crate::hint::HintTable::LAYOUT,
         crate::hint::HintEntry::LAYOUT,

@@ -33,6 +33,7 @@ pub mod schema;
 pub mod segment;
 pub mod slot;
 pub mod slot_file;
+pub mod sorted;
 pub mod superblock;
 
 pub use block::{BLOCK_SIZE, round_up};

@@ -106,6 +106,8 @@ pub enum DataOrigin {
     Sealed = 1,
     /// The output of a merge, or copies of live records from segments that left the log.
     Merged = 2,
+    /// A [sorted file](crate::sorted), written by a merge or a bulk load.
+    Sorted = 3,
 }
 
 /// A file of cask records that is not part of the log any more.
@@ -117,7 +119,7 @@ pub struct DataFileState {
     pub origin: DataOrigin,
     /// Offset after the last frame.
     pub end: u64,
-    /// Header checksum of the file's last frame.
+    /// Header checksum of the file's last frame, or the checksum of its last block of rows.
     pub frame_checksum: u64,
     /// Number of cask records in the file.
     pub records: u64,
@@ -134,17 +136,18 @@ pub struct DataFileState {
 impl DataFileState {
     const SIZE: usize = 8 + 1 + 5 * 8 + 2 * 4;
 
-    fn encode(&self, out: &mut Writer) {
+    pub(crate) fn encode(&self, out: &mut Writer) {
         out.u64(self.generation).u8(self.origin as u8).u64(self.end).u64(self.frame_checksum);
         out.u64(self.records).u64(self.sequence_min).u64(self.sequence_max);
         out.u32(self.epoch_min).u32(self.epoch_max);
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Reason> {
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, Reason> {
         let generation = reader.u64()?;
         let origin = match reader.u8()? {
             1 => DataOrigin::Sealed,
             2 => DataOrigin::Merged,
+            3 => DataOrigin::Sorted,
             found => {
                 return Err(Reason::Unknown { what: "data file origin", found: u64::from(found) });
             }

@@ -318,6 +318,21 @@ pub const AHEAD: &[(&str, &str)] = &[
     ("ahead_skips_unflushed", "a scan that reads ahead passes over values that are not on disk"),
 ];
 
+/// Planted bugs of sorted files and bulk loads. `tests/cask/sorted_files.rs` catches them.
+pub const SORTED: &[(&str, &str)] = &[
+    ("believe_block", "a block of rows that does not match its checksum is accepted"),
+    ("block_seed_without_offset", "a block of rows is valid at any offset of its file"),
+    ("key_list_names_next_row", "a key list names the row after that of each key"),
+    ("keys_used_before_verified", "an opening uses a key list before it has verified all of it"),
+    ("merge_loses_sorted_file", "a merge does not complete its last sorted file"),
+    ("load_skips_directory_sync", "a load record names a file whose name is not durable"),
+    ("load_ignores_writes", "a file is loaded although its table was written meanwhile"),
+    ("load_ignores_snapshots", "a file is loaded although a snapshot is open"),
+    ("load_keeps_history", "readers of the log pass a load record"),
+    ("load_not_redone", "an opening passes over a load record"),
+    ("load_not_listed", "a load record leaves the log, and the manifest lacks its file"),
+];
+
 /// Planted bugs of the pages of ordered cask tables, and of merges in key order.
 /// `tests/cask/ordered_pages.rs` catches them.
 pub const PAGES: &[(&str, &str)] = &[
@@ -426,6 +441,7 @@ pub fn active(name: &str) -> bool {
             MEMORY,
             AHEAD,
             PAGES,
+            SORTED,
             LOAD,
             WATCH
         ]

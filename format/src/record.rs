@@ -78,6 +78,8 @@ pub enum RecordKind {
     /// A no-op that takes up a sequence. Followers log it to keep their sequences equal to the
     /// leader's.
     Skip = 10,
+    /// Adds the rows of a sorted file to a table. The value is a [`crate::sorted::encode_load`].
+    Load = 11,
 }
 
 impl RecordKind {
@@ -95,6 +97,7 @@ impl RecordKind {
             8 => Self::Grow,
             9 => Self::Reset,
             10 => Self::Skip,
+            11 => Self::Load,
             _ => return None,
         })
     }

@@ -11,11 +11,10 @@ use zerocopy::{FromBytes, IntoBytes};
 /// Magic number of a store.
 pub const STORE_MAGIC: u32 = u32::from_le_bytes(*b"SCAS");
 /// Required features that this build knows.
-pub const FEATURES_REQUIRED: u64 =
-    FEATURE_TORN_PAGE_PROTECTION | FEATURE_COPY | FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES;
+pub const FEATURES_REQUIRED: u64 = FEATURE_TORN_PAGE_PROTECTION | FEATURE_COPY | FEATURES_NEW;
 /// Required features that are set when a store is created, or when an older store is opened for
 /// writing.
-pub const FEATURES_NEW: u64 = FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES;
+pub const FEATURES_NEW: u64 = FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES | FEATURE_SORTED_FILES;
 /// Slot pages are written twice: to the double-write area and in place.
 pub const FEATURE_TORN_PAGE_PROTECTION: u64 = 1;
 /// The store is a copy that follows a leader; only the follower writes to it.
@@ -24,6 +23,8 @@ pub const FEATURE_COPY: u64 = 2;
 pub const FEATURE_SIZED_SEGMENTS: u64 = 4;
 /// Fixed tables may have their slots in the manifest instead of files.
 pub const FEATURE_SMALL_TABLES: u64 = 8;
+/// Ordered cask tables may have their rows in sorted files.
+pub const FEATURE_SORTED_FILES: u64 = 16;
 /// Optional feature: the store was restored from a backup or a copy, and has begun no epoch since.
 pub const OPTIONAL_RESTORED: u64 = 1;
 /// Maximum number of shards in a store.

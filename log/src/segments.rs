@@ -320,6 +320,8 @@ impl<S> ShardLog<S> {
         state.segments.retain(|generation| *generation >= floor);
         state.floor_sequence = first;
         history::keep(&mut state, &left, self.history_limit());
+        let barred = self.trail.lock().barred;
+        state.history.retain(|kept| kept.first_sequence > barred);
         if mutants::active("recycle_too_early") {
             for generation in &gone {
                 self.recycle(&mut maintenance, *generation);

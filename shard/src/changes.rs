@@ -168,7 +168,7 @@ fn change(record: &Record<'_>) -> std::result::Result<Change, slotcask_format::R
         RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable => {
             Action::Catalogue(Ddl::decode(record.value)?)
         }
-        RecordKind::Grow | RecordKind::Reset | RecordKind::Skip => Action::Other,
+        RecordKind::Grow | RecordKind::Reset | RecordKind::Skip | RecordKind::Load => Action::Other,
     };
     let (sequence, epoch, table) = (record.sequence, record.epoch, record.table);
     Ok(Change { sequence, epoch, table, action })

@@ -1,6 +1,6 @@
 //! Counts the live and dead records of each file, under the shard lock.
 
-use slotcask_cask::{HintBuilder, Keydir, Listed, Location};
+use slotcask_cask::{FileFigures, HintBuilder, Keydir, Listed, Location};
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
@@ -48,6 +48,8 @@ struct Counted {
     used: FileUse,
     /// Value of [`FileUsage::gone_bytes`] when the file's tombstones were last found to be needed.
     judged: u64,
+    /// Total size of the puts of ordered tables that a sorted file could hold. Known once a segment has left the log.
+    sortable: u64,
     /// A merge could not read the file.
     unreadable: bool,
     /// The in-memory hint of a segment, built from the records appended since the store was opened.
@@ -166,6 +168,25 @@ impl FileUsage {
     pub(crate) fn set(&mut self, generation: u64, used: FileUse) {
         let judged = self.gone_bytes;
         self.files.insert(generation, Counted { used, judged, ..Counted::default() });
+    }
+
+    /// Adds a file of a bulk load, all of whose rows are live.
+    pub(crate) fn add_loaded(&mut self, generation: u64, figures: &FileFigures) {
+        let FileFigures { bytes, records, .. } = *figures;
+        let live = FileUse { live_bytes: bytes, live_records: records, ..FileUse::default() };
+        self.set(generation, FileUse { bytes, records, ..live });
+    }
+
+    /// Records the total size of a file's puts that a sorted file could hold.
+    pub(crate) fn set_sortable(&mut self, generation: u64, bytes: u64) {
+        self.files.entry(generation).or_default().sortable = bytes;
+    }
+
+    /// True for a former segment that is mostly rows of ordered tables, at least `size_min` bytes of them.
+    pub(crate) fn is_unsorted(&self, file: &DataFileState, size_min: u64) -> bool {
+        let is_due =
+            |it: &Counted| !it.unreadable && it.sortable >= size_min.max(it.used.bytes / 2);
+        file.origin == DataOrigin::Sealed && self.files.get(&file.generation).is_some_and(is_due)
     }
 
     /// Removes a deleted file.

@@ -334,7 +334,7 @@ impl Image {
             let is_live = record.kind == RecordKind::Put
                 && record.sequence <= up_to
                 && keydir.get(KeyHash::of(hash_seed, record.key))
-                    == Location::new(generation, offset, size);
+                    == Location::of(state.origin, generation, offset, size);
             if is_live {
                 push(seed, &Record { epoch, slot: SLOT_NONE, ..*record }, out);
             }
@@ -344,8 +344,8 @@ impl Image {
                 self.reading = Some(Reading::Frames(reader));
                 true
             }),
-            Some(Reading::Frames(reader)) => reader.next(|record, offset, bytes| {
-                visit(record, offset, bytes.len());
+            Some(Reading::Frames(reader)) => reader.next(|record, offset, _| {
+                visit(record, offset, record.size());
                 Ok(())
             }),
             Some(Reading::Live { places, offset, error }) => {

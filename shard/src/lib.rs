@@ -48,8 +48,8 @@ mod witness;
 mod worker;
 
 pub use apply::{
-    Absent, Change, Hashed, HashedKey, KeyRange, Paged, Row, ShardGuard, Step, TableRef, Turn,
-    WaitPolicy, WriteBlocked, prefix_end,
+    Absent, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, Row, ShardGuard, Step,
+    TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
 };
 pub use catalogue::{Catalogue, CatalogueEntry};
 pub use clock_mark::{ClockMark, ClockMarks};

@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | segments leave the log | a checkpoint | a segment that is at least half live becomes a data file, truncated to its content. From other segments, live records and needed tombstones are copied to new files |
 //! | merge of data files | the files hold 1.28 times the needed bytes plus half a segment (see `choice`) | live records and needed tombstones are copied out of the files that free the most space |
+//! | sorting | the shard is idle, and has many unsorted rows of ordered tables (see `sorting`) | former segments are merged into sorted files |
 //! | merge on a full disk | no space is left | see `reclaim` |
 //!
 //! Rules:
@@ -28,6 +29,7 @@ mod leaving;
 pub(crate) mod loan;
 mod reclaim;
 mod removal;
+pub(crate) mod sorting;
 
 use crate::apply::{Change, Row};
 use crate::error::{Error, Result};
@@ -40,11 +42,12 @@ use loan::Copied;
 use parking_lot::MutexGuard;
 use slotcask_cask::{
     CacheKey, CaskIdent, Frame, HintBuilder, Input, KeyHash, KeyPlace, Keydir, Limits, Location,
-    Merge, Merged, MovesRead, View,
+    Merge, Merged, MovesRead, SortedLimits, View,
 };
-use slotcask_format::manifest::{DataFileState, ManifestState};
+use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState};
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind};
+use slotcask_format::sorted::ROWS_END_MAX;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -135,6 +138,10 @@ impl View for ShardView<'_> {
         self.seen.keydirs.get(&table).is_some_and(|(keydir, _)| keydir.ordered().is_some())
     }
 
+    fn is_compressed(&self, table: u32) -> bool {
+        self.seen.compressed.contains(&table)
+    }
+
     fn now_ms(&self) -> u64 {
         self.shard.timer.now_ms(&self.shard.env)
     }
@@ -172,16 +179,18 @@ impl MergeView {
 
 impl Shard {
     fn see(&self) -> MergeView {
-        let keydirs = {
+        let (keydirs, compressed) = {
             let guard = self.lock();
             let state = guard.state_ref();
             let seen = |(table, keydir): (&u32, &Arc<Keydir>)| {
                 let cleared = state.catalogue.tables.get(table)?.clear_sequence;
                 Some((*table, (keydir.clone(), cleared)))
             };
-            state.casks.iter().filter_map(seen).collect()
+            let tables = state.catalogue.tables.iter();
+            let compressed = tables.filter(|(_, entry)| entry.schema.compression.is_some());
+            (state.casks.iter().filter_map(seen).collect(), compressed.map(|(id, _)| *id).collect())
         };
-        MergeView { keydirs, history: self.history.lock().clone() }
+        MergeView { keydirs, compressed, history: self.history.lock().clone() }
     }
 
     /// True if a merge should be cancelled, because the store is being closed or the shard has failed.
@@ -314,9 +323,13 @@ impl Shard {
 
     /// Begins a merge if one is due. Returns whether it did.
     pub(crate) fn begin_merge_if_due(&self, upkeep: &mut Upkeep) -> Result<bool> {
-        let chosen = self.choose(&self.log.data_files(), upkeep.freeing.is_merging);
+        let data = self.log.data_files();
+        let mut chosen = self.choose(&data, upkeep.freeing.is_merging);
         if chosen.is_empty() {
             self.log.set_behind(0);
+            chosen = self.choose_unsorted(&data, &mut upkeep.quiet);
+        }
+        if chosen.is_empty() {
             return Ok(false);
         }
         let manifest = self.log.manifest_state();
@@ -417,9 +430,10 @@ impl Shard {
         unreadable.map_or(Ok(done), Err)
     }
 
-    /// Data files with dead records.
+    /// Data files with dead records, or with unsorted rows of ordered tables.
     fn wasteful(&self) -> Vec<u64> {
         let manifest = self.log.manifest_state();
+        let unsorted = self.unsorted(&manifest.data);
         let guard = self.lock();
         let ShardState { usage, expiry, casks, .. } = guard.state_ref();
         // Count expired values as dead. Expiry does not run before the first write after opening,
@@ -435,6 +449,7 @@ impl Shard {
             used.live_records < used.records
                 || used.records < file.records
                 || vanished.contains(&file.generation)
+                || unsorted.contains(file)
         };
         manifest.data.iter().filter(is_wasteful).map(|file| file.generation).collect()
     }
@@ -463,6 +478,13 @@ impl Shard {
             false => self.limits(),
         };
         let merge = Merge::new(&self.env, &self.cask_ident(), inputs_open, others, limits);
+        let merge = match in_reserve {
+            false => merge.with_sorted_files(self.sorted_limits()),
+            true if inputs.iter().any(|file| file.origin == DataOrigin::Sorted) => {
+                merge.with_sorted_files(SortedLimits { file_size: ROWS_END_MAX, run_min: 0 })
+            }
+            true => merge,
+        };
         let started = self.env.clock.monotonic();
         debug_assert!(upkeep.merge.is_none(), "one merge at a time");
         upkeep.merges_begun += 1;

@@ -15,7 +15,7 @@ use crate::damage::Damage;
 use crate::error::{Error, Result};
 use crate::witness::ManifestWitness;
 use slotcask_cask::{
-    Cache, CacheKey, CachedRecord, CaskError, KeyHash, Keydir, Location, RecordImage,
+    BlockReader, Cache, CacheKey, CachedRecord, CaskError, KeyHash, Keydir, Location, RecordImage,
 };
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::checksum::Seed;
@@ -137,7 +137,7 @@ impl RecordReader {
         if !self.files.can_hold(at.generation(), found.sequence()) {
             let reason =
                 format!("a record of sequence {}, which is not of this file", found.sequence());
-            return Err(self.corrupt(at, at.offset(), reason));
+            return Err(self.corrupt(at, at.span().start, reason));
         }
         Ok(Some(found))
     }
@@ -160,13 +160,13 @@ impl RecordReader {
     #[cold]
     pub fn misplaced(&self, at: Location) -> Error {
         let reason = "this record was written for another place".to_owned();
-        self.corrupt(at, at.offset(), reason)
+        self.corrupt(at, at.span().start, reason)
     }
 
     /// The error for a missing file to which a keydir still points.
     #[cold]
     pub fn absent(&self, at: Location) -> Error {
-        self.corrupt(at, at.offset(), "the file is not there".to_owned())
+        self.corrupt(at, at.span().start, "the file is not there".to_owned())
     }
 
     /// Returns the error for an invalid record. Either the file is damaged, or a concurrent writer
@@ -186,7 +186,8 @@ impl RecordReader {
     /// Returns the key of the damaged record at `at`, if the key is intact. The header checksum
     /// does not cover the key, so `is_it` must verify the key's hash.
     pub fn damaged_key(&self, at: Location, is_it: impl Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
-        let file = self.files.get(at.generation())?;
+        // The keys of a damaged block cannot be told from its other bytes.
+        let file = self.files.get(at.generation()).filter(|_| !at.is_in_block())?;
         let (bytes, skip) = blocks_of(&*file, at).ok()?;
         let (record, _) = decode_vouched(self.seed, bytes.get(skip..)?).ok()?;
         is_it(record.key).then(|| record.key.to_vec())
@@ -200,13 +201,18 @@ impl RecordReader {
         is_it: impl Fn(&[u8]) -> bool,
         f: impl FnOnce(&Record<'_>, usize),
     ) -> Result<()> {
+        if at.is_in_block() {
+            let mut reader = BlockReader::default();
+            let row = reader.row((file, self.seed), at, || 0);
+            return row.map(|row| f(&row, row.size())).map_err(|error| self.error(at, error));
+        }
         let (bytes, skip) = blocks_of(file, at).map_err(|error| self.error(at, error))?;
         let decoded = decode(self.seed, bytes.get(skip..).unwrap_or_default());
         decoded.map(|(record, size)| f(&record, size)).map_err(|reason| {
             let of_key = self.damaged_key(at, is_it).map_or_else(String::new, |key| {
                 format!(", in the value of \"{}\": write or delete this key", key.escape_ascii())
             });
-            self.corrupt(at, at.offset(), format!("{reason}{of_key}"))
+            self.corrupt(at, at.span().start, format!("{reason}{of_key}"))
         })
     }
 

@@ -116,6 +116,8 @@ pub struct ReadShard {
     rebuilt: Vec<(DataFileState, HintTables)>,
     /// The value cache, whose limit also covers the values in the pages of ordered cask tables.
     cache: Cache,
+    /// Sequence of the last load record in the log, or 0.
+    last_load: u64,
 }
 
 /// Reads a shard, and decides whether it is valid.
@@ -150,7 +152,9 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
     }
     fill_report(&mut report, &scan);
     report.void_slots += redo.void_records;
-    redo.cask.load_pages(context, number)?;
+    redo.cask.load_pages(context, number, redo.has_compression())?;
+    redo.cask.loaded.iter().for_each(|(_, file)| opening.keep_loaded(file.generation));
+    let last_load = redo.cask.last_load;
     let data = std::mem::take(&mut redo.cask.files);
     let rebuilt = std::mem::take(&mut redo.cask.rebuilt);
     let cache = std::mem::take(&mut redo.cask.cache);
@@ -160,7 +164,18 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
         opening.forget_time();
     }
     let time_floor_ms = if context.reset_time { 0 } else { scan.time_floor_ms };
-    Ok(ReadShard { number, opening, state, clean, report, time_floor_ms, data, rebuilt, cache })
+    Ok(ReadShard {
+        number,
+        opening,
+        state,
+        clean,
+        report,
+        time_floor_ms,
+        data,
+        rebuilt,
+        cache,
+        last_load,
+    })
 }
 
 /// Lists the expiry times of slots, using the current time of the store. With a clock that is behind, all values would
@@ -180,7 +195,7 @@ fn list_deadlines(state: &mut ShardState, now_ms: u64) -> Result<()> {
 /// store.
 pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Result<OpenedShard> {
     let ReadShard { number, opening, mut state, clean, mut report, .. } = read;
-    let ReadShard { time_floor_ms, data, rebuilt, cache, .. } = read;
+    let ReadShard { time_floor_ms, data, rebuilt, cache, last_load, .. } = read;
     let of_log = |error| Error::of_log(error, u32::from(number));
     if !context.read_only {
         list_deadlines(&mut state, now_ms)?;
@@ -228,6 +243,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
                 moved((context, &cache), number, state, record, (generation, offset));
             })
             .map_err(of_log)?;
+        log.bar_readers_through(last_load);
         sweep_tables(context, &log, &keep)?;
         files = log.files().clone();
         let cask_ident = context.cask_ident(number);

@@ -187,6 +187,8 @@ pub struct Upkeep {
     pub passes: Passes,
     /// The state of freeing space after expiry.
     pub freeing: Freeing,
+    /// How long the shard has had no writes.
+    pub quiet: crate::merge::sorting::Quiet,
 }
 
 /// A merge that failed or had no space.
@@ -246,6 +248,11 @@ impl Removals {
 impl Shard {
     pub(crate) fn upkeep_stats(&self) -> UpkeepStats {
         *self.figures.lock()
+    }
+
+    /// False if the store must start no threads.
+    pub const fn has_threads(&self) -> bool {
+        self.options.background
     }
 
     /// The shard number in the type that errors use.

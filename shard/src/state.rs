@@ -8,6 +8,7 @@ use crate::file_usage::FileUsage;
 use crate::past::Past;
 use slotcask_cask::Keydir;
 use slotcask_fixed::FixedTable;
+use slotcask_format::manifest::DataFileState;
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
 use slotcask_format::schema::{Ddl, TableSchema};
@@ -42,6 +43,8 @@ pub struct ShardState {
     pub casks: BTreeMap<u32, Arc<Keydir>>,
     /// Live and dead records in each file.
     pub usage: FileUsage,
+    /// Sorted files that only the log names, with the sequences of their load records.
+    pub loaded: Vec<(u64, DataFileState)>,
     /// Expiry times of cask records.
     pub expiry: RecordDeadlines,
     /// Expiry times of slots.

@@ -4,13 +4,14 @@ use crate::cask::shared::CaskTable;
 use crate::error_fuse::ErrorFuse;
 use crate::expiry::Expiry;
 use crate::snapshot::Snapshot;
-use slotcask_cask::{CachedRecord, KeyHash, Location};
+use slotcask_cask::{BlockReader, CachedRecord, CaskError, KeyHash, Location};
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::mutants;
 use slotcask_format::record::{self, RecordKind};
 use slotcask_io::AlignedBuf;
 use slotcask_log::Files;
 use slotcask_shard::{Error, OpenFiles, Reads, Result};
+use std::path::Path;
 
 /// Size of the read-ahead buffer in bytes.
 const WINDOW: usize = 256 << 10;
@@ -33,6 +34,8 @@ pub struct CaskIter {
     /// The files of the listed records. They are held open, because a merge may remove them from the store meanwhile.
     files: OpenFiles,
     window: Option<Window>,
+    /// Created for the first row of a sorted file.
+    blocks: Option<Box<BlockReader>>,
     ended: ErrorFuse,
 }
 
@@ -70,6 +73,7 @@ impl CaskIter {
             loaded: false,
             files: OpenFiles::new(),
             window: None,
+            blocks: None,
             ended: ErrorFuse::default(),
         }
     }
@@ -259,6 +263,9 @@ impl CaskIter {
     }
 
     fn read(&mut self, at: Location, stored: u64) -> Result<CachedRecord> {
+        if at.is_in_block() {
+            return self.read_row(at);
+        }
         if let Some(record) = self.ahead(at, stored) {
             return Ok(record);
         }
@@ -270,8 +277,9 @@ impl CaskIter {
         let file = self.files.get(&at.generation()).ok_or_else(|| shelf.absent(at))?;
         // Read ahead, because locations are visited in file order.
         let start = at.offset() / BLOCK_SIZE as u64 * BLOCK_SIZE as u64;
-        let wanted =
-            self.end_of_dense(at).saturating_sub(start).next_multiple_of(BLOCK_SIZE as u64);
+        let wanted = end_of_dense(at, &self.places)
+            .saturating_sub(start)
+            .next_multiple_of(BLOCK_SIZE as u64);
         let left = file.size()?.saturating_sub(start).min(wanted).min(WINDOW as u64) as usize;
         if left >= at.size_max() + BLOCK_SIZE {
             let mut bytes = AlignedBuf::zeroed(left / BLOCK_SIZE * BLOCK_SIZE);
@@ -286,16 +294,17 @@ impl CaskIter {
         Ok(record)
     }
 
-    /// End offset of the records that are read together with the record at `at`.
-    fn end_of_dense(&self, at: Location) -> u64 {
-        let mut end = at.offset() + at.size_max() as u64;
-        for (next, _) in self.places.iter().rev() {
-            if next.generation() != at.generation() || !is_near(at.offset(), end, next.offset()) {
-                break;
-            }
-            end = next.offset() + next.size_max() as u64;
-        }
-        end
+    /// Reads a row of a sorted file.
+    fn read_row(&mut self, at: Location) -> Result<CachedRecord> {
+        let shelf = &self.table.store.shelves[self.shard];
+        let file = self.files.get(&at.generation()).ok_or_else(|| shelf.absent(at))?;
+        let (blocks, until) =
+            (self.blocks.get_or_insert_default(), || end_of_dense(at, &self.places));
+        let row = blocks.row((&**file, shelf.seed), at, until).and_then(|row| {
+            let corrupt = |reason| CaskError::corrupt(Path::new(""), at.span().start, reason);
+            CachedRecord::of_parts(&row).map_err(corrupt)
+        });
+        row.map_err(|error| shelf.error(at, error))
     }
 
     /// Returns the record at `at` if the read-ahead buffer contains all of it. Bytes that were not flushed when the
@@ -310,6 +319,19 @@ impl CaskIter {
         let found = CachedRecord::of(&found, bytes).ok()?;
         self.is_of(at, stored, &found).then_some(found)
     }
+}
+
+/// End offset of the records that are read together with the record at `at`. `places` follow it, in reverse order.
+fn end_of_dense(at: Location, places: &[(Location, u64)]) -> u64 {
+    let mut span = at.span();
+    for (next, _) in places.iter().rev() {
+        if next.generation() != at.generation() || !is_near(span.start, span.end, next.span().start)
+        {
+            break;
+        }
+        span.end = next.span().end;
+    }
+    span.end
 }
 
 /// Maximum distance in bytes between the start offsets of the first and the last record of one read.

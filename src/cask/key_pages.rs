@@ -216,14 +216,14 @@ fn reads_of(places: &[(CaskRoute, Location)]) -> usize {
     let mut window = None;
     let mut reads = 0;
     for (shard, at) in sorted {
-        let (file, end) = ((shard, at.generation()), at.offset() + at.size_max() as u64);
+        let (file, end) = ((shard, at.generation()), at.span().end);
         window = match window {
-            Some((same, begin, last)) if same == file && is_near(begin, last, at.offset()) => {
+            Some((same, begin, last)) if same == file && is_near(begin, last, at.span().start) => {
                 Some((file, begin, end))
             }
             _ => {
                 reads += 1;
-                Some((file, at.offset(), end))
+                Some((file, at.span().start, end))
             }
         };
     }

@@ -3,6 +3,7 @@
 mod iter;
 mod key_pages;
 mod limits;
+mod load;
 mod many;
 mod options;
 mod page;

@@ -155,7 +155,11 @@ impl StoreInner {
 
 /// Returns false for records that only occupy a sequence.
 const fn has_table(record: &Record<'_>) -> bool {
-    !matches!(record.kind, RecordKind::Skip | RecordKind::Grow | RecordKind::Reset)
+    // A reader of the log meets a load record only if its table was dropped later.
+    !matches!(
+        record.kind,
+        RecordKind::Skip | RecordKind::Grow | RecordKind::Reset | RecordKind::Load
+    )
 }
 
 /// Converts a record to a change. `unpacked` is its decompressed value, if it was compressed.

@@ -17,7 +17,7 @@
 
 use crate::cask::{CaskRoute, CaskTable, NEAR_MAX, is_near};
 use crate::snapshot::Snapshot;
-use slotcask_cask::{ByHash, CacheKey, CachedRecord, KeyHash, Location};
+use slotcask_cask::{BlockReader, ByHash, CacheKey, CachedRecord, KeyHash, Location, RecordImage};
 use slotcask_format::record::{self, RecordKind};
 use slotcask_format::{BLOCK_SIZE, mutants};
 use slotcask_io::{AlignedBuf, File, side_by_side};
@@ -299,7 +299,11 @@ impl Batch {
     fn decode(&mut self, table: &CaskTable, route: CaskRoute, row: Row) -> Option<CachedRecord> {
         let reader = &table.store.shelves[route.shard];
         let bytes = &self.bytes[row.start..row.start + row.at.size_max()];
-        let (found, _) = record::decode(reader.seed, bytes).ok()?;
+        // A row of a sorted file was verified with its block.
+        let (found, _) = match row.at.is_in_block() {
+            true => record::take_apart(bytes).ok()?,
+            false => record::decode(reader.seed, bytes).ok()?,
+        };
         let is_it = found.kind == RecordKind::Put
             && found.table == table.shared.id
             && KeyHash::of(table.store.hash_seed, found.key) == route.hash
@@ -314,15 +318,15 @@ impl Batch {
 fn runs_of<'a>(mut wanted: &'a [Wanted], mut room: &'a mut [u8]) -> Vec<Run<'a>> {
     let mut runs = Vec::new();
     while let Some(first) = wanted.first() {
-        let begin = first.at.offset();
+        let begin = first.at.span().start;
         let (mut end, mut size, mut count) = (begin, 0, 0);
         for next in wanted {
             let is_same =
                 (next.shard, next.at.generation()) == (first.shard, first.at.generation());
-            if !is_same || !is_near(begin, end, next.at.offset()) {
+            if !is_same || !is_near(begin, end, next.at.span().start) {
                 break;
             }
-            end = next.at.offset() + next.at.size_max() as u64;
+            end = next.at.span().end;
             size += next.at.size_max();
             count += 1;
         }
@@ -340,10 +344,10 @@ fn read_all(table: &CaskTable, mut runs: Vec<Run<'_>>, held: &HeldFiles) {
     let each = runs.len().div_ceil(threads).max(1);
     let parts = runs.chunks_mut(each).collect();
     side_by_side(parts, |runs: &mut [Run<'_>]| {
-        let mut buf = AlignedBuf::with_capacity(RUN_MAX);
+        let (mut buf, mut blocks) = (AlignedBuf::with_capacity(RUN_MAX), None);
         for run in runs {
             // Ignore errors: the scan falls back to a get, which reports them.
-            let _ = run.read(&table.store.shelves, held, &mut buf);
+            let _ = run.read(&table.store.shelves, held, (&mut buf, &mut blocks));
         }
     });
 }
@@ -354,7 +358,7 @@ impl Run<'_> {
         &mut self,
         readers: &[Arc<RecordReader>],
         held: &HeldFiles,
-        buf: &mut AlignedBuf,
+        (buf, blocks): (&mut AlignedBuf, &mut Option<BlockReader>),
     ) -> Option<()> {
         let (first, last) = (self.wanted.first()?, self.wanted.last()?);
         let generation = first.at.generation();
@@ -362,6 +366,16 @@ impl Run<'_> {
             Some(file) => Arc::clone(file),
             None => readers[first.shard].files.get(generation)?,
         };
+        if first.at.is_in_block() {
+            let (source, end) = ((&*file, readers[first.shard].seed), last.at.span().end);
+            let (blocks, mut room) = (blocks.get_or_insert_default(), &mut *self.room);
+            for Wanted { at, .. } in self.wanted {
+                let (here, behind) = std::mem::take(&mut room).split_at_mut(at.size_max());
+                RecordImage::write_stored(&blocks.row(source, *at, || end).ok()?, here);
+                room = behind;
+            }
+            return Some(());
+        }
         let block = BLOCK_SIZE as u64;
         let start = first.at.offset() / block * block;
         // Locations store rounded-up sizes, so the end may lie beyond the end of the file.

@@ -54,6 +54,11 @@ impl Role {
         Self { follows: AtomicBool::new(follows), ..Self::default() }
     }
 
+    /// True once a `Leader` was started.
+    pub(crate) fn has_led(&self) -> bool {
+        !self.durable.lock().is_empty()
+    }
+
     #[inline]
     pub(crate) fn follows(&self) -> bool {
         self.follows.load(Ordering::Relaxed)

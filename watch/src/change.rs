@@ -75,7 +75,9 @@ impl<'a> Change<'a> {
                     DdlAction::Clear => What::Clear,
                 }
             }
-            RecordKind::Grow | RecordKind::Reset | RecordKind::Skip => What::Nothing,
+            RecordKind::Grow | RecordKind::Reset | RecordKind::Skip | RecordKind::Load => {
+                What::Nothing
+            }
         };
         let (key, value, told) = (OnceCell::new(), OnceCell::new(), OnceCell::new());
         Ok(Self { record, table, what, key, value, told })

@@ -6,7 +6,7 @@ use slotcask_cask::name_of;
 use slotcask_format::file_name::{SUPERBLOCK, ShardFile, shard_dir};
 use slotcask_format::flush::flush_seed;
 use slotcask_format::history::History;
-use slotcask_format::manifest::ManifestState;
+use slotcask_format::manifest::{DataOrigin, ManifestState};
 use slotcask_format::record::Record;
 use slotcask_format::superblock::Superblock;
 use slotcask_format::{BLOCK_SIZE, StoreId};
@@ -262,7 +262,7 @@ fn check_segments(
         };
         let end = size / BLOCK_SIZE as u64 * BLOCK_SIZE as u64;
         let end = (end, Some(context.log.segment_size));
-        is_found |= add_places(context, number, (&path, &*file, *generation), end, report);
+        is_found |= add_places(context, number, (&path, &*file, *generation), end, false, report);
     }
     if !is_found {
         report.add_error(&dir, error);
@@ -276,6 +276,7 @@ fn add_places(
     number: u8,
     (path, file, generation): (&Path, &dyn File, u64),
     (end, segment_size): (u64, Option<u64>),
+    is_sorted: bool,
     report: &mut CheckReport,
 ) -> bool {
     let frames = Frames {
@@ -283,6 +284,7 @@ fn add_places(
         generation,
         end,
         segment_size,
+        is_sorted,
         before: End::default(),
         flushes: flush_seed(context.store, number, generation),
         records: context.ident(number).record_seed(),
@@ -325,7 +327,7 @@ fn check_data(
     let mut buf = slotcask_cask::walk_buffer();
     for (state, file) in redo.data_files() {
         let frames = slotcask_cask::frames_of(state, &**file);
-        let mut records = 0;
+        let (mut records, is_sorted) = (0, state.origin == DataOrigin::Sorted);
         let walked = slotcask_cask::walk(&ident, frames, &mut buf, |_, _, _| {
             records += 1;
             Ok(())
@@ -339,12 +341,24 @@ fn check_data(
                 );
                 report.add(Severity::Damage, &ident.dir, state.end, reason);
             }
+            Ok(_) if is_sorted => {
+                if let Err(error) = slotcask_cask::check_keys(&ident, frames) {
+                    report.add_error(&ident.dir, &Error::of_cask(error, shard));
+                }
+            }
             Ok(_) => {}
             Err(error) => {
                 let error = Error::of_cask(error, shard);
                 let path = ident.dir.join(name_of(state.generation, state.origin).name());
                 let end = (state.end, None);
-                if !add_places(context, number, (&path, &**file, state.generation), end, report) {
+                if !add_places(
+                    context,
+                    number,
+                    (&path, &**file, state.generation),
+                    end,
+                    is_sorted,
+                    report,
+                ) {
                     report.add_error(&ident.dir, &error);
                 }
             }

@@ -51,6 +51,21 @@ impl<S> ShardLog<S> {
         self.hooks.add(Box::new(hook));
     }
 
+    /// True while a cursor, a hold or a [`crate::Keeping`] exists.
+    #[must_use]
+    pub fn has_readers(&self) -> bool {
+        self.recent.is_wanted() || self.keeps.oldest() != u64::MAX
+    }
+
+    /// Makes the records up to `sequence` unreadable, as if they had left the kept history. The history loses them when
+    /// they leave the log; until then, each opening must bar them again.
+    pub fn bar_readers_through(&self, sequence: u64) {
+        if !mutants::active("load_keeps_history") {
+            let mut trail = self.trail.lock();
+            trail.barred = trail.barred.max(sequence);
+        }
+    }
+
     /// First sequence that can be read.
     #[must_use]
     pub fn oldest(&self) -> u64 {
@@ -83,7 +98,7 @@ impl<S> Source for ShardLog<S> {
     }
 
     fn recent(&self, sequence: u64) -> Option<Arc<Flush>> {
-        self.recent.find(sequence)
+        self.recent.find(sequence).filter(|_| sequence > self.trail.lock().barred)
     }
 
     fn find(&self, sequence: u64) -> Result<u64, Gone> {

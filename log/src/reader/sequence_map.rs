@@ -11,6 +11,8 @@ use std::collections::VecDeque;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SequenceMap {
     stretches: VecDeque<Stretch>,
+    /// The sequence of the newest load record, or 0. Its rows are not in the log, so readers must begin after it.
+    pub barred: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,12 +40,13 @@ impl SequenceMap {
 
     /// First sequence that can be read.
     pub(crate) fn oldest(&self) -> u64 {
-        self.stretches.front().map_or(1, |oldest| oldest.first)
+        self.stretches.front().map_or(1, |oldest| oldest.first).max(self.barred + 1)
     }
 
     /// The segment that holds `sequence`, or will hold it; `None` if it is gone.
     pub(crate) fn find(&self, sequence: u64) -> Option<u64> {
         let behind = self.stretches.partition_point(|stretch| stretch.first <= sequence);
+        let behind = if sequence > self.barred { behind } else { 0 };
         Some(self.stretches.get(behind.checked_sub(1)?)?.generation)
     }
 }

@@ -184,7 +184,7 @@ impl Opening {
         };
         let highest = generations.iter().map(|(generation, _)| generation).chain(&data).max();
         let generation_highest = highest.copied().unwrap_or(0);
-        data.retain(|generation| origin_of(*generation) != Some(DataOrigin::Merged));
+        data.retain(|generation| origin_of(*generation).is_none_or(|it| it == DataOrigin::Sealed));
         hints.retain(|generation| origin_of(*generation).is_none());
         let mut forgotten = Vec::new();
         let data = data.into_iter().map(|number| (number, ShardFile::Data(number)));
@@ -217,6 +217,14 @@ impl Opening {
         opening.find_history(&generations);
         opening.find_segments(&generations)?;
         Ok(opening)
+    }
+
+    /// Keeps a data file and its hint although the manifest does not list them, because a load record names them.
+    pub fn keep_loaded(&mut self, generation: u64) {
+        let files = [ShardFile::Data(generation), ShardFile::Hint(generation)];
+        let paths = files.map(|file| self.ident.dir.join(file.name()));
+        self.leftovers.retain(|path| !paths.contains(path));
+        self.forgotten.retain(|path| !paths.contains(path));
     }
 
     /// Drops missing segments, and all older ones, from the kept history. This is not an error,

@@ -74,6 +74,13 @@ impl<'a> Change<'a> {
         if matches!(self.kind, RecordKind::Put) { Urgency::Normal } else { Urgency::Reserve }
     }
 
+    /// Prefetches a key and the short value that follows it in memory.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        let lines = [self.key.first(), self.value.get(48), self.value.get(112), self.value.last()];
+        lines.into_iter().flatten().for_each(slotcask_io::prefetch);
+    }
+
     /// True if the log stores another form of the value.
     pub(super) fn is_packed(&self) -> bool {
         !std::ptr::eq(self.stored, self.value)

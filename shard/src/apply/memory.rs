@@ -126,6 +126,17 @@ impl ShardGuard<'_> {
         Ok(())
     }
 
+    /// True if memory allows `size` bytes of records at once, with the work that follows them.
+    pub(super) fn has_memory_for(&self, size: usize) -> bool {
+        FreeMemory::now().is_none()
+            || growth_for((&self.state_ref().casks, &self.shard.shelf.cache), size).is_ok_and(
+                |writes| {
+                    let needed = writes + 2 * UPKEEP_MARGIN + table_bytes() / OPENING_PART;
+                    FreeMemory::now().is_none_or(|free| free.bytes >= needed)
+                },
+            )
+    }
+
     fn removed_rows(&self) -> u64 {
         let counters = &self.state_ref().counters;
         counters.deletes + counters.expired

@@ -1,6 +1,7 @@
 //! Decides which data files to merge, when to merge them, and how far merges are behind.
 
 use crate::file_usage::{FileUsage, FileUse};
+use crate::merge::sorting::SORTED_FILE_SIZE_MAX;
 use crate::shard::Shard;
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use std::collections::BTreeSet;
@@ -45,8 +46,13 @@ impl Worth {
             DataOrigin::Sealed => size.saturating_sub(needed),
             // The uncounted records belong to tables that were dropped before the hint was rebuilt.
             DataOrigin::Merged if used.records < state.records => size.saturating_sub(needed),
-            // The sizes in `used` are rounded up, so the result is scaled to the actual size of the file.
-            DataOrigin::Merged => {
+            // The sizes in `used` are those of records, rounded up, so the result is scaled to the size of the file.
+            DataOrigin::Sorted if used.records < state.records => {
+                let share = u128::from(needed) * u128::from(used.records);
+                let whole = u128::from(used.bytes.max(1)) * u128::from(state.records);
+                size - (u128::from(size) * share / whole) as u64
+            }
+            DataOrigin::Merged | DataOrigin::Sorted => {
                 let dead = u128::from(state.end) * u128::from(used.bytes - needed);
                 (dead / u128::from(used.bytes.max(1))) as u64
             }
@@ -111,9 +117,13 @@ impl Shard {
                 due = due.saturating_sub(worth.gain);
             }
         }
+        let small_size = segment_size / SMALL_FILES as u64;
         let small: Vec<u64> = files
             .iter()
-            .filter(|(file, _)| file.end < segment_size / SMALL_FILES as u64)
+            .filter(|(file, _)| match file.origin {
+                DataOrigin::Sorted => file.end < small_size.min(SORTED_FILE_SIZE_MAX / 8),
+                DataOrigin::Sealed | DataOrigin::Merged => file.end < small_size,
+            })
             .map(|(file, _)| file.generation)
             .collect();
         if small.len() >= SMALL_FILES {

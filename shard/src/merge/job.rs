@@ -10,7 +10,7 @@ use crate::merge::loan::Loan;
 use slotcask_cask::{Keydir, Merge, Merged, MovesRead};
 use slotcask_format::history::History;
 use slotcask_format::manifest::DataFileState;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,6 +62,8 @@ pub enum Stage {
 pub struct MergeView {
     /// Keydirs of cask tables, with the sequence up to which their records are void.
     pub keydirs: BTreeMap<u32, (Arc<Keydir>, u64)>,
+    /// The tables with compression.
+    pub compressed: BTreeSet<u32>,
     /// The epochs of the store.
     pub history: History,
 }

@@ -3,7 +3,7 @@
 use crate::error::{Error, Result};
 use crate::merge::{DepartingSegments, ShardView, judge};
 use crate::shard::{Shard, Upkeep};
-use slotcask_cask::{Input, Merge, Merged, MovesRead, View};
+use slotcask_cask::{FileFigures, Input, Merge, Merged, MovesRead, View};
 use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState};
 use slotcask_format::mutants;
 use slotcask_format::record::Record;
@@ -24,7 +24,9 @@ impl Shard {
     ) -> Result<DepartingSegments> {
         let mut leaving = DepartingSegments::default();
         let mut inputs = Vec::new();
-        for segment in self.log.leaving(redo).map_err(|error| Error::of_log(error, self.id()))? {
+        let segments = self.log.leaving(redo).map_err(|error| Error::of_log(error, self.id()))?;
+        leaving.data.extend(self.loads_in(&segments));
+        for segment in segments {
             let LeavingSegment { generation, end, checksum } = segment;
             let Some(file) = self.log.files().get_with_images(generation) else { continue };
             let used = self.lock().state_ref().usage.of(generation);
@@ -82,6 +84,16 @@ impl Shard {
         Ok(leaving)
     }
 
+    /// The sorted files whose load records leave the log with these segments.
+    fn loads_in(&self, segments: &[LeavingSegment]) -> Vec<DataFileState> {
+        let guard = self.lock();
+        let last = segments.last().filter(|_| !mutants::active("load_not_listed"));
+        let stays = last.and_then(|last| guard.segments().find(|(it, _)| *it > last.generation));
+        let floor = stays.map_or(0, |(_, first)| first);
+        let loaded = guard.state_ref().loaded.iter();
+        loaded.filter(|(sequence, _)| *sequence < floor).map(|(_, file)| *file).collect()
+    }
+
     /// Creates the manifest entry and the hint of a segment that becomes a data file. Uses the
     /// in-memory hint if there is one, and reads the segment otherwise. `checksum` is the header
     /// checksum of the segment's last frame, if known.
@@ -100,6 +112,9 @@ impl Shard {
                     .map_err(|error| Error::of_cask(error, self.id()))?
             }
         };
+        let ordered = hint.iter().filter(|(table, _)| view.is_ordered(*table));
+        let sortable = ordered.map(|(_, entries)| FileFigures::sortable(entries)).sum();
+        self.lock().state().usage.set_sortable(input.generation, sortable);
         if let Err(error) = slotcask_cask::write_hint(&self.env, &ident, &state, &hint) {
             // The next opening rebuilds the hint.
             tracing::warn!(%error, "could not write a hint; the next opening rebuilds it");
@@ -115,7 +130,8 @@ impl Shard {
         between: &mut dyn FnMut(),
     ) -> Result<Option<Merged>> {
         let (ident, inputs) = (self.cask_ident(), inputs.to_vec());
-        let mut merge = Merge::new(&self.env, &ident, inputs, others, self.limits());
+        let mut merge = Merge::new(&self.env, &ident, inputs, others, self.limits())
+            .with_sorted_files(self.sorted_limits());
         let seen = self.see();
         let view = ShardView { shard: self, seen: &seen };
         while merge.step(&view).map_err(|error| Error::of_cask(error, self.id()))? {
@@ -155,6 +171,7 @@ impl Shard {
             }
         }
         let mut guard = self.lock();
+        guard.state().loaded.retain(|(_, file)| !leaving.data.contains(file));
         let usage = &mut guard.state().usage;
         leaving.gone.iter().for_each(|generation| usage.forget(*generation));
         judge(usage, &leaving.merged);

@@ -16,13 +16,14 @@
 
 use crate::error::{Error, Result};
 use crate::merge::job::Stage;
+use crate::merge::sorting::SORTED_FILE_SIZE_MAX;
 use crate::merge::{LOOK_INTERVAL, Room};
 use crate::shard::{Shard, Upkeep};
 use parking_lot::MutexGuard;
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::file_name::MERGE_RESERVE;
 use slotcask_format::flush::FLUSH_IDLE;
-use slotcask_format::manifest::DataFileState;
+use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_io::{held_bytes, hold, lend};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -59,6 +60,8 @@ struct Candidate {
     /// Size of dead puts and of the padding of small flushes.
     gain: u64,
     tombstone_bytes: u64,
+    /// Sorted files and other files need different outputs, so one merge takes only one kind.
+    is_sorted: bool,
 }
 
 impl Shard {
@@ -73,11 +76,26 @@ impl Shard {
 
     /// Bytes that must be reserved, so that any data file can be merged.
     fn reserve_wanted(&self) -> u64 {
-        if self.lock().state_ref().casks.is_empty() {
-            return 0;
-        }
+        let loaded = {
+            let guard = self.lock();
+            if guard.state_ref().casks.is_empty() {
+                return 0;
+            }
+            guard.state_ref().loaded.iter().map(|(_, file)| file.end).max().unwrap_or(0)
+        };
         let largest = self.log.data_files().iter().map(|file| file.end).max().unwrap_or(0);
-        largest.max(self.log.step())
+        largest.max(loaded).max(self.log.step())
+    }
+
+    /// Grows the reserve for a new data file of up to `size` bytes. Returns false if the disk is too full for that. The
+    /// caller holds the upkeep lock.
+    pub(crate) fn keep_reserve_for(&self, size: u64) -> bool {
+        if self.log.is_refused() {
+            return false;
+        }
+        let wanted = self.reserve_wanted().max(size) + self.reserve_ahead();
+        self.keep_reserve_of(wanted);
+        self.reserve_bytes() >= wanted
     }
 
     /// Grows the reserve for merges on a full disk as far as free space allows. The reserve
@@ -308,6 +326,10 @@ impl Shard {
         let candidate = |file: &DataFileState| {
             let used = usage.of(file.generation);
             let copied = used.live_bytes + used.tombstone_bytes;
+            let is_sorted = file.origin == DataOrigin::Sorted;
+            // Rows are smaller than their records.
+            let scaled = u128::from(copied) * u128::from(file.end) / u128::from(used.bytes.max(1));
+            let copied = if is_sorted { copied.min(scaled as u64) } else { copied };
             let copied = copied + copied / OVERHEAD_PART;
             Candidate {
                 generation: file.generation,
@@ -315,6 +337,7 @@ impl Shard {
                 copied,
                 gain: file.end.saturating_sub(copied),
                 tombstone_bytes: used.tombstone_bytes,
+                is_sorted,
             }
         };
         let readable = data.iter().filter(|file| !usage.is_unreadable(file.generation));
@@ -344,11 +367,17 @@ impl Shard {
 /// several.
 fn pack(files: &[Candidate], fits: (u64, u64), certain: bool) -> (BTreeSet<u64>, u64) {
     let mut chosen = BTreeSet::new();
-    let (mut written, mut size) = (OVERHEAD, 0);
+    let (mut written, mut size, mut is_sorted) = (OVERHEAD, 0, None);
     for file in files {
         let gains = !certain || file.gain >= BLOCK_SIZE as u64;
-        let room = if chosen.is_empty() { fits.0 } else { fits.1 };
+        let room = match is_sorted {
+            None => fits.0,
+            Some(is_sorted) if is_sorted != file.is_sorted => 0,
+            Some(true) => fits.1.min(SORTED_FILE_SIZE_MAX),
+            Some(false) => fits.1,
+        };
         if gains && written + file.copied <= room {
+            is_sorted = Some(file.is_sorted);
             chosen.insert(file.generation);
             written += file.copied;
             size += file.size;

@@ -7,13 +7,17 @@ use crate::error::{Error, Result};
 use crate::expiry::ExactDeadlines;
 use crate::expiry::stale_from;
 use crate::file_usage::{FileUsage, FileUse};
-use slotcask_cask::{Cache, Expiring, KeyHash, KeyPlace, Keydir, Location, TableToLoad, row_of};
+use slotcask_cask::{
+    Cache, CaskError, Expiring, FrameReader, KeyHash, KeyPlace, Keydir, Location, TableToLoad,
+    row_of,
+};
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, ManifestState};
 use slotcask_format::range_delete::{RangeDelete, Removed};
 use slotcask_format::record::{Record, RecordKind, deadline_of};
 use slotcask_format::schema::TableKind;
+use slotcask_format::sorted::decode_load;
 use slotcask_format::{Reason, mutants};
 use slotcask_io::{File, FreeMemory};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +26,8 @@ use std::sync::Arc;
 
 /// Under a memory limit, an opening caches values in at most this part of the free memory: the keys come first.
 const CACHE_PART: u64 = 64;
+/// Bytes of a loaded file that are replayed at once.
+const LOAD_WINDOW: usize = 1 << 20;
 
 /// The cask tables of a shard during recovery.
 #[derive(Debug)]
@@ -33,6 +39,9 @@ pub struct CaskRedo {
     pub files: Vec<(DataFileState, Arc<dyn File>)>,
     /// Rebuilt hints, which are written when the shard is started.
     pub rebuilt: Vec<(DataFileState, HintTables)>,
+    /// The files of the load records in the log, with their sequences, and the sequence of the last such record.
+    pub loaded: Vec<(u64, DataFileState)>,
+    pub last_load: u64,
     /// The value cache, whose limit also covers the values in the pages of ordered tables.
     pub cache: Cache,
     hash_seed: u64,
@@ -87,6 +96,8 @@ impl CaskRedo {
             deadlines,
             files: Vec::new(),
             rebuilt: loaded.rebuilt,
+            loaded: Vec::new(),
+            last_load: 0,
             cache,
             hash_seed,
             ordered: loaded.ordered,
@@ -110,6 +121,7 @@ impl CaskRedo {
                     tombstone_bytes: found.tombstone_bytes,
                 },
             );
+            redo.usage.set_sortable(generation, found.sortable_bytes);
         }
         Ok(redo)
     }
@@ -130,6 +142,46 @@ impl CaskRedo {
             record,
             (generation, offset),
         )
+    }
+
+    /// Applies a load record: puts the rows of the file that it names.
+    pub(crate) fn apply_load(
+        &mut self,
+        (context, shard): (&ShardContext, u8),
+        record: &Record<'_>,
+    ) -> Result<()> {
+        let Some(keydir) = self.keydirs.get(&record.table).cloned() else { return Ok(()) };
+        let (ident, of_cask) =
+            (context.cask_ident(shard), |error| Error::of_cask(error, u32::from(shard)));
+        let state = decode_load(record.value).map_err(|reason| {
+            Error::corrupt(&ident.dir, 0, format!("load record {}: {reason}", record.sequence))
+        })?;
+        let file = slotcask_cask::open_data(&context.env, &ident, &state).map_err(of_cask)?;
+        let mut reader = FrameReader::new(&ident, &state, file.clone()).map_err(of_cask)?;
+        let (mut value, mut size) = (Vec::new(), LOAD_WINDOW);
+        while size > 0 {
+            self.expect_flush(size.max(LOAD_WINDOW))?;
+            size = 0;
+            let put = |row: &Record<'_>, position: u64, _: &[u8]| {
+                let at = Location::in_block(state.generation, position, row.size());
+                let at = at.filter(|_| (row.table, row.kind) == (record.table, RecordKind::Put));
+                let Some(at) = at else {
+                    let path = ident.dir.join(ShardFile::Data(state.generation).name());
+                    return Err(CaskError::corrupt(&path, 0, "its rows are not those of a load"));
+                };
+                let place = (row.kind, KeyHash::of(self.hash_seed, row.key), at);
+                follow_record((&keydir, &self.cache), &mut self.usage, place, || {
+                    row_of(row, &mut value)
+                });
+                size += row.size();
+                Ok(())
+            };
+            let has_more = reader.next(put).map_err(of_cask)?;
+            size = if has_more { size.max(1) } else { 0 };
+        }
+        self.loaded.push((record.sequence, state));
+        self.files.push((state, file));
+        Ok(())
     }
 
     /// Prepares the replay of a flush of `size` bytes. Drops the expiry times of overwritten records as a running shard
@@ -153,7 +205,12 @@ impl CaskRedo {
     }
 
     /// Adds the rows in data files to the pages of ordered tables, after the log was replayed.
-    pub(crate) fn load_pages(&self, context: &ShardContext, shard: u8) -> Result<()> {
+    pub(crate) fn load_pages(
+        &self,
+        context: &ShardContext,
+        shard: u8,
+        has_compression: bool,
+    ) -> Result<()> {
         let is_needed = |(state, _): &&(DataFileState, Arc<dyn File>)| {
             self.ordered.contains(&state.generation)
                 && self.usage.of(state.generation).live_records > 0
@@ -168,7 +225,7 @@ impl CaskRedo {
             &files,
             seed,
             &self.keydirs,
-            context.threads_now(),
+            (context.threads_now(), has_compression),
         )
         .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
         slotcask_io::give_back(files.iter().map(|(state, ..)| state.end).sum());

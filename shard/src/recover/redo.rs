@@ -152,6 +152,7 @@ impl<'a> Redo<'a> {
             catalogue: self.catalogue,
             casks: self.cask.keydirs,
             usage: self.cask.usage,
+            loaded: self.cask.loaded,
             expiry: self.cask.deadlines.unwrap_or_default(),
             expired_found: self.expired,
             ..ShardState::default()
@@ -173,6 +174,11 @@ impl<'a> Redo<'a> {
             state.set_table(id, Some(table));
         }
         Ok(state)
+    }
+
+    /// True if a table has compression.
+    pub(super) fn has_compression(&self) -> bool {
+        self.catalogue.tables.values().any(|entry| entry.schema.compression.is_some())
     }
 
     /// Number of keys in cask tables.
@@ -241,7 +247,12 @@ impl LogVisitor for Redo<'_> {
 
     fn record_at(&mut self, record: &Record<'_>, generation: u64, offset: u64) -> Result<()> {
         self.expired += u64::from(is_expiry(record));
-        let cask = self.cask.keydirs.contains_key(&record.table) && is_of_keys(record.kind);
+        let is_load = record.kind == RecordKind::Load;
+        if is_load {
+            self.cask.last_load = record.sequence;
+        }
+        let cask =
+            self.cask.keydirs.contains_key(&record.table) && (is_load || is_of_keys(record.kind));
         if !cask {
             return self.record(record);
         }
@@ -254,7 +265,11 @@ impl LogVisitor for Redo<'_> {
             // Let `record` count the void record.
             return self.record(record);
         }
-        self.cask.apply(record, generation, offset)
+        match is_load {
+            true if mutants::active("load_not_redone") => Ok(()),
+            true => self.cask.apply_load((self.context, self.ident.shard), record),
+            false => self.cask.apply(record, generation, offset),
+        }
     }
 
     fn record(&mut self, record: &Record<'_>) -> Result<()> {
@@ -293,6 +308,8 @@ impl LogVisitor for Redo<'_> {
             }
             // A placeholder for a replicated record that had no effect on this shard.
             RecordKind::Skip => Ok(()),
+            // The manifest knows that its table was dropped later.
+            RecordKind::Load => Ok(()),
             kind => {
                 let reason = format!(
                     "record {} is of kind {kind:?}, which this build does not redo",

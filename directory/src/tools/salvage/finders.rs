@@ -7,6 +7,7 @@ use slotcask_cask::KeyHash;
 use slotcask_format::range_delete::{RangeDelete, Removed};
 use slotcask_format::record::{Record, RecordKind, SLOT_NONE};
 use slotcask_format::schema::Ddl;
+use slotcask_format::sorted::decode_load;
 use slotcask_shard::Result;
 use std::path::PathBuf;
 
@@ -60,6 +61,12 @@ impl Finder for First<'_> {
                     Err(reason) => self.damage(offset, &reason.to_string()),
                 }
             }
+            // The load record of a segment that has left the log names a listed file, or one that was merged since.
+            RecordKind::Load if sequence < found.manifest.floor_sequence => {}
+            RecordKind::Load => match decode_load(record.value) {
+                Ok(file) => drop(found.loaded.insert(file.generation, file)),
+                Err(reason) => self.damage(offset, &reason.to_string()),
+            },
             RecordKind::Grow | RecordKind::Reset | RecordKind::Skip => {}
         }
         Ok(true)

@@ -7,6 +7,7 @@
 //! higher than those of the preceding records, and its epoch is not older than theirs. The epoch excludes records that
 //! a later opening discarded, which may have high sequences.
 
+use slotcask_cask::{Intact, intact_rows};
 use slotcask_format::checksum::Seed;
 use slotcask_format::flush::{BATCH_LEN_MAX, FLUSH_RESTART, FlushHeader};
 use slotcask_format::record::{self, Record};
@@ -28,6 +29,8 @@ pub struct Frames<'a> {
     pub end: u64,
     /// Full size of a log segment; `None` for a data file.
     pub segment_size: Option<u64>,
+    /// The file has blocks of rows instead of flushes.
+    pub is_sorted: bool,
     /// End of the log before this file.
     pub before: End,
     /// Seeds of the file's flush checksums and of the shard's record checksums.
@@ -113,6 +116,15 @@ impl Frames<'_> {
     /// # Errors
     /// Errors of `finder`.
     pub fn walk(&self, finder: &mut impl Finder) -> Result<()> {
+        if self.is_sorted {
+            return intact_rows((self.file, self.end), (self.records, self.generation), |found| {
+                match found {
+                    Intact::Row(row, position) => drop(finder.record(row, position)?),
+                    Intact::Damage(offset, reason) => finder.damage(offset, reason),
+                }
+                Ok(())
+            });
+        }
         let (mut end, mut offset) = (self.before, SEGMENT_DATA_OFFSET);
         let mut buf = AlignedBuf::zeroed(BLOCK_SIZE);
         while offset < self.end {

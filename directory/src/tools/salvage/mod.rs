@@ -12,11 +12,11 @@ use crate::tools::check::Finding;
 use finders::{First, Second};
 use frames::{End, Frames};
 use out::Out;
-use slotcask_cask::KeyHash;
+use slotcask_cask::{KeyHash, name_of};
 use slotcask_format::file_name::{HISTORY, ShardFile};
 use slotcask_format::flush::flush_seed;
 use slotcask_format::history::{Epoch, EpochKind, History};
-use slotcask_format::manifest::{DataOrigin, ManifestState, TableState};
+use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState, TableState};
 use slotcask_format::record::{Record, RecordKind, SLOT_NONE, deadline_extension};
 use slotcask_format::schema::{Ddl, DdlAction, TableKind, TableSchema};
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
@@ -52,6 +52,7 @@ struct Opened {
     generation: u64,
     end: u64,
     is_log: bool,
+    is_sorted: bool,
     before: End,
     /// A later opening discarded the records from this sequence on.
     limit: u64,
@@ -81,6 +82,8 @@ pub struct Salvage {
     tables: BTreeMap<u32, TableState>,
     changes: Vec<(u64, Ddl)>,
     changes_lost: u64,
+    /// The files of load records, by generation.
+    loaded: BTreeMap<u64, DataFileState>,
     keys: HashMap<(u32, KeyHash), Newest>,
     slots: HashMap<(u32, u32), Newest>,
     last: u64,
@@ -127,6 +130,7 @@ impl Salvage {
             tables,
             changes: Vec::new(),
             changes_lost: 0,
+            loaded: BTreeMap::new(),
             keys: HashMap::new(),
             slots: HashMap::new(),
             last: 0,
@@ -213,18 +217,17 @@ impl Salvage {
 
     /// Opens the data files and then the log segments, each group from oldest to newest.
     fn open(&mut self) {
-        let data = self.manifest.data.iter().map(|file| {
-            let name = match file.origin {
-                DataOrigin::Sealed => ShardFile::Segment(file.generation),
-                DataOrigin::Merged => ShardFile::Data(file.generation),
-            };
-            (name, file.generation, Some(file.end))
-        });
-        let segments = self.manifest.segments.iter();
-        let log = segments.map(|generation| (ShardFile::Segment(*generation), *generation, None));
-        let all: Vec<_> = data.chain(log).collect();
+        let data = self.manifest.data.iter().map(|file| (file.generation, Some(*file)));
+        let log = self.manifest.segments.iter().map(|generation| (*generation, None));
+        self.open_each(data.chain(log).collect());
+    }
+
+    /// Opens files by their generations. A log segment has no state.
+    fn open_each(&mut self, files: Vec<(u64, Option<DataFileState>)>) {
         let dir = self.context.ident(self.number).dir;
-        for (name, generation, end) in all {
+        for (generation, state) in files {
+            let origin = state.map_or(DataOrigin::Sealed, |state| state.origin);
+            let (name, end) = (name_of(generation, origin), state.map(|state| state.end));
             let path = dir.join(name.name());
             let opened = self.context.env.disk.open(&path, OpenMode::Read);
             match opened.and_then(|file| Ok((file.size()?, file))) {
@@ -243,6 +246,7 @@ impl Salvage {
                         generation,
                         end,
                         is_log,
+                        is_sorted: origin == DataOrigin::Sorted,
                         before,
                         limit: u64::MAX,
                     });
@@ -259,6 +263,7 @@ impl Salvage {
             end: opened.end,
             segment_size: opened.is_log.then_some(self.context.log.segment_size),
             before: opened.before,
+            is_sorted: opened.is_sorted,
             flushes: flush_seed(self.context.store, self.number, opened.generation),
             records: self.context.ident(self.number).record_seed(),
         }
@@ -320,8 +325,20 @@ impl Salvage {
         self.note_durable(durable);
     }
 
+    /// Reads the open files, and then the files that their load records name.
     fn read_files(&mut self) -> Result<()> {
-        for at in (0..self.files.len()).rev() {
+        let listed = self.files.len();
+        self.read_files_from(0)?;
+        let mut loaded = std::mem::take(&mut self.loaded);
+        loaded.retain(|generation, _| self.files.iter().all(|it| it.generation != *generation));
+        self.open_each(
+            loaded.into_iter().map(|(generation, file)| (generation, Some(file))).collect(),
+        );
+        self.read_files_from(listed)
+    }
+
+    fn read_files_from(&mut self, first: usize) -> Result<()> {
+        for at in (first..self.files.len()).rev() {
             let opened = &self.files[at];
             let (file, path, limit) = (opened.file.clone(), opened.path.clone(), opened.limit);
             let frames = self.frames(opened, &*file);
