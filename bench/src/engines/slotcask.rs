@@ -192,16 +192,8 @@ impl Engine for SlotcaskCask {
 
 impl Published for SlotcaskCask {
     fn load(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
-        let mut group = Vec::with_capacity(GROUP);
-        for pair in pairs {
-            group.push(pair);
-            if group.len() == GROUP {
-                self.table.put_many_with(&group, &buffered())?;
-                group.clear();
-            }
-        }
-        self.table.put_many_with(&group, &buffered())?;
-        Ok(self.store.sync()?)
+        self.table.load(pairs)?;
+        Ok(())
     }
 
     fn commit(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
