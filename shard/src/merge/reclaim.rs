@@ -93,6 +93,7 @@ impl Shard {
         if self.log.is_refused() {
             return false;
         }
+        let size = size.next_multiple_of(BLOCK_SIZE as u64);
         let wanted = self.reserve_wanted().max(size) + self.reserve_ahead();
         self.keep_reserve_of(wanted);
         self.reserve_bytes() >= wanted
