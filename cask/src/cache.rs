@@ -198,7 +198,14 @@ impl Cache {
     /// True if a page can keep the value of `row` without evicting others.
     #[inline]
     pub(crate) fn has_room(&self, row: &Row<'_>) -> bool {
-        self.pages.bytes() + Budget::cost(row) < self.room_for_pages()
+        self.has_room_for(Budget::cost(row))
+    }
+
+    /// True if pages can take values of `cost` bytes without evicting others.
+    #[must_use]
+    #[inline]
+    pub fn has_room_for(&self, cost: usize) -> bool {
+        self.pages.bytes() + cost < self.room_for_pages()
     }
 
     /// Makes room in the pages for the value of `row`, evicting other values if necessary. Returns

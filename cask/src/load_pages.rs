@@ -15,6 +15,7 @@ use crate::hash::KeyHash;
 use crate::keydir::Keydir;
 use crate::load::{ENTRIES_MIN, parts_of};
 use crate::location::Location;
+use crate::ordered::Ordered;
 use crate::record_heads::{is_sparse, read_heads};
 use crate::sorted::KeyList;
 use slotcask_format::manifest::{DataFileState, DataOrigin};
@@ -61,11 +62,17 @@ pub fn load_pages(
     if files.is_empty() {
         return Ok(());
     }
-    let prepare = |record: &Record<'_>| {
+    // A sorted file without dead records needs no look at the keydir.
+    let prepare = |record: &Record<'_>, is_all_live: bool| {
         let rows = ordered(&record.table).filter(|_| record.kind == RecordKind::Put)?;
-        let hash = KeyHash::of(hash_seed, record.key);
-        rows.keydir.prefetch(hash);
+        let hash = (!is_all_live).then(|| KeyHash::of(hash_seed, record.key));
+        hash.into_iter().for_each(|hash| rows.keydir.prefetch(hash));
         Some((rows, hash))
+    };
+    let is_live = |found: Option<(Ordered<'_>, Option<KeyHash>)>, at: Option<Location>| {
+        found
+            .zip(at)
+            .is_some_and(|((rows, hash), at)| hash.is_none_or(|it| rows.keydir.get(it) == Some(at)))
     };
     let room = AtomicUsize::new(cache.room_left_for_pages());
     let takes_room = |row: &Row<'_>| {
@@ -110,17 +117,18 @@ pub fn load_pages(
         };
         for frames in files {
             let (state, live) = states[&frames.generation];
+            let prepare = |record: &Record<'_>| {
+                prepare(record, live == state.records && frames.origin == DataOrigin::Sorted)
+            };
             let is_sorted = frames.origin == DataOrigin::Sorted;
             if is_sorted
                 && !(caches((state, live)) && can_unpack)
                 && let Some(keys) = key_list(ident, *frames)?
             {
-                keys.walk(prepare, |record, at, found| match found {
-                    Some((rows, hash)) if at.is_some() && rows.keydir.get(hash) == at => {
-                        let expires_ms = deadline_of(record.extension).ok().flatten();
-                        add(record.table, &Row { key: record.key, expires_ms, value: None })
-                    }
-                    _ => Ok(()),
+                keys.walk(prepare, |record, at, found| {
+                    let expires_ms = deadline_of(record.extension).ok().flatten();
+                    let row = Row { key: record.key, expires_ms, value: None };
+                    if is_live(found, at) { add(record.table, &row) } else { Ok(()) }
                 })?;
                 continue;
             }
@@ -134,14 +142,11 @@ pub fn load_pages(
             }
             walk_prepared(ident, *frames, &mut buf, prepare, |record, offset, _, found| {
                 let at = Location::of(frames.origin, frames.generation, offset, record.size());
-                match found {
-                    Some((rows, hash)) if at.is_some() && rows.keydir.get(hash) == at => {
-                        let row = row_of(record, &mut value);
-                        let value = row.value.filter(|_| takes_room(&row));
-                        add(record.table, &Row { value, ..row })
-                    }
-                    _ => Ok(()),
+                if !is_live(found, at) {
+                    return Ok(());
                 }
+                let row = row_of(record, &mut value);
+                add(record.table, &Row { value: row.value.filter(|_| takes_room(&row)), ..row })
             })?;
         }
         sort(batches)?;

@@ -1,13 +1,14 @@
 //! Read-ahead for scans of cask tables.
 //!
-//! The records of neighbouring keys are scattered over the files. With one read per key, a scan would wait for the disk
+//! The records of neighbouring keys lie in a few runs of sorted files, or are scattered over former segments.
+//! With one read per key, a scan would wait for the disk
 //! each time. A scan that needs the disk twice in a row reads a batch instead:
 //!
 //!  1. take the locations of the next 16 keys from the keydir, except those with a value in memory;
 //!  2. sort the locations by file and offset, and read near records together, with the gaps between them. Several
 //!     threads share the reads of a large batch. Records that are not on disk yet are copied from the log's memory;
 //!  3. use each record when the scan arrives at its key, if the keydir still points to the record. Its checksum, table,
-//!     key and sequence are then verified, as in a get.
+//!     key and sequence are then verified, as in a get. The rows of sorted files are verified with their blocks.
 //!
 //! If the scan used most of a batch, the next batch has twice as many keys, up to 65,536 keys and 16 MiB of records.
 //! Each scan holds at most one batch. A record that could not be read, or is invalid, is left to a get, which reports
@@ -17,13 +18,13 @@
 
 use crate::cask::{CaskRoute, CaskTable, NEAR_MAX, is_near};
 use crate::snapshot::Snapshot;
-use slotcask_cask::{BlockReader, ByHash, CacheKey, CachedRecord, KeyHash, Location, RecordImage};
+use slotcask_cask::{BlockReader, CacheKey, CachedRecord, KeyHash, Location, RecordImage};
 use slotcask_format::record::{self, RecordKind};
 use slotcask_format::{BLOCK_SIZE, mutants};
 use slotcask_io::{AlignedBuf, File, side_by_side};
-use slotcask_shard::scan::Cursor;
+use slotcask_shard::scan::{Cursor, Hit};
 use slotcask_shard::{RecordReader, Result};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Number of keys in the first batch, and maximum number in any batch.
@@ -41,6 +42,8 @@ const READS_MIN: usize = 8;
 /// Number of misses after which a batch is replaced, even if the scan has not reached the batch's end. A miss is a
 /// value that must be read by itself.
 const MISSED_MAX: usize = 16;
+/// Number of records among which a scan looks for its key. It passes those of keys that were removed or cached since.
+const PASSED_MAX: usize = 256;
 /// Keydir entries and records are prefetched this many keys ahead.
 const PREFETCHED: usize = 6;
 
@@ -59,10 +62,12 @@ struct Batch {
     keys: usize,
     /// The last covered key; `None` if the scan ends within the batch.
     last: Option<Vec<u8>>,
-    /// Records that the scan has not reached yet, by key hash.
-    rows: HashMap<u64, Row, ByHash>,
-    /// Number of records read, and number of those that the scan has used.
-    count: usize,
+    /// The records in the order of the scan, and the index of the first one that the scan has not passed.
+    rows: Vec<Row>,
+    next: usize,
+    /// For each shard, the table's count of changes before the records were looked up.
+    changes: Vec<u64>,
+    /// Number of records that the scan has used.
     used: usize,
     /// Whether caching the batch's values may evict other values from the table's pages.
     evicts: bool,
@@ -74,6 +79,8 @@ struct Batch {
 /// Location of a record on disk, and its offset in the batch's buffer.
 #[derive(Debug, Clone, Copy)]
 struct Row {
+    shard: u8,
+    hash: KeyHash,
     at: Location,
     start: usize,
     /// The record was replaced after the scan's snapshot was taken. The snapshot holds the record's file open.
@@ -84,12 +91,12 @@ struct Row {
 type HeldFiles = BTreeMap<(usize, u64), Arc<dyn File>>;
 
 /// A record to be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy)]
 struct Wanted {
     shard: usize,
     at: Location,
-    hash: u64,
-    is_past: bool,
+    /// Index among the rows of the batch.
+    row: usize,
 }
 
 /// Records that are fetched by one read, and their part of the batch's buffer.
@@ -106,12 +113,12 @@ impl Ahead {
         scan: &Cursor,
         value: &mut Vec<u8>,
     ) -> Result<bool> {
-        let (route, key) = (table.route_of(scan.hit()), scan.key());
-        if let Some(batch) = &self.batch
-            && let Some(soon) = scan.ahead(PREFETCHED)
+        if let Some(batch) = &mut self.batch
+            && let Some(is_live) = batch.copy_next(table, scan.hit(), value)
         {
-            batch.prefetch(table, table.route_of(soon));
+            return Ok(is_live);
         }
+        let (route, key) = (table.route_of(scan.hit()), scan.key());
         let Some(at) = table.keydir(route.shard).get(route.hash) else { return Ok(false) };
         if let Some(is_visible) = table.copy_cached(route, key, at, value)? {
             return Ok(is_visible);
@@ -138,8 +145,24 @@ impl Ahead {
             return Some(found);
         }
         let keys = self.keys_due(scan)?;
-        let batch = self.batch.insert(Box::new(Batch::read(table, scan, keys, None)));
-        batch.take(table, route, at)
+        self.read_batch(table, scan, keys, None).take(table, route, at)
+    }
+
+    /// Replaces the batch, and reuses its memory.
+    fn read_batch(
+        &mut self,
+        table: &CaskTable,
+        scan: &Cursor,
+        keys: usize,
+        snapshot: Option<&Snapshot>,
+    ) -> &mut Batch {
+        let batch = self.batch.get_or_insert_default();
+        let Batch { mut rows, mut bytes, .. } = std::mem::take(&mut **batch);
+        rows.clear();
+        bytes.clear();
+        **batch = Batch { keys, evicts: scan.is_short(), rows, bytes, ..Batch::default() };
+        batch.read(table, scan, snapshot);
+        batch
     }
 
     /// As [`Ahead::record`], for the record that a snapshot sees. That record never changes, so it is not compared with
@@ -157,8 +180,7 @@ impl Ahead {
             return Some(found);
         }
         let keys = self.keys_due(scan)?;
-        let batch = self.batch.insert(Box::new(Batch::read(table, scan, keys, Some(snapshot))));
-        batch.take_any(table, route)
+        self.read_batch(table, scan, keys, Some(snapshot)).take_any(table, route)
     }
 
     /// Counts a miss. If a new batch is due, returns its number of keys.
@@ -172,7 +194,7 @@ impl Ahead {
             if !is_over && batch.missed <= MISSED_MAX {
                 return None;
             }
-            if batch.used > 0 && batch.used * 2 >= batch.count {
+            if batch.used > 0 && batch.used * 2 >= batch.rows.len() {
                 return Some((batch.keys * 2).min(KEYS_MAX));
             }
         }
@@ -182,22 +204,23 @@ impl Ahead {
 
 impl Batch {
     /// Reads the records of the next keys of a scan, except cached ones.
-    fn read(table: &CaskTable, scan: &Cursor, keys: usize, snapshot: Option<&Snapshot>) -> Self {
-        let mut batch = Self { keys, evicts: scan.is_short(), ..Self::default() };
+    fn read(&mut self, table: &CaskTable, scan: &Cursor, snapshot: Option<&Snapshot>) {
+        let keydirs = table.shared.keydirs.iter();
+        self.changes = keydirs
+            .map(|it| Some(it.as_ref()?.ordered()?.changes()))
+            .map(Option::unwrap_or_default)
+            .collect();
         let mut held = HeldFiles::new();
-        let mut wanted = batch.find(table, scan, snapshot, &mut held);
-        wanted.sort_unstable();
-        let mut start = batch.bytes.len();
-        let size: usize = wanted.iter().map(|wanted| wanted.at.size_max()).sum();
-        batch.bytes.resize(start + size, 0);
-        read_all(table, runs_of(&wanted, &mut batch.bytes[start..]), &held);
-        batch.rows.reserve(wanted.len());
-        for Wanted { at, hash, is_past, .. } in wanted {
-            batch.rows.insert(hash, Row { at, start, is_past });
-            start += at.size_max();
+        let mut wanted = self.find(table, scan, snapshot, &mut held);
+        wanted.sort_unstable_by_key(|wanted| (wanted.shard, wanted.at));
+        let (first, mut end) = (self.bytes.len(), self.bytes.len());
+        for wanted in &wanted {
+            self.rows[wanted.row].start = end;
+            end += wanted.at.size_max();
         }
-        batch.count = batch.rows.len();
-        batch
+        self.bytes.reserve_exact(end - first);
+        self.bytes.resize(end, 0);
+        read_all(table, runs_of(&wanted, &mut self.bytes[first..]), &held);
     }
 
     /// Lists the records to read from disk, and copies unflushed records from memory.
@@ -249,13 +272,14 @@ impl Batch {
                 let copy = |bytes: &[u8]| {
                     self.bytes.extend_from_slice(&bytes[..at.size_max().min(bytes.len())]);
                 };
-                let copied = reader.files.images().read(at.generation(), at.offset(), copy);
+                let in_log = || reader.files.images().read(at.generation(), at.offset(), copy);
+                let copied = (!at.is_in_block()).then(in_log).flatten();
                 if !mutants::active("ahead_skips_unflushed") && copied.is_some() {
                     self.bytes.resize(start + at.size_max(), 0);
-                    self.rows.insert(hash.stored, Row { at, start, is_past });
                 } else {
-                    wanted.push(Wanted { shard, at, hash: hash.stored, is_past });
+                    wanted.push(Wanted { shard, at, row: self.rows.len() });
                 }
+                self.rows.push(Row { shard: shard as u8, hash, at, start, is_past });
             }
             if size >= BYTES_MAX {
                 break;
@@ -265,18 +289,54 @@ impl Batch {
         wanted
     }
 
-    /// Prefetches the keydir entry and the record of a key.
-    fn prefetch(&self, table: &CaskTable, route: CaskRoute) {
-        table.keydir(route.shard).prefetch(route.hash);
-        if let Some(row) = self.rows.get(&route.hash.stored) {
-            let record = &self.bytes[row.start..][..row.at.size_max()];
-            record.chunks(64).take(4).for_each(|line| slotcask_io::prefetch(&line[0]));
+    /// Moves past the row of a key, and returns it.
+    #[inline]
+    fn pass(&mut self, table: &CaskTable, route: CaskRoute) -> Option<Row> {
+        let mut upcoming = self.rows[self.next..].iter().take(PASSED_MAX);
+        self.next += upcoming.position(|row| row.hash == route.hash)? + 1;
+        if let Some(soon) = self.prefetch() {
+            table.keydir(soon.shard.into()).prefetch(soon.hash);
         }
+        Some(self.rows[self.next - 1])
     }
 
-    /// Removes and returns the record of a key, if the keydir still points to it.
+    /// Prefetches the record of a later key, and returns its row.
+    #[inline]
+    fn prefetch(&self) -> Option<&Row> {
+        let soon = self.rows.get(self.next + PREFETCHED)?;
+        let record = &self.bytes[soon.start..][..soon.at.size_max()];
+        record.chunks(64).take(4).for_each(|line| slotcask_io::prefetch(&line[0]));
+        Some(soon)
+    }
+
+    /// Copies the value of the batch's next row without a look at the keydir. That row must be an uncompressed row of a
+    /// sorted file with the key of `hit`, for which the cache has no room, in a table that has not changed since the
+    /// batch began. Returns whether the value is live.
+    #[inline]
+    fn copy_next(&mut self, table: &CaskTable, hit: Hit<'_>, value: &mut Vec<u8>) -> Option<bool> {
+        let row = self.rows.get(self.next).filter(|row| row.at.is_in_block() && !self.evicts)?;
+        let record = RecordImage::of_log(&self.bytes[row.start..][..row.at.size_max()])?;
+        let keydir = table.keydir(hit.shard);
+        let is_unchanged = keydir.ordered()?.changes() == self.changes[hit.shard]
+            || mutants::active("ahead_trusts_old_place");
+        let is_passing = is_unchanged
+            && (record.table(), record.key()) == (table.shared.id, hit.key)
+            && keydir.is_for_pages(hit.key, record.value())
+            && !table.store.shelves[hit.shard].cache.has_room_for(row.at.size_max());
+        if !is_passing {
+            return None;
+        }
+        value.clear();
+        value.extend_from_slice(record.value());
+        let is_live = table.is_live(record.deadline_ms());
+        (self.used, self.next) = (self.used + 1, self.next + 1);
+        self.prefetch();
+        Some(is_live)
+    }
+
+    /// Passes and returns the record of a key, if the keydir still points to it.
     fn take(&mut self, table: &CaskTable, route: CaskRoute, at: Location) -> Option<CachedRecord> {
-        let row = self.rows.remove(&route.hash.stored)?;
+        let row = self.pass(table, route)?;
         if row.at != at && !mutants::active("ahead_trusts_old_place") {
             return None;
         }
@@ -285,9 +345,9 @@ impl Batch {
         Some(record)
     }
 
-    /// Removes and returns the record of a key, even if it has been replaced.
+    /// Passes and returns the record of a key, even if it has been replaced.
     fn take_any(&mut self, table: &CaskTable, route: CaskRoute) -> Option<CachedRecord> {
-        let row = self.rows.remove(&route.hash.stored)?;
+        let row = self.pass(table, route)?;
         let record = self.decode(table, route, row)?;
         if table.keydir(route.shard).get(route.hash) == Some(row.at) {
             table.keep(route, row.at, &record, self.evicts);
