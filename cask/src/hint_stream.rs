@@ -7,7 +7,9 @@ use crate::CaskIdent;
 use crate::error::Result;
 use crate::hash::STRIPES;
 use crate::hints::{hint_of, open_hint, unless_unreadable};
-use slotcask_format::hint::{HintChecksum, HintEntry, HintHeader, HintTables, check_entries};
+use slotcask_format::hint::{
+    HintChecksum, HintEntry, HintHeader, HintTables, ShortEntry, check_entries,
+};
 use slotcask_format::manifest::DataFileState;
 use slotcask_format::{BLOCK_SIZE, Reason, round_up};
 use slotcask_io::{AlignedBuf, Env, File, IoError, OpenMode};
@@ -44,6 +46,9 @@ struct HintFile {
     start: usize,
     /// Offset of the current entries in the file.
     at: usize,
+    entry_size: usize,
+    /// If the entries are short: those of the window from `at` on, in their long form.
+    widened: Option<Vec<HintEntry>>,
 }
 
 /// The reason why a hint cannot be read.
@@ -68,7 +73,19 @@ impl<'a> HintStream<'a> {
         let mut checksum = HintChecksum::new(&ident, &header);
         checksum.add(&window[HintHeader::SIZE..]);
         let (data_end, at) = (data.end, HintHeader::SIZE);
-        let mut hint = HintFile { path, file, size, data_end, checksum, window, start: 0, at };
+        let (entry_size, widened) = (header.entry_size(), None);
+        let mut hint = HintFile {
+            path,
+            file,
+            size,
+            data_end,
+            checksum,
+            window,
+            start: 0,
+            at,
+            entry_size,
+            widened,
+        };
         let directory = hint.directory(&header);
         let Some(mut left) = unless_damaged(&hint.path, directory)? else { return Ok(None) };
         left.reverse();
@@ -106,7 +123,7 @@ impl<'a> HintStream<'a> {
                 Some(rest.partition_point(|entry| entry.stripe.get() < stripes.end))
             }
             Source::File(file) => {
-                file.at += before * HintEntry::SIZE;
+                file.pass(before);
                 let count = file.read_stripes(stripes, *left, window);
                 unless_damaged(&file.path, count)?
             }
@@ -134,7 +151,8 @@ impl<'a> HintStream<'a> {
     /// Returns whether the hint was intact. All its tables must have been read.
     pub(crate) fn finish(self) -> Result<bool> {
         let Some(Source::File(mut file)) = self.source else { return Ok(self.source.is_some()) };
-        file.at += self.count * HintEntry::SIZE;
+        file.pass(self.count);
+        file.widened = None;
         let end = file.fill(file.size - file.at).and_then(|()| {
             file.checksum.check(&file.window[file.at - file.start..]).map_err(Fault::Damage)
         });
@@ -148,7 +166,24 @@ impl HintFile {
         self.fill(header.directory_size())?;
         let directory = header.directory(&self.window[HintHeader::SIZE..], self.size);
         self.at += header.directory_size();
-        directory.map_err(Fault::Damage)
+        let directory = directory.map_err(Fault::Damage)?;
+        self.widened = header.is_short().then(Vec::new);
+        self.widen();
+        Ok(directory)
+    }
+
+    /// Moves past `count` entries.
+    fn pass(&mut self, count: usize) {
+        self.at += count * self.entry_size;
+        self.widened.iter_mut().for_each(|entries| drop(entries.drain(..count)));
+    }
+
+    /// Converts the short entries that the window has gained.
+    fn widen(&mut self) {
+        if let Some(entries) = &mut self.widened {
+            let from = self.at - self.start + entries.len() * ShortEntry::SIZE;
+            entries.extend(ShortEntry::widen(&self.window[from..]));
+        }
     }
 
     /// Reads the entries of `stripes`, which are among the next `left` entries. Returns their number.
@@ -174,12 +209,17 @@ impl HintFile {
                 return Ok(count);
             }
             wanted = left.min(if wanted > entries.len() { wanted } else { 2 * entries.len() });
-            self.fill((wanted * HintEntry::SIZE).max(window))?;
+            // Short entries take their memory twice.
+            let window = if self.widened.is_some() { window / 3 } else { window };
+            self.fill((wanted * self.entry_size).max(window))?;
         }
     }
 
     /// Up to `count` entries from the current position on, as far as they are in the window.
     fn entries(&self, count: usize) -> &[HintEntry] {
+        if let Some(entries) = &self.widened {
+            return &entries[..count.min(entries.len())];
+        }
         let bytes = &self.window[self.at - self.start..];
         let len = count.min(bytes.len() / HintEntry::SIZE) * HintEntry::SIZE;
         <[HintEntry]>::ref_from_bytes(&bytes[..len]).expect("entries need no alignment")
@@ -206,6 +246,7 @@ impl HintFile {
         let new = &mut self.window[read - start..];
         self.file.read_at(read as u64, new).map_err(Fault::Io)?;
         self.checksum.add(new);
+        self.widen();
         Ok(())
     }
 }

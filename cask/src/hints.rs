@@ -39,7 +39,7 @@ pub fn read_hint(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<O
     let Some((path, hint, size)) = open_hint(env, ident, file, OpenMode::Read)? else {
         return Ok(None);
     };
-    check_memory(WHAT, 2 * size as u64)?;
+    check_memory(WHAT, 3 * size as u64)?;
     let mut bytes = AlignedBuf::zeroed(size);
     if unless_unreadable(&path, hint.read_at(0, &mut bytes))?.is_none() {
         return Ok(None);

@@ -8,18 +8,22 @@
 //!  - A hint lists every put, delete and expiry of a cask table in the file, live or dead. It lists
 //!    a range delete once for each removed key.
 //!  - Tables are sorted by id, and each table's entries by (stripe, stored, sequence).
+//!  - A hint has [short entries](ShortEntry) if they can express all of its entries.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::Reader;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
+use crate::record::RecordKind;
 use xxhash_rust::xxh3::Xxh3;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a hint.
 pub const HINT_MAGIC: u32 = u32::from_le_bytes(*b"SCHN");
+/// Magic number of a hint with short entries.
+pub const SHORT_HINT_MAGIC: u32 = u32::from_le_bytes(*b"SCHS");
 /// Number of keydir stripes. Entries are sorted by stripe first.
 pub const HINT_STRIPES: u16 = 1024;
 
@@ -28,7 +32,7 @@ layout! {
     /// whole block.
     HintHeader = 80 {
         checksum: U64 = "XXH3-64 of bytes 8 to 80; seed: store, shard, generation",
-        magic: U32 = "`SCHN`",
+        magic: U32 = "`SCHN`, or `SCHS` with short entries",
         version: U16 = "format version",
         shard: U16 = "shard",
         store: [u8; 16] = "store id",
@@ -62,6 +66,46 @@ layout! {
         kind: u8 = "kind of the record: 1 put, 2 delete, 3 range delete (one entry for each key that it removed), 4 expire",
         size_code: u8 = "size of the record, rounded up as in a keydir",
     }
+}
+
+layout! {
+    /// The hint entry for a put without an expiry time in a sorted file.
+    ShortEntry = 20 {
+        stored: U64 = "64 bits of the hash of the key",
+        offset_8: U32 = "position of the row, in units of 8",
+        stripe: U16 = "10 more bits of the hash",
+        size_code: u8 = "size code of the row",
+        sequence: [u8; 5] = "sequence, in 40 bits",
+    }
+}
+
+impl ShortEntry {
+    fn of(entry: &HintEntry) -> Option<Self> {
+        let HintEntry { stored, offset_8, stripe, size_code, .. } = *entry;
+        let [a, b, c, d, e, 0, 0, 0] = entry.sequence.get().to_le_bytes() else { return None };
+        let short = Self { stored, offset_8, stripe, size_code, sequence: [a, b, c, d, e] };
+        (size_code >= crate::sorted::ROW_CODE_MIN && short.entry() == *entry).then_some(short)
+    }
+
+    #[inline]
+    fn entry(&self) -> HintEntry {
+        let Self { stored, offset_8, stripe, size_code, sequence: [a, b, c, d, e] } = *self;
+        let sequence = U64::from_bytes([a, b, c, d, e, 0, 0, 0]);
+        let (deadline_ms, kind) = (U64::new(HintEntry::NO_DEADLINE), RecordKind::Put as u8);
+        HintEntry { stored, sequence, deadline_ms, offset_8, stripe, kind, size_code }
+    }
+
+    /// The complete short entries in `bytes`, in their long form.
+    pub fn widen(bytes: &[u8]) -> impl Iterator<Item = HintEntry> {
+        let entries = bytes.as_chunks::<{ Self::SIZE }>().0.iter();
+        entries.map(|bytes| Self::entry(zerocopy::transmute_ref!(bytes)))
+    }
+}
+
+/// Returns the entries of all tables in their short form, if there are any and all have that form.
+fn shortened(tables: &[(u32, Vec<HintEntry>)]) -> Option<Vec<ShortEntry>> {
+    let all: Option<Vec<_>> = tables.iter().flat_map(|(_, it)| it).map(ShortEntry::of).collect();
+    all.filter(|all| !all.is_empty())
 }
 
 impl HintEntry {
@@ -100,11 +144,11 @@ fn seed(ident: &HintIdent) -> Seed {
         .narrow(HINT_MAGIC, ident.generation)
 }
 
-/// An encoded hint, padded to whole blocks. It borrows the entries, so that writing the hint needs no second copy of
-/// the entries.
+/// An encoded hint, padded to whole blocks. It borrows long entries, so that writing the hint needs no second copy of
+/// them.
 #[derive(Debug)]
 pub struct HintBytes<'a> {
-    /// Header and list of tables.
+    /// Header, list of tables, and the entries if they are short.
     front: Vec<u8>,
     tables: &'a [(u32, Vec<HintEntry>)],
     size: usize,
@@ -129,14 +173,20 @@ impl<'a> HintBytes<'a> {
             front.extend_from_slice(head.as_bytes());
         }
         let count: usize = tables.iter().map(|(_, entries)| entries.len()).sum();
-        let size = round_up(front.len() + count * HintEntry::SIZE);
-        let mut hint = Self { front, tables, size };
+        let (magic, long, len) = match shortened(tables) {
+            Some(short) => {
+                front.extend_from_slice(short.as_bytes());
+                (SHORT_HINT_MAGIC, &[][..], front.len())
+            }
+            None => (HINT_MAGIC, tables, front.len() + count * HintEntry::SIZE),
+        };
+        let mut hint = Self { front, tables: long, size: round_up(len) };
         let seed = seed(ident);
         let body = hint.parts().enumerate();
         let body = body.map(|(n, part)| if n == 0 { &part[HintHeader::SIZE..] } else { part });
         let mut header = HintHeader {
             checksum: U64::ZERO,
-            magic: U32::new(HINT_MAGIC),
+            magic: U32::new(magic),
             version: U16::new(crate::FORMAT_VERSION),
             shard: U16::new(u16::from(ident.shard)),
             store: ident.store.0,
@@ -222,12 +272,21 @@ pub fn decode_hint(ident: &HintIdent, bytes: &[u8]) -> Result<HintTables, Reason
     reader.raw(header.directory_size())?;
     let mut tables: HintTables = Vec::new();
     for (table, count) in directory {
-        let Ok(entries) = <[HintEntry]>::ref_from_bytes(reader.raw(count * HintEntry::SIZE)?)
-        else {
-            return Err(Reason::Short { expected: count as u64, found: 0 });
+        let bytes = reader.raw(count * header.entry_size())?;
+        let entries: Vec<HintEntry> = match header.is_short() {
+            true => ShortEntry::widen(bytes).collect(),
+            false => {
+                bytes.as_chunks().0.iter().map(|it: &[u8; 32]| zerocopy::transmute!(*it)).collect()
+            }
         };
-        check_entries(entries, ident.data_end)?;
-        tables.push((table, entries.to_vec()));
+        check_entries(&entries, ident.data_end)?;
+        tables.push((table, entries));
+    }
+    let mut entries = tables.iter().flat_map(|(_, entries)| entries).peekable();
+    let is_short = entries.peek().is_some() && entries.all(|it| ShortEntry::of(it).is_some());
+    if header.is_short() != is_short {
+        let expected = if is_short { SHORT_HINT_MAGIC } else { HINT_MAGIC };
+        return Err(Reason::Magic { expected, found: header.magic.get() });
     }
     checksum.check(reader.raw(reader.remaining())?)?;
     Ok(tables)
@@ -297,6 +356,18 @@ impl HintHeader {
         header.check(ident).map(|()| header)
     }
 
+    /// True if the entries are [short](ShortEntry).
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        self.magic.get() == SHORT_HINT_MAGIC
+    }
+
+    /// Size of an entry in bytes.
+    #[must_use]
+    pub fn entry_size(&self) -> usize {
+        if self.is_short() { ShortEntry::SIZE } else { HintEntry::SIZE }
+    }
+
     /// Size of the directory of tables in bytes, as the header claims.
     #[must_use]
     pub fn directory_size(&self) -> usize {
@@ -327,17 +398,18 @@ impl HintHeader {
         }
         let room = size.saturating_sub(Self::SIZE + self.directory_size());
         let expected = self.entries.get();
-        if sum != expected || sum > (room / HintEntry::SIZE) as u64 {
+        if sum != expected || sum > (room / self.entry_size()) as u64 {
             return Err(Reason::Mismatch { what: "hint entries", expected, found: sum });
         }
-        if !size.is_multiple_of(BLOCK_SIZE) || room - sum as usize * HintEntry::SIZE >= BLOCK_SIZE {
+        if !size.is_multiple_of(BLOCK_SIZE) || room - sum as usize * self.entry_size() >= BLOCK_SIZE
+        {
             return Err(Reason::Reserved { what: "hint padding" });
         }
         Ok(counts)
     }
 
     fn check(&self, ident: &HintIdent) -> Result<(), Reason> {
-        if self.magic.get() != HINT_MAGIC {
+        if self.magic.get() != HINT_MAGIC && !self.is_short() {
             return Err(Reason::Magic { expected: HINT_MAGIC, found: self.magic.get() });
         }
         if seed(ident).checksum(&self.as_bytes()[8..]) != self.checksum.get() {

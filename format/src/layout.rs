@@ -99,5 +99,6 @@ pub fn tables() -> Vec<Layout> {
         crate::hint::HintHeader::LAYOUT,
         crate::hint::HintTable::LAYOUT,
         crate::hint::HintEntry::LAYOUT,
+        crate::hint::ShortEntry::LAYOUT,
     ]
 }
