@@ -8,7 +8,7 @@ use slotcask_format::Reason;
 use slotcask_format::superblock::Superblock;
 
 /// Structures covered by the checksum of their container.
-const BARE: [&str; 13] = [
+const BARE: [&str; 15] = [
     "extension",
     "compressed_value",
     "manifest_state",
@@ -22,6 +22,8 @@ const BARE: [&str; 13] = [
     "range_delete",
     "range_delete_slots",
     "ddl",
+    "load",
+    "manifest_sorted",
 ];
 
 fn flips(at: usize) -> impl Iterator<Item = u8> {
@@ -166,6 +168,13 @@ fn damage_is_named_by_its_field() {
                 // This header has no checksum of its own, so it is checked by comparing its sizes.
                 _ if layout.name == "RangeDeleteHeader" => {
                     !matches!(reason, Reason::Checksum { .. })
+                }
+                // The length locates the checksummed bytes, and the kind is checked before it.
+                "length" if layout.name == "RowBlockHeader" => {
+                    matches!(reason, Reason::Checksum { .. } | Reason::Short { .. })
+                }
+                "kind" if layout.name == "RowBlockHeader" => {
+                    matches!(reason, Reason::Unknown { .. })
                 }
                 "raw_len" => matches!(reason, Reason::Mismatch { .. }),
                 _ => matches!(reason, Reason::Checksum { .. }),

@@ -49,6 +49,10 @@ fn the_files_say_what_the_samples_say() {
     assert_eq!(text("extension"), format!("{:?}", Some(samples::TIME_MS)));
     assert_eq!(text("record"), format!("{:?}", (samples::put(), 80)));
     assert_eq!(text("superblock"), format!("{:?}", samples::superblock()));
+    assert_eq!(text("sorted_header"), format!("{:?}", samples::sorted::header()));
+    assert_eq!(text("load"), format!("{:?}", samples::sorted::loaded()));
+    assert_eq!(text("manifest_sorted"), format!("{:?}", samples::sorted::manifest()));
+    assert!(text("load_record").contains("kind: Load"));
     assert!(text("double_write").contains("table: 7, batch: 6, page_size: 4096, pages: [4, 11]"));
     assert!(text("page_map_block").contains(&format!("{:?}", samples::MAP_CHECKSUMS)));
     let flush = text("flush");

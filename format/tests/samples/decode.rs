@@ -3,7 +3,7 @@
 use super::{
     FLUSH_OFFSET, GENERATION, HINT, MANIFEST_OFFSET, MAP_BLOCK, SEGMENT_SIZE, SHARD, SLOT,
 };
-use super::{STORE, TABLE, slot_file_header, slot_layout};
+use super::{STORE, TABLE, slot_file_header, slot_layout, sorted};
 use slotcask_format::checksum::{Seed, StoreId};
 use slotcask_format::double_write::{self, DoubleWriteHeader, double_write_seed};
 use slotcask_format::flush::{FlushHeader, flush_seed};
@@ -20,6 +20,7 @@ use slotcask_format::schema::{Ddl, TableSchema};
 use slotcask_format::segment::{SEGMENT_MAGIC, SegmentHeader};
 use slotcask_format::slot::{decode_slot, slot_seed};
 use slotcask_format::slot_file::{MAP_FILE_MAGIC, SLOT_FILE_MAGIC, SlotFileHeader};
+use slotcask_format::sorted::{RowBlock, Rows, SORTED_MAGIC, SortedHeader, decode_load};
 use slotcask_format::superblock::{STORE_MAGIC, Superblock};
 use slotcask_format::{BLOCK_SIZE, Reason, compressed};
 use std::fmt::Debug;
@@ -35,7 +36,7 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
             owned(header.foreign(STORE, SHARD, GENERATION), header)
         }
         "flush" => flush(bytes),
-        "record" => show(record::decode(record_seed(STORE, SHARD), bytes)),
+        "record" | "load_record" => show(record::decode(record_seed(STORE, SHARD), bytes)),
         "range_delete" | "range_delete_slots" => show(RangeDelete::decode(bytes)),
         "extension" => show(deadline_of(bytes)),
         "manifest_header" => show(ManifestHeader::decode(bytes, STORE, SHARD, GENERATION)),
@@ -44,10 +45,16 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
             let (header, state, size) = decode_record(seed, MANIFEST_OFFSET, bytes)?;
             show(Ok((header, ManifestState::decode(state)?, size)))
         }
-        "manifest_state" | "manifest_data" | "manifest_history" | "manifest_slots" => {
-            show(ManifestState::decode(bytes))
+        "manifest_state" | "manifest_data" | "manifest_history" | "manifest_slots"
+        | "manifest_sorted" => show(ManifestState::decode(bytes)),
+        "hint" | "sorted_hint" => show(decode_hint(&HINT, bytes)),
+        "sorted_header" => {
+            show(SortedHeader::decode(bytes, (STORE, SHARD, GENERATION), sorted::END))
         }
-        "hint" => show(decode_hint(&HINT, bytes)),
+        "row_block" => rows(sorted::ROWS_AT, bytes),
+        "compressed_row_block" => rows(sorted::COMPRESSED_AT, bytes),
+        "key_block" => rows(sorted::KEYS_AT, bytes),
+        "load" => show(decode_load(bytes)),
         "compressed_value" => show(compressed::split(bytes)),
         "schema" | "cask_schema" | "compressed_schema" | "ordered_schema" => {
             show(TableSchema::decode(bytes))
@@ -93,6 +100,18 @@ fn slots(bytes: &[u8]) -> Result<String, Reason> {
     Ok(out)
 }
 
+/// Decodes a block of a sorted file and its rows. This crate cannot decompress, so an LZ4 block is shown as stored.
+fn rows(offset: u64, bytes: &[u8]) -> Result<String, Reason> {
+    let (block, ..) = RowBlock::decode(sorted::seed(), offset, bytes)?;
+    if block.is_compressed {
+        return show(Ok((block.table, block.count, compressed::split(block.body)?)));
+    }
+    let mut rows = Rows::default();
+    rows.decode(&block, offset)?;
+    let row = |index| (rows.record(block.body, index), rows.place(index));
+    show(Ok((0..rows.len()).map(row).collect::<Vec<_>>()))
+}
+
 /// Decodes the header, the body and every record, in the same order as the log.
 fn flush(bytes: &[u8]) -> Result<String, Reason> {
     let seed = flush_seed(STORE, SHARD, GENERATION);
@@ -134,7 +153,7 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
         "manifest_header" => header(kind(MANIFEST_MAGIC), bytes),
         "slot_file_header" => header(kind(SLOT_FILE_MAGIC), bytes),
         "map_file_header" => header(kind(MAP_FILE_MAGIC), bytes),
-        "record" => {
+        "record" | "load_record" => {
             let sum = record_seed(STORE, SHARD).checksum_32(&bytes[4..RecordHeader::SIZE]);
             bytes[..4].copy_from_slice(&sum.to_le_bytes());
         }
@@ -167,7 +186,11 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
         "double_write" => {
             header(double_write_seed(STORE, SHARD), &mut bytes[..DoubleWriteHeader::SIZE + 8]);
         }
-        "hint" => {
+        "sorted_header" => header(kind(SORTED_MAGIC), bytes),
+        "row_block" => header(sorted::seed().at(sorted::ROWS_AT), bytes),
+        "compressed_row_block" => header(sorted::seed().at(sorted::COMPRESSED_AT), bytes),
+        "key_block" => header(sorted::seed().at(sorted::KEYS_AT), bytes),
+        "hint" | "sorted_hint" => {
             let seed = Seed::store(STORE).narrow(HINT_MAGIC, u64::from(SHARD));
             let seed = seed.narrow(HINT_MAGIC, GENERATION);
             let body = seed.checksum(&bytes[HintHeader::SIZE..]);

@@ -10,6 +10,7 @@ pub mod decode;
 pub mod dump;
 pub mod markers;
 pub mod page;
+pub mod sorted;
 
 use slotcask_format::block::BLOCK_SIZE;
 use slotcask_format::checksum::StoreId;
@@ -83,7 +84,7 @@ pub fn all() -> Vec<Golden> {
         bytes,
         parts: parts.to_vec(),
     };
-    vec![
+    let mut all = vec![
         golden(
             "superblock",
             "the file `store`: the superblock twice",
@@ -228,7 +229,9 @@ pub fn all() -> Vec<Golden> {
                 (HintHeader::SIZE + 2 * HintTable::SIZE, HintEntry::LAYOUT),
             ],
         ),
-    ]
+    ];
+    all.extend(sorted::all());
+    all
 }
 
 /// Returns an LZ4 value: `slotcask` as literals, a 51-byte match at distance 8, and the five final

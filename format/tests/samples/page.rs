@@ -5,7 +5,7 @@ use slotcask_format::checksum::Seed;
 use slotcask_format::file_name::{DOUBLE_WRITE, HISTORY, LOCK, SUPERBLOCK, ShardFile, shard_dir};
 use slotcask_format::slot::SlotLayout;
 use slotcask_format::{block, flush, history, layout, manifest, page_map, record, schema};
-use slotcask_format::{segment, slot, slot_file, superblock};
+use slotcask_format::{segment, slot, slot_file, sorted, superblock};
 use std::fmt::Write;
 
 /// Returns `page` with all generated parts regenerated.
@@ -49,7 +49,11 @@ fn tree() -> String {
     line(1, &ShardFile::Spare(2).name(), "file that may become a segment, by number");
     line(1, &ShardFile::Slots(1).name(), "slot file, by table");
     line(1, &ShardFile::Map(1).name(), "page map, by table");
-    line(1, &ShardFile::Data(3).name(), "data file of cask tables, by generation");
+    line(
+        1,
+        &ShardFile::Data(3).name(),
+        "data file of cask tables (frames or sorted), by generation",
+    );
     line(1, &ShardFile::Hint(3).name(), "hint of a data file");
     line(1, DOUBLE_WRITE, "double-write area (only with torn_page_protection)");
     let held = "holds space for a merge on a full disk (only with cask tables)";
@@ -96,6 +100,18 @@ fn limits() -> String {
         ),
         ("manifest file", "`manifest::MANIFEST_FILE_SIZE_MAX`", manifest::MANIFEST_FILE_SIZE_MAX),
         ("history file", "`history::HISTORY_FILE_SIZE_MAX`", history::HISTORY_FILE_SIZE_MAX),
+        (
+            "row of a sorted file, as a record",
+            "`sorted::ROW_SIZE_MAX`",
+            sorted::ROW_SIZE_MAX as u64,
+        ),
+        (
+            "rows with values in a row block",
+            "`sorted::BLOCK_ROWS_MAX`",
+            sorted::BLOCK_ROWS_MAX as u64,
+        ),
+        ("body of a row block", "`sorted::ROW_BLOCK_LEN_MAX`", sorted::ROW_BLOCK_LEN_MAX as u64),
+        ("row blocks with values begin below", "`sorted::ROWS_END_MAX`", sorted::ROWS_END_MAX),
         ("checksums in a map block", "`page_map::MAP_ENTRIES`", page_map::MAP_ENTRIES as u64),
         (
             "first flush in a segment",
@@ -154,7 +170,7 @@ fn slots() -> String {
 /// test their seeds.
 fn seeds() -> String {
     let (shard, table) = (super::SHARD, super::TABLE);
-    let rows: [(&str, Seed); 7] = [
+    let rows: [(&str, Seed); 8] = [
         ("store", Seed::store(STORE)),
         ("record header", record::record_seed(STORE, shard)),
         ("record body, sequence 101", record::record_seed(STORE, shard).at(101)),
@@ -168,6 +184,7 @@ fn seeds() -> String {
         ),
         ("slot 31 of table 7", slot::slot_seed(STORE, shard, table).at(super::SLOT.into())),
         ("map block 3 of table 7", page_map::map_seed(STORE, shard, table).at(3)),
+        ("row block at 4096 of generation 5", super::sorted::seed().at(super::sorted::ROWS_AT)),
     ];
     let mut out = String::from("| seed | XXH3-64 of no bytes |\n| --- | --- |\n");
     for (name, seed) in rows {
