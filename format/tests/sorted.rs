@@ -270,6 +270,15 @@ fn numbers_above_their_limits_are_refused() {
 }
 
 #[test]
+fn a_number_has_at_most_64_bits() {
+    let sequence = |end: &[u8]| rows(1, &[b"\x21\x00", &[0x82; 9], end]);
+    assert_eq!(sequence(b"\x01"), Ok(1));
+    for end in [&b"\x02"[..], b"\x7f", b"\x80\x00"] {
+        assert_eq!(sequence(end), above("bits of a number", 64));
+    }
+}
+
+#[test]
 fn a_body_has_exactly_its_rows() {
     let left = Reason::Mismatch { what: "trailing bytes", expected: 0, found: PUT.len() as u64 };
     assert_eq!(rows(1, &[PUT, PUT]), Err(left));

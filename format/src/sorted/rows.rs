@@ -311,12 +311,16 @@ fn read_number(reader: &mut Reader<'_>) -> Result<u64, Reason> {
     let mut number = 0;
     for shift in (0..u64::BITS).step_by(7) {
         let byte = reader.u8()?;
+        // The tenth byte holds only the highest bit.
+        if shift == u64::BITS - 1 && byte > 1 {
+            break;
+        }
         number |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Ok(number);
         }
     }
-    Err(Reason::Range { what: "bytes of a number", found: 11, max: 10 })
+    Err(Reason::Range { what: "bits of a number", found: 65, max: 64 })
 }
 
 #[inline(always)]
