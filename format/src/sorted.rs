@@ -11,7 +11,7 @@ use crate::block::BLOCK_SIZE;
 use crate::bytes::{Reader, Writer};
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
-use crate::manifest::{DataFileState, DataOrigin};
+use crate::manifest::{DataFileState, DataOrigin, ManifestState};
 use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
@@ -267,7 +267,7 @@ pub fn encode_load(file: &DataFileState) -> Vec<u8> {
 /// Reads the value of a load record.
 ///
 /// # Errors
-/// Fails unless `value` describes a sorted file.
+/// Fails unless `value` describes a sorted file that a manifest can list.
 pub fn decode_load(value: &[u8]) -> Result<DataFileState, Reason> {
     let mut reader = Reader::new(value);
     let file = DataFileState::decode(&mut reader)?;
@@ -275,5 +275,13 @@ pub fn decode_load(value: &[u8]) -> Result<DataFileState, Reason> {
     if file.origin != DataOrigin::Sorted {
         return Err(Reason::Unknown { what: "origin of a loaded file", found: file.origin as u64 });
     }
-    Ok(file)
+    // A checkpoint copies the entry to the manifest, so the manifest's limits apply.
+    let listed = ManifestState {
+        data: vec![file],
+        generation_last: file.generation,
+        floor_sequence: 1,
+        redo_sequence: 1,
+        ..ManifestState::default()
+    };
+    listed.invalid().map_or(Ok(file), Err)
 }

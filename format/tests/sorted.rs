@@ -384,6 +384,23 @@ fn a_load_names_one_sorted_file() {
 }
 
 #[test]
+fn a_load_that_no_manifest_could_list_is_refused() {
+    let changes: [fn(&mut DataFileState); 5] = [
+        |file| file.generation = u64::MAX,
+        |file| file.end = (1 << 30) + 4096,
+        |file| file.records = u64::MAX,
+        |file| file.sequence_max = u64::MAX,
+        |file| file.sequence_min = file.sequence_max + 1,
+    ];
+    for change in changes {
+        let mut file = sorted::loaded();
+        change(&mut file);
+        let result = decode_load(&encode_load(&file));
+        assert!(matches!(result, Err(Reason::Range { .. })), "{result:?}");
+    }
+}
+
+#[test]
 fn a_hint_entry_of_a_row_names_a_block_of_its_file() {
     let mut entry = decode_hint(&HINT, &golden("sorted_hint").bytes).expect("valid")[0].1[0];
     let mut fits = |position: u64, code| {
