@@ -1,14 +1,15 @@
 //! Finds the intact rows in a damaged sorted file. After a damaged block, the search tries every possible offset.
 
 use super::Decoded;
-use slotcask_format::checksum::Seed;
-use slotcask_format::record::Record;
+use slotcask_format::checksum::{Seed, StoreId};
+use slotcask_format::record::{Record, record_seed};
 use slotcask_format::sorted::{
     BlockKind, ROW_BLOCK_ALIGN, ROW_BLOCK_LEN_MAX, ROWS_END_MAX, RowBlock, SORTED_DATA_OFFSET,
-    block_seed,
+    SortedHeader, block_seed,
 };
 use slotcask_format::{BLOCK_SIZE, round_up};
 use slotcask_io::{AlignedBuf, File};
+use zerocopy::FromBytes;
 
 /// What [`intact_rows`] has found.
 #[derive(Debug, Clone, Copy)]
@@ -29,8 +30,8 @@ pub fn intact_rows<E>(
     (seed, generation): (Seed, u64),
     mut take: impl FnMut(Intact<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
-    let end = end.min(ROWS_END_MAX + round_up(RowBlock::size_for(ROW_BLOCK_LEN_MAX)) as u64);
-    let mut bytes = AlignedBuf::zeroed(end as usize / BLOCK_SIZE * BLOCK_SIZE);
+    let len = end.min(ROWS_END_MAX + round_up(RowBlock::size_for(ROW_BLOCK_LEN_MAX)) as u64);
+    let mut bytes = AlignedBuf::zeroed(len as usize / BLOCK_SIZE * BLOCK_SIZE);
     if file.read_at(0, &mut bytes).is_err() {
         for (number, part) in bytes.chunks_mut(BLOCK_SIZE).enumerate() {
             if file.read_at((number * BLOCK_SIZE) as u64, part).is_err() {
@@ -38,11 +39,13 @@ pub fn intact_rows<E>(
             }
         }
     }
-    // Zeros fill the last 4 KiB of a file. Any longer run of them has replaced rows.
+    let known_end = rows_end(&bytes, (seed, generation), end);
+    // Without a header, the rows end at the key list or the padding. A run of 4 KiB of zeros has replaced rows.
     let padding = bytes.iter().rev().take(BLOCK_SIZE - 1).take_while(|byte| **byte == 0).count();
+    let stop = known_end.map_or(bytes.len() - padding, |end| end.min(bytes.len() as u64) as usize);
     let (seed, mut block) = (block_seed(seed, generation), Decoded::default());
     let (mut at, mut is_lost) = (SORTED_DATA_OFFSET as usize, false);
-    while at < bytes.len() - padding {
+    while at < stop {
         let (offset, rest) = (at as u64, &bytes[at..]);
         match block.decode((seed, offset), BlockKind::Rows, rest) {
             Ok((size, _)) => {
@@ -53,7 +56,8 @@ pub fn intact_rows<E>(
             }
             Err(reason) => {
                 let keys = RowBlock::decode(seed, offset, rest);
-                if keys.is_ok_and(|(block, ..)| block.kind == BlockKind::Keys) {
+                let is_list = keys.is_ok_and(|(block, ..)| block.kind == BlockKind::Keys);
+                if is_list && known_end.is_none() {
                     break;
                 }
                 if !std::mem::replace(&mut is_lost, true) {
@@ -64,4 +68,12 @@ pub fn intact_rows<E>(
         }
     }
     Ok(())
+}
+
+/// The end of the rows according to the header, or `None` if `bytes` do not begin with the header of this file.
+fn rows_end(bytes: &[u8], (seed, generation): (Seed, u64), end: u64) -> Option<u64> {
+    let (claimed, _) = SortedHeader::read_from_prefix(bytes).ok()?;
+    let (store, shard) = (StoreId(claimed.store), u8::try_from(claimed.shard.get()).ok()?);
+    let header = SortedHeader::decode(bytes, (store, shard, generation), end).ok()?;
+    (record_seed(store, shard) == seed).then(|| header.rows_end.get())
 }
