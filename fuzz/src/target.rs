@@ -3,7 +3,7 @@
 use crate::targets::{
     compressed, double_write, etcd, extension, file_name, flush, frame, hint, history, log_scan,
     lua, manifest, page_map, raft, range_delete, reader, record, schema, segment, slot, slot_file,
-    slot_load, superblock, typed_key,
+    slot_load, sorted, sorted_file, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
 use slotcask_node::fuzzing as server;
@@ -78,7 +78,7 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "record",
         run: record::target,
-        seeds: golden!("record"),
+        seeds: golden!("record", "load_record"),
         reseal: Some(record::reseal),
         layout: Some(slotcask_format::record::RecordHeader::LAYOUT),
     },
@@ -127,7 +127,7 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "manifest_state",
         run: manifest::state,
-        seeds: golden!("manifest_state", "manifest_data", "manifest_history"),
+        seeds: golden!("manifest_state", "manifest_data", "manifest_history", "manifest_sorted"),
         reseal: None,
         layout: None,
     },
@@ -184,9 +184,38 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "hint",
         run: hint::target,
-        seeds: golden!("hint"),
+        seeds: golden!("hint", "sorted_hint"),
         reseal: Some(hint::reseal),
         layout: Some(slotcask_format::hint::HintHeader::LAYOUT),
+    },
+    Target {
+        name: "sorted_header",
+        run: sorted::header,
+        seeds: golden!("sorted_header"),
+        reseal: Some(sorted::reseal_header),
+        layout: Some(slotcask_format::sorted::SortedHeader::LAYOUT),
+    },
+    Target {
+        name: "row_block",
+        run: sorted::block,
+        seeds: sorted::block_seeds,
+        reseal: Some(sorted::reseal_block),
+        layout: Some(slotcask_format::sorted::RowBlockHeader::LAYOUT),
+    },
+    Target {
+        name: "rows",
+        run: sorted::rows,
+        seeds: sorted::block_seeds,
+        reseal: Some(sorted::reseal_block),
+        layout: None,
+    },
+    Target { name: "load", run: sorted::load, seeds: golden!("load"), reseal: None, layout: None },
+    Target {
+        name: "sorted_file",
+        run: sorted_file::target,
+        seeds: sorted_file::seeds,
+        reseal: Some(sorted_file::reseal),
+        layout: None,
     },
     Target {
         name: "superblock",

@@ -14,6 +14,7 @@ use slotcask_format::hint::{
 };
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::record::RecordKind;
+use slotcask_format::sorted::{ROW_CODE_MIN, block_of};
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 
@@ -39,7 +40,10 @@ pub fn target(data: &[u8]) -> Outcome {
         assert!(entries.is_sorted_by_key(HintEntry::rank));
         for entry in entries {
             assert!(entry.stripe.get() < HINT_STRIPES);
-            assert!(u64::from(entry.offset_8.get()) * 8 < IDENT.data_end);
+            // A row of a sorted file has a position in place of an offset.
+            let at = u64::from(entry.offset_8.get()) * 8;
+            let offset = if entry.size_code >= ROW_CODE_MIN { block_of(at).0 } else { at };
+            assert!(offset < IDENT.data_end);
         }
     }
     let others = [

@@ -22,5 +22,7 @@ pub mod segment;
 pub mod slot;
 pub mod slot_file;
 pub mod slot_load;
+pub mod sorted;
+pub mod sorted_file;
 pub mod superblock;
 pub mod typed_key;

@@ -1,4 +1,5 @@
 //! The seeded smoke run of all fuzz targets.
 
 mod canaries;
+mod salvage;
 mod targets;
