@@ -8,7 +8,8 @@
 //!  - A hint lists every put, delete and expiry of a cask table in the file, live or dead. It lists
 //!    a range delete once for each removed key.
 //!  - Tables are sorted by id, and each table's entries by (stripe, stored, sequence).
-//!  - A hint has [short entries](ShortEntry) if they can express all of its entries.
+//!
+//! A hint is written with [short entries](ShortEntry) if they can express all of its entries.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::Reader;
@@ -281,12 +282,6 @@ pub fn decode_hint(ident: &HintIdent, bytes: &[u8]) -> Result<HintTables, Reason
         };
         check_entries(&entries, ident.data_end)?;
         tables.push((table, entries));
-    }
-    let mut entries = tables.iter().flat_map(|(_, entries)| entries).peekable();
-    let is_short = entries.peek().is_some() && entries.all(|it| ShortEntry::of(it).is_some());
-    if header.is_short() != is_short {
-        let expected = if is_short { SHORT_HINT_MAGIC } else { HINT_MAGIC };
-        return Err(Reason::Magic { expected, found: header.magic.get() });
     }
     checksum.check(reader.raw(reader.remaining())?)?;
     Ok(tables)

@@ -184,7 +184,7 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "hint",
         run: hint::target,
-        seeds: golden!("hint", "sorted_hint"),
+        seeds: golden!("hint", "sorted_hint", "short_hint"),
         reseal: Some(hint::reseal),
         layout: Some(slotcask_format::hint::HintHeader::LAYOUT),
     },

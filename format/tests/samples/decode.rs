@@ -47,7 +47,7 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
         }
         "manifest_state" | "manifest_data" | "manifest_history" | "manifest_slots"
         | "manifest_sorted" => show(ManifestState::decode(bytes)),
-        "hint" | "sorted_hint" => show(decode_hint(&HINT, bytes)),
+        "hint" | "sorted_hint" | "short_hint" => show(decode_hint(&HINT, bytes)),
         "sorted_header" => {
             show(SortedHeader::decode(bytes, (STORE, SHARD, GENERATION), sorted::END))
         }
@@ -190,7 +190,7 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
         "row_block" => header(sorted::seed().at(sorted::ROWS_AT), bytes),
         "compressed_row_block" => header(sorted::seed().at(sorted::COMPRESSED_AT), bytes),
         "key_block" => header(sorted::seed().at(sorted::KEYS_AT), bytes),
-        "hint" | "sorted_hint" => {
+        "hint" | "sorted_hint" | "short_hint" => {
             let seed = Seed::store(STORE).narrow(HINT_MAGIC, u64::from(SHARD));
             let seed = seed.narrow(HINT_MAGIC, GENERATION);
             let body = seed.checksum(&bytes[HintHeader::SIZE..]);

@@ -3,7 +3,7 @@
 use super::{GENERATION, Golden, HINT, SHARD, STORE, TABLE};
 use slotcask_format::checksum::Seed;
 use slotcask_format::compressed::CompressedHeader;
-use slotcask_format::hint::{HintEntry, HintHeader, HintTable, encode_hint};
+use slotcask_format::hint::{HintEntry, HintHeader, HintTable, ShortEntry, encode_hint};
 use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState};
 use slotcask_format::record::{FLAG_LZ4, Record, RecordHeader, RecordKind, SLOT_NONE, record_seed};
 use slotcask_format::sorted::{
@@ -60,13 +60,25 @@ pub fn all() -> Vec<Golden> {
         golden(
             "sorted_hint",
             "the hint of a sorted file: rows 0 and 1 of the block at 4096, and row 0 of the block at 4224",
-            hint(),
+            hint(super::TIME_MS),
             vec![
                 (0, HintHeader::LAYOUT),
                 (HintHeader::SIZE, HintTable::LAYOUT),
                 (entries, HintEntry::LAYOUT),
                 (entries + HintEntry::SIZE, HintEntry::LAYOUT),
                 (entries + 2 * HintEntry::SIZE, HintEntry::LAYOUT),
+            ],
+        ),
+        golden(
+            "short_hint",
+            "the same hint without the expiry time, so with short entries",
+            hint(HintEntry::NO_DEADLINE),
+            vec![
+                (0, HintHeader::LAYOUT),
+                (HintHeader::SIZE, HintTable::LAYOUT),
+                (entries, ShortEntry::LAYOUT),
+                (entries + ShortEntry::SIZE, ShortEntry::LAYOUT),
+                (entries + 2 * ShortEntry::SIZE, ShortEntry::LAYOUT),
             ],
         ),
     ]
@@ -155,13 +167,13 @@ pub fn manifest() -> ManifestState {
     ManifestState { data: vec![loaded()], ..super::manifest_data() }
 }
 
-fn hint() -> Vec<u8> {
+fn hint(deadline_ms: u64) -> Vec<u8> {
     let entry = |(stripe, row): (u16, usize)| {
         let (record, position) = rows()[row];
         HintEntry {
             stored: 0x1111_2222.into(),
             sequence: record.sequence.into(),
-            deadline_ms: if row == 1 { super::TIME_MS } else { HintEntry::NO_DEADLINE }.into(),
+            deadline_ms: if row == 1 { deadline_ms } else { HintEntry::NO_DEADLINE }.into(),
             offset_8: (position as u32 / 8).into(),
             stripe: stripe.into(),
             kind: record.kind as u8,

@@ -55,7 +55,14 @@ pub fn target(data: &[u8]) -> Outcome {
     for other in others {
         assert!(decode_hint(&other, data).is_err(), "a hint of another file was accepted");
     }
-    assert!(encode_hint(&IDENT, &tables) == data, "a hint changed when it was written again");
+    let again = encode_hint(&IDENT, &tables);
+    let is_short = |hint: &[u8]| HintHeader::decode(&IDENT, hint).is_ok_and(|it| it.is_short());
+    // A reader accepts both forms of entries, whichever a writer would choose.
+    let is_same = match is_short(&again) == is_short(data) {
+        true => again == data,
+        false => decode_hint(&IDENT, &again).is_ok_and(|found| found == tables),
+    };
+    assert!(is_same, "a hint changed when it was written again");
     Outcome::Accepted
 }
 
