@@ -73,13 +73,44 @@ pub fn row_of<'a>(record: &Record<'a>, value: &'a mut Vec<u8>) -> Row<'a> {
     Row { key: record.key, expires_ms: expires_ms.ok().flatten(), value }
 }
 
-/// Like [`decompress`], but refuses more than `max` bytes before it allocates them.
-pub(crate) fn decompress_up_to(stored: &[u8], max: usize, out: &mut Vec<u8>) -> Result<(), Reason> {
-    match split(stored)?.0 {
-        len if len > max => {
+/// Like [`decompress`], for a block of a sorted file. Refuses more than `max` bytes before it allocates them. Works
+/// without the feature `lz4` too, because openings and merges must read the files that other tables share.
+pub(crate) fn decompress_block(stored: &[u8], max: usize, out: &mut Vec<u8>) -> Result<(), Reason> {
+    match split(stored)? {
+        (len, _) if len > max => {
             Err(Reason::Range { what: "bytes of an LZ4 block", found: len as u64, max: max as u64 })
         }
-        _ => decompress(stored, out),
+        _ if HAS_LZ4 => decompress(stored, out),
+        (len, block) => expand(block, len, out)
+            .ok_or(Reason::Unknown { what: "LZ4 block", found: block.len() as u64 }),
+    }
+}
+
+/// Appends the `len` bytes of an LZ4 block to `out`, slowly but without a dependency.
+fn expand(mut block: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {
+    let (start, end) = (out.len(), out.len() + len);
+    // A length of 15 continues in further bytes, up to the first one below 255.
+    let length = |block: &mut &[u8], first: u8| {
+        let (mut length, mut goes_on) = (usize::from(first), first == 15);
+        while goes_on {
+            let more = *block.split_off_first()?;
+            (length, goes_on) = (length + usize::from(more), more == u8::MAX);
+        }
+        Some(length)
+    };
+    loop {
+        let token = *block.split_off_first()?;
+        let count = length(&mut block, token >> 4).filter(|count| out.len() + count <= end)?;
+        out.extend_from_slice(block.split_off(..count)?);
+        if block.is_empty() {
+            return (out.len() == end).then_some(());
+        }
+        let back = usize::from(u16::from_le_bytes(block.split_off(..2)?.try_into().ok()?));
+        let count = 4 + length(&mut block, token & 15)?;
+        if back == 0 || back > out.len() - start || out.len() + count > end {
+            return None;
+        }
+        (0..count).for_each(|_| out.push(out[out.len() - back]));
     }
 }
 
@@ -152,6 +183,28 @@ mod tests {
         assert_eq!(compress(&noise), None);
         assert_eq!(compress(b""), None);
         assert_eq!(compress(&[7; 8]), None);
+    }
+
+    #[test]
+    fn blocks_expand_without_the_library_as_with_it() {
+        let text: Vec<u8> =
+            (0..3000_u32).flat_map(|at| (at * at % 97).to_string().into_bytes()).collect();
+        let noise: Vec<u8> =
+            (0..400_u32).map(|at| (at.wrapping_mul(at * 2_654_435) >> 7) as u8).collect();
+        for value in [text, vec![0; 70_000], [&noise[..], &[1; 900], &noise[..]].concat()] {
+            let stored = compress(&value).unwrap();
+            let expanded = |block: &[u8]| {
+                let mut out = b"before".to_vec();
+                expand(block, value.len(), &mut out).map(|()| out.split_off(6))
+            };
+            assert_eq!(expanded(&stored[4..]), Some(value.clone()));
+            for at in 4..stored.len() {
+                assert_eq!(expanded(&stored[4..at]), None, "cut at {at}");
+                let mut damaged = stored.clone();
+                damaged[at] ^= 1 << (at % 8);
+                assert_eq!(expanded(&damaged[4..]), back(&damaged).ok(), "damage at {at}");
+            }
+        }
     }
 
     #[test]

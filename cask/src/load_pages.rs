@@ -8,7 +8,7 @@
 
 use crate::CaskIdent;
 use crate::cache::Cache;
-use crate::compression::{HAS_LZ4, row_of};
+use crate::compression::row_of;
 use crate::data::{Frames, frames_of, walk_prepared};
 use crate::error::{CaskError, Result};
 use crate::hash::KeyHash;
@@ -40,8 +40,7 @@ const WHAT: &str = "the sorted keys of a table";
 pub type LiveFile<'a> = (&'a DataFileState, &'a dyn File, u64);
 
 /// Reads `files`, which are sorted newest first, and adds their live rows to the pages of the ordered tables among
-/// `keydirs`. Also removes the stale rows that replaying the log has left in those pages. `has_compression` tells that
-/// a table has compression.
+/// `keydirs`. Also removes the stale rows that replaying the log has left in those pages.
 ///
 /// # Errors
 /// Fails if a file is damaged or cannot be read, or if a limit leaves too little memory.
@@ -50,9 +49,8 @@ pub fn load_pages(
     files: &[LiveFile<'_>],
     (hash_seed, cache): (u64, &Cache),
     keydirs: &BTreeMap<u32, Arc<Keydir>>,
-    (threads, has_compression): (usize, bool),
+    threads: usize,
 ) -> Result<()> {
-    let can_unpack = HAS_LZ4 || !has_compression;
     let ordered = |table: &u32| keydirs.get(table)?.ordered();
     let mut keys = 0;
     for rows in keydirs.keys().filter_map(ordered) {
@@ -122,7 +120,7 @@ pub fn load_pages(
             };
             let is_sorted = frames.origin == DataOrigin::Sorted;
             if is_sorted
-                && !(caches((state, live)) && can_unpack)
+                && !caches((state, live))
                 && let Some(keys) = key_list(ident, *frames)?
             {
                 keys.walk(prepare, |record, at, found| {

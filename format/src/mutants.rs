@@ -329,6 +329,7 @@ pub const SORTED: &[(&str, &str)] = &[
     ("load_ignores_writes", "a file is loaded although its table was written meanwhile"),
     ("load_ignores_snapshots", "a file is loaded although a snapshot is open"),
     ("load_keeps_history", "readers of the log pass a load record"),
+    ("load_owes_no_sequences", "an image has more rows than its shard has used sequences"),
     ("load_not_redone", "an opening passes over a load record"),
     ("load_not_listed", "a load record leaves the log, and the manifest lacks its file"),
 ];

@@ -152,7 +152,7 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
     }
     fill_report(&mut report, &scan);
     report.void_slots += redo.void_records;
-    redo.cask.load_pages(context, number, redo.has_compression())?;
+    redo.cask.load_pages(context, number)?;
     redo.cask.loaded.iter().for_each(|(_, file)| opening.keep_loaded(file.generation));
     let last_load = redo.cask.last_load;
     let data = std::mem::take(&mut redo.cask.files);

@@ -180,7 +180,7 @@ impl CaskTable {
         let found = self.find(route, key)?;
         if let Some(shard) = self.store.shards.get(route.shard) {
             let sequence = match &found {
-                Some(found) => found.record.sequence(),
+                Some(found) => shard.durable_from(found.at, found.record.sequence()),
                 None => shard.lock().last_sequence(),
             };
             shard.wait_durable(sequence, None)?;

@@ -107,7 +107,10 @@ impl WriteTable for CaskTable {
                     row,
                 };
                 let (answer, written) = f(guard, &seen)?;
-                let sequence = written.unwrap_or(seen.sequence);
+                let sequence = written.unwrap_or_else(|| match live {
+                    Some(found) => self.store.shards[shard].durable_from(found.at, seen.sequence),
+                    None => last,
+                });
                 Ok(Some(Decided { answer, shard, sequence }))
             })?;
             // No answer means that another writer changed the key first. Read the new value.

@@ -92,6 +92,13 @@ impl Store {
     /// Marks the live records of a shard as complete. The shard's log continues after sequence `up_to`.
     pub(crate) fn end_live(&self, shard: usize, up_to: u64) -> Result<()> {
         let shard = &self.inner.shards[shard];
+        let found = shard.lock().last_sequence();
+        if found > up_to {
+            let reason = format!(
+                "the source has {found} live records, but has used only {up_to} sequences: back up its leader instead"
+            );
+            return Err(Error::Replication { reason });
+        }
         shard.skip_to(up_to + 1)
     }
 }

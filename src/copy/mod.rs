@@ -13,6 +13,7 @@ mod epochs;
 mod extra;
 #[cfg(feature = "replication")]
 mod holds;
+mod image;
 #[cfg(feature = "replication")]
 mod known;
 #[cfg(feature = "replication")]

@@ -149,7 +149,8 @@ impl LeaderStore for ReplicaReader {
         let source = match from {
             Some((mark, None)) => Sending::log(shard, mark.sequence, hold)?,
             from => {
-                let mut image = shard.image().map_err(|error| of_store(&error))?;
+                let image = self.store.inner.image_of(shard.id() as usize);
+                let mut image = image.map_err(|error| of_store(&error))?;
                 if let Some((mark, Some(place))) = from {
                     image.go_on(place, mark.sequence, mark.epoch.number);
                 }

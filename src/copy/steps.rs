@@ -106,7 +106,7 @@ impl Backup {
         let image = match &mut part.image {
             Some(image) => image,
             None => {
-                let image = source.shards[part.shard].image()?;
+                let image = source.image_of(part.shard)?;
                 // The first write after an opening begins an epoch, possibly during the backup.
                 let epoch = source.epoch.lock().history.last();
                 copy.inner.know_epoch(epoch)?;

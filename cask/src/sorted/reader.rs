@@ -1,6 +1,6 @@
 //! Reads single rows of sorted files by their locations.
 
-use crate::compression::decompress_up_to;
+use crate::compression::decompress_block;
 use crate::data::read_blocks;
 use crate::error::{CaskError, Result};
 use crate::location::Location;
@@ -33,7 +33,7 @@ impl Decoded {
         }
         self.body.clear();
         let unpacked = match block.is_compressed {
-            true => decompress_up_to(block.body, ROW_BLOCK_LEN_MAX, &mut self.body),
+            true => decompress_block(block.body, ROW_BLOCK_LEN_MAX, &mut self.body),
             false => {
                 self.body.extend_from_slice(block.body);
                 Ok(())

@@ -35,9 +35,8 @@ pub struct SortedWriter {
     hash_seed: u64,
     listing: HintBuilder,
     rows: RowWriter,
-    /// Whether the current block is to be compressed, and whether any block was.
+    /// Whether the current block is to be compressed.
     compresses: bool,
-    has_compressed: bool,
     /// The key list, whose last block is being filled, and the bytes of its other blocks. Empty once it was given up.
     keys: Vec<RowWriter>,
     keys_len: u64,
@@ -105,7 +104,6 @@ impl SortedWriter {
             listing: HintBuilder::new(generation, DataOrigin::Sorted),
             rows: RowWriter::default(),
             compresses: false,
-            has_compressed: false,
             keys: vec![RowWriter::default()],
             keys_len: 0,
         })
@@ -133,8 +131,7 @@ impl SortedWriter {
         if !self.rows.takes(BlockKind::Rows, record, len) {
             self.end_block()?;
         }
-        // A build without compression reads the keys of compressed blocks from the list.
-        self.compresses = compresses && !self.keys.is_empty();
+        self.compresses = compresses;
         let position = position_of(self.out.end, self.rows.block(BlockKind::Rows).count);
         let at = self.listing.add(record, position, record.size(), self.hash_seed)?;
         self.rows.push(record);
@@ -147,8 +144,7 @@ impl SortedWriter {
         if !last.takes(BlockKind::Keys, record, KEYS_LEN) {
             self.keys_len += RowBlock::size_for(last.block(BlockKind::Keys).body.len()) as u64;
             self.keys.push(RowWriter::default());
-            let is_long = self.keys_len > KEYS_UNCHECKED.max(2 * self.out.end / KEYS_PART);
-            if is_long && !self.has_compressed && !self.compresses {
+            if self.keys_len > KEYS_UNCHECKED.max(2 * self.out.end / KEYS_PART) {
                 (self.keys, self.keys_len) = (Vec::new(), 0);
             }
         }
@@ -160,7 +156,6 @@ impl SortedWriter {
     fn end_block(&mut self) -> Result<u64> {
         let block = self.rows.block(BlockKind::Rows);
         let packed = self.compresses.then(|| compress(block.body)).flatten();
-        self.has_compressed |= packed.is_some();
         let block = match &packed {
             Some(body) => RowBlock { is_compressed: true, body, ..block },
             None => block,
@@ -183,7 +178,7 @@ impl SortedWriter {
         let rows_end = self.out.end;
         let blocks = self.keys.iter().map(|keys| keys.block(BlockKind::Keys));
         let keys_len: usize = blocks.clone().map(|keys| RowBlock::size_for(keys.body.len())).sum();
-        if self.has_compressed || keys_len as u64 * KEYS_PART <= rows_end {
+        if keys_len as u64 * KEYS_PART <= rows_end {
             for keys in blocks {
                 self.out.append(&keys)?;
             }

@@ -66,6 +66,12 @@ impl<S> ShardLog<S> {
         }
     }
 
+    /// The highest sequence that was passed to [`ShardLog::bar_readers_through`], or 0.
+    #[must_use]
+    pub fn barred(&self) -> u64 {
+        self.trail.lock().barred
+    }
+
     /// First sequence that can be read.
     #[must_use]
     pub fn oldest(&self) -> u64 {

@@ -268,7 +268,7 @@ impl ShardGuard<'_> {
     }
 
     /// Appends a no-op record, to keep the follower's sequence numbers equal to the leader's.
-    fn skip(&mut self, flags: u8) -> u64 {
+    pub(super) fn skip(&mut self, flags: u8) -> u64 {
         if mutants::active("copy_skips_dropped") {
             return self.last_sequence();
         }

@@ -14,12 +14,17 @@ use crate::apply::guard::Written;
 use crate::apply::{Change, HashedKey, Row, ShardGuard, WriteBlocked};
 use crate::error::{Error, Result};
 use crate::shard::Shard;
+use crate::state::ShardState;
 use slotcask_cask::{CaskError, KeyHash, Keydir, Location, Output, SortedWriter};
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind, SLOT_NONE, record_size};
+use slotcask_format::schema::DdlAction;
 use slotcask_format::sorted::encode_load;
 use slotcask_log::{Append, Urgency};
 use slotcask_ordered::GROUP;
+
+/// Number of records without an effect to append while holding the shard lock.
+const SKIPS_PER_HOLD: u64 = 256;
 
 /// The sequence and the epoch of the rows of one file.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +57,7 @@ impl ShardGuard<'_> {
         let may_load = is_alone
             && state.has_cask(table.id)
             && !self.shard.log.has_readers()
+            && !self.shard.has_log_readers()
             && keydir.eviction().is_none()
             && self.has_memory_for(size);
         keydir.ordered().filter(|_| may_load)
@@ -130,9 +136,48 @@ impl ShardGuard<'_> {
         }
         Ok(Some(sequence))
     }
+
+    /// Returns the number of sequences that the shard has used too few for an image. The receiver of an image logs each
+    /// row and table under a sequence of its own, but all rows of a loaded file have used one.
+    #[must_use]
+    pub fn sequences_owed(&self) -> u64 {
+        let ShardState { casks, tables, catalogue, .. } = self.state_ref();
+        let rows = casks.values().map(|keydir| keydir.len()).sum::<u64>()
+            + tables.iter().flatten().map(|table| table.len()).sum::<u64>();
+        let is_dropped =
+            catalogue.table_last > 0 && !catalogue.tables.contains_key(&catalogue.table_last);
+        let newest = catalogue.ddl.as_ref().filter(|it| !matches!(it.action, DdlAction::Create(_)));
+        let changes = catalogue.tables.len() + usize::from(is_dropped) + newest.iter().count();
+        let is_forgotten = mutants::active("load_owes_no_sequences");
+        (rows + changes as u64).saturating_sub(self.last_sequence()) * u64::from(!is_forgotten)
+    }
+
+    /// Uses up to `count` sequences by records without an effect, as far as one hold of the lock allows. Returns their
+    /// number.
+    ///
+    /// # Errors
+    /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that case.
+    pub fn use_sequences(&mut self, count: u64) -> std::result::Result<u64, WriteBlocked> {
+        let (size, mut used) = (record_size(0, 0, 0), 0);
+        self.reserve(size, Urgency::Normal)?;
+        while used < count.min(SKIPS_PER_HOLD) && (used == 0 || self.has_room(size, usize::MAX)) {
+            self.skip(0);
+            used += 1;
+        }
+        self.written = self.written.max(Written::FixedPut);
+        Ok(used)
+    }
 }
 
 impl Shard {
+    /// Returns the sequence from which the record of `sequence` at `at` is durable. A loaded row is durable with its
+    /// load record.
+    #[must_use]
+    #[inline]
+    pub fn durable_from(&self, at: Location, sequence: u64) -> u64 {
+        if at.is_in_block() { sequence.max(self.log.barred()) } else { sequence }
+    }
+
     /// Writes puts without an expiry time to a sorted file. Their keys must ascend. Returns `None` if the disk or the
     /// memory is short.
     ///

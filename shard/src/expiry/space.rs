@@ -142,7 +142,7 @@ impl Shard {
     }
 
     /// True if watchers or followers may read the log.
-    fn has_log_readers(&self) -> bool {
+    pub(crate) fn has_log_readers(&self) -> bool {
         self.is_followed.load(Ordering::Relaxed) || !self.watched.read().is_empty()
     }
 

@@ -205,12 +205,7 @@ impl CaskRedo {
     }
 
     /// Adds the rows in data files to the pages of ordered tables, after the log was replayed.
-    pub(crate) fn load_pages(
-        &self,
-        context: &ShardContext,
-        shard: u8,
-        has_compression: bool,
-    ) -> Result<()> {
+    pub(crate) fn load_pages(&self, context: &ShardContext, shard: u8) -> Result<()> {
         let is_needed = |(state, _): &&(DataFileState, Arc<dyn File>)| {
             self.ordered.contains(&state.generation)
                 && self.usage.of(state.generation).live_records > 0
@@ -225,7 +220,7 @@ impl CaskRedo {
             &files,
             seed,
             &self.keydirs,
-            (context.threads_now(), has_compression),
+            context.threads_now(),
         )
         .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
         slotcask_io::give_back(files.iter().map(|(state, ..)| state.end).sum());

@@ -176,11 +176,6 @@ impl<'a> Redo<'a> {
         Ok(state)
     }
 
-    /// True if a table has compression.
-    pub(super) fn has_compression(&self) -> bool {
-        self.catalogue.tables.values().any(|entry| entry.schema.compression.is_some())
-    }
-
     /// Number of keys in cask tables.
     pub fn cask_keys(&self) -> u64 {
         self.cask.keydirs.values().map(|keydir| keydir.len()).sum()
