@@ -258,8 +258,9 @@ impl Store {
         Ok(())
     }
 
-    /// Merges all data files that hold dead records of cask tables. The store also does this itself once enough dead
-    /// records have accumulated. Returns whether any file was merged.
+    /// Merges all data files that hold dead records of cask tables, and sorts those of ordered tables. The store also
+    /// does this itself, once enough dead records have accumulated or while it is idle. Returns whether any file was
+    /// merged.
     ///
     /// # Errors
     /// The first failure, after all shards were tried. Completed merges stay.

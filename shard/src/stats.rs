@@ -58,7 +58,8 @@ pub struct ShardStats {
     pub evicted: u64,
     /// Number of files with records of cask tables, including log segments.
     pub cask_files: u64,
-    /// Bytes of live records in these files. Sizes are rounded up by at most an eighth.
+    /// Bytes of live records in these files. Sizes are rounded up by at most an eighth. A row of a sorted file counts
+    /// as its record, which is larger.
     pub cask_live_bytes: u64,
     /// Bytes in these files that merges can free.
     pub cask_dead_bytes: u64,
