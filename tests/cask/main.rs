@@ -25,3 +25,4 @@ mod ordered_edges;
 mod ordered_pages;
 mod ordered_removals;
 mod ordered_short_ranges;
+mod sorted_files;
