@@ -63,9 +63,12 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
     let mut life = Life::open(&disk, false, seed).ok()?;
     life.furnish(&mut model, cask).ok()?;
     use Op::{Batch, Checkpoint, Delete, Grow, Overwrite, Poll, Put, Reopen, Rotate, Sync};
-    // Create data files from both log segments and merges, with dead records and tombstones.
+    // Create data files from log segments, merges and a load, with dead records and tombstones.
     let before: &[Op] = if cask {
-        use Op::{CaskBatch, CaskDelete, CaskFill, CaskOverwrite, CaskPut, CaskRangeDelete, Merge};
+        use Op::{
+            CaskBatch, CaskDelete, CaskFill, CaskLoad, CaskOverwrite, CaskPut, CaskRangeDelete,
+            Merge,
+        };
         &[
             CaskPut,
             CaskFill,
@@ -86,6 +89,7 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
             Checkpoint,
             Merge,
             CaskRangeDelete,
+            CaskLoad,
             CaskFill,
             CaskPut,
             CaskPut,

@@ -101,6 +101,7 @@ fn trial(number: u64) -> Trial {
     let changes: Vec<Op> = ALL
         .into_iter()
         .chain(CASK_ALL)
+        .chain([Op::CaskLoad])
         .filter(|op| !QUIET.contains(op) && !matches!(op, Op::Reopen | Op::Kill))
         .collect();
     let (first, second) = match random.below(8) {

@@ -50,6 +50,27 @@ fn full_disk(tally: &mut Tally) {
     }
 }
 
+/// Fails each call of a bulk load: once with an I/O error, and from then on for lack of space.
+fn failed_loads(tally: &mut Tally) {
+    let script = Script { seed: 1 << 44, ops: vec![Op::CaskOverwrite, Op::CaskLoad], cask: true };
+    let calls = || -> slotcask::Result<_> {
+        let disk = SimDisk::new(SimOptions { seed: script.seed, ..SimOptions::default() });
+        let mut model = Model::new(State::default());
+        let mut life = Life::open(&disk, false, script.seed)?;
+        life.furnish(&mut model, true)?;
+        let first = disk.op_count(OpFilter::Any);
+        script.ops.iter().try_for_each(|op| life.run(*op, &mut model))?;
+        Ok(first..disk.op_count(OpFilter::Any))
+    };
+    for at in calls().expect("the life without faults does not fail") {
+        try_one(&script, at, FaultError::Eio, false, tally);
+        try_one(&script, at, FaultError::Enospc, true, tally);
+        if !tally.violations.is_empty() {
+            return;
+        }
+    }
+}
+
 /// Runs workloads in which a sync fails once, and the process is then killed. The kernel marks the lost pages as clean,
 /// so the next process can read them, but no sync makes them durable.
 fn dead_syncs(tally: &mut Tally, cask: bool) {
@@ -106,13 +127,15 @@ fn after_dead_sync(disk: &SimDisk, model: &Model, cask: bool) -> Result<(), Stri
     Ok(())
 }
 
-/// Fails every call of every `step`th script in turn. First runs the workloads that fill the log, and those whose syncs
-/// fail.
+/// Fails every call of every `step`th script in turn. First runs the workloads that fill the log, those whose syncs
+/// fail, and those whose load fails.
 #[must_use]
 pub fn run(scripts: u64, lives_max: u64, cask: bool) -> Tally {
     let mut tally = Tally::default();
     dead_syncs(&mut tally, cask);
-    if !cask {
+    if cask {
+        failed_loads(&mut tally);
+    } else {
         full_disk(&mut tally);
     }
     if !tally.violations.is_empty() {

@@ -147,6 +147,24 @@ impl Life {
         })
     }
 
+    /// Loads two small values, and two large ones that make the rows long enough for a file. The keys ascend, so a load
+    /// that fails has stored the first pairs or none.
+    fn cask_load(&mut self, model: &mut Model) -> Result<()> {
+        let table = self.store()?.open_cask("c")?;
+        let pairs = [1, 150, 151, 3].map(|key| {
+            // Multiples of 5 produce large values.
+            self.next = self.next.next_multiple_of(5) + if key < 100 { 0 } else { 4 };
+            let n = self.number();
+            model.accept(|state| {
+                map(state, "c").insert(key, n);
+            });
+            (cask_key(key), cask_value(n))
+        });
+        table.load(pairs)?;
+        model.acknowledge();
+        Ok(())
+    }
+
     fn cask_delete(&mut self, model: &mut Model, key: u64) -> Result<()> {
         let table = self.store()?.open_cask("c")?;
         model.accept(|state| {
@@ -315,6 +333,7 @@ impl Life {
             Op::CaskDelete => self.cask_delete(model, 2),
             Op::CaskFill => self.cask_fill(model),
             Op::CaskFlood => (0..5).try_for_each(|_| self.cask_fill(model)),
+            Op::CaskLoad => self.cask_load(model),
             Op::CaskBatch => self.cask_batch(model, fresh),
             Op::CaskExpire => self.expire(model, "c"),
             Op::Expire => self.expire(model, "a"),

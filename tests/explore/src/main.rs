@@ -399,6 +399,7 @@ fn main() -> ExitCode {
                     "promotions": tally.counts.promotions,
                     "with what siblings had": tally.counts.joined,
                     "old copies put back": tally.counts.restores,
+                    "loaded": tally.counts.loaded,
                     "helped": tally.counts.helped,
                     "trace": format!("{:016x}", tally.trace),
                 }),

@@ -45,6 +45,8 @@ pub enum Op {
     CaskFill,
     /// Enough large values for a checkpoint to be due, but not for a full log. Only in directed sequences.
     CaskFlood,
+    /// A bulk load of table `c`, durable when acknowledged. If the table is ordered, the rows go to a sorted file.
+    CaskLoad,
     /// An atomic batch over tables `a` and `c`, durable when acknowledged.
     CaskBatch,
     /// A key of table `c` expires, or its expiry time is set or removed.

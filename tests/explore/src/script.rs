@@ -19,10 +19,11 @@ pub const EXHAUSTIVE: u64 = 1 + 11 + 121 + 1331;
 
 /// Directed sequences for situations that the other scripts reach late: recoveries that rewrite records, and records
 /// that leave a data file while an older file still has their key.
-pub const DIRECTED: [&[Op]; 21] = {
+pub const DIRECTED: [&[Op]; 23] = {
     use Op::{
-        CaskClear, CaskDelete, CaskDrop, CaskExpire, CaskFill, CaskFlood, CaskOverwrite, CaskPut,
-        CaskRangeDelete, Checkpoint, Grow, Kill, Merge, Poll, Put, RangeDelete, Rotate, Seal, Sync,
+        CaskClear, CaskDelete, CaskDrop, CaskExpire, CaskFill, CaskFlood, CaskLoad, CaskOverwrite,
+        CaskPut, CaskRangeDelete, Checkpoint, Grow, Kill, Merge, Poll, Put, RangeDelete, Rotate,
+        Seal, Sync,
     };
     [
         &[Seal, CaskOverwrite, Merge],
@@ -53,6 +54,9 @@ pub const DIRECTED: [&[Op]; 21] = {
         &[Grow, CaskPut, Seal, CaskExpire, Seal, Put, CaskFlood, Merge, Seal, Merge],
         // A segment becomes a data file after the opening wrote a part of it.
         &[Seal, CaskFill, Sync, Kill, CaskPut, CaskPut, CaskPut, CaskPut, CaskPut, Seal, Kill],
+        // A load replaces a buffered write. A merge then copies the rest of its file to another sorted file.
+        &[CaskOverwrite, CaskLoad, CaskOverwrite, Merge, Kill],
+        &[CaskLoad, CaskRangeDelete, Seal, Merge, Kill],
     ]
 };
 
@@ -105,6 +109,11 @@ pub fn script(number: u64, cask: bool) -> Script {
     }
     let mut random = Random(number);
     let len = 4 + random.below(if cask { 24 } else { 14 });
-    let ops = (0..len).map(|_| all[random.below(all.len() as u64) as usize]).collect();
+    let mut ops: Vec<Op> = (0..len).map(|_| all[random.below(all.len() as u64) as usize]).collect();
+    // In every second script, a load takes the place of every second fill.
+    if !number.is_multiple_of(2) {
+        let fills = ops.iter_mut().filter(|op| **op == Op::CaskFill);
+        fills.step_by(2).for_each(|op| *op = Op::CaskLoad);
+    }
     Script { seed: number, ops, cask }
 }

@@ -17,6 +17,7 @@ fn followers_are_prefixes_of_their_leader_and_converge() {
     let tally = replicate::run(seeds, first);
     println!("{tally:?}");
     assert_eq!(tally.violation, None);
+    assert!(seeds < 20 || tally.counts.loaded > 0, "no load bypassed the log");
 }
 
 #[test]

@@ -1,4 +1,5 @@
 //! Segments of large values must become data files, because several planted bugs only have an effect there.
+//! Loads and merges must write sorted files, or the explorations would never meet one.
 
 use slotcask_explore::crash::Script;
 use slotcask_explore::cuts::end_of;
@@ -17,6 +18,21 @@ fn a_segment_of_large_values_becomes_a_data_file() {
         _ => false,
     };
     assert_eq!(files.iter().filter(has_hint).count(), 1, "{files:?}");
+}
+
+#[test]
+fn loads_and_merges_write_sorted_files() {
+    use Op::{CaskFill, CaskLoad, CaskOverwrite, Merge, Rotate, Seal};
+    let sorted = |ops: &[Op]| -> Vec<String> {
+        let script = Script { seed: 1, ops: ops.to_vec(), cask: true };
+        let (cut, _life) = end_of(&script, Profile::Sector512, false).unwrap();
+        let mut files = cut.disk.files();
+        files.retain(|(path, len)| *len >= 12 && cut.disk.read_raw(path, 8, 4) == b"SCSO");
+        files.iter().map(|(path, _)| name_of(path)).collect()
+    };
+    let (loaded, merged) = (sorted(&[CaskLoad]), sorted(&[CaskLoad, CaskOverwrite, Merge]));
+    assert!(loaded.len() == 1 && !merged.is_empty() && !merged.contains(&loaded[0]), "{merged:?}");
+    assert!(!sorted(&[Rotate, CaskFill, Seal, Merge]).is_empty());
 }
 
 fn name_of(path: &std::path::Path) -> String {

@@ -286,9 +286,18 @@ impl Machine {
 
     /// Opens or creates its store as a leader.
     pub fn lead(&mut self) -> Result<(), Error> {
+        self.lead_after(|_| Ok(()))
+    }
+
+    /// Like [`Self::lead`], but first passes the store to `alone`, while it has no followers.
+    pub fn lead_after(
+        &mut self,
+        alone: impl FnOnce(&Store) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let env = self.env();
         // A restored disk may contain a follower's copy.
         let store = self.options().promote_copy(true).open_in(env, ROOT)?;
+        alone(&store)?;
         self.process = Process::Leads(Leads::new(store)?);
         Ok(())
     }

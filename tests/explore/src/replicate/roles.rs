@@ -24,7 +24,7 @@ impl World {
         }
         self.note(format!("machine {number} starts, {} leads", self.leader));
         if number == self.leader {
-            return self.begin_to_lead();
+            return self.begin_to_lead().and_then(|()| self.load_alone());
         }
         let machine = &self.machines[number];
         let Process::Follows(follows) = &machine.process else { return Ok(()) };

@@ -16,6 +16,8 @@ pub(super) const MACHINES: usize = 4;
 pub struct Counts {
     /// Number of writes.
     pub written: u64,
+    /// Number of loads that bypassed the log.
+    pub loaded: u64,
     /// Number of comparisons of a follower with its leader's history.
     pub compared: u64,
     /// Number of connections.
@@ -36,6 +38,7 @@ impl Counts {
     /// Adds the counters of another simulation.
     pub const fn add(&mut self, other: &Self) {
         self.written += other.written;
+        self.loaded += other.loaded;
         self.compared += other.compared;
         self.links += other.links;
         self.deaths += other.deaths;
@@ -312,6 +315,21 @@ impl World {
             Ok(()) => self.learn(),
             Err(error) => self.failed(error),
         }
+    }
+
+    /// Sometimes opens the store of a leader that has just started again, and loads a row before it leads. The row
+    /// bypasses the log, so followers need new copies.
+    pub(super) fn load_alone(&mut self) -> Result<(), String> {
+        let machine = &mut self.machines[self.leader];
+        if machine.is_faulty || self.random.below(4) > 0 {
+            return Ok(());
+        }
+        machine.process = Process::Off(0);
+        let load = |store: &Store| self.writer.load(store, &mut self.truth, &mut self.random);
+        machine.lead_after(load).map_err(text)?;
+        self.counts.loaded = self.writer.loaded;
+        self.note(format!("machine {} has loaded a row", self.leader));
+        self.learn()
     }
 
     /// Disturbs a random connection.

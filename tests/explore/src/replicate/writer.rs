@@ -2,6 +2,7 @@
 
 use super::truth::{TIMED, Truth};
 use crate::random::Random;
+use slotcask::changes::Next;
 use slotcask::{
     CaskOptions, Compression, Durability, Result, Store, TableKind, TableOptions, WriteOptions,
 };
@@ -17,6 +18,8 @@ const CASKS: [&str; 2] = ["c", "d"];
 #[derive(Debug, Default)]
 pub struct Writer {
     next: u64,
+    /// Number of loads that bypassed the log.
+    pub loaded: u64,
 }
 
 fn key(random: &mut Random) -> [u8; 8] {
@@ -58,6 +61,7 @@ impl Writer {
             57 => store.checkpoint(),
             58 => store.rotate(),
             59 => store.merge().map(drop),
+            60 => self.load(store, truth, random),
             _ => store.poll().map(drop),
         }
     }
@@ -77,6 +81,19 @@ impl Writer {
         let (key, value) = (key(random), self.value(8 + random.below(len) as usize));
         store.open_cask(name)?.put_with(key, &value, &buffered())?;
         truth.now.change(store.shard_of(&key), name, &key, Some(&value));
+        Ok(())
+    }
+
+    /// Loads one row, so that this is one change even if it goes through the log. The row is long enough for a sorted
+    /// file, which it gets unless the store leads.
+    pub fn load(&mut self, store: &Store, truth: &mut Truth, random: &mut Random) -> Result<()> {
+        let (key, mut value) = (key(random), self.value(8));
+        value.extend((0..520).flat_map(|_| random.word().to_le_bytes()));
+        let (shard, table) = (store.shard_of(&key), store.open_cask(CASKS[0])?);
+        table.load([(key, &value)])?;
+        truth.now.change(shard, CASKS[0], &key, Some(&value));
+        let mut changes = store.changes(shard, table.version(key)?.unwrap_or_default())?;
+        self.loaded += u64::from(matches!(changes.read()?, Next::Gone { .. }));
         Ok(())
     }
 
