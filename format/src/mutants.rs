@@ -330,6 +330,7 @@ pub const SORTED: &[(&str, &str)] = &[
     ("load_ignores_snapshots", "a file is loaded although a snapshot is open"),
     ("load_keeps_history", "readers of the log pass a load record"),
     ("load_owes_no_sequences", "an image has more rows than its shard has used sequences"),
+    ("load_is_durable_early", "a loaded row counts as durable before its load record is"),
     ("load_not_redone", "an opening passes over a load record"),
     ("load_not_listed", "a load record leaves the log, and the manifest lacks its file"),
 ];

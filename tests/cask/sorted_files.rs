@@ -233,6 +233,8 @@ fn every_planted_bug_is_caught() {
             "load_ignores_writes" => loads::a_write_between_plan_and_commit_keeps_its_order,
             "load_ignores_snapshots" => readers::a_snapshot_does_not_see_a_load,
             "load_keeps_history" => readers::a_watch_cannot_resume_from_before_a_load,
+            "load_owes_no_sequences" => readers::a_backup_can_have_more_rows_than_sequences,
+            "load_is_durable_early" => crashes::a_durable_read_waits_for_the_load_record,
             _ => loads::loaded_rows_replace_older_ones,
         };
         pick(Some(bug));

@@ -175,7 +175,8 @@ impl Shard {
     #[must_use]
     #[inline]
     pub fn durable_from(&self, at: Location, sequence: u64) -> u64 {
-        if at.is_in_block() { sequence.max(self.log.barred()) } else { sequence }
+        let may_be_loaded = at.is_in_block() && !mutants::active("load_is_durable_early");
+        if may_be_loaded { sequence.max(self.log.barred()) } else { sequence }
     }
 
     /// Writes puts without an expiry time to a sorted file. Their keys must ascend. Returns `None` if the disk or the

@@ -144,3 +144,28 @@ fn the_missing_file_of_a_load_record_is_reported() {
     assert!(findings.iter().any(|finding| finding.path == file), "{findings:?}");
     assert!(saved[&key(10)] == rows[&key(10)]);
 }
+
+/// Another table makes the sequence of the loaded rows durable before their load record is written.
+#[test]
+pub fn a_durable_read_waits_for_the_load_record() {
+    let world = World::new(options(1));
+    let (store, table) = world.create(&ordered());
+    let other = store.create_cask("other", &slotcask::CaskOptions::new()).unwrap();
+    let mut rows = pairs(1, 0..2000, 100).into_iter();
+    let first = rows.next().unwrap();
+    let until_written = rows.take_while(|_| world.sorted_files().is_empty());
+    // A large value commits the written file.
+    let large = std::iter::once_with(|| {
+        other.put("key", "value").unwrap();
+        store.sync().unwrap();
+        (b"large".to_vec(), vec![7; 40_000])
+    });
+    let mut after_crash = None;
+    let read = std::iter::from_fn(|| {
+        assert_eq!(table.get_durable(&first.0).unwrap(), Some(first.1.clone()));
+        after_crash = Some(world.crashed().open().1.get(&first.0).unwrap());
+        None
+    });
+    table.load([first.clone()].into_iter().chain(until_written).chain(large).chain(read)).unwrap();
+    assert_eq!(after_crash, Some(Some(first.1)));
+}

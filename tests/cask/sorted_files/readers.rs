@@ -169,7 +169,7 @@ fn a_backup_has_the_rows_of_sorted_files() {
 
 /// A copy gives each row a sequence of its own, but the rows of a loaded file share one.
 #[test]
-fn a_backup_can_have_more_rows_than_sequences() {
+pub fn a_backup_can_have_more_rows_than_sequences() {
     back_up(0);
 }
 
