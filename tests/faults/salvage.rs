@@ -4,11 +4,15 @@
 use crate::common::{ROOT, Random, tiny};
 use slotcask::tools::salvage;
 use slotcask::{CaskOptions, Options, Store, TableOptions};
+use slotcask_format::sorted::{
+    RowBlock, RowBlockHeader, SORTED_DATA_OFFSET, SORTED_MAGIC, SortedHeader,
+};
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use zerocopy::FromBytes;
 
 const SAVED: &str = "/saved";
 const KEYS: u64 = 120;
@@ -135,6 +139,19 @@ fn a_sound_store_is_taken_over_whole() {
     }
 }
 
+/// Counts the rows in the blocks that overlap `bytes`. Returns `None` unless `file` is a sorted file.
+fn rows_of_blocks(file: &[u8], bytes: std::ops::Range<usize>) -> Option<usize> {
+    let (header, _) = SortedHeader::read_from_prefix(file).ok()?;
+    let (mut at, mut rows) = (SORTED_DATA_OFFSET as usize, 0);
+    while header.magic.get() == SORTED_MAGIC && at < header.rows_end.get() as usize {
+        let (block, _) = RowBlockHeader::read_from_prefix(&file[at..]).unwrap();
+        let end = at + RowBlock::size_for(block.length.get() as usize);
+        rows += usize::from(block.count.get()) * usize::from(at < bytes.end && bytes.start < end);
+        at = end;
+    }
+    (header.magic.get() == SORTED_MAGIC).then_some(rows)
+}
+
 #[test]
 fn damage_costs_what_it_touches_and_invents_nothing() {
     let (mut lost, mut refused, mut all) = (0, 0, 0);
@@ -153,6 +170,12 @@ fn damage_costs_what_it_touches_and_invents_nothing() {
             .collect();
         let (path, size) = &files[random.below(files.len() as u64) as usize];
         let begin = 4096 + random.below(size - 4096);
+        // 64 damaged bytes affect at most two records, two slots, or two blocks of a sorted file.
+        let at_risk = rows_of_blocks(
+            &disk.read_raw(path, 0, *size as usize),
+            begin as usize..begin as usize + 64,
+        )
+        .unwrap_or(3);
         (begin..(begin + 64).min(*size)).for_each(|byte| disk.flip_bit(path, 8 * byte));
         refused += u32::from(crate::common::reopen(&disk.after_kill(), 2).is_err());
         let report = salvage(&env_of(seed, &disk), Path::new(ROOT), Path::new(SAVED)).unwrap();
@@ -165,8 +188,7 @@ fn damage_costs_what_it_touches_and_invents_nothing() {
             differ == 0 || !report.findings.is_empty(),
             "seed {seed}: {path:?} at {begin}: {differ} rows without a word"
         );
-        // 64 damaged bytes affect at most two records, or two slots.
-        assert!(differ <= 3, "seed {seed}: {path:?} at {begin}: {differ} rows are lost");
+        assert!(differ <= at_risk, "seed {seed}: {path:?} at {begin}: {differ} rows are lost");
         lost += differ;
         all += expected.len();
     }
