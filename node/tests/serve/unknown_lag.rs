@@ -228,8 +228,9 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let late = wait_for("the lag to reach the last follower", || {
         let before = status(&middle)["lag_seconds"].as_f64()?;
         let status = status(&last);
-        // Both lags grow with time, so the one read later must be at least as high.
-        (before > 2.0 && status["lag_seconds"].as_f64()? >= before).then_some(status)
+        // Both lags grow with time, so the one read later must be at least as high. The middle follower trusts
+        // the leader's last answer for 1.25 s and a round trip, and passes on its doubt with its next heartbeat.
+        (before > 3.5 && status["lag_seconds"].as_f64()? >= before).then_some(status)
     });
     assert_eq!((&late["state"], &late["lag_at_least"]), (&"following".into(), &false.into()));
     assert!(late["lag_records"].is_null() && late["loss"].is_string(), "{late}");
