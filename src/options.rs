@@ -57,6 +57,8 @@ pub struct Options {
     pub(crate) snapshot_size: u64,
     pub(crate) merge_rate: Option<u64>,
     pub(crate) map_data: bool,
+    /// False for a store that releases without sorted files must be able to open.
+    pub(crate) sorts: bool,
     pub(crate) scrub_rate: u64,
     pub(crate) history_size: u64,
     pub(crate) history_time: Duration,
@@ -112,6 +114,7 @@ impl Default for Options {
             snapshot_size: SNAPSHOT_SIZE_DEFAULT,
             merge_rate: None,
             map_data: false,
+            sorts: true,
             scrub_rate: SCRUB_RATE_DEFAULT,
             history_size: 0,
             history_time: Duration::ZERO,

@@ -31,6 +31,8 @@ pub struct ShardOptions {
     pub merge_rate: Option<u64>,
     /// Read data files through memory mappings.
     pub map_data: bool,
+    /// Merges write sorted files.
+    pub sorts: bool,
     /// Read rate of the scrub in bytes per second; 0 disables it.
     pub scrub_rate: u64,
     /// Log expired keys of all cask tables in full instead of by hash, even without watchers.
@@ -248,6 +250,11 @@ impl Removals {
 impl Shard {
     pub(crate) fn upkeep_stats(&self) -> UpkeepStats {
         *self.figures.lock()
+    }
+
+    /// False if the shard writes no sorted files.
+    pub const fn sorts(&self) -> bool {
+        self.options.sorts
     }
 
     /// False if the store must start no threads.

@@ -5,7 +5,9 @@ use crate::options::{Durability, Options};
 use crate::store::Store;
 use slotcask_directory::{Origin, look, mark_finished, write_history, write_superblock};
 use slotcask_format::history::History;
-use slotcask_format::superblock::{FEATURE_COPY, FEATURE_TORN_PAGE_PROTECTION, Superblock};
+use slotcask_format::superblock::{
+    FEATURE_COPY, FEATURE_SORTED_FILES, FEATURE_TORN_PAGE_PROTECTION, Superblock,
+};
 use slotcask_io::Env;
 use slotcask_shard::{Error, Result};
 use std::path::Path;
@@ -83,10 +85,11 @@ impl Store {
                 *cut = (*cut).min(*last);
             }
         }
+        let sorts = self.inner.shards.iter().any(|shard| shard.sorts());
         self.close()?;
         write_history(&env, &root, self.inner.id, &history, self.inner.shard_count as u8)?;
         mark_finished(&env, &root)?;
-        give_away(&env, &root, !FEATURE_COPY)
+        give_away(&env, &root, !(FEATURE_COPY | if sorts { 0 } else { FEATURE_SORTED_FILES }))
     }
 
     /// Marks the live records of a shard as complete. The shard's log continues after sequence `up_to`.

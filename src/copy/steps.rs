@@ -46,6 +46,8 @@ impl Backup {
         inner.check_maintained("back it up")?;
         let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
         let options = Options::new().huge_pages(inner.options.huge_pages);
+        // A cluster sends its backups to members that may still run an earlier release.
+        let options = Options { sorts: false, ..options };
         let copy = begin_copy(&inner.outside, root, &superblock, source.history(), options)?;
         mark_unfinished(&inner.outside, &copy.inner.root)?;
         let parts = (0..inner.shards.len()).map(|shard| BackupPart { shard, ..Default::default() });

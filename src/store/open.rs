@@ -367,6 +367,7 @@ fn assemble(
                 background: options.background,
                 merge_rate: options.merge_rate,
                 map_data: options.map_data,
+                sorts: options.sorts,
                 scrub_rate,
                 name_expired: options.name_expired_keys,
             };

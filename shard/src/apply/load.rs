@@ -79,7 +79,7 @@ impl ShardGuard<'_> {
         };
         // Writers of the log are throttled while merges are behind, and wait for merges on a full disk.
         let log = &self.shard.log;
-        let is_due = size >= self.shard.run_min() * 4 && log.behind_permille() == 0;
+        let is_due = size / 4 >= self.shard.run_min() && log.behind_permille() == 0;
         Ok(self.loadable(head, keydir, size).filter(|_| is_due).map(|rows| {
             let changes = before.map_or_else(|| rows.changes(), |before| before.changes.1);
             let sequence = self.next_sequence().max(before.map_or(0, |plan| plan.sequence + 1));

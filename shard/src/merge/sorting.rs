@@ -31,8 +31,11 @@ const SEGMENTS_FREE: u64 = 32;
 pub struct Quiet(Option<(u64, Duration)>);
 
 impl Shard {
-    /// Bytes of the shortest run that begins a sorted file.
+    /// Bytes of the shortest run that begins a sorted file. No run is that long in a shard that does not sort.
     pub(crate) fn run_min(&self) -> usize {
+        if !self.options.sorts {
+            return usize::MAX;
+        }
         (self.log.config().segment_size / RUN_PART).min(RUN_MIN) as usize
     }
 

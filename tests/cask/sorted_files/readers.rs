@@ -6,6 +6,7 @@ use super::{Rows, World, compare, key, load, options, ordered, pairs, put, seal,
 use slotcask::changes::Next;
 use slotcask::watch::{EventKind, Position, Watcher};
 use slotcask::{CaskTable, Error, Store};
+use std::path::Path;
 
 /// Polls the store until it has no work left, and returns the puts that the watcher gets. Returns `None` if the watch
 /// ends because changes are no longer kept.
@@ -230,4 +231,31 @@ fn a_follower_gets_the_rows_of_loads_with_and_without_a_leader() {
 #[test]
 fn a_follower_can_copy_more_rows_than_sequences() {
     follow(0);
+}
+
+/// A cluster sends a backup to a member that is far behind, and that member may not be upgraded yet.
+#[test]
+fn a_backup_needs_no_release_with_sorted_files() {
+    use slotcask_format::superblock::{FEATURE_SORTED_FILES, Superblock};
+    let (world, mut rows) = (World::new(options(1)), Rows::new());
+    let (store, table) = world.create(&ordered());
+    load(&table, &mut rows, pairs(1, 0..3000, 100));
+    assert!(!world.sorted_files().is_empty());
+    // Overwrites during the backup leave mostly dead segments in it, whose live rows its checkpoints copy.
+    let (written, rounds) = (pairs(2, 0..100, 100), std::sync::atomic::AtomicU32::new(0));
+    let overwrite = |_| {
+        if rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 0 {
+            (0..60).for_each(|_| table.put_many(&written).unwrap());
+        }
+    };
+    store.backup_with("/backup", &overwrite).unwrap();
+    rows.extend(written);
+    let superblock = world.disk.read_raw(Path::new("/backup/store"), 0, 8192);
+    let (superblock, _) = Superblock::decode_file(&superblock).unwrap();
+    assert_eq!(superblock.features_required.get() & FEATURE_SORTED_FILES, 0);
+    for (path, _) in world.disk.files().iter().filter(|(path, _)| path.starts_with("/backup")) {
+        let is_data = path.extension().is_some_and(|ending| ending == "cask");
+        assert!(!is_data || world.disk.read_raw(path, 8, 4) != b"SCSO", "{path:?}");
+    }
+    compare(&world.open_at("/backup").unwrap().1, &rows);
 }
