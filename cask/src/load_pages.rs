@@ -67,11 +67,6 @@ pub fn load_pages(
         hash.into_iter().for_each(|hash| rows.keydir.prefetch(hash));
         Some((rows, hash))
     };
-    let is_live = |found: Option<(Ordered<'_>, Option<KeyHash>)>, at: Option<Location>| {
-        found
-            .zip(at)
-            .is_some_and(|((rows, hash), at)| hash.is_none_or(|it| rows.keydir.get(it) == Some(at)))
-    };
     let room = AtomicUsize::new(cache.room_left_for_pages());
     let takes_room = |row: &Row<'_>| {
         // One more byte, because the cost is rounded down.
@@ -123,11 +118,7 @@ pub fn load_pages(
                 && !caches((state, live))
                 && let Some(keys) = key_list(ident, *frames)?
             {
-                keys.walk(prepare, |record, at, found| {
-                    let expires_ms = deadline_of(record.extension).ok().flatten();
-                    let row = Row { key: record.key, expires_ms, value: None };
-                    if is_live(found, at) { add(record.table, &row) } else { Ok(()) }
-                })?;
+                add_keys(&keys, 0, prepare, &mut add)?;
                 continue;
             }
             if !is_sorted
@@ -138,14 +129,23 @@ pub fn load_pages(
                 heads.iter().try_for_each(|head| add(head.table, &head.row()))?;
                 continue;
             }
-            walk_prepared(ident, *frames, &mut buf, prepare, |record, offset, _, found| {
-                let at = Location::of(frames.origin, frames.generation, offset, record.size());
-                if !is_live(found, at) {
-                    return Ok(());
-                }
-                let row = row_of(record, &mut value);
-                add(record.table, &Row { value: row.value.filter(|_| takes_room(&row)), ..row })
-            })?;
+            let mut next = 0;
+            let walked =
+                walk_prepared(ident, *frames, &mut buf, prepare, |record, offset, _, found| {
+                    next = offset + 1;
+                    let at = Location::of(frames.origin, frames.generation, offset, record.size());
+                    if !is_live(found, at) {
+                        return Ok(());
+                    }
+                    let row = row_of(record, &mut value);
+                    add(record.table, &Row { value: row.value.filter(|_| takes_room(&row)), ..row })
+                });
+            // Damaged values fail when they are read, if the key list has their keys.
+            if let Err(error) = walked {
+                let is_listed = is_sorted && matches!(error, CaskError::Corrupt { .. });
+                let keys = if is_listed { key_list(ident, *frames)? } else { None };
+                add_keys(&keys.ok_or(error)?, next, prepare, &mut add)?;
+            }
         }
         sort(batches)?;
         Ok(runs)
@@ -158,6 +158,29 @@ pub fn load_pages(
         ordered(&table).map_or(Ok(()), |rows| rows.load(runs))?;
     }
     Ok(())
+}
+
+/// The table of a put, and the hash of its key if the put may be dead; `None` for any other record.
+type Found<'a> = Option<(Ordered<'a>, Option<KeyHash>)>;
+
+fn is_live(found: Found<'_>, at: Option<Location>) -> bool {
+    let is_at = |rows: Ordered<'_>, hash| rows.keydir.get(hash) == at;
+    at.is_some() && found.is_some_and(|(rows, hash)| hash.is_none_or(|hash| is_at(rows, hash)))
+}
+
+/// Passes the live rows of a key list from the position `first` on to `add`.
+fn add_keys<'a>(
+    keys: &KeyList,
+    first: u64,
+    prepare: impl Fn(&Record<'_>) -> Found<'a>,
+    add: &mut impl FnMut(u32, &Row<'_>) -> Result<()>,
+) -> Result<()> {
+    keys.walk(prepare, |record, at, found| {
+        let expires_ms = deadline_of(record.extension).ok().flatten();
+        let row = Row { key: record.key, expires_ms, value: None };
+        let is_wanted = is_live(found, at.filter(|at| at.offset() >= first));
+        if is_wanted { add(record.table, &row) } else { Ok(()) }
+    })
 }
 
 /// Returns the key list of a sorted file, or `None` if the rows must be read instead.

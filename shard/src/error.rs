@@ -355,7 +355,7 @@ pub enum Error {
     /// The changes after the requested position are no longer in the log or its kept history.
     #[error(
         "the changes after this position have left the log; read the current state (scan_and_watch), or watch from the oldest position, {oldest}; a larger history_size \
-         keeps more"
+         keeps more, but nothing from before a bulk load"
     )]
     Compacted {
         /// The oldest position from which a watch can start.

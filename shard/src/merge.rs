@@ -430,10 +430,10 @@ impl Shard {
         unreadable.map_or(Ok(done), Err)
     }
 
-    /// Data files with dead records, or with unsorted rows of ordered tables.
+    /// Data files with dead records, and those that [`Shard::misshapen`] returns.
     fn wasteful(&self) -> Vec<u64> {
         let manifest = self.log.manifest_state();
-        let unsorted = self.unsorted(&manifest.data);
+        let unsorted = self.misshapen(&manifest.data);
         let guard = self.lock();
         let ShardState { usage, expiry, casks, .. } = guard.state_ref();
         // Count expired values as dead. Expiry does not run before the first write after opening,

@@ -109,6 +109,7 @@ pub fn serve_shard(
         upkeep: Mutex::new(Upkeep { found_bytes, ..Upkeep::default() }),
         figures: Mutex::default(),
         removals: Mutex::default(),
+        loading: parking_lot::RwLock::default(),
         pause_owed_us: AtomicU64::new(0),
         pause_late: AtomicBool::new(false),
         bell: Arc::default(),

@@ -58,6 +58,8 @@ pub struct Shard {
     pub figures: Mutex<UpkeepStats>,
     /// Merged files that could not be deleted yet.
     pub removals: Mutex<Removals>,
+    /// Held for reading while a bulk load writes or removes a file. Closing waits for it.
+    pub(crate) loading: RwLock<()>,
     /// Wakes the shard's thread. Shared, because a reference from the log to its shard would be a cycle.
     pub bell: Arc<Wakeup>,
     /// The thread that writes the flushes of a stream.
@@ -257,9 +259,9 @@ impl Shard {
         self.options.sorts
     }
 
-    /// False if the store must start no threads.
-    pub const fn has_threads(&self) -> bool {
-        self.options.background
+    /// False if the store must start no threads, or if a memory limit leaves too little for another one.
+    pub fn may_start_thread(&self) -> bool {
+        self.options.background && crate::context::threads_within_limits() > 1
     }
 
     /// The shard number in the type that errors use.

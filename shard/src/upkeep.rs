@@ -441,6 +441,8 @@ impl Shard {
         if self.closed.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
+        // A bulk load completes its file first.
+        drop(self.loading.write());
         let mut upkeep = self.upkeep.lock();
         let result = self.close_held(&mut upkeep);
         // Threads that wait for the upkeep lock must give up, because the directory may soon belong to another process.

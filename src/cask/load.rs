@@ -1,6 +1,6 @@
 //! Bulk loads: sorts pairs in chunks, and writes each chunk to a sorted file if its shard allows it.
 //!
-//! A second thread writes one chunk while the table takes the rows of the chunk before it.
+//! A second thread writes one chunk while the caller's thread commits the chunk before it, and fills the next.
 
 use crate::cask::CaskTable;
 use crate::options::{Durability, WriteOptions};
@@ -8,17 +8,20 @@ use crate::write::{self, WriteTable};
 use slotcask_cask::KeyHash;
 use slotcask_format::record::record_size;
 use slotcask_format::sorted::ROW_SIZE_MAX;
-use slotcask_io::{FreeMemory, side_by_side};
+use slotcask_io::FreeMemory;
 use slotcask_ordered::word_of;
 use slotcask_shard::{Change, HashedKey, LoadFile, LoadPlan, Result, WaitPolicy};
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::thread::{Builder, JoinHandle};
 
 /// Most bytes of pairs in a chunk. A smaller log segment also limits it.
 const CHUNK_MAX: usize = 16 << 20;
 /// The chunks that are being filled have at most this many bytes together, or this part of a memory limit.
 const CHUNKS_MAX: usize = 64 << 20;
 const MEMORY_PART: u64 = 32;
-/// A chunk of ascending keys ends at this part of its size: their files do not overlap, so scans gain nothing from more.
-const ASCENDING_PART: usize = 4;
+/// Chunks that go through the log end at this part of the size.
+const LOGGED_PART: usize = 16;
 /// Number of files after which the manifest lists them. An opening replays unlisted files row by row.
 const UNLISTED_MAX: usize = 16;
 /// Number of pairs that go through the log at once.
@@ -99,12 +102,36 @@ impl Chunk {
     }
 }
 
-/// A chunk whose file is written, but not committed.
-struct Written {
+/// A sorted chunk whose file is being written, or is written but not committed.
+struct Pending {
     shard: usize,
-    chunk: Chunk,
+    chunk: Arc<Chunk>,
     plan: LoadPlan,
-    file: LoadFile,
+    file: Writing,
+}
+
+enum Writing {
+    Running(JoinHandle<Result<Option<LoadFile>>>),
+    Ended(Result<Option<LoadFile>>),
+}
+
+impl Writing {
+    /// Writes the file of a chunk, on a new thread if the store has threads.
+    fn start(table: &CaskTable, shard: usize, plan: LoadPlan, chunk: &Arc<Chunk>) -> Self {
+        let (owned, chunk) = (table.clone(), Arc::clone(chunk));
+        let write =
+            move || owned.store.shards[shard].write_load(&owned.shared, plan, &chunk.puts());
+        let thread = || Builder::new().name("slotcask-load".to_owned()).spawn(write.clone()).ok();
+        let may_start = table.store.shards[shard].may_start_thread();
+        may_start.then(thread).flatten().map_or_else(|| Self::Ended(write()), Self::Running)
+    }
+
+    fn wait(self) -> Result<Option<LoadFile>> {
+        match self {
+            Self::Running(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Self::Ended(file) => file,
+        }
+    }
 }
 
 struct Loader<'a> {
@@ -114,9 +141,11 @@ struct Loader<'a> {
     /// The chunk of each shard, and an empty one whose memory can be reused.
     chunks: Vec<Chunk>,
     spare: Chunk,
-    written: Option<Written>,
+    pending: Option<Pending>,
     /// False once a file was written in vain.
     writes_files: bool,
+    /// False once a planned chunk went through the log, which voids the plan of the next.
+    may_commit: bool,
     unlisted: usize,
 }
 
@@ -147,6 +176,7 @@ impl CaskTable {
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<u64> {
         self.store.check_writable("load")?;
+        self.check_readable()?;
         let (mut loader, mut count) = (Loader::new(self), 0);
         for (key, value) in pairs {
             let (key, value) = (key.as_ref(), value.as_ref());
@@ -172,8 +202,9 @@ impl<'a> Loader<'a> {
             chunk_size: each.min(CHUNK_MAX).min(segment_size as usize),
             chunks: shards.iter().map(|_| Chunk::default()).collect(),
             spare: Chunk::default(),
-            written: None,
+            pending: None,
             writes_files: table.shared.schema.ordered,
+            may_commit: true,
             unlisted: 0,
         }
     }
@@ -190,7 +221,7 @@ impl<'a> Loader<'a> {
     fn add(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let shard = self.table.route(key).shard;
         if record_size(0, key.len(), value.len()) > ROW_SIZE_MAX {
-            self.commit_written()?;
+            self.commit_pending()?;
             write::put(self.table, key, value, &self.options, self.policy())?;
             if !self.chunks[shard].entries.is_empty() {
                 self.chunks[shard].push(key, None);
@@ -200,78 +231,93 @@ impl<'a> Loader<'a> {
             self.chunks[shard].push(key, Some((value, packed.as_deref().unwrap_or_default())));
         }
         let chunk = &self.chunks[shard];
-        let part = if chunk.is_mixed && self.writes_files { 1 } else { ASCENDING_PART };
+        let part = if self.writes_files { 1 } else { LOGGED_PART };
         if chunk.size() * part >= self.chunk_size { self.store_chunk(shard) } else { Ok(()) }
     }
 
-    /// Writes the chunk of a shard, and commits the chunk before it.
+    /// Begins to write the chunk of a shard, and commits the chunk before it.
     fn store_chunk(&mut self, shard: usize) -> Result<()> {
-        let store = &*self.table.store;
-        store.check_writable("load")?;
         let mut chunk = std::mem::replace(&mut self.chunks[shard], std::mem::take(&mut self.spare));
         chunk.sort();
-        let puts = chunk.puts();
-        let sizes = (puts.len(), puts.iter().map(Change::size).sum());
-        let before = self.written.as_ref().filter(|it| it.shard == shard).map(|it| it.plan);
-        let plan = match self.writes_files && !puts.is_empty() && !store.role.has_led() {
-            true => store.accept(shard, self.policy(), |guard| {
-                guard.plan_load(self.hashed(), sizes, before)
-            })?,
-            false => None,
-        };
-        let head = &*self.table.shared;
-        let write = || plan.map_or(Ok(None), |it| store.shards[shard].write_load(head, it, &puts));
-        let (mut file, mut committed) = (Ok(None), Ok(()));
-        let mut jobs: [&mut (dyn FnMut() + Send); 2] =
-            [&mut || committed = self.commit_written(), &mut || file = write()];
-        match plan.is_some() && store.shards[shard].has_threads() {
-            true => drop(side_by_side(jobs.into(), |job| job())),
-            false => jobs.iter_mut().for_each(|job| job()),
+        let (chunk, mut before) = (Arc::new(chunk), self.pending.take());
+        // One file is written at a time.
+        before = before.map(|it| Pending { file: Writing::Ended(it.file.wait()), ..it });
+        self.writes_files &=
+            before.as_ref().is_none_or(|it| matches!(it.file, Writing::Ended(Ok(Some(_)))));
+        let planned = self.plan(shard, &chunk, before.as_ref());
+        if let Ok(Some(plan)) = planned {
+            let file = Writing::start(self.table, shard, plan, &chunk);
+            self.pending = Some(Pending { shard, chunk: Arc::clone(&chunk), plan, file });
         }
-        match file?.zip(plan) {
-            Some((file, plan)) if self.writes_files && committed.is_ok() => {
-                self.written = Some(Written { shard, chunk, plan, file });
-                Ok(())
-            }
-            unused => {
-                unused.into_iter().for_each(|(file, _)| store.shards[shard].discard_load(file));
-                committed.and_then(|()| self.log(chunk))
-            }
-        }
+        self.commit(before)?;
+        if planned?.is_none() { self.log(chunk) } else { Ok(()) }
     }
 
-    /// Commits the written chunk, if there is one.
-    fn commit_written(&mut self) -> Result<()> {
-        let Some(Written { shard, mut chunk, file, .. }) = self.written.take() else {
-            return Ok(());
-        };
-        let (store, puts) = (&*self.table.store, chunk.puts());
-        let mut sequence = None;
-        let committed = store.check_writable("load").and_then(|()| {
-            store.accept(shard, self.policy(), |guard| {
-                sequence = guard.commit_load(self.hashed(), &file, &puts)?;
-                Ok(())
-            })
+    /// Plans the file of a sorted chunk. Returns `None` if the chunk must go through the log.
+    fn plan(
+        &self,
+        shard: usize,
+        chunk: &Chunk,
+        before: Option<&Pending>,
+    ) -> Result<Option<LoadPlan>> {
+        let store = &*self.table.store;
+        store.check_writable("load")?;
+        if !self.writes_files || chunk.entries.is_empty() || store.role.has_led() {
+            return Ok(None);
+        }
+        let sizes = chunk.parts().map(|(key, value, packed)| {
+            record_size(0, key.len(), if packed.is_empty() { value.len() } else { packed.len() })
         });
+        let (count, size) = (chunk.entries.len(), sizes.sum());
+        let before = before.filter(|it| it.shard == shard).map(|it| it.plan);
+        let plan = store.accept(shard, self.policy(), |guard| {
+            guard.plan_load(self.hashed(), (count, size), before)
+        })?;
+        Ok(if plan.is_some() && store.shards[shard].prepare_load(size)? { plan } else { None })
+    }
+
+    /// Waits for the file of a chunk and commits it, or puts the chunk through the log.
+    fn commit(&mut self, pending: Option<Pending>) -> Result<()> {
+        let Some(Pending { shard, chunk, file, .. }) = pending else { return Ok(()) };
+        let (store, file, mut sequence) = (&*self.table.store, file.wait()?, None);
+        let committed = match file.as_ref().filter(|_| self.may_commit) {
+            None => Ok(()),
+            Some(file) => store.check_writable("load").and_then(|()| {
+                let puts = chunk.puts();
+                store.accept(shard, self.policy(), |guard| {
+                    sequence = guard.commit_load(self.hashed(), file, &puts)?;
+                    Ok(())
+                })
+            }),
+        };
         if sequence.is_none() {
-            store.shards[shard].discard_load(file);
-            self.writes_files = false;
+            file.into_iter().for_each(|file| store.shards[shard].discard_load(file));
+            (self.writes_files, self.may_commit) = (false, false);
             return committed.and_then(|()| self.log(chunk));
         }
-        chunk.clear();
-        (self.spare, self.unlisted) = (chunk, self.unlisted + 1);
+        self.reuse(chunk);
+        self.unlisted += 1;
         committed.and_then(|()| if self.unlisted < UNLISTED_MAX { Ok(()) } else { self.list() })
     }
 
     /// Puts the pairs of a sorted chunk through the log.
-    fn log(&mut self, mut chunk: Chunk) -> Result<()> {
+    fn log(&mut self, chunk: Arc<Chunk>) -> Result<()> {
         let pairs: Vec<_> = chunk.parts().map(|(key, value, _)| (key, value)).collect();
         for group in pairs.chunks(LOGGED_AT_ONCE) {
             write::put_many(self.table, group, &self.options)?;
         }
-        chunk.clear();
-        self.spare = chunk;
+        self.reuse(chunk);
         Ok(())
+    }
+
+    fn reuse(&mut self, chunk: Arc<Chunk>) {
+        self.spare = Arc::into_inner(chunk).unwrap_or_default();
+        self.spare.clear();
+    }
+
+    fn commit_pending(&mut self) -> Result<()> {
+        let pending = self.pending.take();
+        self.commit(pending)
     }
 
     fn list(&mut self) -> Result<()> {
@@ -281,7 +327,7 @@ impl<'a> Loader<'a> {
 
     fn finish(mut self) -> Result<()> {
         (0..self.chunks.len()).try_for_each(|shard| self.store_chunk(shard))?;
-        self.commit_written()?;
+        self.commit_pending()?;
         let store = &*self.table.store;
         let last: Vec<_> = store.shards.iter().map(|it| Some(it.lock().last_sequence())).collect();
         let synced = WriteOptions::new().durability(Durability::Sync);
@@ -292,7 +338,9 @@ impl<'a> Loader<'a> {
 
 impl Drop for Loader<'_> {
     fn drop(&mut self) {
-        if let Some(Written { shard, file, .. }) = self.written.take() {
+        if let Some(Pending { shard, file, .. }) = self.pending.take()
+            && let Ok(Some(file)) = file.wait()
+        {
             self.table.store.shards[shard].discard_load(file);
         }
     }

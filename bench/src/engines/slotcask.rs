@@ -196,6 +196,20 @@ impl Published for SlotcaskCask {
         Ok(())
     }
 
+    /// Appends go through the log, which takes a few dozen MiB faster than sorted files do.
+    fn append(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
+        let mut group = Vec::with_capacity(GROUP);
+        for pair in pairs {
+            group.push(pair);
+            if group.len() == GROUP {
+                self.table.put_many_with(&group, &buffered())?;
+                group.clear();
+            }
+        }
+        self.table.put_many_with(&group, &buffered())?;
+        Ok(self.store.sync()?)
+    }
+
     fn commit(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
         let mut batch = self.store.batch();
         for (key, value) in pairs {

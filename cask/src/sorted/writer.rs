@@ -26,7 +26,7 @@ const KEYS_PART: u64 = 8;
 /// The key list is given up early once it has twice its share and this many bytes.
 const KEYS_UNCHECKED: u64 = 256 << 10;
 /// Bytes to write at once.
-const WRITE_SIZE: usize = 1 << 20;
+const WRITE_SIZE: usize = 2 << 20;
 
 /// A sorted file that is being written. Dropping it deletes the file.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Bulk loads: rows of an ordered table go to a sorted file instead of the log.
 //!
 //! 1. **Plan**, under the shard lock. All rows get one sequence, above those of the table's records.
-//! 2. **Write** and sync the file, under the upkeep lock.
+//! 2. **Write** and sync the file, under no lock that writers or the shard's thread need.
 //! 3. **Commit**, under the shard lock: a load record names the file, and the table takes its rows. If the table was
 //!    written since the plan, the rows have the wrong sequence. The caller then puts them through the log.
 //!
@@ -179,8 +179,22 @@ impl Shard {
         if may_be_loaded { sequence.max(self.log.barred()) } else { sequence }
     }
 
-    /// Writes puts without an expiry time to a sorted file. Their keys must ascend. Returns `None` if the disk or the
-    /// memory is short.
+    /// Prepares the file of a plan, whose records have `size` bytes. Returns false if the disk is too full.
+    ///
+    /// # Errors
+    /// [`Error::Poisoned`] and [`Error::Closed`].
+    pub fn prepare_load(&self, size: usize) -> Result<bool> {
+        // An opening applies records above the log's watermark a second time. The table's earlier records must not be
+        // among them, or they would replace loaded rows.
+        self.log.sync().map_err(|error| Error::of_log(error, self.id()))?;
+        let _upkeep = self.upkeep.lock();
+        self.check_open()?;
+        // The file must not take the space that a merge needs to free it again.
+        Ok(self.keep_reserve_for(size as u64))
+    }
+
+    /// Writes puts without an expiry time to a sorted file, after [`Shard::prepare_load`]. Their keys must ascend.
+    /// Returns `None` if the disk or the memory is short.
     ///
     /// # Errors
     /// I/O errors, and [`Error::Closed`].
@@ -190,15 +204,8 @@ impl Shard {
         plan: LoadPlan,
         puts: &[Change<'_>],
     ) -> Result<Option<LoadFile>> {
-        // An opening applies records above the log's watermark a second time. The table's earlier records must not be
-        // among them, or they would replace loaded rows.
-        self.log.sync().map_err(|error| Error::of_log(error, self.id()))?;
-        let _upkeep = self.upkeep.lock();
+        let _loading = self.loading.read();
         self.check_open()?;
-        // The file must not take the space that a merge needs to free it again.
-        if !self.keep_reserve_for(puts.iter().map(|put| put.size as u64).sum()) {
-            return Ok(None);
-        }
         match self.write_sorted(table, plan, puts) {
             Err(error) if error.is_out_of_resources() || matches!(error, CaskError::Memory(_)) => {
                 Ok(None)
@@ -245,7 +252,7 @@ impl Shard {
 
     /// Deletes a file that was not committed.
     pub fn discard_load(&self, file: LoadFile) {
-        let _upkeep = self.upkeep.lock();
+        let _loading = self.loading.read();
         // After the store was closed, the next opening removes the file.
         if self.check_open().is_ok() {
             self.remove_unloaded(&file.output);

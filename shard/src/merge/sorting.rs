@@ -7,7 +7,8 @@
 use crate::merge::FILE_PART;
 use crate::shard::Shard;
 use slotcask_cask::SortedLimits;
-use slotcask_format::manifest::DataFileState;
+use slotcask_format::manifest::{DataFileState, DataOrigin};
+use slotcask_format::sorted::ROW_BLOCK_LEN_MAX;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -49,18 +50,29 @@ impl Shard {
     }
 
     /// The former segments that mostly hold rows of ordered tables. Empty while disk space is short.
-    pub(super) fn unsorted(&self, data: &[DataFileState]) -> Vec<DataFileState> {
+    fn unsorted(&self, data: &[DataFileState]) -> Vec<DataFileState> {
         let unsorted: Vec<DataFileState> = {
             let (guard, size_min) = (self.lock(), self.run_min() as u64);
             let usage = &guard.state_ref().usage;
             data.iter().filter(|file| usage.is_unsorted(file, size_min)).copied().collect()
         };
+        if unsorted.is_empty() || self.has_room_to_sort() { unsorted } else { Vec::new() }
+    }
+
+    /// The unsorted files, and the loaded files that are much larger than those of a merge. The reserve for merges must
+    /// be as large as the largest file, which counts in a small store.
+    pub(super) fn misshapen(&self, data: &[DataFileState]) -> Vec<DataFileState> {
+        let size_max = 2 * self.sorted_limits().file_size + ROW_BLOCK_LEN_MAX as u64;
+        let large = data.iter().filter(|it| it.origin == DataOrigin::Sorted && it.end > size_max);
+        let mut files = self.unsorted(data);
+        files.extend(large.filter(|_| self.has_room_to_sort()));
+        files
+    }
+
+    fn has_room_to_sort(&self) -> bool {
+        let free = self.env.disk.free_bytes(&self.log.ident().dir);
         let needed = self.log.config().segment_size * SEGMENTS_FREE;
-        let has_space = || {
-            let free = self.env.disk.free_bytes(&self.log.ident().dir);
-            !self.log.is_refused() && free.is_none_or(|free| free >= needed)
-        };
-        if unsorted.is_empty() || has_space() { unsorted } else { Vec::new() }
+        !self.log.is_refused() && free.is_none_or(|free| free >= needed)
     }
 
     /// Selects the files to sort next. Returns an empty set if no sorting is due.

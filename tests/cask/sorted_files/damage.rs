@@ -55,6 +55,12 @@ impl Loaded {
         assert!(saved == left, "{} rows of {} were saved", saved.len(), left.len());
         assert!(findings.iter().any(|finding| finding.path == *file), "{findings:?}");
 
+        // With a cache, the opening reads values, and takes the keys from the list once it meets the damage.
+        let options = world.options.clone().value_cache(8 << 20);
+        let cached = World { options, ..world.on(world.disk.fork()) }.open().1;
+        assert!(cached.scan().unwrap().keys().map(Result::unwrap).eq(rows.keys().cloned()));
+        assert!(left.iter().all(|(key, value)| cached.get(key).unwrap().as_ref() == Some(value)));
+
         let (store, table) = world.open();
         for key in rows.keys() {
             match (table.get(key), left.get(key)) {
