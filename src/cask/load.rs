@@ -1,6 +1,6 @@
 //! Bulk loads: sorts pairs in chunks, and writes each chunk to a sorted file if its shard allows it.
 //!
-//! A second thread writes one chunk while the caller's thread commits the chunk before it, and fills the next.
+//! A further thread writes each chunk, while the caller's thread commits the chunk before it, and fills the next.
 
 use crate::cask::CaskTable;
 use crate::options::{Durability, WriteOptions};
@@ -239,11 +239,7 @@ impl<'a> Loader<'a> {
     fn store_chunk(&mut self, shard: usize) -> Result<()> {
         let mut chunk = std::mem::replace(&mut self.chunks[shard], std::mem::take(&mut self.spare));
         chunk.sort();
-        let (chunk, mut before) = (Arc::new(chunk), self.pending.take());
-        // One file is written at a time.
-        before = before.map(|it| Pending { file: Writing::Ended(it.file.wait()), ..it });
-        self.writes_files &=
-            before.as_ref().is_none_or(|it| matches!(it.file, Writing::Ended(Ok(Some(_)))));
+        let (chunk, before) = (Arc::new(chunk), self.pending.take());
         let planned = self.plan(shard, &chunk, before.as_ref());
         if let Ok(Some(plan)) = planned {
             let file = Writing::start(self.table, shard, plan, &chunk);

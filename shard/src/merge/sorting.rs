@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Most bytes of rows in a sorted file of a merge.
 pub(super) const SORTED_FILE_SIZE_MAX: u64 = 48 << 20;
 /// Sorted files may be smaller than a segment by this factor, down to [`FILE_SIZE_MIN`]. The reserve shrinks with them.
-const SEGMENT_PART: u64 = 4;
+const SEGMENT_PART: u64 = 8;
 const FILE_SIZE_MIN: u64 = 1 << 20;
 /// A run begins a sorted file if it has this many bytes, or this part of a segment.
 const RUN_MIN: u64 = 256 << 10;
