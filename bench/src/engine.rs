@@ -140,6 +140,11 @@ pub trait Published: Engine {
         self.load(pairs)
     }
 
+    /// Like [`Published::load`], to replace removed rows between two phases. Not measured.
+    fn refill(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
+        self.load(pairs)
+    }
+
     /// Stores all pairs or none.
     fn commit(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
         self.load(pairs)

@@ -196,8 +196,12 @@ impl Published for SlotcaskCask {
         Ok(())
     }
 
-    /// Appends go through the log, which takes a few dozen MiB faster than sorted files do.
+    /// The log takes a few dozen MiB faster than sorted files do.
     fn append(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
+        self.refill(pairs)
+    }
+
+    fn refill(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
         let mut group = Vec::with_capacity(GROUP);
         for pair in pairs {
             group.push(pair);

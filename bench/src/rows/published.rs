@@ -108,7 +108,7 @@ impl<E: Published> Phases<'_, E> {
     /// Stores as many new rows as a phase has removed.
     fn refill(&mut self, count: u64) -> Outcome<()> {
         let rows = rows(self.seed, self.take(count));
-        self.engine.load(rows)
+        self.engine.refill(rows)
     }
 }
 
