@@ -290,8 +290,8 @@ fn a_merge_of_all_files_goes_on_with_the_other_shards() {
     assert!(store.stats().unwrap().shards[1].merges > 0);
 }
 
-/// The keys of an ordered table are only in its data files. If one is unreadable, ranges would lack keys, so the store
-/// is not opened.
+/// The keys of an ordered table are only in its data files. If both the rows and the key list of one are unreadable,
+/// ranges would lack keys, so the store is not opened.
 #[test]
 fn a_store_with_an_ordered_table_is_refused_beside_it() {
     for ordered in [false, true] {
@@ -305,6 +305,12 @@ fn a_store_with_an_ordered_table_is_refused_beside_it() {
         let data = crate::common::files_named(&disk, 0, "data-");
         let path = data.iter().find(|path| path.extension().is_none_or(|end| end != "hint"));
         disk.flip_bit(path.unwrap(), 8 * 5000);
+        if ordered {
+            crate::common::reopen(&disk.fork(), 1).unwrap();
+            let rows_end =
+                u64::from_le_bytes(disk.read_raw(path.unwrap(), 40, 8).try_into().unwrap());
+            disk.flip_bit(path.unwrap(), 8 * (rows_end + 30));
+        }
         let opened = crate::common::reopen(&disk, 1);
         assert_eq!(opened.is_err_and(|error| error.is_corruption()), ordered);
     }

@@ -18,7 +18,7 @@ fn cut_load(world: &World) -> (Vec<SimDisk>, Rows, Rows) {
     let seen = cuts.clone();
     world.disk.watch(move |disk| seen.lock().unwrap().push(disk));
     let before = world.sorted_files().len();
-    load(&table, &mut new, pairs(3, 10..100, 900));
+    load(&table, &mut new, pairs(3, 10..100, 3300));
     world.disk.unwatch();
     assert!(before > 0 && world.sorted_files().len() >= before + 2);
     let mut cuts = std::mem::take(&mut *cuts.lock().unwrap());
