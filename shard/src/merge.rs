@@ -430,7 +430,8 @@ impl Shard {
         unreadable.map_or(Ok(done), Err)
     }
 
-    /// Data files with dead records, and those that [`Shard::misshapen`] returns.
+    /// Data files with dead records, and those that [`Shard::misshapen`] returns. Files with tombstones come last,
+    /// because a merge must copy a tombstone while another file has a put of its key.
     fn wasteful(&self) -> Vec<u64> {
         let manifest = self.log.manifest_state();
         let unsorted = self.misshapen(&manifest.data);
@@ -451,7 +452,9 @@ impl Shard {
                 || vanished.contains(&file.generation)
                 || unsorted.contains(file)
         };
-        manifest.data.iter().filter(is_wasteful).map(|file| file.generation).collect()
+        let mut files: Vec<&DataFileState> = manifest.data.iter().filter(is_wasteful).collect();
+        files.sort_by_key(|file| (usage.of(file.generation).tombstones > 0, file.sequence_max));
+        files.iter().map(|file| file.generation).collect()
     }
 
     /// Begins a merge of data files. The caller ensures that no other merge is running.

@@ -26,6 +26,25 @@ pub(super) fn a_merge_sorts_former_segments() {
 }
 
 #[test]
+fn a_merge_of_many_files_leaves_no_tombstones() {
+    let world = World::new(options(1));
+    let ((store, table), mut rows) = (world.create(&ordered()), Rows::new());
+    put(&table, &mut rows, pairs(1, 0..15_000, 200));
+    seal(&store);
+    store.merge().unwrap();
+    assert!(world.sorted_files().len() > 16, "more files than one merge takes");
+    // The active segment is older than those files. Its new rows keep it from being copied when it leaves the log.
+    for key in (0..15_000).step_by(100).map(key) {
+        assert!(table.delete(&key).unwrap() && rows.remove(&key).is_some());
+    }
+    put(&table, &mut rows, pairs(2, 20_000..20_200, 200));
+    seal(&store);
+    assert!(store.merge().unwrap());
+    assert_eq!(store.stats().unwrap().shards[0].tombstones_dropped, 150);
+    world.compare_and_close((store, table), &rows);
+}
+
+#[test]
 fn an_idle_shard_sorts_unless_its_cache_holds_the_rows() {
     for cache in [0, 8 << 20] {
         let world = World::new(options(1).value_cache(cache));
