@@ -203,10 +203,11 @@ impl FollowerSession {
         self.leader_end.unwrap_or_default()
     }
 
-    /// True after the leader has reported its last sequence.
+    /// True after the leader has reported its last sequence, unless the copy must first give up records that the leader
+    /// lacks.
     #[must_use]
     pub const fn is_following(&self) -> bool {
-        self.leader_end.is_some()
+        self.leader_end.is_some() && !matches!(self.image, Image::Wanted { parted: Some(_) })
     }
 
     /// Handles the result of the last effect, and returns the next effect.

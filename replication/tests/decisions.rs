@@ -3,10 +3,11 @@
 use slotcask_format::StoreId;
 use slotcask_format::history::{DATED_EPOCH_MIN, Epoch, EpochKind, History};
 use slotcask_replication::decision::{CASES, Decision, Facts, decide};
+use slotcask_replication::follower::{FollowerEvent, FollowerLimits, FollowerSession, Own};
 use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
 use slotcask_replication::position::{EpochId, FollowerId, HashSecret, Position, StoreIdentity};
-use slotcask_replication::store::Kept;
-use slotcask_replication::wire::{ErrorCode, Frame, SyncRequest, Verdict};
+use slotcask_replication::store::{Held, Kept};
+use slotcask_replication::wire::{ErrorCode, Frame, ShardInfo, SyncRequest, Verdict};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -124,4 +125,38 @@ fn an_older_follower_gets_no_image_of_a_restored_store() {
     assert!(is_refused(SyncRequest { protocol_max: 4, ..empty }));
     assert!(!is_refused(SyncRequest { protocol_max: 5, ..empty }));
     assert!(!is_refused(SyncRequest { protocol_max: 4, ..at(id(4), 200) }));
+}
+
+/// Otherwise the copy would count as current, while it still has records that the leader lacks.
+#[test]
+fn a_copy_that_must_undo_records_is_not_following() {
+    let is_following = |applied, verdict| {
+        let Facts { identity, history, .. } = leader();
+        let (own, later) = history.epochs.split_at(1);
+        let (mut session, _) = FollowerSession::new(0, FollowerLimits::default());
+        session.handle(FollowerEvent::Own(Own {
+            follower: FollowerId { node: [2; 16], nonce: 0 },
+            identity: Some(identity),
+            history: Arc::new(History { epochs: own.to_vec() }),
+            held: Held { applied, durable: applied, catalogue: 0 },
+            whole: true,
+            image: None,
+            is_lasting: true,
+        }));
+        session.handle(FollowerEvent::Done);
+        session.handle(FollowerEvent::Frame(Frame::ShardInfo(Box::new(ShardInfo {
+            protocol: 1,
+            verdict,
+            shard: 0,
+            identity,
+            oldest: 50,
+            end: 200,
+            time_ms: 0,
+            epochs: later.to_vec(),
+        }))));
+        session.is_following()
+    };
+    assert!(is_following(100, Verdict::Stream));
+    assert!(is_following(10, Verdict::Image));
+    assert!(!is_following(250, Verdict::AsideThenImage));
 }
