@@ -122,13 +122,13 @@ fn trial(number: u64) -> Trial {
     Trial { number, script, first, second }
 }
 
-/// Runs every `step`th trial from `from` on, until at least `places` disk calls were interrupted. With `only`,
-/// interrupts just that call of trial `from`.
+/// Runs every `step`th trial from `from` on, until the directed trials are done and at least `places` disk calls were
+/// interrupted. With `only`, interrupts just that call of trial `from`.
 #[must_use]
 pub fn run(from: u64, step: u64, places: u64, only: Option<u64>) -> Tally {
     let mut tally = Tally::default();
     let mut number = from;
-    while tally.places < places && tally.violation.is_none() {
+    while (tally.places < places || number < DIRECTED.len() as u64) && tally.violation.is_none() {
         let trial = trial(number);
         tally.trials += 1;
         let range = match only {
