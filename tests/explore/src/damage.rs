@@ -96,6 +96,8 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
             Rotate,
             CaskPut,
             CaskBatch,
+            // Keeps the last segment from being copied to a sorted file, which the twin's hint would not fit at all.
+            CaskFill,
         ]
     } else {
         &[]
