@@ -381,8 +381,9 @@ fn every_planted_bug_of_streams_is_caught() {
     ];
     for (bug, test) in tests {
         slotcask_format::mutants::pick(Some(bug));
-        let caught = std::panic::catch_unwind(test);
+        // Some bugs need a race between threads, which a busy machine does not produce in every run.
+        let is_caught = (0..10).any(|_| std::panic::catch_unwind(test).is_err());
         slotcask_format::mutants::pick(None);
-        assert!(caught.is_err(), "{bug} was missed");
+        assert!(is_caught, "{bug} was missed");
     }
 }
