@@ -125,7 +125,7 @@ fn log(data: &[u8]) -> Outcome {
     let Ok((_, seen, _)) = targets::log_scan::open(&targets::log_scan::disk_of(data)) else {
         return Outcome::Rejected;
     };
-    // Each opening is slow, so half of the values of the byte count.
+    // Each opening is slow, so any byte above 127 triggers the panic, not just one value.
     assert!(seen.0.iter().all(|(_, key)| key.first().is_none_or(u8::is_ascii)), "canary");
     Outcome::Accepted
 }

@@ -244,7 +244,7 @@ fn a_reset_member_does_not_serve_beside_its_running_cluster() {
 /// Changes the planted bug of the whole process, so it must run alone.
 #[cfg(slotcask_mutants)]
 #[test]
-#[ignore = "run it alone, with --ignored"]
+#[ignore = "plants bugs for the whole process; run it alone"]
 fn every_planted_bug_of_members_is_caught() {
     use slotcask_format::mutants::{FOUNDING, pick};
     let hunt = || {
