@@ -14,6 +14,7 @@ use slotcask_format::segment::{SEGMENT_DATA_OFFSET, SegmentHeader};
 use slotcask_format::sorted::{BlockKind, SORTED_DATA_OFFSET, SortedHeader, block_seed};
 use slotcask_format::{BLOCK_SIZE, Reason, round_up};
 use slotcask_io::{AlignedBuf, File, IoError, IoErrorKind};
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,13 @@ const WINDOW_SMALL: usize = 1 << 20;
 const PIECE: usize = 512 << 10;
 /// Number of records by which `prepare` runs ahead of `visit`.
 const AHEAD: usize = 12;
+/// Size of the buffer that a thread keeps for single records. Any record of up to one block fits.
+const KEPT: usize = 2 * BLOCK_SIZE;
+
+thread_local! {
+    /// Aligning and zeroing a new buffer would take more instructions than the rest of a read.
+    static KEPT_BUFFER: Cell<Option<AlignedBuf>> = const { Cell::new(None) };
+}
 
 /// An open data file or log segment, as a sequence of frames or blocks.
 #[derive(Debug, Clone, Copy)]
@@ -429,17 +437,32 @@ pub fn read_record(file: &dyn File, at: Location, seed: Seed) -> Result<CachedRe
             return Err(corrupt(&format!("the file ends at {size}")));
         }
     }
-    let mut buf = AlignedBuf::zeroed(len);
-    // The size in a location is rounded up, which can reach beyond the end of the file.
-    read_blocks(file, start, &mut buf)?;
-    if buf.len() <= skip {
-        return Err(corrupt(&format!("the file ends at {}", file.size()?)));
+    with_buffer(len, |buf| {
+        // The size in a location is rounded up, which can reach beyond the end of the file.
+        read_blocks(file, start, buf)?;
+        if buf.len() <= skip {
+            return Err(corrupt(&format!("the file ends at {}", file.size()?)));
+        }
+        let (found, _) = record::decode(seed, &buf[skip..]).map_err(|reason| corrupt(&reason))?;
+        if found.kind != RecordKind::Put {
+            return Err(corrupt(&format!("a record of kind {:?} instead of a value", found.kind)));
+        }
+        CachedRecord::of(&found, &buf[skip..]).map_err(|reason| corrupt(&reason))
+    })
+}
+
+/// Passes a buffer of `len` bytes to `f`. It may hold bytes of the thread's previous read.
+fn with_buffer<T>(len: usize, f: impl FnOnce(&mut AlignedBuf) -> T) -> T {
+    if len > KEPT {
+        return f(&mut AlignedBuf::zeroed(len));
     }
-    let (found, _) = record::decode(seed, &buf[skip..]).map_err(|reason| corrupt(&reason))?;
-    if found.kind != RecordKind::Put {
-        return Err(corrupt(&format!("a record of kind {:?} instead of a value", found.kind)));
-    }
-    CachedRecord::of(&found, &buf[skip..]).map_err(|reason| corrupt(&reason))
+    // A thread that ends may read in a destructor, after its buffer is gone.
+    let kept = KEPT_BUFFER.try_with(Cell::take).ok().flatten();
+    let mut buf = kept.unwrap_or_else(|| AlignedBuf::with_capacity(KEPT));
+    buf.set_len(len);
+    let done = f(&mut buf);
+    let _ = KEPT_BUFFER.try_with(|kept| kept.set(Some(buf)));
+    done
 }
 
 #[cfg(test)]
