@@ -262,6 +262,8 @@ impl Store {
     /// does this itself, once enough dead records have accumulated or while it is idle. Returns whether any file was
     /// merged.
     ///
+    /// The newest records are still in the log. To include them, call [`Store::rotate`] and [`Store::checkpoint`] first.
+    ///
     /// # Errors
     /// The first failure, after all shards were tried. Completed merges stay.
     ///

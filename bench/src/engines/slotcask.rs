@@ -263,7 +263,10 @@ impl Published for SlotcaskCask {
         Ok(self.store.sync()?)
     }
 
+    /// The steps of `slotcask merge`.
     fn compact(self, _: &Path) -> Outcome<Self> {
+        self.store.rotate()?;
+        self.store.checkpoint()?;
         self.store.checkpoint()?;
         self.store.merge()?;
         Ok(self)
