@@ -8,6 +8,7 @@ use crate::model::{Model, State};
 use crate::op::Op;
 use crate::random::Random;
 use crate::verdict::{Opened, Refused, open};
+use slotcask_format::BLOCK_SIZE;
 use slotcask_format::file_name::ShardFile;
 use slotcask_io::sim::CrashPlan;
 use slotcask_io::{SimDisk, SimOptions};
@@ -254,6 +255,21 @@ impl Image {
         }
     }
 
+    /// Cuts the newest segment with records before each of its written blocks. Random cuts seldom hit these few blocks.
+    fn cut_segment(&self, tally: &mut Tally) {
+        // The loss of an unconfirmed flush is legal; `misplace` knows these cases.
+        if self.unproven.is_some() {
+            return;
+        }
+        let (path, last) = last_flush(&self.disk);
+        for len in (0..=last).step_by(BLOCK_SIZE) {
+            let damaged = self.disk.fork();
+            damaged.truncate(&path, len);
+            let what = format!("{} cut to {len} bytes", path.display());
+            self.judge(&damaged, "segment", &what, false, tally);
+        }
+    }
+
     /// Moves, swaps, truncates or removes a part of the disk.
     pub fn misplace(&self, random: &mut Random, tally: &mut Tally) {
         let files = self.disk.files();
@@ -380,14 +396,17 @@ fn kind_of(path: &Path) -> String {
     }
 }
 
-/// Tries `count` faults of one kind on all images.
+/// Tries `count` faults of one kind on all images. With `misplace`, the directed faults come first.
 #[must_use]
 pub fn run(count: u64, seed: u64, misplace: bool) -> Tally {
     let mut tally = Tally::default();
     let mut random = Random(seed);
     let images = images(seed);
     if misplace {
-        images.iter().for_each(|image| image.twin_hints(&mut tally));
+        for image in &images {
+            image.twin_hints(&mut tally);
+            image.cut_segment(&mut tally);
+        }
     }
     let mut rounds = 0;
     while tally.tried < count && rounds < 4 * count && tally.silent.len() < 5 {
