@@ -101,11 +101,6 @@ impl Keys {
         prefetch_all(&self.ends);
     }
 
-    /// Reserves memory for `count` keys, if their length is known.
-    pub(crate) fn reserve(&mut self, count: usize) {
-        self.bytes.reserve(count * self.width as usize);
-    }
-
     /// Reserves memory for exactly `count` keys of `len` bytes.
     pub(crate) fn reserve_exactly(&mut self, count: usize, len: usize) {
         self.bytes.reserve_exact(count * len);

@@ -161,11 +161,6 @@ impl Chunk {
         *self = merged;
     }
 
-    fn reserve(&mut self, count: usize) {
-        self.keys.reserve(count);
-        self.slots.reserve(count);
-    }
-
     /// Appends a range of keys from a leaf.
     fn append(&mut self, leaf: &Leaf, range: Range<usize>) {
         self.slots.extend_from_slice(&leaf.slots[range.clone()]);
@@ -184,7 +179,9 @@ impl Tree {
         chunk: &mut Chunk,
     ) {
         // One allocation suffices for chunks of the usual size.
-        chunk.reserve(max.min(RESERVED_MAX));
+        let count = max.min(RESERVED_MAX);
+        chunk.keys.reserve_exactly(count, self.width);
+        chunk.slots.reserve(count);
         match direction {
             Direction::Ascending => self.read_up(from, to, max, chunk),
             Direction::Descending => self.read_down(from, to, max, chunk),
@@ -200,16 +197,16 @@ impl Tree {
         let mut left = max;
         while leaf != NONE && left > 0 && chunk.keys.bytes_len() < CHUNK_BYTES_MAX {
             let here = &self.leaves[leaf as usize];
-            if here.after != NONE && here.len() - start < left {
+            let (end, len) = (here.end_of(to), here.len());
+            if here.after != NONE && end == len && len - start < left {
                 self.leaves[here.after as usize].prefetch();
             }
-            let end = here.end_of(to);
             let stop = end.min(start.saturating_add(left));
             if start < stop {
                 chunk.append(here, start..stop);
                 left -= stop - start;
             }
-            if end < here.len() {
+            if end < len {
                 return;
             }
             (leaf, start) = (here.after, 0);

@@ -24,7 +24,7 @@ const SHORT_MAX: usize = 200;
 /// Minimum and maximum number of keys to merge at once, after the expected ones.
 const MERGED_FIRST: usize = 16;
 const MERGED_MAX: usize = 256;
-/// A thread keeps this many chunks of cask tables for its next scans, each with at most this many bytes.
+/// A thread keeps this many chunks for its next scans, each with at most this many bytes.
 const SPARE_CHUNKS: usize = 2;
 const SPARE_BYTES: usize = 192 << 10;
 
@@ -63,10 +63,7 @@ impl Source {
     pub fn chunk(&self) -> Chunk {
         match self {
             Self::Fixed(order) => order.chunk(),
-            Self::Cask(_) => {
-                let spare = SPARE.try_with(|spare| spare.iter().find_map(Cell::take));
-                spare.ok().flatten().unwrap_or_default()
-            }
+            Self::Cask(_) => Chunk::default(),
             Self::Past(past) => past.now.chunk(),
         }
     }
@@ -232,7 +229,8 @@ impl Cursor {
     /// Begins a scan of the keys between `from` and `to` in ascending order. Each source has the number of its shard.
     pub fn new(sources: Vec<(usize, Source)>, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> Self {
         let stream = |(shard, source): (usize, Source)| {
-            let chunk = source.chunk();
+            let spare = SPARE.try_with(|spare| spare.iter().find_map(Cell::take));
+            let chunk = spare.ok().flatten().unwrap_or_default();
             Stream {
                 shard,
                 source,
@@ -419,7 +417,7 @@ impl Cursor {
     ///
     /// # Panics
     /// Panics if there is no current key.
-    #[inline]
+    #[inline(always)]
     pub fn key(&self) -> &[u8] {
         let (stream, at) = self.place();
         self.streams[stream].chunk.keys.get(at)
@@ -511,6 +509,7 @@ impl Cursor {
             }
             _ => {}
         }
+        merged.reserve(max.min(streams.iter().map(|stream| stream.high - stream.low).sum()));
         // Skip the common prefix of all keys, and compare the words after it first.
         let same = same_len(streams);
         words.clear();
@@ -570,7 +569,7 @@ impl Cursor {
 impl Drop for Stream {
     /// Keeps the memory of the chunk for the next scan of this thread.
     fn drop(&mut self) {
-        if matches!(self.source, Source::Cask(_)) && self.chunk.memory_bytes() <= SPARE_BYTES {
+        if self.chunk.memory_bytes() <= SPARE_BYTES {
             self.chunk.clear();
             let chunk = Some(std::mem::take(&mut self.chunk));
             // Each chunk moves on by one place, and the last is dropped.
@@ -604,7 +603,7 @@ impl Stream {
 
     /// Returns the comparison word of the next key, after skipping `same` common bytes. The lowest
     /// word comes first in scan direction. An exhausted stream returns `u64::MAX`.
-    #[inline]
+    #[inline(always)]
     fn word(&self, direction: Direction, same: usize) -> u64 {
         if self.low == self.high {
             return u64::MAX;
