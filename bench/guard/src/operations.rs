@@ -69,6 +69,16 @@ fn fixed(counts: &mut Counts, dir: &Path) -> Result<()> {
     let put = |n| map.put_with(&key(n), &[3; 64], &sync);
     counts.measure("fixed: synced put", 256, || each(256, put))?;
     counts.measure("fixed: checkpoint", ROWS, || store.checkpoint())?;
+    let sorted = store.create_table("sorted", TableOptions::fixed(16, 64).ordered(true))?;
+    let mut keys: Vec<Key> = (0..ROWS).map(key).collect();
+    keys.iter().try_for_each(|key| sorted.put(key, [1; 64]).map(drop))?;
+    keys.sort_unstable();
+    let range = |n| {
+        let first = (mix(n) % (ROWS - 100)) as usize;
+        let mut range = sorted.range(keys[first]..keys[first + 100])?.limit(1000).keys();
+        each(101, |_| Ok(range.next_ref()?.map(|key| key[0])))
+    };
+    counts.measure("fixed: range of 100 keys", 500, || each(500, range))?;
     store.close()
 }
 
