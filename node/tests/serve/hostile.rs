@@ -71,7 +71,11 @@ fn clients_wait_for_each_other_when_the_buffers_are_full() {
         }
     };
     std::thread::scope(|scope| (0..8).for_each(|at| drop(scope.spawn(move || work(at)))));
-    assert!(server.client().ask("INFO memory").contains("client_buffers_bytes:0\r"));
+    // The server subtracts an answer after sending it, so a client can have the last one while it still counts.
+    let mut other = server.client();
+    wait_for("the buffers to be empty", || {
+        other.ask("INFO memory").contains("client_buffers_bytes:0\r").then_some(())
+    });
 }
 
 #[test]
