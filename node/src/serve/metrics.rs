@@ -203,7 +203,16 @@ mod tests {
     fn every_metric_of_the_sources_has_a_help_text() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut texts = Vec::new();
-        for room in ["node", "src", "log", "shard", "cask", "fixed", "replication", "raft"] {
+        for room in [
+            "node",
+            "src",
+            "engine/log",
+            "engine/shard",
+            "engine/cask",
+            "fixed",
+            "replication",
+            "raft",
+        ] {
             let room = root.join(room);
             sources(&if room.ends_with("src") { room } else { room.join("src") }, &mut texts);
         }

@@ -4,9 +4,9 @@
 
 #![allow(dead_code, reason = "each user of this module needs a part of it")]
 
-#[path = "../../../format/tests/samples/dump.rs"]
+#[path = "../../../base/format/tests/samples/dump.rs"]
 pub mod dump;
-#[path = "../../../format/tests/samples/markers.rs"]
+#[path = "../../../base/format/tests/samples/markers.rs"]
 pub mod markers;
 pub mod page;
 

@@ -9,7 +9,7 @@ const PAGE: &str = include_str!("../../../docs/TESTING.md");
 
 #[test]
 fn the_page_names_every_list() {
-    let code = include_str!("../../../format/src/mutants.rs");
+    let code = include_str!("../../../base/format/src/mutants.rs");
     let list = |line: &'static str| Some(line.strip_prefix("pub const ")?.split_once(": &[")?.0);
     let lists: Vec<&str> = code.lines().filter_map(list).collect();
     assert!(lists.len() >= 7, "{lists:?}");
@@ -31,12 +31,12 @@ fn each_is_planted() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let rooms = [
         "src",
-        "shard/src",
-        "log/src",
+        "engine/shard/src",
+        "engine/log/src",
         "fixed/src",
-        "cask/src",
-        "format/src",
-        "ordered/src",
+        "engine/cask/src",
+        "base/format/src",
+        "base/ordered/src",
         "replication/src",
     ];
     let mut dirs: Vec<PathBuf> = rooms.iter().map(|room| root.join(room)).collect();

@@ -1,4 +1,4 @@
-//! The samples in `format/golden/`: one for each layout, with values that are easy to recognise in
+//! The samples in `base/format/golden/`: one for each layout, with values that are easy to recognise in
 //! a dump.
 //!
 //! Shared by the tests and by `examples/golden.rs`, which writes the files. A golden file is never changed

@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         replace(&root.join("golden").join(format!("{name}.bin")), &golden.bytes)?;
         replace(&root.join("golden").join(format!("{name}.txt")), dump::text(golden).as_bytes())?;
     }
-    let path = root.join("../docs/FORMAT.md");
+    let path = root.join("../../docs/FORMAT.md");
     let text = page::render(&std::fs::read_to_string(&path)?, &goldens)?;
     replace(&path, text.as_bytes())?;
     Ok(())

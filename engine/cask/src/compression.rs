@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_block_written_by_hand_is_read() {
-        let golden = include_bytes!("../../format/golden/compressed_value_v1.bin");
+        let golden = include_bytes!("../../../base/format/golden/compressed_value_v1.bin");
         assert_eq!(back(golden), Ok(b"slotcask".repeat(8)));
     }
 

@@ -27,7 +27,7 @@ fn parts(goldens: &[Golden]) -> Vec<(String, String)> {
         parts.push((format!("layout:{}", layout.name), layout.markdown()));
     }
     for golden in goldens {
-        parts.push((format!("golden:{}", golden.name), dump::link(golden, "format/golden")));
+        parts.push((format!("golden:{}", golden.name), dump::link(golden, "base/format/golden")));
     }
     parts
 }
