@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The leases of a store; see [`Store::leases`] and `docs/LEASES.md`.
+/// The leases of a store; see [`Store::leases`] and `docs/library/LEASES.md`.
 ///
 /// A lease ends unless it is renewed within its time to live. The values that [`WriteOptions::lease`] attached to the
 /// lease are then removed, in one batch per shard. Leases use a monotonic clock, and restart with their full time to

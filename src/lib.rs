@@ -130,7 +130,7 @@ struct FrontPage;
 
 /// Runs the example of the page about caches as a test.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/CACHE.md")]
+#[doc = include_str!("../docs/library/CACHE.md")]
 struct CachePage;
 
 #[cfg(any(doc, doctest))]
@@ -142,7 +142,7 @@ struct CachePage;
 #[doc = "[salvage]: crate::tools::salvage"]
 #[doc = "[segment]: crate::Options::log_size"]
 #[doc = "[sizes]: crate::Options\n\n"]
-#[doc = include_str!("../docs/GUIDE.md")]
+#[doc = include_str!("../docs/library/GUIDE.md")]
 pub mod guide {}
 
 const fn assert_send_sync<T: Send + Sync>() {}

@@ -221,7 +221,7 @@ impl Options {
         self
     }
 
-    /// Writes slot pages twice, for devices that may destroy a block during a power loss (see `docs/MEDIA.md`).
+    /// Writes slot pages twice, for devices that may destroy a block during a power loss (see `docs/internals/MEDIA.md`).
     /// Recorded at creation. Default: false.
     #[must_use]
     pub fn torn_page_protection(mut self, yes: bool) -> Self {

@@ -1,4 +1,4 @@
-//! Watches report the changes of a table, in order and without gaps. `docs/COORDINATION.md` has the guarantees.
+//! Watches report the changes of a table, in order and without gaps. `docs/library/COORDINATION.md` has the guarantees.
 
 use crate::cask::CaskTable;
 use crate::store::refuse_in_update;

@@ -1,4 +1,4 @@
-//! Guarantees of leases for their holders, for writers and for readers. `docs/LEASES.md` has the rules. Most tests
+//! Guarantees of leases for their holders, for writers and for readers. `docs/library/LEASES.md` has the rules. Most tests
 //! describe a mistake that other implementations of time to live make.
 
 mod common;
@@ -464,7 +464,7 @@ fn a_deadline_that_would_name_a_lease_stays_a_deadline() {
     assert!(world.are_there(id));
 }
 
-/// Needs a separate build: see `docs/TESTING.md`.
+/// Needs a separate build: see `docs/internals/TESTING.md`.
 #[cfg(slotcask_mutants)]
 #[test]
 fn planted_bugs_are_caught() {

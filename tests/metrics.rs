@@ -1,4 +1,4 @@
-//! `docs/METRICS.md` lists exactly the recorded metrics. Metrics of merges count the bytes that merges read and write.
+//! `docs/reference/METRICS.md` lists exactly the recorded metrics. Metrics of merges count the bytes that merges read and write.
 
 mod common;
 
@@ -12,7 +12,7 @@ use slotcask_io::{SimOptions, sim_env};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-const PAGE: &str = include_str!("../docs/METRICS.md");
+const PAGE: &str = include_str!("../docs/reference/METRICS.md");
 
 #[derive(Clone, Default)]
 struct Recorded(Arc<Mutex<BTreeMap<(String, &'static str), f64>>>);
@@ -107,7 +107,7 @@ fn the_page_names_what_is_recorded() {
     let recorded = recorded.0.lock().unwrap();
     for (name, kind) in recorded.keys() {
         let is_there = documented().contains(&(name.clone(), (*kind).to_owned()));
-        assert!(is_there, "docs/METRICS.md does not name the {kind} {name}");
+        assert!(is_there, "docs/reference/METRICS.md does not name the {kind} {name}");
     }
     // Recorded only for damaged media, and for paused writers of a store with threads.
     let rare = [

@@ -242,7 +242,7 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
             Exit::Usage,
             "write to its leader; when that is gone for good, `slotcask promote DIR` makes the copy writable",
         ),
-        Error::Replication { .. } => (Exit::Io, "see docs/REPLICATION.md"),
+        Error::Replication { .. } => (Exit::Io, "see docs/operating/REPLICATION.md"),
         Error::ReadOnly { .. } => (Exit::Usage, "open it where it can be written"),
         Error::DiskFull { .. } => (Exit::Full, MAKE_ROOM),
         Error::SlotsExhausted { .. } => (

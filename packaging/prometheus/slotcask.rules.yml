@@ -1,4 +1,4 @@
-# Alerts for slotcask servers that Prometheus scrapes (docs/OPERATIONS.md). Adjust thresholds to what you may lose.
+# Alerts for slotcask servers that Prometheus scrapes (docs/operating/OPERATIONS.md). Adjust thresholds to what you may lose.
 groups:
   - name: slotcask
     rules:

@@ -49,5 +49,5 @@ pub use log::{
 
 /// Runs the examples of the manual as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/RAFT.md")]
+#[doc = include_str!("../../docs/library/RAFT.md")]
 struct Manual;

@@ -1,11 +1,11 @@
-//! Compares the layouts in `docs/FORMAT.md` with the code.
+//! Compares the layouts in `docs/internals/FORMAT.md` with the code.
 
-const PAGE: &str = include_str!("../../docs/FORMAT.md");
+const PAGE: &str = include_str!("../../docs/internals/FORMAT.md");
 
 #[test]
 fn the_page_has_every_layout() {
     for table in slotcask_raft::format::tables() {
         let expected = table.markdown();
-        assert!(PAGE.contains(&expected), "docs/FORMAT.md should have:\n\n{expected}");
+        assert!(PAGE.contains(&expected), "docs/internals/FORMAT.md should have:\n\n{expected}");
     }
 }

@@ -1,4 +1,4 @@
-//! Writes the golden frames, their dumps, and the rendered parts of `docs/PROTOCOL.md`:
+//! Writes the golden frames, their dumps, and the rendered parts of `docs/internals/PROTOCOL.md`:
 //! `cargo run -p slotcask-replication --example protocol`.
 //!
 //! It rewrites only files that differ, and prints their names. The bytes of a released version must never change: add a
@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         replace(&root.join("golden").join(format!("{name}.bin")), &golden.bytes)?;
         replace(&root.join("golden").join(format!("{name}.txt")), dump::text(golden).as_bytes())?;
     }
-    let path = root.join("../docs/PROTOCOL.md");
+    let path = root.join("../docs/internals/PROTOCOL.md");
     let text = page::render(&std::fs::read_to_string(&path)?, &goldens)?;
     replace(&path, text.as_bytes())?;
     Ok(())

@@ -1,6 +1,6 @@
 //! Replication of slotcask: a follower keeps a copy of its leader's store, shard by shard.
 //!
-//! `docs/PROTOCOL.md` describes the wire format. The crate has four layers:
+//! `docs/internals/PROTOCOL.md` describes the wire format. The crate has four layers:
 //!
 //! - [`wire`]: encodes and decodes frames.
 //! - [`leader`] and [`follower`]: the two sides of a session, as state machines without I/O, threads or clock. Each

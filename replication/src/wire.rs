@@ -1,4 +1,4 @@
-//! Encodes and decodes the frames between leader and follower. `docs/PROTOCOL.md` is rendered from these layouts.
+//! Encodes and decodes the frames between leader and follower. `docs/internals/PROTOCOL.md` is rendered from these layouts.
 //!
 //! Invariants
 //!  - a length is checked against the maximum of its kind and of the reader before memory is allocated.
@@ -32,7 +32,7 @@ pub use upstream::{Upstream, UpstreamHeader};
 
 use slotcask_format::layout::Layout;
 
-/// All layouts, in the order of `docs/PROTOCOL.md`.
+/// All layouts, in the order of `docs/internals/PROTOCOL.md`.
 #[must_use]
 pub fn tables() -> Vec<Layout> {
     vec![

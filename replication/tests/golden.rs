@@ -1,4 +1,4 @@
-//! Checks the golden frames by encoding and decoding them, and checks that `docs/PROTOCOL.md` matches the code.
+//! Checks the golden frames by encoding and decoding them, and checks that `docs/internals/PROTOCOL.md` matches the code.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the golden files with std::fs")]
 
@@ -58,9 +58,10 @@ fn every_layout_is_shown_and_has_no_gaps() {
 
 #[test]
 fn the_page_is_rendered_from_the_code() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/PROTOCOL.md");
-    let text = std::fs::read_to_string(path).expect("docs/PROTOCOL.md");
-    let fresh = page::render(&text, &samples::all()).expect("markers of docs/PROTOCOL.md");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/PROTOCOL.md");
+    let text = std::fs::read_to_string(path).expect("docs/internals/PROTOCOL.md");
+    let fresh =
+        page::render(&text, &samples::all()).expect("markers of docs/internals/PROTOCOL.md");
     let differs = text.lines().zip(fresh.lines()).find(|(old, new)| old != new);
     assert!(text == fresh, "run the example `protocol`; first difference: {differs:?}");
 }

@@ -1,6 +1,6 @@
-//! `docs/ERRORS.md` explains every error of the library.
+//! `docs/reference/ERRORS.md` explains every error of the library.
 
-const PAGE: &str = include_str!("../../docs/ERRORS.md");
+const PAGE: &str = include_str!("../../docs/reference/ERRORS.md");
 const CODE: &str = include_str!("../../engine/shard/src/error.rs");
 
 #[test]

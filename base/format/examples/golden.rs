@@ -1,4 +1,4 @@
-//! Writes the golden files, their dumps, and the rendered parts of `docs/FORMAT.md`:
+//! Writes the golden files, their dumps, and the rendered parts of `docs/internals/FORMAT.md`:
 //! `cargo run -p slotcask-format --example golden`.
 //!
 //! The program rewrites only the files that differ, and prints their names. Never change the bytes
@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         replace(&root.join("golden").join(format!("{name}.bin")), &golden.bytes)?;
         replace(&root.join("golden").join(format!("{name}.txt")), dump::text(golden).as_bytes())?;
     }
-    let path = root.join("../../docs/FORMAT.md");
+    let path = root.join("../../docs/internals/FORMAT.md");
     let text = page::render(&std::fs::read_to_string(&path)?, &goldens)?;
     replace(&path, text.as_bytes())?;
     Ok(())

@@ -3,7 +3,7 @@
 /// Size and alignment, in bytes, of every read and write that the engine issues.
 pub const BLOCK_SIZE: usize = 4096;
 
-/// Size in bytes of the unit that a device is assumed to write atomically (see `docs/MEDIA.md`).
+/// Size in bytes of the unit that a device is assumed to write atomically (see `docs/internals/MEDIA.md`).
 pub const SECTOR_SIZE: usize = 512;
 
 /// `len` rounded up to whole blocks.

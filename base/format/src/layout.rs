@@ -1,5 +1,5 @@
 //! Declares each on-disk layout once, and derives its struct, its size check and its table in
-//! `docs/FORMAT.md`.
+//! `docs/internals/FORMAT.md`.
 
 /// One field of a layout: name, offset, size, meaning.
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +76,7 @@ macro_rules! layout {
 }
 pub(crate) use layout;
 
-/// All layouts, in the order of `docs/FORMAT.md`.
+/// All layouts, in the order of `docs/internals/FORMAT.md`.
 #[must_use]
 pub fn tables() -> Vec<Layout> {
     vec![

@@ -1,7 +1,7 @@
 //! The on-disk formats of slotcask: layouts, file names and versions.
 //!
 //! This crate uses no files, clocks or threads. Writers and readers import its constants and
-//! structs, so that each layout is defined once. `docs/FORMAT.md` is rendered from
+//! structs, so that each layout is defined once. `docs/internals/FORMAT.md` is rendered from
 //! [`layout::tables`].
 //!
 //! Two rules hold everywhere. First, decoding never panics, and never allocates based on an

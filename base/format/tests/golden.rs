@@ -97,9 +97,9 @@ fn layouts_have_no_gaps() {
 
 #[test]
 fn the_page_is_rendered_from_the_code() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/FORMAT.md");
-    let text = std::fs::read_to_string(path).expect("docs/FORMAT.md");
-    let fresh = page::render(&text, &samples::all()).expect("markers of docs/FORMAT.md");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/internals/FORMAT.md");
+    let text = std::fs::read_to_string(path).expect("docs/internals/FORMAT.md");
+    let fresh = page::render(&text, &samples::all()).expect("markers of docs/internals/FORMAT.md");
     let differs = text.lines().zip(fresh.lines()).find(|(old, new)| old != new);
     assert!(text == fresh, "run the example `golden`; first difference: {differs:?}");
 }

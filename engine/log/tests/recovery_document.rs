@@ -1,8 +1,8 @@
-//! Compares the recovery table in `docs/RECOVERY.md` with the one in the code.
+//! Compares the recovery table in `docs/internals/RECOVERY.md` with the one in the code.
 
 use slotcask_log::recovery::{Decision, ROWS};
 
-const PAGE: &str = include_str!("../../../docs/RECOVERY.md");
+const PAGE: &str = include_str!("../../../docs/internals/RECOVERY.md");
 
 fn rendered() -> String {
     let mut lines = vec![

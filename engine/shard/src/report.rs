@@ -35,7 +35,7 @@ pub struct ShardRecovery {
     pub hints_rebuilt: u64,
     /// Number of catalogue changes copied from another shard.
     pub ddl_completed: u64,
-    /// The cases of the recovery table (see `docs/RECOVERY.md`) that applied. The last one decided
+    /// The cases of the recovery table (see `docs/internals/RECOVERY.md`) that applied. The last one decided
     /// the outcome.
     pub rows: Vec<&'static str>,
 }

@@ -113,7 +113,9 @@ struct Asked {
 /// Converts an error of `reset` or `leave`, in which no member takes part in anything.
 fn copy_failure(error: slotcask_raft::Error) -> Failure {
     match error {
-        slotcask_raft::Error::Founding { reason } => Failure::usage(reason, "see docs/CLUSTER.md"),
+        slotcask_raft::Error::Founding { reason } => {
+            Failure::usage(reason, "see docs/operating/CLUSTER.md")
+        }
         error => failure(&error),
     }
 }

@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 
 const EXAMPLES: &str = "\
 `slotcask serve DIR --etcd ADDRESS` serves the new store, and `slotcask cluster reset` makes it the first member of a cluster. \
-Stop the clients that write before an import: later writes are not copied. docs/ETCD.md has the steps.
+Stop the clients that write before an import: later writes are not copied. docs/operating/ETCD.md has the steps.
 
 Examples:
   slotcask etcd import 127.0.0.1:2379 db

@@ -91,7 +91,7 @@ pub fn failure(error: &Error) -> Failure {
         Error::Io(error) => return error.clone().into(),
         Error::Store(error) => return error.clone().into(),
         Error::Locked { .. } => (Exit::Busy, "stop the node that has it open, and run it again"),
-        Error::Founding { .. } => (Exit::Usage, "see docs/CLUSTER.md"),
+        Error::Founding { .. } => (Exit::Usage, "see docs/operating/CLUSTER.md"),
         error if error.is_corrupt() => (
             Exit::Corrupt,
             "keep a copy of the directory, then restore this node from its peers as a new member",

@@ -17,7 +17,7 @@ the command SHUTDOWN stop the server after it has answered all commands that it 
 
 The secret comes from --secret-file or from SLOTCASK_SECRET. Each option can also be set in the environment \
 (SLOTCASK_LISTEN) or in a TOML file (listen = \"127.0.0.1:6379\"). The command line takes precedence over the \
-environment, and the environment over the file. docs/SERVING.md lists the commands.
+environment, and the environment over the file. docs/operating/SERVING.md lists the commands.
 
 Examples:
   slotcask serve db
@@ -124,7 +124,7 @@ pub struct ServeArgs {
     /// Memory for recently read values [default: 64M, or 1G with --etcd]
     #[arg(long, env = "SLOTCASK_VALUE_CACHE", value_name = "SIZE", value_parser = parse_size)]
     pub value_cache: Option<u64>,
-    /// Maximum size of all keys and values, such as 1G; 0: no limit; see docs/CACHE.md
+    /// Maximum size of all keys and values, such as 1G; 0: no limit; see docs/library/CACHE.md
     #[arg(long, env = "SLOTCASK_MAXMEMORY", value_name = "SIZE", default_value = "0", value_parser = parse_size)]
     pub maxmemory: u64,
     /// Eviction policy at --maxmemory: allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu,

@@ -90,7 +90,11 @@ impl Door<'_> {
                     let status = follower.status();
                     if status.state == FollowerState::Failed {
                         let why = status.last_error.unwrap_or_default();
-                        return Err(Failure::new(Exit::Io, why, "see docs/REPLICATION.md"));
+                        return Err(Failure::new(
+                            Exit::Io,
+                            why,
+                            "see docs/operating/REPLICATION.md",
+                        ));
                     }
                 }
                 tokio::select! {

@@ -44,7 +44,7 @@ const LOG_EVERY: Duration = Duration::from_secs(1);
 
 /// Options of `serve` for etcd's API.
 #[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Options for etcd's API (docs/ETCD.md)")]
+#[command(next_help_heading = "Options for etcd's API (docs/operating/ETCD.md)")]
 pub struct EtcdArgs {
     /// Address and port for clients of etcd's API, such as 127.0.0.1:2379. Addresses other than loopback need
     /// --etcd-trusted-ca-file or --etcd-no-auth
@@ -118,7 +118,7 @@ pub fn failure(error: &slotcask_etcd::Error) -> Failure {
         _ => Exit::Usage,
     };
     let text = error.to_string();
-    Failure::new(exit, text.trim_start_matches("slotcask: "), "see docs/ETCD.md")
+    Failure::new(exit, text.trim_start_matches("slotcask: "), "see docs/operating/ETCD.md")
 }
 
 impl EtcdArgs {

@@ -1,4 +1,4 @@
-//! Names and help texts of all metrics. `docs/METRICS.md` has the same names; a test compares them.
+//! Names and help texts of all metrics. `docs/reference/METRICS.md` has the same names; a test compares them.
 
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram};
 use parking_lot::Mutex;
@@ -246,9 +246,12 @@ mod tests {
 
     #[test]
     fn the_page_names_every_metric() {
-        let page = include_str!("../../../docs/METRICS.md");
+        let page = include_str!("../../../docs/reference/METRICS.md");
         for (name, ..) in METRICS {
-            assert!(page.contains(&format!("`{name}`")), "{name} is missing in docs/METRICS.md");
+            assert!(
+                page.contains(&format!("`{name}`")),
+                "{name} is missing in docs/reference/METRICS.md"
+            );
         }
     }
 

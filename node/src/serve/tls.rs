@@ -76,7 +76,7 @@ impl Tls {
         let (Some(certificate), Some(key)) = (&args.tls_cert_file, &args.tls_key_file) else {
             return Err(Failure::usage(
                 "--tls-listen needs a certificate and its private key",
-                "give --tls-cert-file FILE and --tls-key-file FILE; docs/SERVING.md has a command that makes them",
+                "give --tls-cert-file FILE and --tls-key-file FILE; docs/operating/SERVING.md has a command that makes them",
             ));
         };
         let clients = match (args.tls_auth_clients, ca) {

@@ -11,9 +11,9 @@ const fn kind(name: &'static str, remedy: &'static str) -> Foreign {
 }
 
 /// How to copy the keys of a running Redis server.
-pub const FROM_REDIS: &str = "copy its strings to `slotcask serve` with Redis's MIGRATE: see \"Move from Redis\" in docs/SERVING.md";
+pub const FROM_REDIS: &str = "copy its strings to `slotcask serve` with Redis's MIGRATE: see \"Move from Redis\" in docs/operating/SERVING.md";
 
-const OPEN_REDIS: &str = "start redis-server on it, and copy its strings to `slotcask serve` with Redis's MIGRATE: see \"Move from Redis\" in docs/SERVING.md";
+const OPEN_REDIS: &str = "start redis-server on it, and copy its strings to `slotcask serve` with Redis's MIGRATE: see \"Move from Redis\" in docs/operating/SERVING.md";
 const PIPE: &str = "send it to `slotcask serve`: redis-cli -p PORT --pipe < FILE";
 const OPEN_ETCD: &str = "start etcd on its data, and run: slotcask etcd import HOST:PORT NEW_DIR";
 const BOLT: &str = "for a snapshot of etcd: restore it with etcdutl, start that etcd, and run: slotcask etcd import HOST:PORT NEW_DIR";

@@ -31,7 +31,7 @@ macro_rules! codes {
         }
 
         impl ErrorCode {
-            /// All codes with their descriptions, for `docs/PROTOCOL.md`.
+            /// All codes with their descriptions, for `docs/internals/PROTOCOL.md`.
             pub const ALL: &'static [(Self, &'static str)] = &[$((Self::$name, concat!($($about),*)),)*];
         }
     };

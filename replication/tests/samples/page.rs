@@ -1,4 +1,4 @@
-//! Renders the parts of `docs/PROTOCOL.md` that are generated from the code.
+//! Renders the parts of `docs/internals/PROTOCOL.md` that are generated from the code.
 
 use super::{Golden, dump, markers};
 use slotcask_replication::decision::{CASES, Decision};

@@ -1,5 +1,5 @@
 //! Exploration of slotcask by simulated power loss, media faults, failing calls, kills and planted bugs.
-//! See `docs/TESTING.md`.
+//! See `docs/internals/TESTING.md`.
 
 #![forbid(unsafe_code)]
 

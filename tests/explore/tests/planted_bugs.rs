@@ -1,11 +1,11 @@
-//! `docs/TESTING.md` must name every list of planted bugs, and the code must contain each bug that the explorer
+//! `docs/internals/TESTING.md` must name every list of planted bugs, and the code must contain each bug that the explorer
 //! searches for.
 
 use slotcask_format::mutants::{CASK, CORE, REPLICATION, all};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const PAGE: &str = include_str!("../../../docs/TESTING.md");
+const PAGE: &str = include_str!("../../../docs/internals/TESTING.md");
 
 #[test]
 fn the_page_names_every_list() {

@@ -1,4 +1,4 @@
-//! The parts of `docs/FORMAT.md` that are generated from the code.
+//! The parts of `docs/internals/FORMAT.md` that are generated from the code.
 
 use super::{Golden, STORE, dump, markers};
 use slotcask_format::checksum::Seed;

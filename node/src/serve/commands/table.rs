@@ -352,10 +352,10 @@ mod tests {
     #[test]
     fn the_page_has_all_commands_and_options() {
         let page = concat!(
-            include_str!("../../../../docs/SERVING.md"),
-            include_str!("../../../../docs/REPLICATION.md"),
-            include_str!("../../../../docs/CLUSTER.md"),
-            include_str!("../../../../docs/ETCD.md")
+            include_str!("../../../../docs/operating/SERVING.md"),
+            include_str!("../../../../docs/operating/REPLICATION.md"),
+            include_str!("../../../../docs/operating/CLUSTER.md"),
+            include_str!("../../../../docs/operating/ETCD.md")
         );
         for command in COMMANDS {
             let name = command.name.to_ascii_uppercase();
