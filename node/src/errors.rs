@@ -156,6 +156,16 @@ impl From<IoError> for Failure {
     }
 }
 
+impl From<slotcask_net::Error> for Failure {
+    fn from(error: slotcask_net::Error) -> Self {
+        match error {
+            slotcask_net::Error::Invalid(what, help) => Self::usage(what, help),
+            slotcask_net::Error::AddressInUse(what, help) => Self::new(Exit::Busy, what, help),
+            slotcask_net::Error::Io(name, error) => Self::stream(&name, &error),
+        }
+    }
+}
+
 const MAKE_ROOM: &str = "make room (disk, quota, ulimit -f, ulimit -n) and run it again; acknowledged writes are kept, reads and deletes work";
 
 fn meaning(error: &Error) -> (Exit, &'static str) {

@@ -1,13 +1,15 @@
 //! Connections to servers, for commands that accept a directory or an address.
 
 use crate::errors::{Exit, Failure};
-use crate::serve::{Secret, TLS_ONLY};
+use crate::serve::TLS_ONLY;
 use crate::status::{LOSS, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS};
-use crate::tls::{TlsArgs, Wire, advice};
+use crate::tls::{TlsArgs, Wire};
 use bytes::BytesMut;
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::extend_encode_borrowed;
 use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
+use slotcask_net::Secret;
+use slotcask_net::tls::advice;
 use std::ffi::OsStr;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};

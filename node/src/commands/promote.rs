@@ -4,13 +4,14 @@ use crate::commands::status::{held, of_place, of_server};
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::remote::{ACCEPT_HELP, Absence, Place, Remote, SecretArgs};
-use crate::serve::{Secret, promote_directory};
+use crate::serve::promote_directory;
 use crate::status::{
     ACCEPT_LOSS, Difference, Link, NOT_PROMOTED, Role, Status, differences, seconds,
 };
 use crate::text::{count, printable};
 use serde_json::{Value, json};
 use slotcask::{Options, PromotionLoss};
+use slotcask_net::Secret;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,10 +1,10 @@
 //! Memory for the answers of commands. A command that lacks memory writes nothing, and runs again later.
 
-use crate::serve::buffers::Buffers;
 use crate::serve::commands::{Command, CommandError, Context};
 use crate::serve::figures::Class;
 use crate::serve::lanes::may_block;
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
+use slotcask_resp::Buffers;
 
 /// Memory reserved for a value while it is read from disk. Dropping the guard releases it.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! State of a connection that is shared with other tasks, and its timeouts.
 
-use crate::serve::buffers::KEPT;
 use parking_lot::Mutex;
+use slotcask_resp::KEPT;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};

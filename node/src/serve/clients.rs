@@ -4,26 +4,26 @@
 //! timestamp, and needs no timer.
 
 use crate::serve::blocked::Waiters;
-use crate::serve::buffers::Buffers;
 use crate::serve::channels::Channels;
 use crate::serve::client::{Client, Ended, Phase};
-use crate::serve::commands::{Session, last_command};
+use crate::serve::commands::{Session, find, last_command};
 use crate::serve::descriptors::{self, Port};
 use crate::serve::figures::Figures;
-use crate::serve::listeners::Accepting;
 use crate::serve::maxmemory::MaxMemory;
 use crate::serve::notifications::Notifications;
 use crate::serve::pause::Pause;
 use crate::serve::registry::Registry;
-use crate::serve::request::ProtocolError;
-use crate::serve::scripts::Library;
 use crate::serve::settings::Settings;
 use crate::serve::slow_log::SlowLog;
-use crate::serve::socket;
-use crate::serve::stream::Stream;
-use crate::serve::tls::Tls;
 use bytes::BytesMut;
 use parking_lot::Mutex;
+use slotcask_lua::Library;
+use slotcask_net::Accepting;
+use slotcask_net::Stream;
+use slotcask_net::socket;
+use slotcask_net::tls::Tls;
+use slotcask_resp::Buffers;
+use slotcask_resp::ProtocolError;
 use socket2::SockRef;
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -122,7 +122,9 @@ impl Clients {
             bell: Notify::new(),
             notifications: Notifications::default(),
             maxmemory: MaxMemory::new(settings.maxmemory, settings.maxmemory_policy),
-            scripts: Library::new(settings.script_time, settings.script_memory),
+            scripts: Library::new(settings.script_time, settings.script_memory, |name| {
+                find(name).is_some()
+            }),
             channels: Arc::new(Channels::new(settings.buffers_max)),
             waiters: Arc::default(),
             buffers: Buffers::new(settings.buffers_max),

@@ -6,11 +6,11 @@
 use crate::args::{self, Cli, Command};
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
-use crate::serve::secret::VARIABLE;
 use crate::shell::first_paragraphs;
 use crate::signature::options;
 use clap::FromArgMatches;
 use clap::parser::ValueSource;
+use slotcask_net::secret::VARIABLE;
 use std::ffi::OsString;
 use std::path::Path;
 use toml::Value;

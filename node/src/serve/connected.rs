@@ -2,11 +2,12 @@
 
 use crate::errors::{Exit, Failure};
 use crate::events::Told;
-use crate::serve::secret::Secret;
-use crate::serve::socket::notice_loss;
-use crate::tls::{TlsArgs, Wire, advice};
+use crate::tls::{TlsArgs, Wire};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame;
+use slotcask_net::Secret;
+use slotcask_net::socket::notice_loss;
+use slotcask_net::tls::advice;
 use socket2::SockRef;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;

@@ -9,18 +9,18 @@
 mod running;
 mod waiting;
 
-use crate::serve::buffers::Overdraft;
 use crate::serve::client::{Client, Ended};
 use crate::serve::clients::Transfer;
 use crate::serve::commands::{CommandError, Session};
 use crate::serve::connections::Ending;
 use crate::serve::lanes::{Lane, Permit};
 use crate::serve::outbox::Outbox;
-use crate::serve::reply::Replies;
-use crate::serve::request::Reader;
 use crate::serve::server::Server;
-use crate::serve::stream::Stream;
 use bytes::BytesMut;
+use slotcask_net::Stream;
+use slotcask_resp::Overdraft;
+use slotcask_resp::Reader;
+use slotcask_resp::Replies;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;

@@ -4,10 +4,10 @@
 use crate::errors::{Exit, Failure};
 use crate::serve::clients;
 use crate::serve::ending::Signals;
-use crate::serve::listeners::{Accepting, Listeners, accepting};
 use crate::serve::loading::Loading;
 use crate::serve::role::{NextRole, Role};
 use slotcask::{CaskTable, FollowerState, Store};
+use slotcask_net::{Accepting, Listeners};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -46,7 +46,7 @@ impl Door<'_> {
             });
             thread.map_err(|error| Failure::stream("the server's threads", &error))?;
             runtime.block_on(async {
-                let listener = accepting(listener)?;
+                let listener = listener.accepting()?;
                 loop {
                     tokio::select! {
                         biased;
@@ -78,7 +78,7 @@ impl Door<'_> {
         let (loading, _over) = self.loading.of(Some(part));
         let signals = &mut *self.signals;
         self.runtime.block_on(async {
-            let listener = accepting(self.listener)?;
+            let listener = self.listener.accepting()?;
             loop {
                 if let Some(turn) = loading.take_order() {
                     return Ok(Err(turn));

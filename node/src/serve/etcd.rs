@@ -5,12 +5,12 @@ use crate::errors::{Exit, Failure};
 use crate::serve::cluster::Member;
 use crate::serve::descriptors;
 use crate::serve::role::Role;
-use crate::serve::socket::{bind, notice_loss};
-use crate::serve::tls::Tls;
 use crate::text::{parse_duration, parse_size};
-use crate::tls::{PemFile, advice_for_server};
 use parking_lot::Mutex;
 use slotcask_etcd::{Etcd, EtcdOptions};
+use slotcask_net::socket::{bind, notice_loss};
+use slotcask_net::tls::Tls;
+use slotcask_net::tls::{Files, PemFile, advice_for_server};
 use slotcask_raft::cluster::gate::{Gate, Place, Standing};
 use socket2::SockRef;
 use std::io::ErrorKind;
@@ -127,13 +127,12 @@ impl EtcdArgs {
         let revoked = self.etcd_crl_file.as_deref();
         match (&self.etcd_cert_file, &self.etcd_key_file, ca.or(revoked)) {
             (None, None, None) => Ok(None),
-            (Some(certificate), Some(key), _) => Tls::of_files(
-                PemFile::new("--etcd-cert-file", certificate),
-                PemFile::new("--etcd-key-file", key),
-                ca.map(|ca| PemFile::new("--etcd-trusted-ca-file", ca)),
-                revoked.map(|path| PemFile::new("--etcd-crl-file", path)),
-            )
-            .map(Some),
+            (Some(certificate), Some(key), _) => Ok(Some(Tls::new(Files {
+                certificate: PemFile::new("--etcd-cert-file", certificate),
+                key: PemFile::new("--etcd-key-file", key),
+                clients: ca.map(|ca| (PemFile::new("--etcd-trusted-ca-file", ca), false)),
+                revoked: revoked.map(|path| PemFile::new("--etcd-crl-file", path)),
+            })?)),
             _ => Err(Failure::usage(
                 "TLS for etcd's API needs a certificate and its private key",
                 "give --etcd-cert-file FILE and --etcd-key-file FILE",

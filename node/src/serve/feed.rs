@@ -12,7 +12,7 @@ use crate::serve::commands::Pattern;
 use crate::serve::keyspace::Keyspace;
 use crate::serve::mailbox::Mailbox;
 use crate::serve::notifications::Notifications;
-use crate::serve::reply::Replies;
+use slotcask_resp::Replies;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -178,7 +178,7 @@ impl Subscriptions {
         if self.mailbox.poll(context, replies, AT_ONCE).is_ready() {
             return Poll::Ready(());
         }
-        while replies.len() == 0 {
+        while replies.is_empty() {
             // If no watch can start, the store is being closed. The connection ends too.
             let Some(watcher) = &mut self.watcher else { return Poll::Pending };
             match ready!(watcher.poll_recv(context)) {

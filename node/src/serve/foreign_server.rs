@@ -2,10 +2,10 @@
 //!
 //! Such a server does not answer a follower's first message, so the follower itself can report only a timeout.
 
-use crate::serve::request::FOLLOWER;
 use crate::signature::database::FROM_REDIS;
 use parking_lot::Mutex;
 use slotcask::Follower;
+use slotcask_resp::FOLLOWER;
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Weak};

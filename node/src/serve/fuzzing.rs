@@ -3,15 +3,15 @@
 
 use crate::serve::cluster::format::{self, Answer, Kind};
 use crate::serve::commands::dump;
-use crate::serve::reply::Replies;
-use crate::serve::request::{Next, ProtocolError, Reader, RequestLimits};
-use crate::serve::scripts::{Guard, Library};
 use crate::serve::value::{self, Value};
 use crate::signature::{Start, options, start_of};
-use crate::tls::validity;
-use crate::tls::x509::{Leaf, revoked, serial};
 use bytes::BytesMut;
 use rustls::pki_types::CertificateDer;
+use slotcask_lua::{Guard, Library};
+use slotcask_net::tls::validity;
+use slotcask_net::tls::x509::{Leaf, revoked, serial};
+use slotcask_resp::Replies;
+use slotcask_resp::{Next, ProtocolError, Reader, RequestLimits};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ fn commands(stream: &[u8], step: usize) -> (Commands, Result<bool, ProtocolError
     loop {
         match reader.next(&stream[begin..end], &limits) {
             Ok(Next::Command(arguments, len)) => {
-                assert!(arguments.len() > 0 && len > 0);
+                assert!(!arguments.is_empty() && len > 0);
                 found.push(arguments.from(0).map(<[u8]>::to_vec).collect());
                 begin += len;
             }
@@ -92,7 +92,7 @@ pub fn inspected(data: &[u8]) -> bool {
 pub fn forwarded(data: &[u8]) -> bool {
     match data {
         [0, request @ ..] => format::decode(request).is_ok_and(|(head, commands)| {
-            let first = commands.iter(request).next().filter(|words| words.len() > 0);
+            let first = commands.iter(request).next().filter(|words| !words.is_empty());
             if let (Kind::Each, Some(words)) = (&head.kind, first) {
                 assert_eq!(format::first_name(request), Some(words.get(0)));
             }
@@ -117,13 +117,15 @@ pub fn forwarded(data: &[u8]) -> bool {
 /// `None` if the script does not compile, or exceeds a limit.
 #[must_use]
 pub fn script(text: &[u8], arguments: &[&[u8]], time_max: Duration) -> Option<Vec<u8>> {
-    static LIBRARY: LazyLock<Library> = LazyLock::new(|| Library::new(Duration::MAX, 16 << 20));
+    static LIBRARY: LazyLock<Library> =
+        LazyLock::new(|| Library::new(Duration::MAX, 16 << 20, |_| true));
     let script = LIBRARY.add(text, true).ok()?;
     let mut interpreter = LIBRARY.lend().expect("there is memory for an interpreter");
     interpreter.compile(&script).ok()?;
     let guard = Guard::new(Instant::now() + time_max);
     let answer = BytesMut::from("$5\r\nvalue\r\n");
-    let outcome = interpreter.run(&script, &[], arguments, &guard, &mut |_, _| Ok(answer.clone()));
+    let outcome =
+        interpreter.run(&script, &[], arguments, &guard, &mut |_, _| Some(answer.clone()));
     let mut replies = Replies::new(SIZE_MAX);
     replies.begin();
     let is_whole = outcome.ok()?.write(&mut replies, SIZE_MAX, &guard).ok()?;

@@ -3,7 +3,6 @@
 
 use crate::errors::Failure;
 use crate::serve::door::{Door, admit};
-use crate::serve::listeners::accepting;
 use crate::serve::role::{NextRole, Role};
 use crate::status::{NOT_HANDED_OVER, Replica};
 use crate::text::count;
@@ -113,7 +112,7 @@ impl Door<'_> {
             let waiting = scope
                 .spawn(|| part.await_followers(None, within, || is_over.load(Ordering::Relaxed)));
             let order: Result<NextRole, Failure> = runtime.block_on(async {
-                let listener = accepting(listener)?;
+                let listener = listener.accepting()?;
                 while !waiting.is_finished() {
                     if let Some(order) = loading.take_order() {
                         return Ok(order);

@@ -3,8 +3,8 @@
 
 use crate::serve::client::{Client, Ended};
 use crate::serve::clients::{Clients, Transfer};
-use crate::serve::stream::Stream;
-use crate::serve::tls::Tls;
+use slotcask_net::Stream;
+use slotcask_net::tls::Tls;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl Clients {
                 tracing::warn!(client = %address, "connection refused: the client does not use TLS, and --tls-listen is for TLS alone");
             }
             Refusal::Failed(error) => {
-                let help = crate::tls::advice_for_server(error);
+                let help = slotcask_net::tls::advice_for_server(error);
                 tracing::warn!(client = %address, %error, help, "connection refused: the TLS handshake failed");
             }
             Refusal::Unfinished if client.ended() == Ended::Secret => {

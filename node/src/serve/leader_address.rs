@@ -2,18 +2,15 @@
 
 use crate::errors::Failure;
 use crate::serve::foreign_server;
-use crate::serve::request::{FOLLOWER, ProtocolError};
 use crate::serve::role::following;
-use crate::serve::secret::Secret;
 use crate::text::is_unprintable;
 use slotcask::{Follower, LeaderAnswer};
+use slotcask_net::Secret;
+use slotcask_resp::{FOLLOWER, NAMED_PORT};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::time::Duration;
-
-/// Text that precedes the replication port at the end of a [`refusal`].
-const NAMED_PORT: &str = ", port ";
 
 /// Timeout for the connection to a port for clients, and for its answer.
 const NAMED_WITHIN: Duration = Duration::from_millis(1500);
@@ -99,14 +96,6 @@ pub fn for_followers(address: &str) -> Option<String> {
     BufReader::new(stream.take(1024)).read_line(&mut line).ok()?;
     let port: u16 = line.trim_end().rsplit_once(NAMED_PORT)?.1.parse().ok()?;
     Some(format!("{}:{port}", address.rsplit_once(':')?.0))
-}
-
-/// The answer to a protocol error. For a follower that connected to the client port, it names the `replicate` port.
-pub fn refusal(error: &ProtocolError, replicate: Option<u16>) -> String {
-    match replicate.filter(|_| *error == ProtocolError::Follower) {
-        Some(port) => format!("ERR Protocol error: {error}{NAMED_PORT}{port}"),
-        None => format!("ERR Protocol error: {error}"),
-    }
 }
 
 /// Returns whether `host` refers to this machine, as far as that is known without name resolution. For other names, the

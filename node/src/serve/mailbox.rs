@@ -1,10 +1,10 @@
 //! Published messages that a subscriber has not read.
 
-use crate::serve::buffers::KEPT;
 use crate::serve::channels::Kind;
 use crate::serve::client::{Client, Ended};
-use crate::serve::reply::Replies;
 use parking_lot::Mutex;
+use slotcask_resp::KEPT;
+use slotcask_resp::Replies;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -6,13 +6,13 @@ use crate::errors::Failure;
 use crate::serve::descriptors;
 use crate::serve::hand_over::await_leader;
 use crate::serve::leader_address;
-use crate::serve::secret::{Secret, shared};
 use crate::serve::status::clients_of_leader;
 use crate::status::{NOT_PROMOTED, Replica};
 use parking_lot::Mutex;
 use slotcask::{
     CaskTable, Durability, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, Store,
 };
+use slotcask_net::Secret;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -343,6 +343,14 @@ pub fn promote_directory(
 /// Returns an error for an incomplete first copy, which only a follower can open.
 fn refuse_unfinished(dir: &Path) -> Result<(), Failure> {
     if Follower::is_unfinished(dir) { Err(Failure::unfinished(dir)) } else { Ok(()) }
+}
+
+/// Converts the clients' secret for use in replication, which shares it.
+fn shared(secret: Option<&Secret>) -> Result<Option<slotcask::Secret>, Failure> {
+    let key = secret.map(|secret| slotcask::Secret::new(secret.bytes())).transpose();
+    key.map_err(|error| {
+        Failure::usage("the secret is not suitable for replication", error.to_string())
+    })
 }
 
 /// Options for following a leader with this secret.

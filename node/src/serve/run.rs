@@ -17,22 +17,23 @@ use crate::serve::figures::Figures;
 use crate::serve::http::{self, Page};
 use crate::serve::keyspace::Keyspace;
 use crate::serve::lanes::Lanes;
-use crate::serve::listeners::{Listeners, accepting};
 use crate::serve::loading::Loading;
+use crate::serve::ports;
 use crate::serve::replicas::Replicas;
 use crate::serve::reserved;
 use crate::serve::role::{NextRole, Role};
-use crate::serve::secret::{Secret, VARIABLE};
 use crate::serve::server::Server;
 use crate::serve::settings::Settings;
-use crate::serve::socket::bind;
 use crate::serve::sync_queue::SyncQueue;
-use crate::serve::tls::Tls;
 use crate::signature::database;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use serde_json::json;
 use slotcask::Error;
+use slotcask_net::Listeners;
+use slotcask_net::secret::{Secret, VARIABLE};
+use slotcask_net::socket::bind;
+use slotcask_net::tls::Tls;
 use socket2::{Domain, Socket, Type};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,7 +46,7 @@ use tokio::runtime::Runtime;
 /// If the server cannot start, or the store cannot be closed.
 pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let secret = Secret::find(args.secret_file.as_deref())?;
-    let tls = Tls::find(args)?;
+    let tls = ports::tls(args)?;
     // Client certificates count as authentication, like a secret.
     let tls_listen =
         args.tls_listen.filter(|_| !tls.as_ref().is_some_and(|tls| tls.knows_clients()));
@@ -84,14 +85,18 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
     let etcd = Port::open(args, runtime, output.wait())?;
     let etcd_address = etcd.as_ref().map(|port| port.address);
-    let listeners = Listeners::bind(args, tls.as_ref(), output.wait())?;
+    let listeners = ports::listen(args, tls.as_ref(), output.wait())?;
     let replicate =
         args.replicate.map(|address| port_for_followers(address, output.wait())).transpose()?;
     let (secret, wait) = (secret.map(Arc::new), output.wait());
     let sentinel = member.as_ref().zip(args.sentinel).map(|(member, address)| {
         member.open_sentinel((address, &args.sentinel_name), runtime, wait)
     });
-    let args = &ServeArgs { replicate, sentinel: sentinel.transpose()?, ..listeners.bound(args)? };
+    let args = &ServeArgs {
+        replicate,
+        sentinel: sentinel.transpose()?,
+        ..ports::bound(&listeners, args)?
+    };
     let page = args
         .metrics
         .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
@@ -382,7 +387,7 @@ async fn serve(
     listeners: &Listeners,
     signals: &mut Signals,
 ) -> Result<NextRole, Failure> {
-    let listener = accepting(listeners)?;
+    let listener = listeners.accepting()?;
     let turn = loop {
         tokio::select! {
             // Check for a change of role first: later clients belong to the next role.

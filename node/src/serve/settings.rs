@@ -3,7 +3,7 @@
 use crate::commands::serve::ServeArgs;
 use crate::serve::client::Patience;
 use crate::serve::maxmemory::Policy;
-use crate::serve::request::RequestLimits;
+use slotcask_resp::RequestLimits;
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! The last commands that took long, for `SLOWLOG`.
 
 use crate::serve::commands::options::{integer, is};
-use crate::serve::request::Arguments;
 use parking_lot::Mutex;
+use slotcask_resp::Arguments;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};

@@ -6,7 +6,6 @@ mod escape;
 mod field;
 mod hex;
 mod json;
-mod shell;
 mod size;
 
 pub use csv::append as append_csv;
@@ -15,5 +14,5 @@ pub use escape::{NOTICE as ESCAPES_NOTICE, is_unprintable, printable, unescape};
 pub use field::{Style, argument, count, fit, number, shown, unpadded};
 pub use hex::decode as decode_hex;
 pub use json::{insert_stored, to_json};
-pub use shell::word as shell_word;
 pub use size::{display as display_size, parse as parse_size};
+pub use slotcask_net::shell_word;

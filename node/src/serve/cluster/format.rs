@@ -1,9 +1,9 @@
 //! Requests to the leader, and its answers.
 
 use crate::serve::channels;
-use crate::serve::request::Arguments;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
+use slotcask_resp::Arguments;
 
 /// The header of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -12,13 +12,13 @@ use crate::serve::commands::options::is;
 use crate::serve::commands::{CommandError, Context, Session, dispatch, find};
 use crate::serve::figures::{Class, Tally};
 use crate::serve::lanes::{self, Lane};
-use crate::serve::reply::Replies;
-use crate::serve::request::Arguments;
-use crate::serve::scripts::{Script, Sha};
 use crate::serve::server::Server;
 use crate::serve::view::{Evaluation, View};
+use slotcask_lua::{Script, Sha};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::Reading;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -3,12 +3,12 @@
 use crate::serve::cluster::Member;
 use crate::serve::commands::options::{is, text};
 use crate::serve::commands::wait_arguments;
-use crate::serve::reply::Replies;
-use crate::serve::request::Arguments;
 use metrics::{counter, gauge};
 use serde_json::{Value, json};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, ClusterStatus, Comparison, MemberStatus};
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::serve::commands::bits::{offset, reach};
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

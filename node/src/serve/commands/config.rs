@@ -6,8 +6,8 @@ use crate::serve::commands::subcommands::{self, Subcommand, subcommands};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::maxmemory::parse_redis_size;
 use crate::serve::notifications::Notifications;
-use crate::serve::request::Arguments;
 use crate::serve::slow_log::{self, SlowLog};
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

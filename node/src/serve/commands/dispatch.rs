@@ -9,11 +9,11 @@ use crate::serve::commands::{CommandError, Context, error, subcommands, transact
 use crate::serve::figures::Class;
 use crate::serve::keyspace::Touched;
 use crate::serve::lanes::{Lane, may_block};
-use crate::serve::request::Arguments;
 use crate::serve::role::Role;
 use crate::serve::slow_log::Entry;
 use crate::serve::view::Scope;
 use slotcask::Error;
+use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 

@@ -12,8 +12,8 @@
 use crate::serve::commands::options::{Clock, integer, is};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::keyspace::Until;
-use crate::serve::request::Arguments;
 use crc::{CRC_64_REDIS, Crc, Table};
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

@@ -1,8 +1,8 @@
 //! Errors of commands. They have the texts of Redis, because some clients compare them.
 
-use crate::serve::request::Arguments;
 use crate::serve::value::Unreadable;
 use slotcask::Error;
+use slotcask_resp::Arguments;
 use thiserror::Error as ThisError;
 
 /// Maximum bytes of arguments in the error for an unknown command.

@@ -3,8 +3,8 @@
 use crate::serve::commands::options::{Clock, integer, is, text};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::keyspace::Until;
-use crate::serve::request::Arguments;
 use slotcask::Expiry;
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

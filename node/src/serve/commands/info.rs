@@ -3,13 +3,13 @@
 
 use crate::serve::commands::link;
 use crate::serve::commands::options::is;
-use crate::serve::commands::session::REDIS_VERSION;
 use crate::serve::commands::table;
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::process::{Memory, ProcessorTime};
-use crate::serve::request::Arguments;
 use crate::serve::server::Server;
 use crate::text::display_size;
+use slotcask_resp::Arguments;
+use slotcask_resp::REDIS_VERSION;
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
@@ -94,7 +94,7 @@ fn memory(server: &Server, text: &mut String) {
     }
     fields!(text,
         "client_buffers_bytes": server.clients.buffers.size(),
-        "number_of_cached_scripts": server.clients.scripts.len(),
+        "number_of_cached_scripts": server.clients.scripts.count(),
         "used_memory_dataset": server.keyspace.table().size(),
         "maxmemory": server.clients.maxmemory.size(),
         "maxmemory_human": display_size(server.clients.maxmemory.size()),

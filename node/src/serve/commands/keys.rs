@@ -3,8 +3,8 @@
 use crate::serve::commands::glob::Pattern;
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
 use crate::serve::value::Value;
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

@@ -3,7 +3,7 @@
 use crate::serve::client::{Client, Ended};
 use crate::serve::commands::options::{integer, is, text};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 use std::sync::Arc;
 
 /// Client types that Redis accepts. `master`, `replica` and `slave` match no connection, because followers use another

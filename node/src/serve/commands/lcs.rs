@@ -2,7 +2,7 @@
 
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 /// A run of bytes that both values share. It starts at `first` in the first value, and at `second` in the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! `INFO replication` and `ROLE`, as Redis tools expect them. Both also work while a follower has no copy.
 
-use crate::serve::reply::Replies;
 use crate::serve::role::Role;
 use crate::status::{Replica, State, Status};
 use slotcask::{FollowerState, Store};
+use slotcask_resp::Replies;
 use std::fmt::Write;
 
 macro_rules! fields {

@@ -4,8 +4,8 @@
 use crate::serve::blocked::{Blocked, Waiters};
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
 use crate::serve::value::{Items, LIST_MAX, ListWrite, Value, encode_list};
+use slotcask_resp::Arguments;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

@@ -41,7 +41,7 @@ pub use glob::Pattern;
 pub use lists::block;
 pub use replication::wait_arguments;
 pub use server::shuts_down_now;
-pub use session::{REDIS_VERSION, authenticate, client_name, greet, log_in};
+pub use session::{authenticate, client_name, greet, log_in};
 pub use table::{Command, find, last_command};
 
 use crate::serve::blocked::Blocked;
@@ -55,10 +55,10 @@ use crate::serve::feed::Feed;
 use crate::serve::figures::Tally;
 use crate::serve::lanes::{Lane, may_block};
 use crate::serve::replicas::Count;
-use crate::serve::reply::Replies;
-use crate::serve::request::Arguments;
 use crate::serve::server::Server;
 use crate::serve::view::View;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
 use std::sync::Arc;
 
 /// Writes of at least this size may block even if the log has room, because they may wait for earlier writes to reach

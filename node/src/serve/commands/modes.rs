@@ -2,7 +2,7 @@
 
 use crate::serve::commands::options::{integer, is, text};
 use crate::serve::commands::{CommandError, Context, Session, subcommands};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use crate::serve::channels::Kind;
 use crate::serve::commands::subcommands::{self, Subcommand, subcommands};
 use crate::serve::commands::{CommandError, Context, Pattern};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

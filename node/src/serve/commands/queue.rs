@@ -1,6 +1,6 @@
 //! Commands that are kept until they run, with their arguments in one buffer.
 
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 /// Commands in the order of their arrival.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use crate::serve::commands::options::integer;
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

@@ -3,9 +3,9 @@
 use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::{CommandError, Context, lists};
 use crate::serve::keyspace::Until;
-use crate::serve::request::Arguments;
 use crate::serve::value::ListWrite;
 use slotcask::Expiry;
+use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
 

@@ -5,11 +5,11 @@ use crate::serve::commands::options::{integer, is, text};
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::leader_address;
 use crate::serve::replicas::Count;
-use crate::serve::request::Arguments;
 use crate::serve::role::{NextRole, Role};
 use crate::status::{ACCEPT_LOSS, LOSS};
 use serde_json::json;
 use slotcask::{FollowerState, PromotionLoss};
+use slotcask_resp::Arguments;
 use std::time::Duration;
 
 type Done = Result<(), CommandError>;

@@ -4,11 +4,11 @@ use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::subcommands::{self, Subcommand, subcommands};
 use crate::serve::commands::{self, CommandError, Context, dispatch};
 use crate::serve::lanes::may_block;
-use crate::serve::reply::Replies;
-use crate::serve::request::Arguments;
-use crate::serve::scripts::{Guard, Library, Script, Sha, Stop};
 use bytes::BytesMut;
 use slotcask::Error;
+use slotcask_lua::{Guard, Library, Script, Sha, Stop};
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -104,17 +104,17 @@ fn run(
     if is_long {
         context.view.begin_snapshot()?;
     }
+    let mut failed = None;
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
-        call(context, arguments, resp3, (is_read_only, &mut is_full))
+        let answer = call(context, arguments, resp3, (is_read_only, &mut is_full));
+        answer.map_err(|error| failed = Some(error)).ok()
     });
     let (max, memory_max) = (server.settings.answer_max, interpreter.memory_max());
     let is_whole = outcome.and_then(|outcome| outcome.write(context.replies, max, &guard));
     let is_whole = is_whole.map_err(|stop| match stop {
-        Stop::Time | Stop::Command(CommandError::Store(Error::WouldBlock)) if !is_long => {
-            context.session.expects_short_scripts = false;
-            Error::WouldBlock.into()
-        }
-        Stop::Command(error) => error,
+        Stop::Time if !is_long => Error::WouldBlock.into(),
+        Stop::Command => failed.expect("a command has failed"),
+        Stop::Failed(error) => CommandError::Text(error),
         Stop::Time => CommandError::ScriptEnded(format!(
             "ERR the script ran for more than {:?} (--script-time) and was ended. Nothing was written",
             scripts.time_max
@@ -129,8 +129,11 @@ fn run(
             "ERR the script needs more than {} bytes of memory (--script-memory) and was ended. Nothing was written",
             scripts.memory_max
         )),
-    })?;
-    if is_whole { Ok(()) } else { Err(CommandError::AnswerTooLong { max }) }
+    });
+    if !is_long && matches!(is_whole, Err(CommandError::Store(Error::WouldBlock))) {
+        context.session.expects_short_scripts = false;
+    }
+    if is_whole? { Ok(()) } else { Err(CommandError::AnswerTooLong { max }) }
 }
 
 /// Runs a command for a script. A command error is returned as an answer. If the script began above `maxmemory`

@@ -4,9 +4,9 @@ use crate::serve::commands::options::{integer, is};
 use crate::serve::commands::subcommands::{self, Subcommand, subcommands};
 use crate::serve::commands::table::{self, Command};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::reply::Replies;
-use crate::serve::request::Arguments;
 use crate::serve::role::NextRole;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 type Done = Result<(), CommandError>;

@@ -6,17 +6,15 @@ use crate::serve::commands::modes::{self, Muted};
 use crate::serve::commands::options::{integer, is, text};
 use crate::serve::commands::subcommands::{self, Subcommand, subcommands};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::reply::Replies;
-use crate::serve::request::Arguments;
 use crate::serve::role::Role;
-use crate::serve::secret::Secret;
+use slotcask_net::Secret;
+use slotcask_resp::Arguments;
+use slotcask_resp::REDIS_VERSION;
+use slotcask_resp::Replies;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 type Done = Result<(), CommandError>;
-
-/// The Redis version whose commands and errors this server matches. Clients select features by it.
-pub const REDIS_VERSION: &str = "7.0.15";
 
 /// `PING [message]`.
 pub fn ping(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {

@@ -3,7 +3,7 @@
 use crate::serve::commands::options::integer;
 use crate::serve::commands::subcommands::{self, Subcommand, subcommands};
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 /// Subcommands of `SLOWLOG`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {

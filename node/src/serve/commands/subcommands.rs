@@ -3,7 +3,7 @@
 use crate::serve::commands::options::{is, text};
 use crate::serve::commands::table::takes;
 use crate::serve::commands::{CommandError, Context};
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 /// An entry in a command's table of subcommands.
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use crate::serve::channels::Kind;
 use crate::serve::commands::options::is;
 use crate::serve::commands::{CommandError, Context};
 use crate::serve::feed::{Feed, Subscriptions};
-use crate::serve::reply::Replies;
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
 use std::sync::atomic::Ordering;
 
 type Done = Result<(), CommandError>;

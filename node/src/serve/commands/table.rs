@@ -9,7 +9,7 @@ use crate::serve::commands::{
 };
 use crate::serve::figures::Class;
 use crate::serve::lanes::Lane;
-use crate::serve::request::Arguments;
+use slotcask_resp::Arguments;
 
 /// An entry in the table of commands.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ use crate::serve::commands::queue::Queue;
 use crate::serve::commands::table::{self, Command};
 use crate::serve::commands::{CommandError, Context, Session, dispatch};
 use crate::serve::keyspace::Keyspace;
-use crate::serve::request::Arguments;
 use slotcask::Error;
+use slotcask_resp::Arguments;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

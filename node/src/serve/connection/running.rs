@@ -1,19 +1,18 @@
 //! Runs the commands of a connection, and queues their answers.
 
 use super::{AHEAD, Connection, Flow, READ, SEND_AT};
-use crate::serve::buffers::KEPT;
 use crate::serve::client::Phase;
 use crate::serve::cluster::Taken;
 use crate::serve::commands::{self, Context, Ran};
 use crate::serve::figures::Tally;
 use crate::serve::keyspace::Touched;
 use crate::serve::lanes::{self, Lane, Permit};
-use crate::serve::leader_address::refusal;
 use crate::serve::outbox::{Batch, Claim};
 use crate::serve::replicas;
-use crate::serve::request::{Next, RequestLimits};
 use crate::serve::view::{Evaluation, View};
 use bytes::Buf;
+use slotcask_resp::KEPT;
+use slotcask_resp::{Next, RequestLimits};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -183,7 +182,7 @@ impl Connection {
                 Err(_) if self.session.asked.has_commands() => break Flow::Run,
                 Err(error) => {
                     self.server.clients.note(&self.client, &error);
-                    self.replies.error(&refusal(&error, self.server.settings.replicate_port));
+                    self.replies.error(&error.answer(self.server.settings.replicate_port));
                     tally.errors += 1;
                     break Flow::Close;
                 }
@@ -205,7 +204,7 @@ impl Connection {
     /// Queues the written answers. Answers with `claims` are sent only after their shards are synced and followers have
     /// confirmed `writes`.
     pub(super) fn push_written(&mut self, claims: Vec<Claim>, writes: Vec<(usize, (u32, u64))>) {
-        if self.replies.len() == 0 {
+        if self.replies.is_empty() {
             return;
         }
         self.replies.pass_count(&mut self.counted);

@@ -1,12 +1,12 @@
 //! Waiting for the socket, a thread, memory and events.
 
 use super::{AHEAD, Connection, Event, Flow, Gone, READ, SEND_AT, STALLED_AFTER};
-use crate::serve::buffers::KEPT;
 use crate::serve::client::Phase;
 use crate::serve::cluster::Replied;
 use crate::serve::commands;
 use bytes::{Buf, BytesMut};
 use slotcask_io::check_memory;
+use slotcask_resp::KEPT;
 use std::future::Future;
 use std::io::ErrorKind;
 use std::pin::pin;

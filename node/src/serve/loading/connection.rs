@@ -5,11 +5,10 @@ use super::{Loading, Session, needs_figures};
 use crate::serve::client::{Ended, Phase};
 use crate::serve::clients::Transfer;
 use crate::serve::commands::CommandError;
-use crate::serve::leader_address::refusal;
-use crate::serve::reply::Replies;
-use crate::serve::request::{Next, Reader, RequestLimits};
-use crate::serve::stream::Stream;
 use bytes::{Buf, BytesMut};
+use slotcask_net::Stream;
+use slotcask_resp::Replies;
+use slotcask_resp::{Next, Reader, RequestLimits};
 use std::future::{Future, poll_fn};
 use std::io::ErrorKind;
 use std::pin::pin;
@@ -93,9 +92,7 @@ impl Loading {
                     Ok(Next::Incomplete(_)) => break,
                     Err(error) => {
                         self.clients.note(session.client, &error);
-                        session
-                            .replies
-                            .error(&refusal(&error, self.clients.settings.replicate_port));
+                        session.replies.error(&error.answer(self.clients.settings.replicate_port));
                         session.is_closing = true;
                         0
                     }

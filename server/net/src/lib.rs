@@ -1,0 +1,18 @@
+//! Listening sockets, plain and TLS connections, certificates, and the secret of clients. The crate knows no protocol above
+//! TLS.
+
+#![forbid(unsafe_code)]
+
+mod error;
+mod listeners;
+pub mod secret;
+mod shell;
+pub mod socket;
+mod stream;
+pub mod tls;
+
+pub use error::Error;
+pub use listeners::{Accepting, Listeners};
+pub use secret::Secret;
+pub use shell::word as shell_word;
+pub use stream::Stream;

@@ -1,0 +1,76 @@
+//! The sockets on which clients connect: one for plain connections, one for TLS, or both.
+
+use crate::Error;
+use crate::tls::Tls;
+use std::future::pending;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use tokio::net::TcpStream;
+
+/// The sockets.
+#[derive(Debug)]
+pub struct Listeners {
+    /// The socket for plain connections.
+    pub plain: Option<TcpListener>,
+    /// The socket for TLS, with its settings.
+    pub tls: Option<(TcpListener, Arc<Tls>)>,
+}
+
+/// [`Listeners`] registered with the current runtime.
+#[derive(Debug)]
+pub struct Accepting {
+    plain: Option<tokio::net::TcpListener>,
+    tls: Option<(tokio::net::TcpListener, Arc<Tls>)>,
+}
+
+impl Listeners {
+    /// Registers the sockets with the current runtime.
+    ///
+    /// # Errors
+    /// If there are no descriptors left.
+    pub fn accepting(&self) -> Result<Accepting, Error> {
+        let register = |listener: &TcpListener| {
+            let listener = listener.try_clone().and_then(tokio::net::TcpListener::from_std);
+            listener.map_err(|error| Error::Io("--listen".to_owned(), error))
+        };
+        let plain = self.plain.as_ref().map(register).transpose()?;
+        let tls = match &self.tls {
+            Some((listener, tls)) => Some((register(listener)?, Arc::clone(tls))),
+            None => None,
+        };
+        Ok(Accepting { plain, tls })
+    }
+}
+
+impl Accepting {
+    /// Accepts the next connection. Also returns the TLS settings if the connection arrived on the TLS port.
+    ///
+    /// # Errors
+    /// Errors of the system.
+    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, Option<&Arc<Tls>>)> {
+        let tls = self.tls.as_ref();
+        tokio::select! {
+            accepted = accept(self.plain.as_ref()) => {
+                accepted.map(|(stream, address)| (stream, address, None))
+            }
+            accepted = accept(tls.map(|(listener, _)| listener)) => {
+                accepted.map(|(stream, address)| (stream, address, tls.map(|(_, tls)| tls)))
+            }
+        }
+    }
+
+    /// Duplicates a descriptor as a reserve. Closing it later makes room to accept and refuse a connection.
+    pub fn spare(&self) -> Option<OwnedFd> {
+        let listener = self.plain.as_ref().or(self.tls.as_ref().map(|(listener, _)| listener));
+        listener?.as_fd().try_clone_to_owned().ok()
+    }
+}
+
+async fn accept(listener: Option<&tokio::net::TcpListener>) -> io::Result<(TcpStream, SocketAddr)> {
+    match listener {
+        Some(listener) => listener.accept().await,
+        None => pending().await,
+    }
+}

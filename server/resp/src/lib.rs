@@ -1,0 +1,16 @@
+//! The server's side of the Redis protocol (RESP 2 and 3). A [`Reader`] parses requests, [`Replies`] encodes answers, and
+//! [`Buffers`] limits the memory that both take in all connections. The crate knows no command and no socket.
+
+#![forbid(unsafe_code)]
+
+mod buffers;
+mod inline;
+mod reply;
+mod request;
+
+pub use buffers::{Buffers, KEPT, Overdraft};
+pub use reply::Replies;
+pub use request::{Arguments, FOLLOWER, NAMED_PORT, Next, ProtocolError, Reader, RequestLimits};
+
+/// The Redis version whose commands and errors the server matches. Clients select features by it.
+pub const REDIS_VERSION: &str = "7.0.15";
