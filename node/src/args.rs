@@ -5,7 +5,7 @@ use crate::commands::{
     etcd, export, get, load, merge, promote, put, raft_check, raft_dump, repair, reshard, restore,
     salvage, scan, serve, stat, status, switchover, ttl, watch,
 };
-use crate::signature::{options, url};
+use crate::file_type::{options, url};
 use crate::text::shell_word;
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};

@@ -1,6 +1,6 @@
 //! Failures of a command: exit code, message and advice.
 
-use crate::signature::database;
+use crate::file_type::database;
 use slotcask::{Error, Follower};
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_format::record::VALUE_LEN_MAX;

@@ -7,7 +7,7 @@ use slotcask_raft::cluster::watch as cluster;
 
 /// An event to print or send.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct WatchEvent {
     /// Kind of the event.
     pub what: String,
     /// The key, or the first key of a range.
@@ -27,7 +27,7 @@ pub struct Told {
 /// Number of fields of an event in the protocol.
 pub const WORDS: usize = 7;
 
-impl Told {
+impl WatchEvent {
     /// Converts an event of the library.
     pub fn of(event: &Event) -> Self {
         let mut told = Self {
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn words_are_the_event_again() {
-        let told = Told {
+        let told = WatchEvent {
             what: "put".into(),
             key: Some(b"a\tb".to_vec()),
             value: Some(b"\xff".to_vec()),
@@ -214,8 +214,8 @@ mod tests {
             time_ms: 5,
             position: "01".into(),
         };
-        assert_eq!(Told::of_words(told.words().to_vec()).as_ref(), Some(&told));
-        assert_eq!(Told::of_words(vec![None]), None);
+        assert_eq!(WatchEvent::of_words(told.words().to_vec()).as_ref(), Some(&told));
+        assert_eq!(WatchEvent::of_words(vec![None]), None);
         assert_eq!(told.line(Style::Escaped), b"put\ta\\tb\t\\xff");
         let json = r#"{"event":"put","key":"a\tb","position":"01","previous":null,"time_ms":5,"value":null,"value_hex":"ff"}"#;
         assert_eq!(told.json(Style::Escaped), json);

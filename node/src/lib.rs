@@ -12,6 +12,7 @@ mod bench;
 mod commands;
 mod errors;
 mod events;
+mod file_type;
 mod formats;
 mod load;
 mod logging;
@@ -19,16 +20,17 @@ mod marks;
 mod opening;
 mod output;
 mod progress;
+mod redis;
 mod remote;
 mod rows;
 mod serve;
 mod shell;
 mod signals;
-mod signature;
 mod status;
 mod text;
 mod tls;
 mod types;
+mod watch_client;
 
 #[cfg(feature = "fuzzing")]
 pub use serve::fuzzing;

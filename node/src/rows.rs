@@ -1,10 +1,10 @@
 //! Writes rows as TSV, CSV, NDJSON, or a JSON array.
 
+use crate::file_type::{Start, UTF8_MARK, start_of};
 use crate::formats::Format;
 use crate::load::names_value_first;
 use crate::marks::{Marks, STORED_NOTICE};
 use crate::opening::StoredRow;
-use crate::signature::{Start, UTF8_MARK, start_of};
 use crate::text::{ESCAPES_NOTICE, Style, append_csv, insert_stored, to_json, unpadded};
 use serde_json::{Map, Value, json};
 use slotcask::Expiry;

@@ -2,12 +2,12 @@
 
 use super::put::bytes;
 use crate::errors::{Exit, Failure};
-use crate::events::Told;
+use crate::events::WatchEvent;
 use crate::opening::{self, AnyTable};
 use crate::output::Output;
 use crate::remote::SecretArgs;
-use crate::serve::Connected;
 use crate::signals::Interrupt;
+use crate::watch_client::Connected;
 use slotcask::Error;
 use slotcask_net::Secret;
 use std::ffi::OsString;
@@ -95,7 +95,7 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
     let mut watcher = watch.start()?;
     // End at the current end of the log.
     watcher.ask_progress();
-    let next = || Ok(watcher.recv_timeout(LOOK_EVERY).as_ref().map(Told::of));
+    let next = || Ok(watcher.recv_timeout(LOOK_EVERY).as_ref().map(WatchEvent::of));
     let exit = print(args, output, &interrupt, next)?;
     match store.close() {
         Ok(()) | Err(Error::Closed) => Ok(exit),
@@ -114,7 +114,7 @@ fn print(
     args: &WatchArgs,
     output: &mut Output,
     interrupt: &Interrupt,
-    mut next: impl FnMut() -> Result<Option<Told>, Failure>,
+    mut next: impl FnMut() -> Result<Option<WatchEvent>, Failure>,
 ) -> Result<Exit, Failure> {
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {

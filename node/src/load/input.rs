@@ -3,9 +3,9 @@
 use super::decoding::Decoding;
 use super::stream::Stream;
 use crate::errors::Failure;
+use crate::file_type::{SIGNATURE_LEN_MAX, Start, UTF8_MARK, database, start_of};
 use crate::formats::Format;
 use crate::signals::Interrupt;
-use crate::signature::{SIGNATURE_LEN_MAX, Start, UTF8_MARK, database, start_of};
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use std::fs::File;
 use std::io::{ErrorKind, Read, Result};

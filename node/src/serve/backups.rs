@@ -2,7 +2,7 @@
 
 use crate::backup;
 use crate::errors::Failure;
-use crate::signature::url;
+use crate::file_type::url;
 use crate::status::{Backup, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS, Progress};
 use crate::text::is_unprintable;
 use parking_lot::Mutex;

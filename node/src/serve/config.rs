@@ -6,8 +6,8 @@
 use crate::args::{self, Cli, Command};
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::file_type::options;
 use crate::shell::first_paragraphs;
-use crate::signature::options;
 use clap::FromArgMatches;
 use clap::parser::ValueSource;
 use slotcask_net::secret::VARIABLE;

@@ -2,8 +2,8 @@
 
 use crate::commands::serve::{ServeArgs, parse_address, parse_count};
 use crate::errors::{Exit, Failure};
-use crate::serve::cluster::Member;
 use crate::serve::descriptors;
+use crate::serve::member::Member;
 use crate::serve::role::Role;
 use crate::text::{parse_duration, parse_size};
 use parking_lot::Mutex;

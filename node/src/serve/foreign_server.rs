@@ -2,7 +2,7 @@
 //!
 //! Such a server does not answer a follower's first message, so the follower itself can report only a timeout.
 
-use crate::signature::database::FROM_REDIS;
+use crate::file_type::database::FROM_REDIS;
 use parking_lot::Mutex;
 use slotcask::Follower;
 use slotcask_resp::FOLLOWER;

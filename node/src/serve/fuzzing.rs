@@ -1,10 +1,10 @@
 //! Entry points for the fuzz targets of the server's decoders. Each returns whether it accepted the input, and panics
 //! if an accepted input violates a property.
 
-use crate::serve::cluster::format::{self, Answer, Kind};
-use crate::serve::commands::dump;
-use crate::serve::value::{self, Value};
-use crate::signature::{Start, options, start_of};
+use crate::file_type::{Start, options, start_of};
+use crate::redis::backend::format::{self, Answer, Kind};
+use crate::redis::commands::dump;
+use crate::redis::types::value::{self, Value};
 use bytes::BytesMut;
 use rustls::pki_types::CertificateDer;
 use slotcask_lua::{Guard, Library};

@@ -2,8 +2,8 @@
 //! then, so there are no new writes.
 
 use crate::errors::Failure;
-use crate::serve::door::{Door, admit};
 use crate::serve::role::{NextRole, Role};
+use crate::serve::startup::{Startup, admit};
 use crate::status::{NOT_HANDED_OVER, Replica};
 use crate::text::count;
 use slotcask::{Follower, FollowerId, FollowerOptions, LeaderAnswer};
@@ -98,19 +98,19 @@ pub(super) fn await_leader(
     Ok(())
 }
 
-impl Door<'_> {
+impl Startup<'_> {
     /// Waits up to `within` for followers before the server stops, and returns the next role. Another signal or
     /// `SHUTDOWN` ends the wait; `SHUTDOWN ABORT` keeps the server running.
     ///
     /// # Errors
     /// If the server cannot listen on the socket.
-    pub fn see_off(&mut self, part: &Role, within: Duration) -> Result<NextRole, Failure> {
+    pub fn see_off(&mut self, role: &Role, within: Duration) -> Result<NextRole, Failure> {
         let Self { runtime, listener, loading, signals } = self;
-        let ((loading, _over), is_over) = (loading.of(Some(part)), AtomicBool::new(false));
+        let ((loading, _over), is_over) = (loading.of(Some(role)), AtomicBool::new(false));
         std::thread::scope(|scope| {
             let is_over = &is_over;
             let waiting = scope
-                .spawn(|| part.await_followers(None, within, || is_over.load(Ordering::Relaxed)));
+                .spawn(|| role.await_followers(None, within, || is_over.load(Ordering::Relaxed)));
             let order: Result<NextRole, Failure> = runtime.block_on(async {
                 let listener = listener.accepting()?;
                 while !waiting.is_finished() {

@@ -3,16 +3,16 @@
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::redis::server::Server;
+use crate::redis::stats::counters::{Class, Counters, Refusal};
 use crate::serve::backups::Backups;
-use crate::serve::cluster::Member;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::etcd::Port as EtcdPort;
-use crate::serve::figures::{Class, Figures, Refusal};
+use crate::serve::member::Member;
 use crate::serve::metrics::{self as names, Restarting};
 use crate::serve::process::{Memory, Space};
 use crate::serve::replication;
 use crate::serve::role::Role;
-use crate::serve::server::Server;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -68,7 +68,7 @@ pub struct Page {
     member: Option<Arc<Member>>,
     counters: Arc<Restarting>,
     server: Arc<RwLock<Option<Arc<Server>>>>,
-    part: Arc<RwLock<Option<Role>>>,
+    role: Arc<RwLock<Option<Role>>>,
 }
 
 impl Page {
@@ -107,7 +107,7 @@ impl Page {
             member,
             counters: Arc::default(),
             server: Arc::default(),
-            part: Arc::default(),
+            role: Arc::default(),
         })
     }
 
@@ -121,8 +121,8 @@ impl Page {
     }
 
     /// Sets the current role. A follower has metrics before it has a copy.
-    pub fn play(&self, part: &Role) {
-        *self.part.write() = Some(part.clone());
+    pub fn play(&self, role: &Role) {
+        *self.role.write() = Some(role.clone());
     }
 
     /// Sets the running server.
@@ -173,10 +173,10 @@ impl Page {
                     if self.has_backups {
                         gather_backups(&server.backups);
                     }
-                    append_latencies(&server.figures, &mut latencies);
+                    append_latencies(&server.counters, &mut latencies);
                 }
-                if let Some(part) = &*self.part.read() {
-                    replication::gather(part, &self.counters);
+                if let Some(role) = &*self.role.read() {
+                    replication::gather(role, &self.counters);
                 }
                 // Gather the cluster's metrics last, because they override those of a single server.
                 self.member.iter().for_each(|member| member.gather());
@@ -188,11 +188,11 @@ impl Page {
 
     /// Returns the reason why the server is not ready, if there is one.
     fn obstacle(&self) -> Option<String> {
-        let copy = self.part.read().as_ref().and_then(Role::first_copy);
+        let copy = self.role.read().as_ref().and_then(Role::first_copy);
         let cluster = || self.member.as_ref().and_then(|member| member.obstacle());
         copy.or_else(cluster).or_else(|| match &*self.server.read() {
             None => Some("the store is being opened".to_owned()),
-            Some(server) => server.failure().or_else(|| server.part.failure()),
+            Some(server) => server.failure().or_else(|| server.role.failure()),
         })
     }
 
@@ -254,19 +254,19 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
 }
 
 /// Copies the figures of the server and the store to the recorder.
-fn gather(server: &Server, counters: &Restarting) {
-    let figures = &server.figures;
+fn gather(server: &Server, restarting: &Restarting) {
+    let counters = &server.counters;
     let read = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
-    counter!("slotcask_server_commands_total").absolute(read(&figures.commands));
-    counter!("slotcask_server_errors_total").absolute(read(&figures.errors));
-    counter!("slotcask_server_hits_total").absolute(read(&figures.hits));
-    counter!("slotcask_server_misses_total").absolute(read(&figures.misses));
-    counter!("slotcask_server_connections_total").absolute(read(&figures.connections));
-    counter!("slotcask_server_rejected_total").absolute(read(&figures.rejected));
-    counter!("slotcask_server_failed_handshakes_total").absolute(read(&figures.failed_handshakes));
-    counter!("slotcask_server_received_bytes_total").absolute(read(&figures.received_bytes));
-    counter!("slotcask_server_sent_bytes_total").absolute(read(&figures.sent_bytes));
-    for (count, (_, reason)) in figures.refused.iter().zip(Refusal::ALL) {
+    counter!("slotcask_server_commands_total").absolute(read(&counters.commands));
+    counter!("slotcask_server_errors_total").absolute(read(&counters.errors));
+    counter!("slotcask_server_hits_total").absolute(read(&counters.hits));
+    counter!("slotcask_server_misses_total").absolute(read(&counters.misses));
+    counter!("slotcask_server_connections_total").absolute(read(&counters.connections));
+    counter!("slotcask_server_rejected_total").absolute(read(&counters.rejected));
+    counter!("slotcask_server_failed_handshakes_total").absolute(read(&counters.failed_handshakes));
+    counter!("slotcask_server_received_bytes_total").absolute(read(&counters.received_bytes));
+    counter!("slotcask_server_sent_bytes_total").absolute(read(&counters.sent_bytes));
+    for (count, (_, reason)) in counters.refused.iter().zip(Refusal::ALL) {
         counter!("slotcask_server_refused_writes_total", "reason" => reason).absolute(read(count));
     }
     gauge!("slotcask_server_clients").set(server.clients.len() as f64);
@@ -277,7 +277,7 @@ fn gather(server: &Server, counters: &Restarting) {
     let Ok(stats) = server.keyspace.store().stats() else { return };
     for shard in stats.shards {
         let label = shard.shard.to_string();
-        counters.count("slotcask_evicted_total", &label, shard.evicted);
+        restarting.count("slotcask_evicted_total", &label, shard.evicted);
         gauge!("slotcask_log_bytes", "shard" => label.clone()).set(shard.log_bytes as f64);
         gauge!("slotcask_cask_live_bytes", "shard" => label.clone())
             .set(shard.cask_live_bytes as f64);
@@ -298,12 +298,12 @@ fn gather_backups(backups: &Backups) {
 }
 
 /// Appends the server's own histograms. The recorder would allocate memory for each sample.
-fn append_latencies(figures: &Figures, text: &mut String) {
+fn append_latencies(counters: &Counters, text: &mut String) {
     *text += &names::head(names::COMMIT_SECONDS);
-    figures.commits.render(names::COMMIT_SECONDS, "", text);
+    counters.commits.render(names::COMMIT_SECONDS, "", text);
     let name = names::COMMAND_SECONDS;
     *text += &names::head(name);
-    for (latencies, (_, class)) in figures.latencies.iter().zip(Class::ALL) {
+    for (latencies, (_, class)) in counters.latencies.iter().zip(Class::ALL) {
         latencies.render(name, &format!("class=\"{class}\","), text);
     }
 }

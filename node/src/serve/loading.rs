@@ -4,14 +4,15 @@
 
 mod connection;
 
-use crate::serve::client::Client;
-use crate::serve::clients::Clients;
-use crate::serve::cluster::Member;
-use crate::serve::commands::options::is;
-use crate::serve::commands::queue::Queue;
-use crate::serve::commands::{authenticate, client_name, greet, link, log_in, shuts_down_now};
-use crate::serve::drain::Drain;
+use crate::redis::commands::options::is;
+use crate::redis::commands::queue::Queue;
+use crate::redis::commands::{authenticate, client_name, greet, log_in, shuts_down_now};
+use crate::redis::connection::client::Client;
+use crate::redis::connection::clients::Clients;
+use crate::redis::drain::Drain;
+use crate::serve::admin::role_info;
 use crate::serve::leader_address;
+use crate::serve::member::Member;
 use crate::serve::role::{NextRole, Role};
 use parking_lot::Mutex;
 use slotcask_net::Secret;
@@ -28,13 +29,13 @@ const FIGURES: usize = 8;
 #[derive(Debug, Clone)]
 pub struct Loading {
     /// The current role; `None` while the store is being opened.
-    part: Option<Role>,
+    role: Option<Role>,
     secret: Option<Arc<Secret>>,
     /// Set if the server is a member of a cluster.
     member: Option<Arc<Member>>,
     /// All connections.
     pub clients: Arc<Clients>,
-    figures: Arc<Semaphore>,
+    counters: Arc<Semaphore>,
     order: Arc<Order>,
     /// Leader to follow once the store is open.
     leader: Arc<Mutex<Option<String>>>,
@@ -55,7 +56,7 @@ impl Drop for Over {
 /// The next role that a client has requested.
 #[derive(Debug, Default)]
 struct Order {
-    turn: Mutex<Option<NextRole>>,
+    next_role: Mutex<Option<NextRole>>,
     bell: Notify,
 }
 
@@ -67,22 +68,22 @@ impl Loading {
         member: Option<Arc<Member>>,
     ) -> Self {
         Self {
-            part: None,
+            role: None,
             secret,
             member,
             clients,
-            figures: Arc::new(Semaphore::new(FIGURES)),
+            counters: Arc::new(Semaphore::new(FIGURES)),
             order: Arc::default(),
             leader: Arc::default(),
             over: Drain::new(),
         }
     }
 
-    /// Serves connections until the guard is dropped. `part` is the current role, or `None` while a store is being
+    /// Serves connections until the guard is dropped. `role` is the current role, or `None` while a store is being
     /// opened.
-    pub fn of(&self, part: Option<&Role>) -> (Self, Over) {
+    pub fn of(&self, role: Option<&Role>) -> (Self, Over) {
         let over = Drain::new();
-        let loading = Self { part: part.cloned(), over: over.clone(), ..self.clone() };
+        let loading = Self { role: role.cloned(), over: over.clone(), ..self.clone() };
         (loading, Over(over))
     }
 
@@ -93,7 +94,7 @@ impl Loading {
     }
 
     fn role(&self) -> &'static str {
-        match self.part {
+        match self.role {
             Some(Role::Leads { .. }) => "master",
             None if self.leader.lock().is_none() => "master",
             _ => "replica",
@@ -102,23 +103,23 @@ impl Loading {
 
     /// Takes the role that a client has requested: to stop, or to follow another leader.
     pub fn take_order(&self) -> Option<NextRole> {
-        self.order.turn.lock().take()
+        self.order.next_role.lock().take()
     }
 
     /// Waits until a client requests that the server stops. Other requests take effect when the store is open.
     pub async fn ended(&self) {
-        while *self.order.turn.lock() != Some(NextRole::End) {
+        while *self.order.next_role.lock() != Some(NextRole::End) {
             self.order.bell.notified().await;
         }
     }
 
-    fn give(&self, turn: NextRole) {
-        *self.order.turn.lock() = Some(turn);
+    fn give(&self, next_role: NextRole) {
+        *self.order.next_role.lock() = Some(next_role);
         self.order.bell.notify_one();
     }
 
     fn reason(&self) -> &'static str {
-        match self.part {
+        match self.role {
             None => "LOADING the store is being opened",
             Some(Role::Leads { leader: None, .. }) => "LOADING the server ends",
             Some(Role::Leads { .. }) => {
@@ -168,7 +169,7 @@ impl Loading {
             }
             None => {}
         }
-        match &self.part {
+        match &self.role {
             Some(Role::Leads { .. }) if is(name, "SHUTDOWN") && is(word, "ABORT") => {
                 replies.ok();
                 self.give(NextRole::Renew);
@@ -195,10 +196,10 @@ impl Loading {
             }
             _ if is(name, "CLIENT") && is(word, "SETINFO") => replies.ok(),
             _ if is(name, "SELECT") && word == b"0" => replies.ok(),
-            part if is(name, "INFO") => {
+            role if is(name, "INFO") => {
                 let mut text = "# Persistence\r\nloading:1\r\n\r\n# Replication\r\n".to_owned();
-                match part {
-                    Some(part) => link::info(part, &mut text),
+                match role {
+                    Some(role) => role_info::info(role, &mut text),
                     None => {
                         text += &match self.leader.lock().as_deref().and_then(host_and_port) {
                             None => "role:master\r\nconnected_slaves:0\r\n".to_owned(),
@@ -210,7 +211,7 @@ impl Loading {
                 }
                 replies.text(&text);
             }
-            Some(part) if is(name, "ROLE") => link::role(part, replies),
+            Some(role) if is(name, "ROLE") => role_info::role(role, replies),
             None if is(name, "ROLE") => {
                 match self.leader.lock().as_deref().and_then(host_and_port) {
                     None => {
@@ -229,11 +230,11 @@ impl Loading {
                     }
                 }
             }
-            Some(part) if is(name, "SLOTCASK") && is(word, "STATUS") => match part.status() {
+            Some(role) if is(name, "SLOTCASK") && is(word, "STATUS") => match role.status() {
                 Ok(status) => replies.bulk(serde_json::json!(status).to_string().as_bytes()),
                 Err(error) => replies.error(&format!("ERR {error}")),
             },
-            _ => match self.member.as_ref().filter(|_| self.part.is_none()) {
+            _ => match self.member.as_ref().filter(|_| self.role.is_none()) {
                 Some(member)
                     if is(word, "CLUSTER")
                         && arguments.len() == 2
@@ -251,7 +252,7 @@ impl Loading {
         let text = |at| String::from_utf8_lossy(arguments.get(at)).into_owned();
         let (host, port) = (text(1), text(2));
         if is(arguments.get(1), "NO") && is(arguments.get(2), "ONE") {
-            if self.part.is_some() {
+            if self.role.is_some() {
                 return replies.error("ERR there is no complete copy to lead with yet");
             }
             replies.ok();
@@ -265,7 +266,7 @@ impl Loading {
             return replies.error("ERR Invalid master port");
         }
         let address = format!("{host}:{port}");
-        let replicate = self.part.as_ref().and_then(Role::replicate);
+        let replicate = self.role.as_ref().and_then(Role::replicate);
         if let Err(why) = leader_address::check(&address, replicate, None) {
             return replies.error(&format!("ERR {why}"));
         }

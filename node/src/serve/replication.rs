@@ -7,10 +7,10 @@ use metrics::gauge;
 use std::path::Path;
 
 /// Copies the status of replication to the recorder.
-pub fn gather(part: &Role, counters: &Restarting) {
-    let Ok(status) = part.status() else { return };
+pub fn gather(role: &Role, counters: &Restarting) {
+    let Ok(status) = role.status() else { return };
     gauge!("slotcask_replication_followers").set(status.followers.len() as f64);
-    let is_leading = matches!(part, Role::Leads { .. });
+    let is_leading = matches!(role, Role::Leads { .. });
     gauge!("slotcask_replication_leading").set(f64::from(u8::from(is_leading)));
     if is_leading {
         // Export only the highest lag, for alerts. `slotcask status` shows the lag of each follower.
@@ -24,7 +24,7 @@ pub fn gather(part: &Role, counters: &Restarting) {
         let bytes: u64 = kept.iter().map(|one| one.bytes).sum();
         gauge!("slotcask_replication_aside_bytes").set(bytes as f64);
     }
-    if let Role::Rests { .. } = part {
+    if let Role::Rests { .. } = role {
         return;
     }
     gauge!("slotcask_replication_copying").set(f64::from(u8::from(status.state == State::Copying)));

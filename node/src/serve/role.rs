@@ -159,15 +159,15 @@ impl Role {
     ///
     /// # Errors
     /// As [`Role::begin`], and if the store cannot be closed.
-    pub fn turn(
+    pub fn change(
         self,
-        turn: &NextRole,
+        next_role: &NextRole,
         args: &ServeArgs,
         secret: Option<&Secret>,
         wait: Duration,
     ) -> Result<Self, Failure> {
         let means = Means { args, replicate: self.replicate().or(args.replicate), secret, wait };
-        match turn {
+        match next_role {
             NextRole::End | NextRole::EndNow | NextRole::Renew => Ok(self),
             NextRole::HandOver { follower, to, within } => {
                 let mut left = self.replicas();
@@ -200,9 +200,9 @@ impl Role {
                         tracing::error!("REPLICAOF failed: {}", why.what);
                         means.begin(None)
                     }
-                    part => {
+                    role => {
                         tracing::info!(leader = address, "the server follows from now on");
-                        part
+                        role
                     }
                 }
             }
@@ -286,21 +286,21 @@ impl Means<'_> {
     }
 
     /// Promotes a copy. If this fails, logs the reason and continues as before.
-    fn promote(&self, part: Role, siblings: &[String]) -> Result<Role, Failure> {
-        if let Role::Leads { .. } = part {
-            return Ok(part);
+    fn promote(&self, role: Role, siblings: &[String]) -> Result<Role, Failure> {
+        if let Role::Leads { .. } = role {
+            return Ok(role);
         }
-        if let Some(leader) = part.leader() {
+        if let Some(leader) = role.leader() {
             leader.stop();
         }
-        let (former, promoted, address) = match &part {
+        let (former, promoted, address) = match &role {
             Role::Follows { follower, address, .. } => (
                 clients_of_leader(&follower.status()),
                 follower.promote_with(siblings, SIBLING_WITHIN).map_err(Failure::from),
                 Some(address),
             ),
             _ => {
-                part.end()?;
+                role.end()?;
                 let options = self.options();
                 (None, promote_directory(&self.args.dir, options, siblings, self.secret), None)
             }
@@ -313,11 +313,11 @@ impl Means<'_> {
             Err(error) => format!("{NOT_PROMOTED}: {}", error.what),
         };
         tracing::error!("{why}; the server remains a follower");
-        let mut part = self.begin(address.map(String::as_str))?;
-        if let Role::Follows { trouble, .. } | Role::Rests { trouble, .. } = &mut part {
+        let mut role = self.begin(address.map(String::as_str))?;
+        if let Role::Follows { trouble, .. } | Role::Rests { trouble, .. } = &mut role {
             *trouble = Some(why);
         }
-        Ok(part)
+        Ok(role)
     }
 }
 

@@ -2,30 +2,30 @@
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::{Exit, Failure};
+use crate::file_type::database;
 use crate::output::Output;
+use crate::redis::backend::replicas::Replicas;
+use crate::redis::backend::sync_queue::SyncQueue;
+use crate::redis::connection::client::Ended;
+use crate::redis::connection::clients::Clients;
+use crate::redis::connection::stage::{Connections, Ending};
+use crate::redis::connection::task;
+use crate::redis::drain::Drain;
+use crate::redis::keyspace::Keyspace;
+use crate::redis::lanes::Lanes;
+use crate::redis::server::Server;
+use crate::redis::settings::Settings;
+use crate::redis::stats::counters::Counters;
 use crate::serve::backups::Backups;
-use crate::serve::client::Ended;
-use crate::serve::clients::Clients;
-use crate::serve::cluster::Member;
-use crate::serve::connection;
-use crate::serve::connections::{Connections, Ending};
-use crate::serve::door::Door;
-use crate::serve::drain::Drain;
-use crate::serve::ending::Signals;
 use crate::serve::etcd::Port;
-use crate::serve::figures::Figures;
 use crate::serve::http::{self, Page};
-use crate::serve::keyspace::Keyspace;
-use crate::serve::lanes::Lanes;
 use crate::serve::loading::Loading;
+use crate::serve::member::Member;
 use crate::serve::ports;
-use crate::serve::replicas::Replicas;
 use crate::serve::reserved;
 use crate::serve::role::{NextRole, Role};
-use crate::serve::server::Server;
-use crate::serve::settings::Settings;
-use crate::serve::sync_queue::SyncQueue;
-use crate::signature::database;
+use crate::serve::signals::Signals;
+use crate::serve::startup::Startup;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use serde_json::json;
@@ -102,51 +102,51 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
         .transpose()?;
     let settings = Settings::of(args);
-    let figures = Arc::<Figures>::default();
-    let clients = Arc::new(Clients::new(settings, secret.is_none(), Arc::clone(&figures)));
+    let counters = Arc::<Counters>::default();
+    let clients = Arc::new(Clients::new(settings, secret.is_none(), Arc::clone(&counters)));
     Box::leak(Box::new(Arc::clone(&clients)));
     let loading = Loading::new(secret.clone(), Arc::clone(&clients), member.clone());
-    let mut door = Door { runtime, listener: &listeners, loading, signals: &mut signals };
+    let mut startup = Startup { runtime, listener: &listeners, loading, signals: &mut signals };
     // A starting member knows no leader yet. Report an unknown leader, so that clients do not take this member for the
     // leader.
     let unknown = member.as_ref().map(|_| "?:0");
-    door.loading.will_follow(args.leader_addr.as_deref().or(unknown));
+    startup.loading.will_follow(args.leader_addr.as_deref().or(unknown));
     let begin = || match &member {
         Some(member) => member.begin(args, wait),
         None => Role::begin(args, args.leader_addr.as_deref(), secret.as_deref(), wait),
     };
-    let mut part = door.open(begin)?;
+    let mut role = startup.open(begin)?;
     let mut is_announced = false;
-    let mut announce = |part: &Role| -> Result<(), Failure> {
+    let mut announce = |role: &Role| -> Result<(), Failure> {
         if !std::mem::replace(&mut is_announced, true) {
-            say_where(args, part, page.as_ref(), etcd_address, output)?;
+            say_where(args, role, page.as_ref(), etcd_address, output)?;
             tell_manager(&[NotifyState::Ready]);
         }
         Ok(())
     };
     let (address, backups) = (args.address_for_others(), Backups::new(args.backups.clone()));
-    let lasting = Lasting { address, secret, backups, clients, figures, member };
+    let lasting = Lasting { address, secret, backups, clients, counters, member };
     let ended = loop {
         if let Some(page) = &page {
-            page.play(&part);
+            page.play(&role);
         }
-        if matches!(part, Role::Follows { .. }) && matches!(part.keys(&args.table), Ok(None)) {
+        if matches!(role, Role::Follows { .. }) && matches!(role.keys(&args.table), Ok(None)) {
             // The first copy may take long, and the server already answers commands about its status.
-            announce(&part)?;
+            announce(&role)?;
         }
-        let keys = match door.keys_of(&part, &args.table) {
+        let keys = match startup.keys_of(&role, &args.table) {
             // The member has received a copy of the leader's store meanwhile.
-            Err(_) if lasting.member.as_ref().is_some_and(|member| !member.plays(&part)) => {
+            Err(_) if lasting.member.as_ref().is_some_and(|member| !member.plays(&role)) => {
                 Err(NextRole::Renew)
             }
             keys => keys?,
         };
-        let turn = match keys {
-            Err(turn) => turn,
+        let next_role = match keys {
+            Err(next_role) => next_role,
             Ok((store, table)) => {
                 reserved::check_store(&args.table, &store)?;
-                if let Err(error) = part.serve_copy(&store, args, lasting.secret.as_deref()) {
-                    match (&part, store.stats()) {
+                if let Err(error) = role.serve_copy(&store, args, lasting.secret.as_deref()) {
+                    match (&role, store.stats()) {
                         // The follower has replaced its copy meanwhile.
                         (Role::Follows { .. }, Err(Error::Closed)) => continue,
                         _ => return Err(error),
@@ -154,43 +154,43 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 }
                 if let Some(page) = &page {
                     // Update the role, which now includes the listener for the copy's own followers.
-                    page.play(&part);
+                    page.play(&role);
                 }
                 lasting.clients.maxmemory.begin(&table);
                 let keyspace = Keyspace::new(store, table);
                 lasting.clients.fit_descriptors();
-                let server = Arc::new(server_of(args, &lasting, &part, keyspace, runtime)?);
+                let server = Arc::new(server_of(args, &lasting, &role, keyspace, runtime)?);
                 if let Some(member) = &lasting.member {
                     member.serve(&server);
                 }
                 if let Some(port) = &etcd {
-                    port.serve(args, &part, lasting.member.as_deref())?;
+                    port.serve(args, &role, lasting.member.as_deref())?;
                 }
-                announce(&part)?;
-                match run_server(&server, runtime, &listeners, page.as_ref(), door.signals) {
-                    Ok(turn) => turn,
+                announce(&role)?;
+                match run_server(&server, runtime, &listeners, page.as_ref(), startup.signals) {
+                    Ok(next_role) => next_role,
                     Err(error) => break Err(error),
                 }
             }
         };
-        let turn = match turn {
-            NextRole::End if !part.has_to_wait() => break Ok(()),
-            NextRole::End => door.see_off(&part, args.shutdown_timeout)?,
-            turn => turn,
+        let next_role = match next_role {
+            NextRole::End if !role.has_to_wait() => break Ok(()),
+            NextRole::End => startup.see_off(&role, args.shutdown_timeout)?,
+            next_role => next_role,
         };
-        if turn == NextRole::EndNow {
+        if next_role == NextRole::EndNow {
             break Ok(());
         }
-        match &turn {
+        match &next_role {
             NextRole::Follow(leader) | NextRole::HandOver { to: leader, .. } => {
-                door.loading.will_follow(Some(leader));
+                startup.loading.will_follow(Some(leader));
             }
-            NextRole::Lead(_) => door.loading.will_follow(None),
+            NextRole::Lead(_) => startup.loading.will_follow(None),
             _ => {}
         }
-        part = door.open(|| match &lasting.member {
+        role = startup.open(|| match &lasting.member {
             Some(member) => member.begin(args, wait),
-            None => part.turn(&turn, args, lasting.secret.as_deref(), wait),
+            None => role.change(&next_role, args, lasting.secret.as_deref(), wait),
         })?;
     };
     tell_manager(&[NotifyState::Stopping]);
@@ -198,7 +198,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     if let Some(member) = &lasting.member {
         member.stop()?;
     }
-    part.end()?;
+    role.end()?;
     ended.map(|()| Exit::Done)
 }
 
@@ -236,7 +236,7 @@ struct Lasting {
     secret: Option<Arc<Secret>>,
     backups: Backups,
     clients: Arc<Clients>,
-    figures: Arc<Figures>,
+    counters: Arc<Counters>,
     /// Set if the server is a member of a cluster.
     member: Option<Arc<Member>>,
 }
@@ -244,11 +244,11 @@ struct Lasting {
 fn server_of(
     args: &ServeArgs,
     lasting: &Lasting,
-    part: &Role,
+    role: &Role,
     keyspace: Keyspace,
     runtime: &Runtime,
 ) -> Result<Server, Failure> {
-    let replicas = match part {
+    let replicas = match role {
         Role::Leads { leader: Some(leader), .. } if args.sync_replicas > 0 => Some(Replicas {
             leader: Arc::clone(leader),
             count: args.sync_replicas,
@@ -265,15 +265,15 @@ fn server_of(
         lanes: Lanes::new(&lasting.clients.pause),
         drain: Drain::new(),
         keyspace,
-        part: part.clone(),
+        role: role.clone(),
         cluster: lasting.member.clone(),
         backups: lasting.backups.clone(),
         clients: Arc::clone(&lasting.clients),
         connections: Connections::default(),
-        figures: Arc::clone(&lasting.figures),
+        counters: Arc::clone(&lasting.counters),
         run_id: run_id(),
         backpressure_from: u64::MAX.into(),
-        turn: Mutex::new(NextRole::End),
+        next_role: Mutex::new(NextRole::End),
         ending: tokio::sync::Notify::new(),
         ended: Default::default(),
     })
@@ -332,13 +332,13 @@ fn open_page(
 /// Prints the client address in the first line, so that a caller that asked for port 0 can read the actual port.
 fn say_where(
     args: &ServeArgs,
-    part: &Role,
+    role: &Role,
     page: Option<&Page>,
     etcd: Option<SocketAddr>,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let metrics = page.map(|page| page.address.to_string());
-    let (replicate, follows) = match part {
+    let (replicate, follows) = match role {
         Role::Leads { leader, .. } | Role::Rests { leader, .. } => {
             (leader.as_ref().map(|leader| leader.address().to_string()), None)
         }
@@ -388,20 +388,20 @@ async fn serve(
     signals: &mut Signals,
 ) -> Result<NextRole, Failure> {
     let listener = listeners.accepting()?;
-    let turn = loop {
+    let next_role = loop {
         tokio::select! {
             // Check for a change of role first: later clients belong to the next role.
             biased;
             () = signals.next() => break NextRole::End,
-            () = server.ending.notified() => break server.turn.lock().clone(),
+            () = server.ending.notified() => break server.next_role.lock().clone(),
             transfer = server.clients.next(&listener) => {
                 server.connections.begin();
-                tokio::spawn(connection::serve(Arc::clone(server), transfer));
+                tokio::spawn(task::serve(Arc::clone(server), transfer));
             }
         }
     };
     drop(listener);
-    server.end_connections(match turn {
+    server.end_connections(match next_role {
         NextRole::End | NextRole::EndNow => Ending::Exit,
         // Close the connections, so that clients look for the new leader.
         NextRole::Follow(_) | NextRole::HandOver { .. } => Ending::Demote,
@@ -418,7 +418,7 @@ async fn serve(
         () = signals.next() => std::process::exit(Exit::Interrupted.code().into()),
     }
     // Open connections may have requested another role since.
-    Ok(if turn == NextRole::End { turn } else { server.turn.lock().clone() })
+    Ok(if next_role == NextRole::End { next_role } else { server.next_role.lock().clone() })
 }
 
 /// A random id of 40 hex digits for this run.

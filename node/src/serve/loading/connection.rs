@@ -2,9 +2,9 @@
 //! to the next role of the server, which answers the rest.
 
 use super::{Loading, Session, needs_figures};
-use crate::serve::client::{Ended, Phase};
-use crate::serve::clients::Transfer;
-use crate::serve::commands::CommandError;
+use crate::redis::commands::CommandError;
+use crate::redis::connection::client::{Ended, Phase};
+use crate::redis::connection::clients::Transfer;
 use bytes::{Buf, BytesMut};
 use slotcask_net::Stream;
 use slotcask_resp::Replies;
@@ -81,7 +81,7 @@ impl Loading {
                 let used = match reader.next(input, &limits) {
                     Ok(Next::Command(arguments, len)) => {
                         if needs_figures(arguments) {
-                            let _slot = self.figures.acquire().await;
+                            let _slot = self.counters.acquire().await;
                             tokio::task::block_in_place(|| self.run(arguments, session));
                         } else {
                             self.run(arguments, session);

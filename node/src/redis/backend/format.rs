@@ -1,0 +1,238 @@
+//! Requests to the leader, and its answers.
+
+use crate::redis::pubsub::channels;
+use slotcask_format::Reason;
+use slotcask_format::bytes::{Reader, Writer};
+use slotcask_resp::Arguments;
+
+/// The header of a request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Head {
+    /// The client uses version 3 of the protocol.
+    pub resp3: bool,
+    /// How the commands of the request run.
+    pub kind: Kind,
+}
+
+/// How the commands of a request run.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Kind {
+    /// Runs the commands one after another.
+    #[default]
+    Each,
+    /// Runs the commands as one transaction, unless a watched key has changed.
+    Exec(Watched),
+    /// Returns the versions of the keys that a `WATCH` command names.
+    Watch,
+}
+
+/// Versions of watched keys, as reported by one leader process.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Watched {
+    /// Random id of the leader's process. Versions from different processes cannot be compared.
+    pub run: String,
+    /// Keys and their versions.
+    pub keys: Vec<(Vec<u8>, Option<u64>)>,
+}
+
+/// The answer to a request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Answer {
+    /// Number of commands that have run. The others must be sent again.
+    pub done: usize,
+    /// The answers to these commands, in the client's version of the protocol.
+    pub replies: Vec<u8>,
+    /// Versions for [`Kind::Watch`].
+    pub watched: Watched,
+    /// Messages that the commands have published, encoded by [`add_message`]. The client's member delivers them.
+    pub messages: Vec<u8>,
+}
+
+impl Kind {
+    /// Returns whether the request needs the versions of the leader's keys.
+    pub fn watches(&self) -> bool {
+        match self {
+            Self::Each => false,
+            Self::Exec(watched) => !watched.keys.is_empty(),
+            Self::Watch => true,
+        }
+    }
+}
+
+impl Watched {
+    /// A watch that no leader accepts, so that `EXEC` runs nothing.
+    pub fn broken() -> Self {
+        Self { run: String::new(), keys: vec![(Vec::new(), None)] }
+    }
+
+    fn write(&self, out: &mut Writer) {
+        out.bytes(self.run.as_bytes()).u32(self.keys.len() as u32);
+        for (key, version) in &self.keys {
+            out.bytes(key).u8(u8::from(version.is_some())).u64(version.unwrap_or(0));
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
+        let run = String::from_utf8_lossy(reader.bytes()?).into_owned();
+        let count = reader.count("watched keys", 13)?;
+        let key = |_| -> Result<_, Reason> {
+            let (key, has_value) = (reader.bytes()?.to_vec(), reader.u8()? != 0);
+            Ok((key, Some(reader.u64()?).filter(|_| has_value)))
+        };
+        Ok(Self { run, keys: (0..count).map(key).collect::<Result<_, _>>()? })
+    }
+}
+
+impl Head {
+    /// Encodes the head of a request. Encoded commands follow it.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        out.u8(u8::from(self.resp3));
+        match &self.kind {
+            Kind::Each => drop(out.u8(1)),
+            Kind::Exec(watched) => watched.write(out.u8(2)),
+            Kind::Watch => drop(out.u8(3)),
+        }
+        out.finish()
+    }
+}
+
+/// Adds a command to a request.
+pub fn add_command(request: &mut Vec<u8>, arguments: Arguments<'_>) {
+    let mut out = Writer::new();
+    out.u32(arguments.len() as u32);
+    for argument in arguments.from(0) {
+        out.bytes(argument);
+    }
+    request.extend_from_slice(&out.finish());
+}
+
+/// Appends a published message to `messages`. If `kind` is `None`, the message is a wake-up for blocking pops, and
+/// `channel` is the key of the list that has new items.
+pub fn add_message(
+    messages: &mut Vec<u8>,
+    kind: Option<channels::Kind>,
+    channel: &[u8],
+    text: &[u8],
+) {
+    let mut out = Writer::new();
+    out.u8(kind.map_or(2, |kind| u8::from(kind == channels::Kind::Shard)))
+        .bytes(channel)
+        .bytes(text);
+    messages.extend_from_slice(&out.finish());
+}
+
+/// The messages of [`add_message`], each with its kind, its channel and its text.
+pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Option<channels::Kind>, &[u8], &[u8])> {
+    let mut reader = Reader::new(bytes);
+    std::iter::from_fn(move || {
+        let kind = match reader.u8().ok()? {
+            0 => Some(channels::Kind::Channel),
+            1 => Some(channels::Kind::Shard),
+            _ => None,
+        };
+        Some((kind, reader.bytes().ok()?, reader.bytes().ok()?))
+    })
+}
+
+/// The commands of a request, as ranges of its bytes.
+#[derive(Debug, Default)]
+pub struct Commands {
+    places: Vec<(usize, usize)>,
+    /// For each command, the index in `places` after its last argument.
+    ends: Vec<usize>,
+}
+
+impl Commands {
+    /// Iterates over the commands. `request` must be the bytes that they were decoded from.
+    pub fn iter<'a>(&'a self, request: &'a [u8]) -> impl Iterator<Item = Arguments<'a>> {
+        let begins = std::iter::once(&0).chain(&self.ends);
+        let places = begins.zip(&self.ends).map(|(begin, end)| &self.places[*begin..*end]);
+        places.map(|places| Arguments::new(request, places))
+    }
+
+    /// Number of commands.
+    pub const fn len(&self) -> usize {
+        self.ends.len()
+    }
+}
+
+/// Returns the name of the first command of a request of [`Kind::Each`], without decoding the others.
+pub fn first_name(request: &[u8]) -> Option<&[u8]> {
+    let [_, 1, _, _, _, _, arguments @ ..] = request else { return None };
+    Reader::new(arguments).bytes().ok()
+}
+
+/// Decodes a request.
+///
+/// # Errors
+/// The first rule that the bytes violate.
+pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
+    let mut reader = Reader::new(request);
+    let resp3 = reader.u8()? != 0;
+    let kind = match reader.u8()? {
+        1 => Kind::Each,
+        2 => Kind::Exec(Watched::read(&mut reader)?),
+        3 => Kind::Watch,
+        found => return Err(Reason::Unknown { what: "kind of a request", found: found.into() }),
+    };
+    let mut commands = Commands::default();
+    while reader.remaining() > 0 {
+        for _ in 0..reader.count("arguments", 4)? {
+            let argument = reader.bytes()?.len();
+            let end = request.len() - reader.remaining();
+            commands.places.push((end - argument, end));
+        }
+        commands.ends.push(commands.places.len());
+    }
+    Ok((Head { resp3, kind }, commands))
+}
+
+impl Answer {
+    /// Encodes the answer.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        out.u32(self.done as u32).bytes(&self.replies).bytes(&self.messages);
+        self.watched.write(&mut out);
+        out.finish()
+    }
+
+    /// Decodes an answer.
+    ///
+    /// # Errors
+    /// The first rule that the bytes violate.
+    pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
+        let mut reader = Reader::new(bytes);
+        let (done, replies) = (reader.u32()? as usize, reader.bytes()?.to_vec());
+        let messages = reader.bytes()?.to_vec();
+        let watched = Watched::read(&mut reader)?;
+        reader.finish()?;
+        Ok(Self { done, replies, watched, messages })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_and_answers_are_what_they_were() {
+        let keys = vec![(b"k".to_vec(), Some(3)), (b"".to_vec(), None)];
+        let watched = Watched { run: "1f".to_owned(), keys };
+        for kind in [Kind::Each, Kind::Exec(watched.clone()), Kind::Watch] {
+            let head = Head { resp3: true, kind };
+            let mut request = head.encode();
+            add_command(&mut request, Arguments::new(b"setk", &[(0, 3), (3, 4), (4, 4)]));
+            add_command(&mut request, Arguments::new(b"ping", &[(0, 4)]));
+            let (found, commands) = decode(&request).unwrap();
+            assert_eq!(first_name(&request), (head.kind == Kind::Each).then_some(&b"set"[..]));
+            let words: Vec<Vec<&[u8]>> =
+                commands.iter(&request).map(|command| command.from(0).collect()).collect();
+            assert_eq!((found, commands.len()), (head, 2));
+            assert_eq!(words, [vec![&b"set"[..], b"k", b""], vec![b"ping"]]);
+            assert!(decode(&request[..request.len() - 1]).is_err());
+        }
+        let answer = Answer { done: 2, replies: b"+OK\r\n".to_vec(), watched, messages: vec![7] };
+        assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+    }
+}

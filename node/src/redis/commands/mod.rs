@@ -1,0 +1,144 @@
+//! The commands. `table` lists them, `dispatch` runs them, and the other files implement them.
+
+mod bitfield;
+mod bits;
+mod config;
+mod counters;
+pub mod dispatch;
+pub mod dump;
+mod expiry;
+mod info;
+mod keys;
+mod kill;
+mod lcs;
+mod lists;
+mod long_double;
+mod modes;
+mod object;
+pub mod options;
+mod publish;
+pub mod queue;
+mod ranges;
+mod rename;
+mod script;
+mod server;
+mod session;
+mod slowlog;
+mod strings;
+mod subcommands;
+mod subscribe;
+pub mod table;
+mod transaction;
+
+pub use crate::redis::error::{CommandError, store_error};
+pub use crate::redis::glob::Pattern;
+pub use dispatch::{Ran, run};
+pub use lists::block;
+pub use server::shuts_down_now;
+pub use session::{authenticate, client_name, greet, log_in};
+pub use table::{Command, find, last_command};
+
+use crate::redis::backend::forward::Asked;
+use crate::redis::backend::replicas::Count;
+use crate::redis::commands::modes::Muted;
+use crate::redis::commands::queue::Queue;
+use crate::redis::commands::transaction::Watched;
+use crate::redis::connection::client::Client;
+use crate::redis::keyspace::view::View;
+use crate::redis::lanes::{Lane, may_block};
+use crate::redis::pubsub::blocked::Blocked;
+use crate::redis::pubsub::feed::Feed;
+use crate::redis::server::Server;
+use crate::redis::stats::calls::InnerCalls;
+use crate::redis::stats::counters::Tally;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
+use std::sync::Arc;
+
+/// Writes of at least this size may block even if the log has room, because they may wait for earlier writes to reach
+/// the disk.
+const LARGE: usize = 16 << 10;
+
+/// State of a connection between commands.
+#[derive(Debug, Default)]
+pub struct Session {
+    /// The connection closes after its answers.
+    pub closing: bool,
+    /// Pending answer to `WAIT`. Later commands wait for it.
+    pub count: Option<Count>,
+    /// The blocking pop at the front of the input.
+    pub blocked: Option<Blocked>,
+    /// Commands for the leader of a cluster. Later commands wait for the answers.
+    pub asked: Asked,
+    /// Subscriptions of the client.
+    pub feed: Option<Feed>,
+    /// Commands since `MULTI`.
+    pub queue: Option<Queue>,
+    /// Keys of `WATCH`.
+    pub watched: Watched,
+    /// Commands of the transaction or script that is running.
+    pub inner_calls: InnerCalls,
+    /// Answers that the client does not want.
+    pub muted: Muted,
+    /// Scripts of the next command run as short ones also in a lane, until one proves slow. A slow script takes a
+    /// snapshot and locks out other writers for its commit, which sends their scripts into the lane too. If those counted
+    /// as slow, they would keep each other there.
+    pub expects_short_scripts: bool,
+}
+
+impl Session {
+    /// Bytes of queued commands and watched keys.
+    pub fn size(&self) -> usize {
+        self.queue.as_ref().map_or(0, Queue::size) + self.watched.size + self.asked.size()
+    }
+}
+
+/// Context of a running command.
+pub struct Context<'a> {
+    /// State that all connections share.
+    pub server: &'a Arc<Server>,
+    /// Shared state of the connection.
+    pub client: &'a Arc<Client>,
+    /// State of the connection.
+    pub session: &'a mut Session,
+    /// Receives the answer.
+    pub replies: &'a mut Replies,
+    /// The keys. Writes take effect when the command has succeeded.
+    pub view: View<'a>,
+    /// Local counters for commands, errors, hits and misses.
+    pub tally: &'a mut Tally,
+}
+
+impl Context<'_> {
+    /// Returns whether scripts get their whole time, and read a snapshot.
+    pub fn runs_long_scripts(&self) -> bool {
+        may_block() && !self.session.expects_short_scripts
+    }
+
+    /// The same context with another buffer for answers, for commands that a script runs.
+    pub const fn with_replies<'b>(&'b mut self, replies: &'b mut Replies) -> Context<'b> {
+        Context {
+            server: self.server,
+            client: self.client,
+            session: self.session,
+            replies,
+            view: self.view.share(),
+            tally: self.tally,
+        }
+    }
+}
+
+/// The implementation of a command. It writes exactly one answer; if it fails, its output is discarded. It may be
+/// retried until its writes are committed, so any other side effect must be idempotent.
+type Run = fn(&mut Context<'_>, Arguments<'_>) -> Result<(), CommandError>;
+
+/// Returns the lane for a command of `len` bytes, if it may block its thread.
+pub fn lane(arguments: Arguments<'_>, len: usize, server: &Server) -> Option<Lane> {
+    let has_backpressure = || len >= LARGE || server.has_backpressure();
+    find(arguments.get(0)).and_then(|command| command.lane(has_backpressure))
+}
+
+/// Resets the counters of all commands.
+pub fn reset_stats() {
+    table::COMMANDS.iter().for_each(|command| command.stats.reset());
+}

@@ -1,0 +1,10 @@
+//! Connections of clients, from their acceptance to their last answer.
+
+pub mod answer_memory;
+pub mod client;
+pub mod clients;
+pub mod handshake;
+pub mod outbox;
+pub mod registry;
+pub mod stage;
+pub mod task;

@@ -1,0 +1,288 @@
+//! A connection: reads commands, runs them, and sends their answers in order.
+//!
+//! One task does all three concurrently. It reads and runs further commands while earlier answers wait for a sync, for
+//! followers or for the client. `has_room` and `may_read` in `running` limit how far the task runs ahead.
+//!
+//! Answers wait in `outbox`. Commands that can block run on the threads of `lanes`. For a client with TLS, `handshake`
+//! completes the handshake before this task begins, and `stream` encrypts.
+
+mod running;
+mod waiting;
+
+use crate::redis::commands::{CommandError, Session};
+use crate::redis::connection::client::{Client, Ended};
+use crate::redis::connection::clients::Transfer;
+use crate::redis::connection::outbox::Outbox;
+use crate::redis::connection::stage::Ending;
+use crate::redis::lanes::{Lane, Permit};
+use crate::redis::server::Server;
+use bytes::BytesMut;
+use slotcask_net::Stream;
+use slotcask_resp::Overdraft;
+use slotcask_resp::Reader;
+use slotcask_resp::Replies;
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::coop;
+use tokio::time::Sleep;
+
+/// Minimum capacity for reading.
+const READ: usize = 16 << 10;
+
+/// Send answers at this size, even if more commands wait.
+const SEND_AT: usize = 64 << 10;
+
+/// Maximum bytes of answers to prepare for a client that reads them.
+const AHEAD: usize = 1 << 20;
+
+/// A client that reads nothing for this time counts as stalled: it may be sending all its commands before it reads.
+const STALLED_AFTER: Duration = Duration::from_millis(2);
+
+/// Error for a command that still waits for a thread when the server stops or changes its role.
+const NOT_RUN: &str = "ERR the server is shutting down, and did not run the command";
+
+/// The socket failed, so no answer can be sent.
+#[derive(Debug)]
+struct Gone;
+
+/// Next step for the received input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Flow {
+    /// Run commands as soon as there is room for their answers.
+    Run,
+    /// Read more: the next command is incomplete, and lacks at least this number of bytes.
+    Read(usize),
+    /// Wait for a thread of this lane, because the next command may block.
+    Enter(Lane),
+    /// Wait for `Session::count`, `Session::asked` or `Session::blocked`.
+    Count,
+    /// Run no more commands, and close the connection after the answers.
+    Close,
+    /// Leave the input to the next role of the server.
+    Leave,
+}
+
+/// Event that a connection can wait for.
+enum Event {
+    /// There are answers to send, and the socket has room.
+    Send,
+    /// Bytes were received; zero at the end of the stream.
+    Received(usize),
+    /// The lane has a free thread, or `None` if the server stops.
+    Entered(Lane, Option<Permit>),
+    /// An answer was added, the feed has ended, or the connection should close.
+    Answered,
+    /// There is memory, or the connection may exceed the limit.
+    Room(Option<Overdraft>),
+    /// The client has read nothing for a while.
+    Stalled,
+    /// The next role of the server can take over the connection.
+    Left,
+}
+
+struct Connection {
+    server: Arc<Server>,
+    client: Arc<Client>,
+    stream: Stream,
+    input: BytesMut,
+    /// Bytes allocated for `input`.
+    input_size: usize,
+    /// No more input: the client has closed its side, or the server reads no more.
+    input_ended: bool,
+    /// The client has closed its side.
+    is_half_closed: bool,
+    /// Last noticed reason to close the connection.
+    ended: Ended,
+    reader: Reader,
+    flow: Flow,
+    /// The pending wait for a thread, in `Flow::Enter`.
+    permit: Option<Pin<Box<dyn Future<Output = Option<Permit>> + Send>>>,
+    replies: Replies,
+    outbox: Outbox,
+    /// Spare buffer for answers.
+    spare: BytesMut,
+    session: Session,
+    /// Time at which the incomplete command began to arrive.
+    begun_ms: Option<u64>,
+    /// Time since which the socket has no room for answers.
+    blocked_ms: Option<u64>,
+    stall: Option<Pin<Box<Sleep>>>,
+    is_stalled: bool,
+    /// Bytes of this connection's buffers that count towards the shared limit.
+    counted: usize,
+    /// Bytes that the next answer needs, if there was no memory for it.
+    large_answer: usize,
+    /// The pending wait for memory.
+    room: Option<Pin<Box<dyn Future<Output = Option<Overdraft>> + Send>>>,
+    /// Permit to exceed the memory limit.
+    overdraft: Option<Overdraft>,
+}
+
+/// Serves a client until either side closes the connection, or the next role of the server takes it over.
+pub async fn serve(server: Arc<Server>, transfer: Transfer) {
+    let Transfer { client, stream, input, unsent, mut session } = transfer;
+    session.expects_short_scripts = true;
+    client.register_waker().await;
+    let mut replies = Replies::new(server.settings.answer_max).within(&server.clients.buffers);
+    replies.resp3 = client.resp3.load(Ordering::Relaxed);
+    let mut connection = Connection {
+        server,
+        client,
+        stream,
+        flow: if session.closing { Flow::Close } else { Flow::Run },
+        input,
+        input_size: 0,
+        input_ended: false,
+        is_half_closed: false,
+        ended: Ended::Not,
+        reader: Reader::default(),
+        permit: None,
+        replies,
+        outbox: Outbox::default(),
+        spare: BytesMut::new(),
+        session,
+        begun_ms: None,
+        blocked_ms: None,
+        stall: None,
+        is_stalled: false,
+        counted: 0,
+        large_answer: 0,
+        room: None,
+        overdraft: None,
+    };
+    connection.outbox.push(unsent);
+    // After an error, the client has already been sent the reason if that was possible.
+    let is_there = connection.run().await.is_ok();
+    connection.leave(is_there).await;
+}
+
+impl Connection {
+    /// Closes the connection, or passes it to the next role of the server.
+    async fn leave(mut self, is_there: bool) {
+        let Self { server, client, stream, mut outbox, mut session, flow, .. } = self;
+        server.clients.buffers.count(&mut self.counted, 0);
+        let unsent = std::mem::take(&mut outbox.sending);
+        if is_there && server.connections.ending() != Ending::Not {
+            session.closing = flow != Flow::Leave;
+            // A blocking pop is still in the input, and begins again.
+            session.blocked = None;
+            let input = self.input;
+            server.clients.transfer(Transfer { client, stream, input, unsent, session });
+        } else {
+            stream.close().await;
+            server.clients.remove(&client);
+        }
+        server.connections.end();
+    }
+
+    async fn run(&mut self) -> Result<(), Gone> {
+        self.client.wake_up().await;
+        loop {
+            match self.flow {
+                Flow::Run if self.has_room() => self.flow = self.answer(None),
+                Flow::Enter(lane) if self.permit.is_none() && self.has_room() => {
+                    match self.server.lanes.try_enter(lane) {
+                        Some(permit) => self.enter(lane, permit),
+                        None => {
+                            self.permit = Some(self.server.lanes.enter(lane, &self.server.drain))
+                        }
+                    }
+                }
+                _ => {}
+            }
+            self.send()?;
+            self.count_buffers();
+            let ended = self.client.ended();
+            if ended != self.ended {
+                self.ended = ended;
+                self.notice(ended)?;
+            }
+            if self.may_run() && self.has_room() {
+                // Let other tasks run.
+                coop::consume_budget().await;
+                continue;
+            }
+            if matches!(self.flow, Flow::Read(_)) && self.input_ended
+                || self.may_run() && self.server.connections.is_changing_role()
+            {
+                self.flow = self.flow_after_input();
+            }
+            if matches!(self.flow, Flow::Close | Flow::Leave)
+                && self.outbox.is_empty()
+                && self.stream.is_flushed()
+            {
+                return Ok(());
+            }
+            self.mark();
+            let event = poll_fn(|context| self.poll(context)).await;
+            self.client.wake_up().await;
+            match event? {
+                Event::Send | Event::Answered => {}
+                Event::Received(0) => {
+                    self.is_half_closed = true;
+                    self.end_input();
+                }
+                Event::Received(len) => {
+                    self.server.counters.received(len);
+                    if let Flow::Read(_) = self.flow {
+                        self.flow = Flow::Run;
+                    }
+                }
+                Event::Entered(lane, Some(permit)) => self.enter(lane, permit),
+                Event::Entered(_, None) => match self.flow_after_input() {
+                    Flow::Leave => self.flow = Flow::Leave,
+                    _ => self.refuse(NOT_RUN),
+                },
+                Event::Room(overdraft) => self.overdraft = overdraft,
+                Event::Stalled => self.is_stalled = true,
+                Event::Left => return Ok(()),
+            }
+        }
+    }
+
+    /// Stops reading. Complete commands still run and get answers, because the client may have closed only its own
+    /// side.
+    fn end_input(&mut self) {
+        if !self.input_ended {
+            self.input_ended = true;
+            if let Some(count) = &mut self.session.count {
+                count.hurry();
+            }
+        }
+    }
+
+    /// Handles the server's request to close the connection.
+    fn notice(&mut self, ended: Ended) -> Result<(), Gone> {
+        match ended.reason(&self.server.settings.patience) {
+            Some(_) if ended == Ended::Request && (self.room.is_some() || self.lacking() > 0) => {
+                self.refuse(&CommandError::BuffersFull.to_string())
+            }
+            Some(why) if self.flow != Flow::Close => self.refuse(&why),
+            _ if ended == Ended::Answer => return Err(Gone),
+            _ if ended == Ended::Drain => self.end_input(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Decides whether the connection closes or moves to the next role after its last command in this role.
+    fn flow_after_input(&self) -> Flow {
+        let is_transferred = matches!(self.server.connections.ending(), Ending::Exit | Ending::Renew)
+            && !self.is_half_closed
+            // Subscribers must notice that they may have missed events, so their connection closes.
+            && self.session.feed.is_none()
+            // Otherwise the next role would answer later commands before the ones forwarded to the leader.
+            && !self.session.asked.has_commands();
+        if is_transferred { Flow::Leave } else { Flow::Close }
+    }
+
+    /// Adds an error after the waiting answers, and closes the connection.
+    fn refuse(&mut self, why: &str) {
+        self.replies.error(why);
+        self.push_written(Vec::new(), Vec::new());
+        self.flow = Flow::Close;
+    }
+}

@@ -1,0 +1,4 @@
+//! The types of values, and their bytes in the table. Types know no replies and no connections.
+
+pub mod strings;
+pub mod value;

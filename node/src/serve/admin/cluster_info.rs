@@ -1,0 +1,294 @@
+//! Commands that report on the cluster, and commands whose answer differs on a cluster member.
+
+use crate::redis::commands::options::{is, text};
+use crate::serve::admin::replication::wait_arguments;
+use crate::serve::member::Member;
+use metrics::{counter, gauge};
+use serde_json::{Value, json};
+use slotcask_raft::Error;
+use slotcask_raft::cluster::{Change, ClusterStatus, Comparison, MemberStatus};
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
+use std::fmt::Write;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Names of the labels that hold a member's client address and Sentinel address.
+pub const CLIENTS: &str = "clients";
+pub const SENTINEL: &str = "sentinel";
+
+/// A long-running request: one of `slotcask cluster`, or `WAIT`.
+#[derive(Debug)]
+pub enum Order {
+    Change(Change),
+    Compare,
+    /// The wanted number of followers, and the timeout.
+    Wait(usize, Duration),
+}
+
+/// Host and port from a member's label. If the member listens on all interfaces, the host of its peer address is used.
+pub fn address_of(member: &MemberStatus, label: &str) -> Option<(String, u16)> {
+    let address: SocketAddr = member.labels.get(label)?.parse().ok()?;
+    let host = match address.ip().is_unspecified() {
+        true => member.address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned(),
+        false => address.ip().to_string(),
+    };
+    Some((host, address.port()))
+}
+
+/// Host and port of the leader for clients.
+fn leader_of(status: &ClusterStatus) -> Option<(String, u16)> {
+    address_of(status.members.iter().find(|member| status.leader == Some(member.id))?, CLIENTS)
+}
+
+/// Client host and port of each reachable follower, with the index of its last entry. Only the leader knows the
+/// indexes.
+fn followers_of(status: &ClusterStatus) -> Vec<((String, u16), u64)> {
+    let others =
+        status.members.iter().filter(|member| member.id != status.id && member.is_reachable);
+    others.filter_map(|member| address_of(member, CLIENTS).zip(member.matched)).collect()
+}
+
+fn applied(status: &ClusterStatus) -> u64 {
+    status.applied.map_or(0, |last| last.index)
+}
+
+/// Number of entries that a member lacks, as far as the leader knows.
+fn lag(status: &ClusterStatus, member: &MemberStatus) -> Option<u64> {
+    status.is_leader().then(|| applied(status).saturating_sub(member.matched.unwrap_or(0)))
+}
+
+fn role_of(status: &ClusterStatus, member: Option<&MemberStatus>) -> &'static str {
+    match member {
+        Some(member) if status.leader == Some(member.id) => "leader",
+        Some(member) if member.votes => "follower",
+        _ => "learner",
+    }
+}
+
+const MEMBER: &str = "ERR this server is a member of a cluster, whose leader is elected; see `slotcask cluster status`";
+
+impl Member {
+    /// Answers commands about replication. Returns false for all others.
+    pub fn report(&self, arguments: Arguments<'_>, replies: &mut Replies) -> bool {
+        let (name, word) = (arguments.get(0), arguments.get(1));
+        let names = ["WAIT", "REPLICAOF", "SLAVEOF", "SLOTCASK"];
+        let cluster = self.cluster.get().filter(|_| names.iter().any(|known| is(name, known)));
+        let Some(status) = cluster.map(|cluster| cluster.status()) else { return false };
+        replies.begin();
+        if is(name, "WAIT") {
+            // A write is acknowledged by a majority, so half of the voters (rounded down) have it besides the leader.
+            let voters = status.members.iter().filter(|member| member.votes).count();
+            match wait_arguments(arguments) {
+                Ok(_) => replies.count(voters as u64 / 2),
+                Err(error) => replies.error(&error.to_string()),
+            }
+        } else if is(name, "REPLICAOF") || is(name, "SLAVEOF") {
+            replies.error(MEMBER);
+        } else if is(name, "SLOTCASK") && is(word, "CLUSTER") {
+            replies.bulk(describe(&status).to_string().as_bytes());
+        } else if is(name, "SLOTCASK") && (is(word, "PROMOTE") || is(word, "HANDOVER")) {
+            replies.error(MEMBER);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Writes the answer to `ROLE`. Offsets are indexes of entries.
+    pub fn role(&self, replies: &mut Replies) {
+        let Some(status) = self.status() else { return replies.error("LOADING the member starts") };
+        if status.is_leader() {
+            let followers = followers_of(&status);
+            replies.array(3);
+            replies.bulk(b"master");
+            replies.count(applied(&status));
+            replies.array(followers.len());
+            for ((host, port), entry) in followers {
+                replies.array(3);
+                [host, port.to_string(), entry.to_string()]
+                    .iter()
+                    .for_each(|word| replies.bulk(word.as_bytes()));
+            }
+            return;
+        }
+        let (host, port) = leader_of(&status).unwrap_or_default();
+        replies.array(5);
+        replies.bulk(b"slave");
+        replies.bulk(host.as_bytes());
+        replies.count(port.into());
+        replies.bulk(if status.leader.is_some() { b"connected" } else { b"connect" });
+        replies.count(applied(&status));
+    }
+
+    /// Adds the fields of `INFO replication`.
+    pub fn replication(&self, text: &mut String) {
+        let Some(status) = self.status() else { return };
+        let (offset, followers) = (applied(&status), followers_of(&status));
+        if status.is_leader() {
+            *text += "role:master\r\n";
+        } else {
+            let (host, port) = leader_of(&status).unwrap_or_default();
+            let link = if status.leader.is_some() { "up" } else { "down" };
+            // A follower is not read-only: it accepts writes and forwards them to the leader.
+            let _ = write!(
+                text,
+                "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{link}\r\nslave_repl_offset:{offset}\r\nslave_read_only:0\r\n"
+            );
+        }
+        let _ = write!(text, "connected_slaves:{}\r\n", followers.len());
+        for (number, ((host, port), entry)) in followers.iter().enumerate() {
+            let _ = write!(
+                text,
+                "slave{number}:ip={host},port={port},state=online,offset={entry},lag=0\r\n"
+            );
+        }
+        let _ = write!(text, "master_repl_offset:{offset}\r\n");
+    }
+
+    /// Adds the fields of `INFO cluster`.
+    pub fn info(&self, text: &mut String) {
+        let Some(status) = self.status() else { return };
+        let role = role_of(&status, status.members.iter().find(|member| member.id == status.id));
+        let leader = status.leader_address().unwrap_or_default();
+        let (term, members, applied) = (status.term, status.members.len(), applied(&status));
+        let (seconds, offset) =
+            (status.led_for.unwrap_or_default().as_secs(), status.clock_offset_ms);
+        let _ = write!(
+            text,
+            "raft_role:{role}\r\nraft_leader:{leader}\r\nraft_leader_seconds:{seconds}\r\nraft_term:{term}\r\nraft_applied:{applied}\r\nraft_clock_offset_ms:{offset}\r\nraft_members:{members}\r\n"
+        );
+        for (number, member) in status.members.iter().enumerate() {
+            let (address, role) = (&member.address, role_of(&status, Some(member)));
+            let lag = lag(&status, member).map_or(String::new(), |lag| format!(",lag={lag}"));
+            let reachable = u8::from(member.is_reachable);
+            let _ = write!(
+                text,
+                "raft_member{number}:address={address},role={role},reachable={reachable}{lag}\r\n"
+            );
+        }
+    }
+
+    /// Sets the metrics of the cluster.
+    pub fn gather(&self) {
+        let Some(status) = self.status() else { return };
+        let of = |is: bool| f64::from(u8::from(is));
+        let reachable = status.members.iter().filter(|member| member.is_reachable).count();
+        gauge!("slotcask_cluster_has_leader").set(of(status.leader.is_some()));
+        gauge!("slotcask_cluster_leads").set(of(status.is_leader()));
+        gauge!("slotcask_replication_leading").set(of(status.is_leader()));
+        if status.refuses_writes() {
+            gauge!("slotcask_writes_refused", "shard" => "0").set(1.0);
+        }
+        gauge!("slotcask_cluster_term").set(status.term as f64);
+        gauge!("slotcask_cluster_leader_seconds")
+            .set(status.led_for.unwrap_or_default().as_secs_f64());
+        gauge!("slotcask_cluster_members").set(status.members.len() as f64);
+        gauge!("slotcask_cluster_members_reachable").set(reachable as f64);
+        gauge!("slotcask_cluster_applied_index").set(applied(&status) as f64);
+        gauge!("slotcask_cluster_clock_offset_seconds").set(status.clock_offset_ms as f64 / 1000.0);
+        counter!("slotcask_cluster_syncs_total").absolute(status.syncs);
+        counter!("slotcask_cluster_sync_microseconds_total")
+            .absolute(status.sync_time.as_micros() as u64);
+        for member in &status.members {
+            // Report zero on non-leaders. Otherwise a former leader would keep its last values.
+            let lag = lag(&status, member).unwrap_or(0);
+            gauge!("slotcask_cluster_lag_entries", "member" => member.address.clone())
+                .set(lag as f64);
+        }
+    }
+
+    /// Reason why the member cannot run commands now.
+    pub fn obstacle(&self) -> Option<String> {
+        let cluster = self.cluster.get()?;
+        let status = cluster.status();
+        let obstacle = match status.leader {
+            _ if status.trouble.is_some() => return status.trouble,
+            _ if !cluster.is_member() => "this member waits to join its cluster",
+            None => "the cluster has no leader",
+            Some(_) if !status.reaches_leader() => "this member cannot connect to the leader",
+            Some(_) if status.refuses_writes() => "the cluster refuses writes",
+            Some(_) => return None,
+        };
+        let causes = status.warnings.iter().map(String::as_str);
+        Some(std::iter::once(obstacle).chain(causes).collect::<Vec<_>>().join("; "))
+    }
+
+    /// Parses a cluster request: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD` (makes this
+    /// member the leader), `SLOTCASK CLUSTER CHECK`, or a valid `WAIT`.
+    pub fn change_of(&self, arguments: Arguments<'_>) -> Option<Order> {
+        if arguments.len() == 3 && is(arguments.get(0), "WAIT") {
+            return wait_arguments(arguments)
+                .ok()
+                .map(|(wanted, within)| Order::Wait(wanted, within));
+        }
+        let is_change = is(arguments.get(0), "SLOTCASK")
+            && (3..=4).contains(&arguments.len())
+            && is(arguments.get(1), "CLUSTER");
+        let kind = is_change.then(|| arguments.get(2))?;
+        if is(kind, "LEAD") && arguments.len() == 3 {
+            return Some(Order::Change(Change::Lead { address: self.status()?.address }));
+        }
+        if is(kind, "CHECK") && arguments.len() == 3 {
+            return Some(Order::Compare);
+        }
+        let address = (arguments.len() == 4).then(|| text(arguments.get(3)))?;
+        if is(kind, "ADD") || is(kind, "LEARN") {
+            Some(Order::Change(Change::Add { address, votes: is(kind, "ADD") }))
+        } else {
+            is(kind, "REMOVE").then_some(Order::Change(Change::Remove { address }))
+        }
+    }
+}
+
+/// Encodes the answer to a cluster request.
+pub fn done(result: Result<Option<Comparison>, Error>) -> Vec<u8> {
+    let mut replies = Replies::new(usize::MAX);
+    match result {
+        Ok(None) => replies.ok(),
+        Ok(Some(comparison)) => {
+            let members = comparison.members.iter().map(|(address, digest)| match digest {
+                Ok(digest) => {
+                    json!({ "address": address, "rows": digest.rows, "digest": digest.to_string() })
+                }
+                Err(why) => json!({ "address": address, "error": why }),
+            });
+            let members: Vec<_> = members.collect();
+            let all = json!({ "entry": comparison.index, "equal": comparison.agree(), "members": members });
+            replies.bulk(all.to_string().as_bytes());
+        }
+        Err(Error::Consensus { reason, .. }) => replies.error(&format!("ERR {reason}")),
+        Err(error) => replies.error(&format!("ERR {error}")),
+    }
+    replies.buffer().to_vec()
+}
+
+/// The state of a cluster for `slotcask cluster status`.
+fn describe(status: &ClusterStatus) -> Value {
+    let members = status.members.iter().map(|member| {
+        json!({
+            "id": format!("{:016x}", member.id),
+            "address": member.address,
+            "votes": member.votes,
+            "leads": status.leader == Some(member.id),
+            "entry": member.matched,
+            "lag": lag(status, member),
+            "reachable": member.is_reachable,
+            "clients": address_of(member, CLIENTS).map(|(host, port)| match host.contains(':') {
+                true => format!("[{host}]:{port}"),
+                false => format!("{host}:{port}"),
+            }),
+        })
+    });
+    json!({
+        "cluster": status.cluster,
+        "member": format!("{:016x}", status.id),
+        "address": status.address,
+        "leader": status.leader_address(),
+        "leader_seconds": status.led_for.map(|time| time.as_secs()),
+        "term": status.term,
+        "applied": status.applied.map(|last| last.index),
+        "members": members.collect::<Vec<_>>(),
+        "warnings": status.warnings,
+    })
+}

@@ -1,0 +1,212 @@
+//! Commands for followers, leaders and backups.
+
+use crate::redis::backend::replicas::Count;
+use crate::redis::commands::options::{integer, is, text};
+use crate::redis::commands::{CommandError, Context};
+use crate::serve::admin::role_info;
+use crate::serve::leader_address;
+use crate::serve::role::{NextRole, Role};
+use crate::status::{ACCEPT_LOSS, LOSS};
+use serde_json::json;
+use slotcask::{FollowerState, PromotionLoss};
+use slotcask_resp::Arguments;
+use std::time::Duration;
+
+type Done = Result<(), CommandError>;
+
+/// Maximum duration of `WAIT` without a timeout.
+const WAIT_MAX: Duration = Duration::from_secs(86_400);
+
+/// Parses `WAIT replicas timeout`.
+///
+/// # Errors
+/// If an argument is no number, or the timeout is negative.
+pub fn wait_arguments(arguments: Arguments<'_>) -> Result<(usize, Duration), CommandError> {
+    let count = usize::try_from(integer(arguments.get(1))?).unwrap_or(0);
+    let timeout = match integer(arguments.get(2)) {
+        Err(_) => return Err(CommandError::text("ERR timeout is not an integer or out of range")),
+        Ok(..0) => return Err(CommandError::text("ERR timeout is negative")),
+        Ok(0) => WAIT_MAX,
+        Ok(ms) => Duration::from_millis(ms as u64).min(WAIT_MAX),
+    };
+    Ok((count, timeout))
+}
+
+/// `WAIT replicas timeout`: counts the followers on which all earlier writes are durable, including those of other
+/// clients.
+pub fn wait(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (count, timeout) = wait_arguments(arguments)?;
+    match &context.server.role {
+        Role::Follows { .. } | Role::Rests { .. } => {
+            let reason = "ERR WAIT cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.";
+            return Err(CommandError::text(reason));
+        }
+        Role::Leads { leader, .. } if context.view.is_in_transaction() => {
+            // The commands of a transaction do not wait.
+            let shards = 0..context.server.keyspace.store().shard_count();
+            let last: Vec<_> = shards.filter_map(|at| context.server.last_sequence(at)).collect();
+            let count = leader.as_ref().map_or(0, |leader| leader.count_replicas(&last));
+            context.replies.count(count as u64);
+        }
+        Role::Leads { leader, .. } => {
+            let waiting = Count::new(context.server, leader.as_ref(), count, timeout)?;
+            context.session.count = Some(waiting);
+        }
+    }
+    Ok(())
+}
+
+/// `ROLE`.
+pub fn role(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    match &context.server.cluster {
+        Some(member) => member.role(context.replies),
+        None => role_info::role(&context.server.role, context.replies),
+    }
+    Ok(())
+}
+
+/// `REPLICAOF host port` and `REPLICAOF NO ONE`. After the answer, the server closes all connections and changes its
+/// role.
+pub fn replicaof(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (host, port) = (text(arguments.get(1)), text(arguments.get(2)));
+    let role = &context.server.role;
+    if is(arguments.get(1), "NO") && is(arguments.get(2), "ONE") {
+        // Failover tools send this after the leader is lost, so accept a loss of records.
+        return lead(context, Vec::new(), true);
+    }
+    if context.server.settings.has_etcd {
+        return Err(CommandError::text(crate::serve::etcd::NO_FOLLOWER));
+    }
+    if port.parse::<u16>().is_err() {
+        return Err(CommandError::text("ERR Invalid master port"));
+    }
+    let mut new = format!("{host}:{port}");
+    let (dir, secret) = (context.server.keyspace.store().path(), context.server.secret.as_deref());
+    // Naming the current leader again makes a failed follower retry.
+    let is_followed = |new: &str| {
+        matches!(role, Role::Follows { address, follower, .. }
+            if address == new && follower.status().state != FollowerState::Failed)
+    };
+    if !is_followed(&new) {
+        new = leader_address::check_and_ask(
+            &new,
+            role.replicate(),
+            context.server.address,
+            dir,
+            secret,
+        )
+        .map_err(|why| CommandError::text(format!("ERR {why}")))?;
+    }
+    if is_followed(&new) {
+        context.replies.simple("OK Already connected to specified master");
+        return Ok(());
+    }
+    context.session.closing = true;
+    context.server.end_with(NextRole::Follow(new));
+    context.replies.simple("OK");
+    Ok(())
+}
+
+/// Promotes a follower. The follower first fetches missing records from the followers at `siblings`. Refuses a known or
+/// possible loss unless `accept_loss` is set.
+fn lead(context: &mut Context<'_>, siblings: Vec<String>, accept_loss: bool) -> Done {
+    let loss = match &context.server.role {
+        Role::Leads { .. } => None,
+        Role::Rests { .. } => Some(PromotionLoss::NoLeader),
+        Role::Follows { follower, .. } if follower.store().is_none() => {
+            return Err(CommandError::text("ERR there is no complete copy to lead with yet"));
+        }
+        Role::Follows { follower, .. } if accept_loss || !siblings.is_empty() => {
+            follower.status().promotion_loss()
+        }
+        Role::Follows { follower, .. } => follower.promotion_loss(),
+    };
+    match loss {
+        // Refuse only if no other followers were named. Otherwise missing records are either fetched or lost on every
+        // copy.
+        Some(loss) if !accept_loss && siblings.is_empty() => {
+            return Err(CommandError::Text(format!("{LOSS} not promoted: {loss}")));
+        }
+        Some(loss) => tracing::warn!(%loss, "promoting the follower despite a possible loss"),
+        None => {}
+    }
+    // A leader may already be about to become a follower.
+    let is_leaving = *context.server.next_role.lock() != NextRole::End;
+    if is_leaving || !matches!(context.server.role, Role::Leads { .. }) {
+        context.session.closing = true;
+        context.server.end_with(NextRole::Lead(siblings));
+    }
+    context.replies.simple("OK");
+    Ok(())
+}
+
+/// `BGSAVE [SCHEDULE]`.
+pub fn bgsave(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    if arguments.len() > 2 || arguments.len() == 2 && !is(arguments.get(1), "SCHEDULE") {
+        return Err(CommandError::Syntax);
+    }
+    let store = context.server.keyspace.store();
+    context.server.backups.begin(store, None).map_err(CommandError::text)?;
+    context.replies.simple("Background saving started");
+    Ok(())
+}
+
+/// `LASTSAVE`: seconds since 1970.
+pub fn lastsave(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    context.replies.integer(context.server.backups.last_or_start() as i64);
+    Ok(())
+}
+
+/// `SLOTCASK HANDOVER id address ms`: hands over to the follower `id` at `address` once it has all records. If the
+/// follower has not caught up after `ms` milliseconds, the server remains the leader.
+fn hand_over(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (follower, to) = (text(arguments.get(2)), text(arguments.get(3)));
+    let within = Duration::from_millis(u64::try_from(integer(arguments.get(4))?).unwrap_or(0));
+    let Role::Leads { trouble, .. } = &context.server.role else {
+        return Err(CommandError::text("ERR the server does not lead"));
+    };
+    if !context.server.role.replicas().iter().any(|one| one.id == follower && !one.copying) {
+        return Err(CommandError::text("ERR this follower is not connected, or has no copy yet"));
+    }
+    leader_address::check(&to, context.server.role.replicate(), Some(context.server.address))
+        .map_err(|why| CommandError::text(format!("ERR {why}")))?;
+    *trouble.lock() = None;
+    context.session.closing = true;
+    context.server.end_with(NextRole::HandOver { follower, to, within });
+    context.replies.simple("OK");
+    Ok(())
+}
+
+/// `SLOTCASK STATUS | BACKUP name | PROMOTE [ACCEPT-LOSS] address ... | HANDOVER id address ms`: requests of the
+/// `slotcask` binary.
+pub fn slotcask(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let word = arguments.get(1);
+    match arguments.len() {
+        2 if is(word, "STATUS") => {
+            let mut status = context.server.role.status()?;
+            status.backup = context.server.backups.status();
+            context.replies.bulk(json!(status).to_string().as_bytes());
+        }
+        2.. if is(word, "PROMOTE") => {
+            let accept_loss = arguments.len() > 2 && is(arguments.get(2), ACCEPT_LOSS);
+            let first = if accept_loss { 3 } else { 2 };
+            let siblings = (first..arguments.len()).map(|at| text(arguments.get(at))).collect();
+            lead(context, siblings, accept_loss)?;
+        }
+        5 if is(word, "HANDOVER") => hand_over(context, arguments)?,
+        3 if is(word, "BACKUP") => {
+            let name = std::str::from_utf8(arguments.get(2))
+                .map_err(|_| CommandError::text("ERR the name of the backup is not UTF-8"))?;
+            let store = context.server.keyspace.store();
+            let to = context.server.backups.begin(store, Some(name)).map_err(CommandError::text)?;
+            context.replies.bulk(to.display().to_string().as_bytes());
+        }
+        _ => {
+            return Err(CommandError::Subcommand {
+                command: "SLOTCASK".to_owned(),
+                name: text(word),
+            });
+        }
+    }
+    Ok(())
+}

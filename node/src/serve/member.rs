@@ -1,0 +1,255 @@
+//! A server as a member of a cluster.
+//!
+//! `asking` collects the commands for keys on the client's member. `running` evaluates writes in the batches of the leader,
+//! and `reading` runs reads beside them. All other commands run on the client's member, as on a single server.
+
+use crate::commands::raft_dump::failure;
+use crate::commands::serve::ServeArgs;
+use crate::errors::Failure;
+use crate::redis::backend::evaluate::Commands;
+use crate::redis::backend::format;
+use crate::redis::pubsub::channels::Kind;
+use crate::redis::server::Server;
+use crate::serve::admin::cluster_info;
+use crate::serve::descriptors::{self, Port};
+use crate::serve::restored::advance_counters;
+use crate::serve::role::Role;
+use slotcask::{Options, Store};
+use slotcask_etcd::Routed;
+use slotcask_format::file_name::SUPERBLOCK;
+use slotcask_raft::cluster::watch::Watch;
+use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
+use slotcask_raft::{Error, RaftLogConfig};
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// Time that a member waits for a leader before it serves clients without one.
+const LEADER_WITHIN: Duration = Duration::from_secs(5);
+
+/// A command waits for a busy leader for this time, plus that of [`SCRIPTS_AHEAD`] scripts.
+const BUSY_WITHIN: Duration = Duration::from_secs(60);
+const SCRIPTS_AHEAD: u32 = 4;
+
+/// Interval of start attempts while an earlier process still locks the directory.
+const AGAIN_AFTER: Duration = Duration::from_millis(10);
+
+/// Reads the secrets in a file, one per line. A second secret is accepted too, so that the secret can be rotated.
+fn secrets(file: &Path) -> Result<Vec<slotcask::Secret>, Failure> {
+    let name = file.display().to_string();
+    let text = std::fs::read(file).map_err(|error| Failure::stream(&name, &error))?;
+    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    let secret = |line| {
+        slotcask::Secret::new(line).map_err(|error| {
+            Failure::usage(format!("{name}: {error}"), "make a secret with `openssl rand -hex 32`")
+        })
+    };
+    lines.filter(|line| !line.is_empty()).map(secret).collect()
+}
+
+/// This server as a member of a cluster.
+pub struct Member {
+    options: ClusterOptions,
+    pub commands: Arc<Commands>,
+    /// Set when the first role of the server begins.
+    pub cluster: OnceLock<Arc<Cluster>>,
+}
+
+impl Member {
+    /// Prepares the member if the options name a cluster.
+    ///
+    /// # Errors
+    /// If options contradict each other, or the secret cannot be used.
+    pub fn of(args: &ServeArgs) -> Result<Option<Arc<Self>>, Failure> {
+        if args.cluster.is_empty() {
+            if args.dir.join("member").is_file() && args.dir.join("data").is_dir() {
+                let dir = args.dir.display();
+                return Err(Failure::usage(
+                    format!("{dir} belongs to a member of a cluster"),
+                    format!(
+                        "start it with --cluster, or copy its data to a plain store: slotcask cluster leave {dir} NEW_DIR"
+                    ),
+                ));
+            }
+            if args.sentinel.is_some() {
+                return Err(Failure::usage(
+                    "--sentinel names the leader of a cluster, and this server belongs to none",
+                    "give --cluster, or leave out --sentinel",
+                ));
+            }
+            return Ok(None);
+        }
+        if args.replicate.is_some() || args.leader_addr.is_some() {
+            return Err(Failure::usage(
+                "a member of a cluster has no followers, and follows no leader",
+                "leave out --replicate and --leader-addr: the members copy the store among themselves",
+            ));
+        }
+        if args.sync_replicas > 0 {
+            return Err(Failure::usage(
+                "a cluster answers each write when a majority has it",
+                "leave out --sync-replicas",
+            ));
+        }
+        if args.maxmemory > 0 {
+            return Err(Failure::usage(
+                "a cluster evicts no keys: each member would evict different ones",
+                "leave out --maxmemory, and give keys a time to live",
+            ));
+        }
+        let Some(file) = &args.cluster_secret_file else {
+            return Err(Failure::usage(
+                "--cluster needs a secret, which all members share",
+                "openssl rand -hex 32 > cluster-secret && chmod 600 cluster-secret, then give --cluster-secret-file cluster-secret",
+            ));
+        };
+        let mut secrets = secrets(file)?.into_iter();
+        let Some(first) = secrets.next() else {
+            return Err(Failure::usage(
+                format!("{} has no secret", file.display()),
+                "make one with `openssl rand -hex 32`",
+            ));
+        };
+        let store = Options::new().value_cache(args.value_cache());
+        let options = ClusterOptions::new(args.cluster.iter().cloned(), first)
+            .timing(args.cluster_heartbeat, 4 * args.cluster_heartbeat);
+        let mut options =
+            options.store(store).log(RaftLogConfig::default().size_max(args.cluster_log_size));
+        if let Some(address) = &args.advertise {
+            options = options.advertise(address);
+        }
+        if let Some(address) = args.cluster_listen {
+            options = options.listen(address);
+        }
+        let options = options.connections_max(descriptors::connections_max(Port::Members));
+        let options = options.on_restore(advance_counters);
+        let options = secrets.fold(options, ClusterOptions::other_secret);
+        let (commands, cluster) = (Arc::<Commands>::default(), OnceLock::new());
+        let hearing = Arc::clone(&commands);
+        let scripts = args.script_time.saturating_mul(SCRIPTS_AHEAD);
+        let options = options.request_timeout(BUSY_WITHIN.saturating_add(scripts));
+        let options = options.on_broadcast(move |messages| hearing.hear(messages));
+        Ok(Some(Arc::new(Self { options, commands, cluster })))
+    }
+
+    /// Returns whether `dir` has a member, a store, or a store that is becoming a member.
+    pub fn has_files(dir: &Path) -> bool {
+        ["member", SUPERBLOCK, "member.new/member"].iter().any(|name| dir.join(name).is_file())
+    }
+
+    /// Starts the member unless it is running, and waits until it belongs to a cluster. Then waits for a leader, but at
+    /// most for [`LEADER_WITHIN`]. Returns a role that serves the member's store.
+    ///
+    /// # Errors
+    /// If the member cannot take part.
+    pub fn begin(&self, args: &ServeArgs, wait: Duration) -> Result<Role, Failure> {
+        let cluster = match self.cluster.get() {
+            Some(cluster) => cluster,
+            // Only one thread starts the member.
+            None => {
+                let started = self.start(args, wait).map_err(|error| failure(&error))?;
+                self.cluster.get_or_init(|| started)
+            }
+        };
+        loop {
+            let was_member = cluster.is_member();
+            match cluster.wait_ready(LEADER_WITHIN) {
+                Err(Error::NotReady { .. }) if !was_member => {}
+                // Without a majority, the member still reports its status and answers local reads.
+                Ok(()) | Err(Error::NotReady { .. }) => break,
+                Err(error) => return Err(failure(&error)),
+            }
+        }
+        let (store, trouble) = (cluster.store(), Arc::default());
+        Ok(Role::Leads { store, leader: None, former: None, trouble })
+    }
+
+    /// Starts the member. Waits up to `wait` for an earlier process that is ending.
+    fn start(&self, args: &ServeArgs, wait: Duration) -> Result<Arc<Cluster>, Error> {
+        let mut options = self
+            .options
+            .clone()
+            .label(cluster_info::CLIENTS, args.address_for_others().to_string())
+            .shared_setting("--table", &args.table)
+            .shared_setting("--cluster-heartbeat", format!("{:?}", args.cluster_heartbeat));
+        if let Some(address) = args.sentinel {
+            options = options.label(cluster_info::SENTINEL, address.to_string());
+        }
+        let start = Instant::now();
+        let routed = Routed::new(self.commands.clone());
+        loop {
+            match Cluster::start(&args.dir, &options, routed.clone()) {
+                Err(Error::Locked { .. }) if start.elapsed() < wait => {
+                    std::thread::sleep(AGAIN_AFTER);
+                }
+                started => return started.map(Arc::new).inspect(|it| routed.attach(it)),
+            }
+        }
+    }
+
+    /// The member, once it was started.
+    pub fn cluster(&self) -> Option<&Arc<Cluster>> {
+        self.cluster.get()
+    }
+
+    /// Registers the running server, which evaluates the commands of all members while this member leads.
+    pub fn serve(&self, server: &Arc<Server>) {
+        self.commands.serve(server);
+    }
+
+    /// Transfers leadership if this member leads, and stops the member.
+    ///
+    /// # Errors
+    /// If the files cannot be closed, or the member had already stopped because of an error.
+    pub fn stop(&self) -> Result<(), Failure> {
+        let Some(cluster) = self.cluster.get() else { return Ok(()) };
+        let trouble = cluster.wait_ready(Duration::ZERO).err().filter(|_| self.trouble().is_some());
+        cluster.stop().map_err(|error| failure(&error))?;
+        trouble.map_or(Ok(()), |error| Err(failure(&error)))
+    }
+
+    /// State of the cluster; `None` before the member has started.
+    pub fn status(&self) -> Option<ClusterStatus> {
+        self.cluster.get().map(|cluster| cluster.status())
+    }
+
+    /// Returns whether the member has lost its leader, and has not found a new leader within [`LEADER_WITHIN`].
+    pub fn is_cut_off(&self) -> bool {
+        let status = self.status().filter(|status| status.leader.is_none());
+        status.and_then(|status| status.led_for).is_some_and(|time| time >= LEADER_WITHIN)
+    }
+
+    /// Prepares a watch whose positions are valid on all members.
+    pub fn watch(&self, table: &str) -> Option<Watch> {
+        self.cluster.get().map(|cluster| cluster.watch(table))
+    }
+
+    /// Sends a published message to the subscribers of the other members.
+    pub fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) {
+        let mut message = Vec::new();
+        format::add_message(&mut message, Some(kind), channel, text);
+        self.cluster.get().inspect(|cluster| cluster.broadcast(message));
+    }
+
+    /// Returns whether `store` is still the member's current store.
+    pub fn has(&self, store: &Store) -> bool {
+        self.cluster.get().is_some_and(|cluster| cluster.store().path() == store.path())
+    }
+
+    /// Returns whether `role` serves the member's current store.
+    pub fn plays(&self, role: &Role) -> bool {
+        matches!(role, Role::Leads { store, .. } if self.has(store))
+    }
+
+    /// Reason why the member does not take part any more.
+    pub fn trouble(&self) -> Option<String> {
+        self.cluster.get()?.status().trouble
+    }
+}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Member").field("cluster", &self.cluster).finish_non_exhaustive()
+    }
+}
