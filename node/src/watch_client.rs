@@ -1,7 +1,7 @@
 //! Client of a running server, for commands such as `slotcask watch`.
 
 use crate::errors::{Exit, Failure};
-use crate::events::WatchEvent;
+use crate::redis::pubsub::event::WatchEvent;
 use crate::tls::{TlsArgs, Wire};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame;

@@ -2,9 +2,9 @@
 
 use super::put::bytes;
 use crate::errors::{Exit, Failure};
-use crate::events::WatchEvent;
 use crate::opening::{self, AnyTable};
 use crate::output::Output;
+use crate::redis::pubsub::event::WatchEvent;
 use crate::remote::SecretArgs;
 use crate::signals::Interrupt;
 use crate::watch_client::Connected;
@@ -127,9 +127,9 @@ fn print(
             break;
         }
         if output.is_json() {
-            output.line(&told.json(output.style()))?;
+            output.line(&crate::events::json(&told, output.style()))?;
         } else if told.what != "created" {
-            output.bytes(&told.line(output.style()))?;
+            output.bytes(&crate::events::line(&told, output.style()))?;
             output.bytes(b"\n")?;
         }
         // Flush after each event, because another program may wait for it.

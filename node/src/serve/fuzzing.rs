@@ -105,7 +105,9 @@ pub fn forwarded(data: &[u8]) -> bool {
             true
         }),
         [1, answer @ ..] => Answer::decode(answer).is_ok_and(|answer| {
-            assert!(format::messages(&answer.messages).count() <= answer.messages.len());
+            assert!(
+                crate::redis::effects::messages(&answer.messages).count() <= answer.messages.len()
+            );
             assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
             true
         }),

@@ -3,7 +3,7 @@
 
 use crate::errors::Failure;
 use crate::serve::role::{NextRole, Role};
-use crate::serve::startup::{Startup, admit};
+use crate::serve::startup::Startup;
 use crate::status::{NOT_HANDED_OVER, Replica};
 use crate::text::count;
 use slotcask::{Follower, FollowerId, FollowerOptions, LeaderAnswer};
@@ -105,8 +105,8 @@ impl Startup<'_> {
     /// # Errors
     /// If the server cannot listen on the socket.
     pub fn see_off(&mut self, role: &Role, within: Duration) -> Result<NextRole, Failure> {
-        let Self { runtime, listener, loading, signals } = self;
-        let ((loading, _over), is_over) = (loading.of(Some(role)), AtomicBool::new(false));
+        let (loading, is_over) = (self.loading(Some(role)), AtomicBool::new(false));
+        let Self { runtime, listener, host, signals, .. } = self;
         std::thread::scope(|scope| {
             let is_over = &is_over;
             let waiting = scope
@@ -114,13 +114,13 @@ impl Startup<'_> {
             let order: Result<NextRole, Failure> = runtime.block_on(async {
                 let listener = listener.accepting()?;
                 while !waiting.is_finished() {
-                    if let Some(order) = loading.take_order() {
+                    if let Some(order) = host.take_order() {
                         return Ok(order);
                     }
                     tokio::select! {
                         () = signals.next() => return Ok(NextRole::EndNow),
                         () = tokio::time::sleep(LOOK_EVERY) => {}
-                        () = admit(&listener, &loading) => {}
+                        () = loading.admit(&listener) => {}
                     }
                 }
                 Ok(NextRole::EndNow)

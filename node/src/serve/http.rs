@@ -13,6 +13,7 @@ use crate::serve::metrics::{self as names, Restarting};
 use crate::serve::process::{Memory, Space};
 use crate::serve::replication;
 use crate::serve::role::Role;
+use crate::serve::serving::Serving;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -51,6 +52,8 @@ const SECONDS: [f64; 12] =
 const BYTES: [f64; 7] =
     [4096.0, 16384.0, 65536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0];
 
+type Running = (Arc<Server>, Arc<Serving>);
+
 /// State of the HTTP endpoints, with the current server once it runs.
 #[derive(Debug, Clone)]
 pub struct Page {
@@ -67,7 +70,7 @@ pub struct Page {
     etcd_tls: Option<Arc<Tls>>,
     member: Option<Arc<Member>>,
     counters: Arc<Restarting>,
-    server: Arc<RwLock<Option<Arc<Server>>>>,
+    server: Arc<RwLock<Option<Running>>>,
     role: Arc<RwLock<Option<Role>>>,
 }
 
@@ -126,8 +129,8 @@ impl Page {
     }
 
     /// Sets the running server.
-    pub fn show(&self, server: &Arc<Server>) {
-        *self.server.write() = Some(Arc::clone(server));
+    pub fn show(&self, server: &Arc<Server>, host: &Arc<Serving>) {
+        *self.server.write() = Some((Arc::clone(server), Arc::clone(host)));
     }
 
     async fn respond(&self, request: Request<Incoming>) -> Answer {
@@ -168,10 +171,10 @@ impl Page {
             "/metrics" => {
                 self.gather_process();
                 let mut latencies = String::new();
-                if let Some(server) = &*self.server.read() {
-                    gather(server, &self.counters);
+                if let Some((server, host)) = &*self.server.read() {
+                    gather(server, host, &self.counters);
                     if self.has_backups {
-                        gather_backups(&server.backups);
+                        gather_backups(&host.backups);
                     }
                     append_latencies(&server.counters, &mut latencies);
                 }
@@ -192,7 +195,7 @@ impl Page {
         let cluster = || self.member.as_ref().and_then(|member| member.obstacle());
         copy.or_else(cluster).or_else(|| match &*self.server.read() {
             None => Some("the store is being opened".to_owned()),
-            Some(server) => server.failure().or_else(|| server.role.failure()),
+            Some((_, host)) => host.failure().or_else(|| host.role.failure()),
         })
     }
 
@@ -254,7 +257,7 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
 }
 
 /// Copies the figures of the server and the store to the recorder.
-fn gather(server: &Server, restarting: &Restarting) {
+fn gather(server: &Server, host: &Serving, restarting: &Restarting) {
     let counters = &server.counters;
     let read = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
     counter!("slotcask_server_commands_total").absolute(read(&counters.commands));
@@ -269,7 +272,7 @@ fn gather(server: &Server, restarting: &Restarting) {
     for (count, (_, reason)) in counters.refused.iter().zip(Refusal::ALL) {
         counter!("slotcask_server_refused_writes_total", "reason" => reason).absolute(read(count));
     }
-    gauge!("slotcask_server_clients").set(server.clients.len() as f64);
+    gauge!("slotcask_server_clients").set(server.clients.count() as f64);
     gauge!("slotcask_server_tls_clients").set(server.clients.with_tls() as f64);
     gauge!("slotcask_server_buffers_bytes").set(server.clients.buffers.size() as f64);
     gauge!("slotcask_server_keys").set(server.keyspace.len() as f64);
@@ -286,7 +289,7 @@ fn gather(server: &Server, restarting: &Restarting) {
         gauge!("slotcask_poisoned", "shard" => label.clone())
             .set(f64::from(u8::from(shard.poisoned.is_some())));
         gauge!("slotcask_writes_refused", "shard" => label)
-            .set(f64::from(u8::from(server.is_full(&shard))));
+            .set(f64::from(u8::from(host.is_full(&shard))));
     }
 }
 

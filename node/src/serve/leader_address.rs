@@ -1,12 +1,14 @@
 //! Checks the address of a leader before the server follows it.
 
 use crate::errors::Failure;
+use crate::redis::commands::CommandError;
+use crate::redis::commands::options::text;
 use crate::serve::foreign_server;
 use crate::serve::role::following;
 use crate::text::is_unprintable;
 use slotcask::{Follower, LeaderAnswer};
 use slotcask_net::Secret;
-use slotcask_resp::{FOLLOWER, NAMED_PORT};
+use slotcask_resp::{Arguments, FOLLOWER, NAMED_PORT};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::Path;
@@ -14,6 +16,19 @@ use std::time::Duration;
 
 /// Timeout for the connection to a port for clients, and for its answer.
 const NAMED_WITHIN: Duration = Duration::from_millis(1500);
+
+/// Returns the address in the arguments of `REPLICAOF`.
+///
+/// # Errors
+/// If the port is invalid, or the server has a port for etcd's API.
+pub fn of_replicaof(arguments: Arguments<'_>, has_etcd: bool) -> Result<String, CommandError> {
+    let (host, port) = (text(arguments.get(1)), text(arguments.get(2)));
+    if has_etcd {
+        return Err(CommandError::text(crate::serve::etcd::NO_FOLLOWER));
+    }
+    port.parse::<u16>().map_err(|_| CommandError::text("ERR Invalid master port"))?;
+    Ok(format!("{host}:{port}"))
+}
 
 /// Checks the address of a leader. `replicate` and `clients` are this server's own addresses for followers and for
 /// clients.

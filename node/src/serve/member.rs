@@ -1,14 +1,9 @@
-//! A server as a member of a cluster.
-//!
-//! `asking` collects the commands for keys on the client's member. `running` evaluates writes in the batches of the leader,
-//! and `reading` runs reads beside them. All other commands run on the client's member, as on a single server.
+//! The process as a member of a cluster: its options, its start and its stop.
 
 use crate::commands::raft_dump::failure;
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
-use crate::redis::backend::evaluate::Commands;
-use crate::redis::backend::format;
-use crate::redis::pubsub::channels::Kind;
+use crate::redis::backend::evaluate::Evaluator;
 use crate::redis::server::Server;
 use crate::serve::admin::cluster_info;
 use crate::serve::descriptors::{self, Port};
@@ -17,7 +12,6 @@ use crate::serve::role::Role;
 use slotcask::{Options, Store};
 use slotcask_etcd::Routed;
 use slotcask_format::file_name::SUPERBLOCK;
-use slotcask_raft::cluster::watch::Watch;
 use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
 use slotcask_raft::{Error, RaftLogConfig};
 use std::fmt;
@@ -51,9 +45,9 @@ fn secrets(file: &Path) -> Result<Vec<slotcask::Secret>, Failure> {
 /// This server as a member of a cluster.
 pub struct Member {
     options: ClusterOptions,
-    pub commands: Arc<Commands>,
+    commands: Arc<Evaluator>,
     /// Set when the first role of the server begins.
-    pub cluster: OnceLock<Arc<Cluster>>,
+    cluster: OnceLock<Arc<Cluster>>,
 }
 
 impl Member {
@@ -125,7 +119,7 @@ impl Member {
         let options = options.connections_max(descriptors::connections_max(Port::Members));
         let options = options.on_restore(advance_counters);
         let options = secrets.fold(options, ClusterOptions::other_secret);
-        let (commands, cluster) = (Arc::<Commands>::default(), OnceLock::new());
+        let (commands, cluster) = (Arc::<Evaluator>::default(), OnceLock::new());
         let hearing = Arc::clone(&commands);
         let scripts = args.script_time.saturating_mul(SCRIPTS_AHEAD);
         let options = options.request_timeout(BUSY_WITHIN.saturating_add(scripts));
@@ -218,18 +212,6 @@ impl Member {
     pub fn is_cut_off(&self) -> bool {
         let status = self.status().filter(|status| status.leader.is_none());
         status.and_then(|status| status.led_for).is_some_and(|time| time >= LEADER_WITHIN)
-    }
-
-    /// Prepares a watch whose positions are valid on all members.
-    pub fn watch(&self, table: &str) -> Option<Watch> {
-        self.cluster.get().map(|cluster| cluster.watch(table))
-    }
-
-    /// Sends a published message to the subscribers of the other members.
-    pub fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) {
-        let mut message = Vec::new();
-        format::add_message(&mut message, Some(kind), channel, text);
-        self.cluster.get().inspect(|cluster| cluster.broadcast(message));
     }
 
     /// Returns whether `store` is still the member's current store.

@@ -25,6 +25,7 @@ pub mod reserved;
 pub mod restored;
 pub mod role;
 pub mod run;
+pub mod serving;
 pub mod signals;
 pub mod startup;
 pub mod status;
@@ -37,3 +38,28 @@ pub use ports::AuthClients;
 pub use restored::advance_counters;
 pub use role::promote_directory;
 pub use run::run;
+
+#[cfg(test)]
+mod tests {
+    /// The pages for users must name every command and every option.
+    #[test]
+    fn the_page_has_all_commands_and_options() {
+        let page = concat!(
+            include_str!("../../../docs/operating/SERVING.md"),
+            include_str!("../../../docs/operating/REPLICATION.md"),
+            include_str!("../../../docs/operating/CLUSTER.md"),
+            include_str!("../../../docs/operating/ETCD.md")
+        );
+        for name in crate::redis::commands::table::names() {
+            let name = name.to_ascii_uppercase();
+            assert!(page.contains(&format!("`{name}`")), "{name}");
+        }
+        let cli = <crate::args::Cli as clap::CommandFactory>::command();
+        let serve = cli.find_subcommand("serve").expect("it is a verb");
+        for option in serve.get_arguments().filter_map(clap::Arg::get_long) {
+            let is_there =
+                [' ', '`'].iter().any(|end| page.contains(&format!("| `--{option}{end}")));
+            assert!(is_there, "{option}");
+        }
+    }
+}

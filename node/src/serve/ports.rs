@@ -1,11 +1,14 @@
-//! Opens the ports for Redis clients that the options name.
+//! Converts the options to the ports and settings for Redis clients.
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::redis::connection::client::Patience;
+use crate::redis::settings::Settings;
 use slotcask_net::Listeners;
 use slotcask_net::socket::bind;
 use slotcask_net::tls::{Files, PemFile, Tls};
-use std::net::TcpListener;
+use slotcask_resp::RequestLimits;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -104,4 +107,31 @@ pub fn bound(listeners: &Listeners, args: &ServeArgs) -> Result<ServeArgs, Failu
     let listen = listeners.plain.as_ref().map(address).transpose()?;
     let tls_listen = listeners.tls.as_ref().map(|(listener, _)| address(listener)).transpose()?;
     Ok(ServeArgs { listen, tls_listen, ..args.clone() })
+}
+
+/// Takes the settings from the command line.
+pub fn settings(args: &ServeArgs) -> Settings {
+    let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
+    Settings {
+        ports: [port(args.listen), port(args.tls_listen)],
+        maxmemory: args.maxmemory,
+        maxmemory_policy: args.maxmemory_policy,
+        address: args.address_for_others(),
+        request: RequestLimits {
+            arguments: args.arguments_max.get(),
+            size: args.request_max,
+            trusted: true,
+        },
+        replicate_port: args.replicate.map(|address| address.port()),
+        answer_max: args.answer_max,
+        answers_max: args.answers_max,
+        buffers_max: args.buffers_max,
+        script_time: args.script_time,
+        script_memory: args.script_memory,
+        patience: Patience {
+            request: args.request_timeout,
+            answer: args.answer_timeout,
+            idle: args.idle_timeout,
+        },
+    }
 }

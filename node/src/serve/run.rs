@@ -5,32 +5,26 @@ use crate::errors::{Exit, Failure};
 use crate::file_type::database;
 use crate::output::Output;
 use crate::redis::backend::replicas::Replicas;
-use crate::redis::backend::sync_queue::SyncQueue;
-use crate::redis::connection::client::Ended;
 use crate::redis::connection::clients::Clients;
-use crate::redis::connection::stage::{Connections, Ending};
-use crate::redis::connection::task;
-use crate::redis::drain::Drain;
+use crate::redis::connection::stage::Ending;
 use crate::redis::keyspace::Keyspace;
-use crate::redis::lanes::Lanes;
-use crate::redis::server::Server;
-use crate::redis::settings::Settings;
-use crate::redis::stats::counters::Counters;
+use crate::redis::server::{Backend, Server};
 use crate::serve::backups::Backups;
+use crate::serve::descriptors;
 use crate::serve::etcd::Port;
 use crate::serve::http::{self, Page};
-use crate::serve::loading::Loading;
+use crate::serve::loading::Starting;
 use crate::serve::member::Member;
 use crate::serve::ports;
 use crate::serve::reserved;
 use crate::serve::role::{NextRole, Role};
+use crate::serve::serving::Serving;
 use crate::serve::signals::Signals;
 use crate::serve::startup::Startup;
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use serde_json::json;
 use slotcask::Error;
-use slotcask_net::Listeners;
 use slotcask_net::secret::{Secret, VARIABLE};
 use slotcask_net::socket::bind;
 use slotcask_net::tls::Tls;
@@ -68,7 +62,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     if is_new_member || database::at(&args.dir) == Some(database::ETCD_DIRECTORY) {
         Failure::foreign(&args.dir).map_or(Ok(()), Err)?;
     }
-    crate::serve::descriptors::plan(args);
+    descriptors::plan(args);
     let member = Member::of(args)?;
     if args.sync_replicas > 0 && args.replicate.is_none() {
         return Err(Failure::usage(
@@ -101,16 +95,21 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .metrics
         .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
         .transpose()?;
-    let settings = Settings::of(args);
-    let counters = Arc::<Counters>::default();
-    let clients = Arc::new(Clients::new(settings, secret.is_none(), Arc::clone(&counters)));
+    let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
+    let clients = Arc::new(Clients::new(ports::settings(args), secret.clone(), clients_max()));
     Box::leak(Box::new(Arc::clone(&clients)));
-    let loading = Loading::new(secret.clone(), Arc::clone(&clients), member.clone());
-    let mut startup = Startup { runtime, listener: &listeners, loading, signals: &mut signals };
-    // A starting member knows no leader yet. Report an unknown leader, so that clients do not take this member for the
+    // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.
-    let unknown = member.as_ref().map(|_| "?:0");
-    startup.loading.will_follow(args.leader_addr.as_deref().or(unknown));
+    let leader = args.leader_addr.clone().or(member.as_ref().map(|_| "?:0".to_owned()));
+    let has_etcd = args.etcd.etcd.is_some();
+    let host = Starting { member: member.clone(), has_etcd, leader, ..Starting::default() };
+    let mut startup = Startup {
+        runtime,
+        listener: &listeners,
+        clients: Arc::clone(&clients),
+        host,
+        signals: &mut signals,
+    };
     let begin = || match &member {
         Some(member) => member.begin(args, wait),
         None => Role::begin(args, args.leader_addr.as_deref(), secret.as_deref(), wait),
@@ -124,8 +123,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         Ok(())
     };
-    let (address, backups) = (args.address_for_others(), Backups::new(args.backups.clone()));
-    let lasting = Lasting { address, secret, backups, clients, counters, member };
+    let backups = Backups::new(args.backups.clone());
     let ended = loop {
         if let Some(page) = &page {
             page.play(&role);
@@ -136,7 +134,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         let keys = match startup.keys_of(&role, &args.table) {
             // The member has received a copy of the leader's store meanwhile.
-            Err(_) if lasting.member.as_ref().is_some_and(|member| !member.plays(&role)) => {
+            Err(_) if member.as_ref().is_some_and(|member| !member.plays(&role)) => {
                 Err(NextRole::Renew)
             }
             keys => keys?,
@@ -145,7 +143,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             Err(next_role) => next_role,
             Ok((store, table)) => {
                 reserved::check_store(&args.table, &store)?;
-                if let Err(error) = role.serve_copy(&store, args, lasting.secret.as_deref()) {
+                if let Err(error) = role.serve_copy(&store, args, secret.as_deref()) {
                     match (&role, store.stats()) {
                         // The follower has replaced its copy meanwhile.
                         (Role::Follows { .. }, Err(Error::Closed)) => continue,
@@ -156,18 +154,31 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     // Update the role, which now includes the listener for the copy's own followers.
                     page.play(&role);
                 }
-                lasting.clients.maxmemory.begin(&table);
-                let keyspace = Keyspace::new(store, table);
-                lasting.clients.fit_descriptors();
-                let server = Arc::new(server_of(args, &lasting, &role, keyspace, runtime)?);
-                if let Some(member) = &lasting.member {
+                descriptors::fit(clients.count());
+                clients.set_max(clients_max());
+                let host = Arc::new(Serving {
+                    role: role.clone(),
+                    store: store.clone(),
+                    table: args.table.clone(),
+                    member: member.clone(),
+                    backups: backups.clone(),
+                    has_etcd,
+                    next_role: Mutex::new(NextRole::End),
+                    ending: tokio::sync::Notify::new(),
+                });
+                let (keyspace, backend) = (Keyspace::new(store, table), backend(args, &host));
+                let server =
+                    Server::start(&clients, keyspace, backend, host.clone(), runtime.handle());
+                let server = server.map_err(no_threads)?;
+                if let Some(member) = &member {
                     member.serve(&server);
                 }
                 if let Some(port) = &etcd {
-                    port.serve(args, &role, lasting.member.as_deref())?;
+                    port.serve(args, &role, member.as_deref())?;
                 }
                 announce(&role)?;
-                match run_server(&server, runtime, &listeners, page.as_ref(), startup.signals) {
+                page.iter().for_each(|page| page.show(&server, &host));
+                match run_server(&server, &host, &mut startup, args.drain_timeout) {
                     Ok(next_role) => next_role,
                     Err(error) => break Err(error),
                 }
@@ -183,19 +194,19 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         match &next_role {
             NextRole::Follow(leader) | NextRole::HandOver { to: leader, .. } => {
-                startup.loading.will_follow(Some(leader));
+                startup.host.leader = Some(leader.clone());
             }
-            NextRole::Lead(_) => startup.loading.will_follow(None),
+            NextRole::Lead(_) => startup.host.leader = None,
             _ => {}
         }
-        role = startup.open(|| match &lasting.member {
+        role = startup.open(|| match &member {
             Some(member) => member.begin(args, wait),
-            None => role.change(&next_role, args, lasting.secret.as_deref(), wait),
+            None => role.change(&next_role, args, secret.as_deref(), wait),
         })?;
     };
     tell_manager(&[NotifyState::Stopping]);
     drop(etcd);
-    if let Some(member) = &lasting.member {
+    if let Some(member) = &member {
         member.stop()?;
     }
     role.end()?;
@@ -230,72 +241,34 @@ fn no_threads(error: std::io::Error) -> Failure {
     Failure::stream("the server's threads", &error)
 }
 
-/// State that persists over changes of the server's role.
-struct Lasting {
-    address: SocketAddr,
-    secret: Option<Arc<Secret>>,
-    backups: Backups,
-    clients: Arc<Clients>,
-    counters: Arc<Counters>,
-    /// Set if the server is a member of a cluster.
-    member: Option<Arc<Member>>,
+fn backend(args: &ServeArgs, host: &Serving) -> Backend {
+    match (&host.role, host.member.as_ref().and_then(|member| member.cluster())) {
+        (_, Some(cluster)) => Backend::Cluster(Arc::clone(cluster)),
+        (Role::Leads { leader, .. }, None) => {
+            let (count, timeout) = (args.sync_replicas, args.replica_timeout);
+            Backend::Local(leader.clone().filter(|_| count > 0).map(|leader| Replicas {
+                leader,
+                count,
+                timeout,
+            }))
+        }
+        (Role::Follows { .. } | Role::Rests { .. }, None) => Backend::ReadOnly,
+    }
 }
 
-fn server_of(
-    args: &ServeArgs,
-    lasting: &Lasting,
-    role: &Role,
-    keyspace: Keyspace,
-    runtime: &Runtime,
-) -> Result<Server, Failure> {
-    let replicas = match role {
-        Role::Leads { leader: Some(leader), .. } if args.sync_replicas > 0 => Some(Replicas {
-            leader: Arc::clone(leader),
-            count: args.sync_replicas,
-            timeout: args.replica_timeout,
-        }),
-        _ => None,
-    };
-    Ok(Server {
-        settings: Settings { clients_max: lasting.clients.max(), ..lasting.clients.settings },
-        address: lasting.address,
-        secret: lasting.secret.clone(),
-        commit: SyncQueue::start(keyspace.store(), runtime.handle()).map_err(no_threads)?,
-        replicas,
-        lanes: Lanes::new(&lasting.clients.pause),
-        drain: Drain::new(),
-        keyspace,
-        role: role.clone(),
-        cluster: lasting.member.clone(),
-        backups: lasting.backups.clone(),
-        clients: Arc::clone(&lasting.clients),
-        connections: Connections::default(),
-        counters: Arc::clone(&lasting.counters),
-        run_id: run_id(),
-        backpressure_from: u64::MAX.into(),
-        next_role: Mutex::new(NextRole::End),
-        ending: tokio::sync::Notify::new(),
-        ended: Default::default(),
-    })
-}
-
-/// Serves clients until the role ends. Returns the next role after all connections have ended.
+/// Serves clients until the role ends. Returns the next role after all connections have ended, or `drain` has passed.
 fn run_server(
     server: &Arc<Server>,
-    runtime: &Runtime,
-    listeners: &Listeners,
-    page: Option<&Page>,
-    signals: &mut Signals,
+    host: &Arc<Serving>,
+    startup: &mut Startup<'_>,
+    drain: Duration,
 ) -> Result<NextRole, Failure> {
-    let keeper = Arc::clone(server);
-    let keeper = std::thread::Builder::new()
-        .name("serve-look".to_owned())
-        .spawn(move || keeper.housekeeping());
-    let keeper = keeper.map_err(no_threads)?;
-    if let Some(page) = page {
-        page.show(server);
-    }
-    let ended = runtime.block_on(serve(server, listeners, signals));
+    let ((stop, stopped), keeper) =
+        (std::sync::mpsc::channel(), (Arc::clone(host), Arc::clone(server)));
+    let thread = std::thread::Builder::new().name("serve-look".to_owned());
+    let keeper = thread.spawn(move || keeper.0.upkeep(&keeper.1, &stopped)).map_err(no_threads)?;
+    let ended = startup.runtime.block_on(serve(server, host, startup, drain));
+    drop(stop);
     server.stop();
     // A panic was logged when it happened.
     let _ = keeper.join();
@@ -384,48 +357,38 @@ fn say_where(
 /// Accepts connections until the server should stop or change its role. Then waits for them to finish.
 async fn serve(
     server: &Arc<Server>,
-    listeners: &Listeners,
-    signals: &mut Signals,
+    host: &Serving,
+    Startup { listener, signals, .. }: &mut Startup<'_>,
+    drain: Duration,
 ) -> Result<NextRole, Failure> {
-    let listener = listeners.accepting()?;
+    let listener = listener.accepting()?;
     let next_role = loop {
         tokio::select! {
             // Check for a change of role first: later clients belong to the next role.
             biased;
             () = signals.next() => break NextRole::End,
-            () = server.ending.notified() => break server.next_role.lock().clone(),
-            transfer = server.clients.next(&listener) => {
-                server.connections.begin();
-                tokio::spawn(task::serve(Arc::clone(server), transfer));
-            }
+            () = host.ending.notified() => break host.next_role.lock().clone(),
+            transfer = server.clients.next(&listener) => server.admit(transfer),
         }
     };
     drop(listener);
-    server.end_connections(match next_role {
+    let how = match next_role {
         NextRole::End | NextRole::EndNow => Ending::Exit,
         // Close the connections, so that clients look for the new leader.
         NextRole::Follow(_) | NextRole::HandOver { .. } => Ending::Demote,
         // Keep the connections: the copy stays readable, and a promotion makes it writable.
         NextRole::Renew | NextRole::Lead(_) => Ending::Renew,
-    });
+    };
+    server.stage.end(how, how == Ending::Exit && !host.role.has_to_wait());
     tokio::select! {
-        () = server.connections.none() => {}
-        () = tokio::time::sleep(server.settings.drain) => {
-            tracing::warn!(clients = server.connections.len(), "connections did not end in time (--drain-timeout)");
-            server.clients.end(Ended::Answer);
+        () = server.stage.none() => {}
+        () = tokio::time::sleep(drain) => {
+            tracing::warn!(clients = server.stage.count(), "connections did not end in time (--drain-timeout)");
+            server.stage.abort();
         }
         // A second signal exits at once. The store recovers from that.
         () = signals.next() => std::process::exit(Exit::Interrupted.code().into()),
     }
     // Open connections may have requested another role since.
-    Ok(if next_role == NextRole::End { next_role } else { server.next_role.lock().clone() })
-}
-
-/// A random id of 40 hex digits for this run.
-fn run_id() -> String {
-    let now =
-        std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let seed = format!("{} {}", now.as_nanos(), std::process::id());
-    let (high, low) = (xxhash_rust::xxh3::xxh3_128(seed.as_bytes()), std::process::id());
-    format!("{high:032x}{low:08x}")
+    Ok(if next_role == NextRole::End { next_role } else { host.next_role.lock().clone() })
 }

@@ -2,12 +2,14 @@
 //! Signals and some commands work.
 
 use crate::errors::{Exit, Failure};
-use crate::redis::connection::clients;
-use crate::serve::loading::Loading;
+use crate::redis::connection::clients::Clients;
+use crate::redis::connection::loading::Loading;
+use crate::serve::loading::Starting;
 use crate::serve::role::{NextRole, Role};
 use crate::serve::signals::Signals;
 use slotcask::{CaskTable, FollowerState, Store};
-use slotcask_net::{Accepting, Listeners};
+use slotcask_net::Listeners;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -20,11 +22,17 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 pub struct Startup<'a> {
     pub runtime: &'a Runtime,
     pub listener: &'a Listeners,
-    pub loading: Loading,
+    pub clients: Arc<Clients>,
+    pub host: Starting,
     pub signals: &'a mut Signals,
 }
 
 impl Startup<'_> {
+    /// Begins a stage without a store. `role` is `None` while a store is being opened.
+    pub fn loading(&self, role: Option<&Role>) -> Loading {
+        Loading::new(&self.clients, Arc::new(Starting { role: role.cloned(), ..self.host.clone() }))
+    }
+
     /// Runs `open`, which may take minutes after a crash. A signal or `SHUTDOWN` exits the process at once. The store
     /// treats this as a crash, and no write was acknowledged during `open`. `REPLICAOF` takes effect when the store is
     /// open.
@@ -35,8 +43,8 @@ impl Startup<'_> {
         &mut self,
         open: impl FnOnce() -> Result<Role, Failure> + Send,
     ) -> Result<Role, Failure> {
-        let Self { runtime, listener, loading, signals } = self;
-        let (loading, _over) = loading.of(None);
+        let loading = self.loading(None);
+        let Self { runtime, listener, host, signals, .. } = self;
         std::thread::scope(|scope| {
             let (sender, mut opened) = oneshot::channel();
             let thread = std::thread::Builder::new().name("serve-open".to_owned());
@@ -54,11 +62,11 @@ impl Startup<'_> {
                             return result.unwrap_or_else(|_| Err(panicked()));
                         }
                         () = signals.next() => std::process::exit(Exit::Done.code().into()),
-                        () = loading.ended() => {
+                        () = host.ended() => {
                             tracing::info!(cause = "SHUTDOWN", "the server ends");
                             std::process::exit(Exit::Done.code().into())
                         }
-                        () = admit(&listener, &loading) => {}
+                        () = loading.admit(&listener) => {}
                     }
                 }
             })
@@ -75,12 +83,12 @@ impl Startup<'_> {
         role: &Role,
         table: &str,
     ) -> Result<Result<(Store, CaskTable), NextRole>, Failure> {
-        let (loading, _over) = self.loading.of(Some(role));
+        let loading = self.loading(Some(role));
         let signals = &mut *self.signals;
         self.runtime.block_on(async {
             let listener = self.listener.accepting()?;
             loop {
-                if let Some(next_role) = loading.take_order() {
+                if let Some(next_role) = self.host.take_order() {
                     return Ok(Err(next_role));
                 }
                 if let Some(keys) = role.keys(table)? {
@@ -100,19 +108,10 @@ impl Startup<'_> {
                 tokio::select! {
                     () = signals.next() => return Ok(Err(NextRole::End)),
                     () = tokio::time::sleep(LOOK_EVERY) => {}
-                    () = admit(&listener, &loading) => {}
+                    () = loading.admit(&listener) => {}
                 }
             }
         })
-    }
-}
-
-/// Accepts a connection and serves it. Also checks the timeouts of all connections.
-pub async fn admit(listener: &Accepting, loading: &Loading) {
-    loading.clients.look();
-    tokio::select! {
-        transfer = loading.clients.next(listener) => loading.admit(transfer),
-        () = tokio::time::sleep(clients::LOOK_EVERY) => {}
     }
 }
 

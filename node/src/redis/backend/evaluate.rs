@@ -4,7 +4,7 @@ use crate::redis::backend::format::{self, Answer, Kind, Watched};
 use crate::redis::backend::reading::{self, Side};
 use crate::redis::backend::watching::AbsentWatches;
 use crate::redis::commands::{self, CommandError, Context, Session, dispatch};
-use crate::redis::connection::client::Client;
+use crate::redis::effects::Effects;
 use crate::redis::keyspace::view::{Evaluation, Scope, View};
 use crate::redis::lanes;
 use crate::redis::server::Server;
@@ -16,7 +16,6 @@ use slotcask_raft::cluster::{self, Application, Evaluated};
 use slotcask_raft::store::WriteSet;
 use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -34,63 +33,43 @@ const BATCH_TIME: Duration = Duration::from_millis(250);
 
 /// The commands of the server, as the application of a cluster.
 #[derive(Debug, Default)]
-pub struct Commands(Mutex<Option<Running>>, Mutex<AbsentWatches>);
-
-#[derive(Debug, Clone)]
-struct Running {
-    server: Weak<Server>,
-    /// A placeholder for the real clients, which are connected to their own members.
-    client: Arc<Client>,
+pub struct Evaluator {
+    server: Mutex<Weak<Server>>,
+    absent: Mutex<AbsentWatches>,
 }
 
-impl Commands {
+impl Evaluator {
     /// Sets the server that runs the commands.
     pub fn serve(&self, server: &Arc<Server>) {
-        let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let client = Arc::new(Client::new(0, (address, None), false, 0, true));
-        *self.0.lock() = Some(Running { server: Arc::downgrade(server), client });
+        *self.server.lock() = Arc::downgrade(server);
     }
 
-    /// The running server, and the placeholder for its clients.
-    pub fn server(&self) -> Option<(Arc<Server>, Arc<Client>)> {
-        let running = self.0.lock();
-        let running = running.as_ref()?;
-        Some((running.server.upgrade()?, Arc::clone(&running.client)))
-    }
-
-    /// Passes published messages to the subscribers of this member, and wakes its blocking pops.
+    /// Delivers the messages that another member has broadcast.
     pub fn hear(&self, messages: &[u8]) {
-        let server = self.0.lock().as_ref().and_then(|running| running.server.upgrade());
-        let Some(server) = server else { return };
-        for (kind, channel, text) in format::messages(messages) {
-            match kind {
-                Some(kind) => drop(server.clients.channels.publish(kind, channel, text)),
-                None => server.clients.waiters.wake(channel),
-            }
-        }
+        let server = self.server.lock().upgrade();
+        server.inspect(|server| server.clients.hear(messages));
     }
 }
 
-impl Application for Commands {
+impl Application for Evaluator {
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {
-        let Some(Running { server, client }) = self.0.lock().clone() else {
-            return Evaluated::default();
-        };
+        let server = self.server.lock().upgrade();
         // Answer nothing while the server starts, stops or switches to a new copy of the store. The requests are
         // retried, possibly on another leader.
-        match server.upgrade() {
+        match server {
             Some(server) if server.keyspace.store().path() == store.path() => {
-                lanes::run(|| Batch::new(&server, &client, &self.1, room).run(requests))
+                lanes::run(|| Batch::new(&server, &self.absent, room).run(requests))
             }
             _ => Evaluated::default(),
         }
     }
 
     fn read(&self, request: &Bytes) -> Option<cluster::Running> {
-        let (server, client) = self.server().filter(|(it, _)| reading::only_reads(it, request))?;
+        let server = self.server.lock().upgrade();
+        let server = server.filter(|server| reading::only_reads(server, request))?;
         let request = request.clone();
         Some(Box::pin(async move {
-            Ok(reading::read((&server, &client), Side::Leader, &request).await?.encode().into())
+            Ok(reading::read(&server, Side::Leader, &request).await?.encode().into())
         }))
     }
 }
@@ -98,7 +77,6 @@ impl Application for Commands {
 /// Requests that run together. Their writes become one entry of the log.
 struct Batch<'a> {
     server: &'a Arc<Server>,
-    client: &'a Arc<Client>,
     absent: &'a Mutex<AbsentWatches>,
     room: usize,
     evaluation: Evaluation,
@@ -111,18 +89,12 @@ struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    fn new(
-        server: &'a Arc<Server>,
-        client: &'a Arc<Client>,
-        absent: &'a Mutex<AbsentWatches>,
-        room: usize,
-    ) -> Self {
+    fn new(server: &'a Arc<Server>, absent: &'a Mutex<AbsentWatches>, room: usize) -> Self {
         let mut evaluation = Evaluation::default();
         // The evaluator is the only writer of the store.
         View::new(&server.keyspace, &mut evaluation).restart(Scope::Transaction, true);
         Self {
             server,
-            client,
             absent,
             room,
             evaluation,
@@ -216,10 +188,11 @@ impl<'a> Batch<'a> {
         replies.begin();
         let mut view = View::new(&self.server.keyspace, &mut self.evaluation);
         let mark = view.mark();
+        *view.effects() = Effects { is_sent: true, ..Effects::default() };
         let (mut session, tally) = (Session::default(), self.tally);
         let mut context = Context {
             server: self.server,
-            client: self.client,
+            client: &self.server.clients.placeholder,
             session: &mut session,
             replies: &mut *replies,
             view: view.share(),
@@ -251,7 +224,7 @@ impl<'a> Batch<'a> {
             replies.take_back();
             replies.error(&error.to_string());
         } else {
-            self.messages.append(&mut session.asked.messages);
+            self.messages.append(&mut view.effects().messages);
         }
         session.inner_calls.count(&self.server.clients.slow_log);
         // After a clear, end the batch: later commands could not tell which keys were removed.

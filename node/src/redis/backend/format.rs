@@ -1,6 +1,5 @@
 //! Requests to the leader, and its answers.
 
-use crate::redis::pubsub::channels;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 use slotcask_resp::Arguments;
@@ -44,7 +43,7 @@ pub struct Answer {
     pub replies: Vec<u8>,
     /// Versions for [`Kind::Watch`].
     pub watched: Watched,
-    /// Messages that the commands have published, encoded by [`add_message`]. The client's member delivers them.
+    /// Messages that the commands have published, encoded as in `effects`. The client's member delivers them.
     pub messages: Vec<u8>,
 }
 
@@ -105,34 +104,6 @@ pub fn add_command(request: &mut Vec<u8>, arguments: Arguments<'_>) {
         out.bytes(argument);
     }
     request.extend_from_slice(&out.finish());
-}
-
-/// Appends a published message to `messages`. If `kind` is `None`, the message is a wake-up for blocking pops, and
-/// `channel` is the key of the list that has new items.
-pub fn add_message(
-    messages: &mut Vec<u8>,
-    kind: Option<channels::Kind>,
-    channel: &[u8],
-    text: &[u8],
-) {
-    let mut out = Writer::new();
-    out.u8(kind.map_or(2, |kind| u8::from(kind == channels::Kind::Shard)))
-        .bytes(channel)
-        .bytes(text);
-    messages.extend_from_slice(&out.finish());
-}
-
-/// The messages of [`add_message`], each with its kind, its channel and its text.
-pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Option<channels::Kind>, &[u8], &[u8])> {
-    let mut reader = Reader::new(bytes);
-    std::iter::from_fn(move || {
-        let kind = match reader.u8().ok()? {
-            0 => Some(channels::Kind::Channel),
-            1 => Some(channels::Kind::Shard),
-            _ => None,
-        };
-        Some((kind, reader.bytes().ok()?, reader.bytes().ok()?))
-    })
 }
 
 /// The commands of a request, as ranges of its bytes.

@@ -6,14 +6,14 @@
 
 use crate::redis::backend::evaluate::{ANSWER_MAX, ANSWERS, TOO_LONG, answer_of, exec};
 use crate::redis::backend::format::{self, Answer, Commands, Head, Kind};
+use crate::redis::commands::command::{Command, Route, Special};
 use crate::redis::commands::options::is;
 use crate::redis::commands::{CommandError, Context, Session, dispatch, find};
-use crate::redis::connection::client::Client;
 use crate::redis::keyspace::frozen::{Flaw, Frozen};
 use crate::redis::keyspace::view::{Evaluation, View};
 use crate::redis::lanes::{self, Lane};
 use crate::redis::server::Server;
-use crate::redis::stats::counters::{Class, Tally};
+use crate::redis::stats::counters::Tally;
 use slotcask_lua::{Script, Sha};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::Reading;
@@ -25,32 +25,16 @@ use std::sync::Arc;
 /// Number of new snapshots after which a command gets the error that ends its snapshots.
 const RETRIES_MAX: usize = 8;
 
-/// Where a command runs. A request runs where its highest command does.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Route {
-    /// A short read: on the client's member, or in the batch of the writes around it.
-    #[default]
-    Short,
-    /// A long read: on the client's member.
-    Long,
-    /// A read on the leader, beside its batches.
-    Leader,
-    /// In a batch of the leader.
-    Batch,
-}
-
 impl Route {
-    /// The route of a command.
+    /// The route of a call.
     pub fn of(arguments: Arguments<'_>) -> Self {
-        let Some(command) = find(arguments.get(0)) else { return Self::Batch };
-        match (command.class(), command.name) {
-            (Class::Write, _) => Self::Batch,
-            (_, "scan" | "eval_ro" | "evalsha_ro") => Self::Leader,
-            (_, "script") if is(arguments.get(1), "KILL") => Self::Leader,
-            (Class::Scan, _) | (_, "lcs") => Self::Long,
-            (Class::Read, _) | (_, "ping" | "echo") => Self::Short,
-            _ => Self::Batch,
-        }
+        find(arguments.get(0)).map_or(Self::Batch, |command| Self::of_command(command, arguments))
+    }
+
+    /// As [`Route::of`]. `SCRIPT KILL` must not wait behind the script that it ends.
+    pub fn of_command(command: &Command, arguments: Arguments<'_>) -> Self {
+        let kills = command.special == Special::Script && is(arguments.get(1), "KILL");
+        if kills { Self::Leader } else { command.route }
     }
 
     /// Returns whether commands of both routes may share a request. A long read in a batch would delay all writers.
@@ -100,7 +84,6 @@ enum Need {
 /// A running request.
 struct Run<'a> {
     server: &'a Arc<Server>,
-    client: &'a Arc<Client>,
     side: Side,
     request: &'a [u8],
     head: Head,
@@ -116,19 +99,13 @@ struct Run<'a> {
 ///
 /// # Errors
 /// Errors of [`slotcask_raft::Cluster::read`]. [`Error::NotReady`] if this member cannot answer now.
-pub async fn read(
-    (server, client): (&Arc<Server>, &Arc<Client>),
-    side: Side,
-    request: &[u8],
-) -> Result<Answer, Error> {
+pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<Answer, Error> {
     let unable = |reason: &str| Error::NotReady { reason: reason.to_owned() };
-    let cluster = server.cluster.as_ref().and_then(|member| member.cluster());
-    let cluster = cluster.ok_or(Error::Stopped)?;
+    let cluster = server.cluster.as_ref().ok_or(Error::Stopped)?;
     let (head, commands) = format::decode(request).map_err(|_| unable("a malformed request"))?;
     let mut replies = Replies::new(ANSWER_MAX);
     replies.resp3 = head.resp3;
-    let mut run =
-        Run { server, client, side, request, head, commands, replies, done: 0, retries: 0 };
+    let mut run = Run { server, side, request, head, commands, replies, done: 0, retries: 0 };
     let mut lane = run.lane().filter(|_| side == Side::Leader);
     let mut reading = cluster.read().await?;
     loop {
@@ -138,7 +115,7 @@ pub async fn read(
         let need = match lane {
             None => run.go_on(&reading),
             Some(lane) => {
-                let permit = server.lanes.enter(lane, &server.drain).await;
+                let permit = server.stage.lanes.enter(lane, &server.stage.drain).await;
                 let _permit = permit.ok_or_else(|| unable("it stops"))?;
                 lanes::run(|| run.go_on(&reading))
             }
@@ -161,7 +138,7 @@ impl Run<'_> {
     fn lane(&self) -> Option<Lane> {
         self.commands.iter(self.request).skip(self.done).find_map(|arguments| {
             let command = find(arguments.get(0))?;
-            let is_script = command.name.starts_with("eval");
+            let is_script = command.special == Special::Eval;
             if is_script { Some(Lane::Scripts) } else { command.lane(|| false) }
         })
     }
@@ -205,7 +182,7 @@ impl Run<'_> {
         let mut evaluation = Evaluation::of_frozen(Rc::clone(frozen));
         let mut result = run(&mut Context {
             server: self.server,
-            client: self.client,
+            client: &self.server.clients.placeholder,
             session: &mut session,
             replies: &mut self.replies,
             view: View::new(&self.server.keyspace, &mut evaluation),

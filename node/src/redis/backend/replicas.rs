@@ -132,7 +132,7 @@ impl Count {
         let last = |shard| store.accepted(shard).map(|ticket| (shard, ticket.sequence()));
         let sequences: Sequences = (0..store.shard_count()).map(last).collect::<Result<_, _>>()?;
         let syncs = server.commit.begin(Touched::all(store.shard_count()));
-        let (deadline, drain) = (Instant::now() + timeout, server.drain.clone());
+        let (deadline, drain) = (Instant::now() + timeout, server.stage.drain.clone());
         let (of_leader, of_shards, synced) =
             (leader.cloned(), sequences.clone(), Arc::clone(&syncs));
         let wait = Box::pin(async move {

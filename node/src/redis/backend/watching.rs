@@ -32,8 +32,7 @@ pub struct AbsentWatches {
 /// Identifies this process and its current term. The term is included because another leader may have written between
 /// two terms of this process.
 fn leadership(server: &Server) -> String {
-    let status = server.cluster.as_ref().and_then(|member| member.status());
-    format!("{}-{}", server.run_id, status.map_or(0, |status| status.term))
+    format!("{}-{}", server.run_id, server.term().unwrap_or(0))
 }
 
 impl AbsentWatches {

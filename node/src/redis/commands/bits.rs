@@ -1,9 +1,22 @@
 //! Commands for the bits of a value. Bit 0 is the most significant bit of the first byte.
 
+use crate::redis::commands::bitfield;
+use crate::redis::commands::command::{Command, commands};
 use crate::redis::commands::options::{integer, is};
 use crate::redis::commands::{CommandError, Context};
 use crate::redis::keyspace::Until;
 use slotcask_resp::Arguments;
+
+/// The group `bitmap`.
+pub static COMMANDS: &[Command] = commands! { BITMAP:
+    "getbit" 3 READ ONE getbit, "Returns one bit of a value";
+    "setbit" 4 PUT ONE setbit, "Changes a bit of a value";
+    "bitcount" -2 READ_PART ONE bitcount, "Counts the set bits of a value";
+    "bitpos" -3 READ_PART ONE bitpos, "Finds the first set or clear bit of a value";
+    "bitop" -4 PUT FROM_SECOND bitop, "Combines the bits of values, and stores the result";
+    "bitfield" -2 PUT ONE bitfield::bitfield, "Reads and changes integers of any width within a value";
+    "bitfield_ro" -2 READ ONE bitfield::bitfield_ro, "Reads integers of any width within a value";
+};
 
 type Done = Result<(), CommandError>;
 

@@ -41,7 +41,7 @@ pub fn config(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
     let (server, clients) = (context.server, &context.server.clients);
-    let mut settings = server.settings.as_redis_names(server.address);
+    let mut settings = server.settings.as_redis_names(clients.max());
     settings.extend([
         (MAXMEMORY, clients.maxmemory.size().to_string()),
         (POLICY, clients.maxmemory.policy().to_string()),
@@ -69,7 +69,7 @@ fn change(
             slow_log.set(name, value)?;
         }
         _ if is(value, now) => {}
-        MAXMEMORY | POLICY if context.server.cluster.is_some() => {
+        MAXMEMORY | POLICY if !context.server.may_evict() => {
             return Err("a cluster evicts no keys".to_owned());
         }
         MAXMEMORY => {

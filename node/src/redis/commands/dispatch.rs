@@ -1,18 +1,18 @@
 //! Runs commands. A standalone command is evaluated and committed at once. Commands after `MULTI` are queued, and
 //! [`call`] later runs them in one transaction, just like the commands of a script.
 
+use crate::redis::commands::command::{Categories, Flags, Special};
+use crate::redis::commands::gate;
 use crate::redis::commands::modes::Muted;
-use crate::redis::commands::table::{self, Command};
+use crate::redis::commands::{Command, table};
 use crate::redis::commands::{CommandError, Context, subcommands, transaction};
 use crate::redis::connection::answer_memory;
-use crate::redis::error;
 use crate::redis::keyspace::Touched;
 use crate::redis::keyspace::view::Scope;
 use crate::redis::lanes::{Lane, may_block};
 use crate::redis::stats::calls::{CommandStats, Outcome};
 use crate::redis::stats::counters::Class;
 use crate::redis::stats::slow_log::Entry;
-use crate::serve::role::Role;
 use slotcask::Error;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
@@ -36,9 +36,13 @@ pub enum Ran {
 }
 
 /// Runs a command and writes its answer. If `has_memory` is set, the command may exceed the memory limit for buffers.
-pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>, has_memory: bool) -> Ran {
+pub fn run(
+    context: &mut Context<'_>,
+    command: Option<&'static Command>,
+    arguments: Arguments<'_>,
+    has_memory: bool,
+) -> Ran {
     context.replies.begin();
-    let command = table::find(arguments.get(0));
     if let Some(command) = command {
         context.client.command.store(command.number(arguments), Ordering::Relaxed);
     }
@@ -52,11 +56,12 @@ pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>, has_memory: bool
             context.server.counters.error_codes.count(code);
         }
         // A muted client still gets subscription confirmations, but no errors and no QUEUED.
-        let is_confirmation = command.is_some_and(|command| command.name.ends_with("subscribe"))
+        let is_confirmation = command
+            .is_some_and(|command| command.special == Special::Subscription)
             && !context.replies.is_line();
         if context.session.is_muted() && !is_confirmation {
             context.replies.take_back();
-        } else if was_muted && matches!(context.server.role, Role::Leads { .. }) {
+        } else if was_muted && context.server.is_writable {
             // The first answer after `CLIENT REPLY OFF` implies that all earlier writes are durable, so wait for all
             // shards.
             *touched = Touched::all(context.server.keyspace.store().shard_count());
@@ -140,7 +145,7 @@ fn evaluate(
     let (server, mut conflicts) = (context.server, 0);
     // Saved for retries: HELLO in a transaction changes the protocol version of the answers after it.
     let (tally, resp3) = (*context.tally, context.replies.resp3);
-    if server.cluster.is_some() && (command.is_write() || command.name.starts_with("eval")) {
+    if server.cluster.is_some() && (command.is_write() || command.special == Special::Eval) {
         // Only commands too large to forward to the leader get here. Running them would change only this member's
         // store.
         return Err(CommandError::text("ERR a command of a cluster has at most 23 MiB"));
@@ -178,7 +183,8 @@ fn evaluate(
                     }
                     conflicts += 1;
                 } else {
-                    match context.view.commit(server, command.is_write()) {
+                    match context.view.commit(command.is_write(), |it| server.clients.deliver(&it))
+                    {
                         Ok(Some(shards)) => return Ok(shards),
                         Ok(None) => conflicts += 1,
                         Err(Error::Conflict) => conflicts = CONFLICTS_MAX,
@@ -205,7 +211,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     let (begin, began) = (context.replies.len(), context.tally.began());
     let mark = context.view.mark();
     let command = table::find(arguments.get(0));
-    let checked = check_arguments(command, arguments)
+    let checked = gate::admit(context.client, command, arguments)
         .and_then(|command| check_role(context, command).map(|()| command));
     let is_rejected = checked.is_err();
     let result = checked.and_then(|command| {
@@ -262,8 +268,7 @@ fn finish(
     result: &Result<(), CommandError>,
     is_rejected: bool,
 ) -> Option<Call> {
-    let (counters, class) =
-        (&context.server.counters, command.map_or(Class::Other, Command::class));
+    let (counters, class) = (&context.server.counters, command.map_or(Class::Other, |it| it.class));
     let took = context.tally.ran(began, class, counters);
     if let (Class::Write, Err(CommandError::Store(error))) = (class, result) {
         counters.refuse(error);
@@ -276,8 +281,9 @@ fn finish(
         Err(_) => Outcome::Failed,
     };
     // The commands of a transaction have entries of their own.
-    let is_slow =
-        !is_rejected && command.name != "exec" && context.server.clients.slow_log.is_slow(took);
+    let is_slow = !is_rejected
+        && command.special != Special::Exec
+        && context.server.clients.slow_log.is_slow(took);
     let slow = is_slow.then(|| {
         Entry::new(arguments, took, context.client.address, context.client.name.lock().clone())
     });
@@ -290,14 +296,7 @@ fn check(
     command: Option<&'static Command>,
     arguments: Arguments<'_>,
 ) -> Result<&'static Command, CommandError> {
-    let trusted = context.client.trusted.load(Ordering::Relaxed);
-    if command.is_none() && !trusted {
-        return Err(CommandError::NoSecret);
-    }
-    let command = check_arguments(command, arguments)?;
-    if !trusted && !command.is_for_strangers() {
-        return Err(CommandError::NoSecret);
-    }
+    let command = gate::admit(context.client, command, arguments)?;
     if context.session.feed.is_some() && !context.replies.resp3 && !command.is_for_subscribers() {
         // Clients of version 2 cannot distinguish events from answers.
         return Err(CommandError::Text(format!(
@@ -306,20 +305,20 @@ fn check(
         )));
     }
     if transaction::queues(context.session, command) {
-        if command.flags.contains(&"no_multi") {
+        if command.flags.contains(Flags::NO_MULTI) {
             return Err(CommandError::text("ERR Command not allowed inside a transaction"));
         }
         // The leader runs the transaction, and has neither the client's connection nor its server's settings.
-        let is_local = command.flags.contains(&"noscript")
-            && !matches!(command.group, "scripting" | "transactions");
+        let is_local = command.flags.contains(Flags::NOSCRIPT)
+            && !command.categories.intersects(Categories::SCRIPTING | Categories::TRANSACTION);
         if is_local && context.server.cluster.is_some() {
             let name = command.name;
             return Err(CommandError::Text(format!(
                 "ERR a transaction of a cluster cannot contain '{name}': send it outside of MULTI"
             )));
         }
-        if !command.subcommands().is_empty() && arguments.len() > 1 {
-            subcommands::check(command.name, command.subcommands(), arguments)?;
+        if !command.subcommands.is_empty() && arguments.len() > 1 {
+            subcommands::check(command.name, command.subcommands, arguments)?;
         }
         check_role(context, command)?;
     }
@@ -329,20 +328,9 @@ fn check(
     Ok(command)
 }
 
-fn check_arguments(
-    command: Option<&'static Command>,
-    arguments: Arguments<'_>,
-) -> Result<&'static Command, CommandError> {
-    let command = command.ok_or_else(|| error::unknown(arguments))?;
-    if !command.takes(arguments.len()) {
-        return Err(CommandError::ArgumentCount { command: command.name.to_owned() });
-    }
-    Ok(command)
-}
-
 /// Refuses a write command on a follower, before the transaction starts writing.
 fn check_role(context: &Context<'_>, command: &Command) -> Result<(), CommandError> {
-    if !command.is_write() || matches!(context.server.role, Role::Leads { .. }) {
+    if !command.is_write() || context.server.is_writable {
         return Ok(());
     }
     Ok(context.server.keyspace.store().accepted(0).map(drop)?)

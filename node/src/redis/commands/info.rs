@@ -4,31 +4,29 @@
 use crate::redis::commands::options::is;
 use crate::redis::commands::table;
 use crate::redis::commands::{CommandError, Context};
+use crate::redis::host::Section;
 use crate::redis::server::Server;
-use crate::serve::admin::role_info;
-use crate::serve::process::{Memory, ProcessorTime};
-use crate::text::display_size;
 use slotcask_resp::Arguments;
 use slotcask_resp::REDIS_VERSION;
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-type Section = (&'static str, fn(&Server, &mut String));
+type Writer = fn(&Server, &mut String);
 
 /// This section must be requested, by its name or with `all`.
 const COMMANDSTATS: &str = "Commandstats";
 
-const SECTIONS: [Section; 11] = [
+const SECTIONS: [(&str, Writer); 11] = [
     ("Server", server),
     ("Clients", clients),
-    ("Memory", memory),
-    ("Persistence", persistence),
+    ("Memory", |server, text| server.host.info(Section::Memory, server, text)),
+    ("Persistence", |server, text| server.host.info(Section::Persistence, server, text)),
     ("Stats", stats),
-    ("Replication", replication),
-    ("CPU", cpu),
+    ("Replication", |server, text| server.host.info(Section::Replication, server, text)),
+    ("CPU", |server, text| server.host.info(Section::Cpu, server, text)),
     (COMMANDSTATS, commandstats),
     ("Errorstats", |server, text| server.counters.error_codes.describe(text)),
-    ("Cluster", cluster),
+    ("Cluster", |server, text| server.host.info(Section::Cluster, server, text)),
     ("Keyspace", keyspace),
 ];
 
@@ -52,9 +50,11 @@ pub fn info(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     Ok(())
 }
 
+/// Appends lines of `INFO`: `fields!(text, "name": value, ..)`.
+#[macro_export]
 macro_rules! fields {
     ($text:expr, $($name:literal: $value:expr),* $(,)?) => {
-        $(let _ = write!($text, concat!($name, ":{}\r\n"), $value);)*
+        $($text.push_str(&format!(concat!($name, ":{}\r\n"), $value));)*
     };
 }
 
@@ -68,7 +68,7 @@ fn server(server: &Server, text: &mut String) {
         "arch_bits": usize::BITS,
         "process_id": std::process::id(),
         "run_id": server.run_id,
-        "tcp_port": server.address.port(),
+        "tcp_port": server.settings.address.port(),
         "uptime_in_seconds": uptime,
         "uptime_in_days": uptime / 86_400,
     );
@@ -76,45 +76,9 @@ fn server(server: &Server, text: &mut String) {
 
 fn clients(server: &Server, text: &mut String) {
     fields!(text,
-        "connected_clients": server.clients.len(),
-        "maxclients": server.settings.clients_max,
+        "connected_clients": server.clients.count(),
+        "maxclients": server.clients.max(),
         "blocked_clients": server.clients.blocked(),
-    );
-}
-
-fn memory(server: &Server, text: &mut String) {
-    if let Some(memory) = Memory::of_this_process() {
-        fields!(text,
-            "used_memory": memory.resident,
-            "used_memory_human": display_size(memory.resident),
-            "used_memory_rss": memory.resident,
-            "used_memory_peak": memory.peak,
-            "used_memory_peak_human": display_size(memory.peak),
-        );
-    }
-    fields!(text,
-        "client_buffers_bytes": server.clients.buffers.size(),
-        "number_of_cached_scripts": server.clients.scripts.count(),
-        "used_memory_dataset": server.keyspace.table().size(),
-        "maxmemory": server.clients.maxmemory.size(),
-        "maxmemory_human": display_size(server.clients.maxmemory.size()),
-        "maxmemory_policy": server.clients.maxmemory.policy(),
-    );
-}
-
-fn persistence(server: &Server, text: &mut String) {
-    let last = server.backups.status();
-    let running = last.as_ref().is_some_and(|backup| backup.running);
-    let failed = last.as_ref().is_some_and(|backup| backup.error.is_some());
-    // The store is open before the first connection, and each write is synced before its answer.
-    fields!(text,
-        "loading": 0,
-        "aof_enabled": 1,
-        "aof_rewrite_in_progress": 0,
-        "aof_last_write_status": if server.failure().is_some() { "err" } else { "ok" },
-        "rdb_bgsave_in_progress": u8::from(running),
-        "rdb_last_save_time": server.backups.last_or_start(),
-        "rdb_last_bgsave_status": if failed { "err" } else { "ok" },
     );
 }
 
@@ -136,32 +100,8 @@ fn stats(server: &Server, text: &mut String) {
     );
 }
 
-fn replication(server: &Server, text: &mut String) {
-    match &server.cluster {
-        Some(member) => member.replication(text),
-        None => role_info::info(&server.role, text),
-    }
-}
-
-fn cpu(_: &Server, text: &mut String) {
-    if let Some(time) = ProcessorTime::of_this_process() {
-        fields!(text,
-            "used_cpu_sys": format_args!("{:.6}", time.system),
-            "used_cpu_user": format_args!("{:.6}", time.user),
-        );
-    }
-}
-
 fn commandstats(_: &Server, text: &mut String) {
     table::COMMANDS.iter().for_each(|command| command.stats.describe(command.name, text));
-}
-
-fn cluster(server: &Server, text: &mut String) {
-    // This field refers to Redis Cluster sharding, which this server does not have.
-    fields!(text, "cluster_enabled": 0);
-    if let Some(member) = &server.cluster {
-        member.info(text);
-    }
 }
 
 fn keyspace(server: &Server, text: &mut String) {

@@ -1,10 +1,46 @@
 //! Commands that list or delete keys.
 
+use crate::redis::commands::command::{Categories, Command, Route, Special, commands};
 use crate::redis::commands::options::{integer, is};
 use crate::redis::commands::{CommandError, Context};
+use crate::redis::commands::{dump, expiry, object, rename, server};
 use crate::redis::glob::Pattern;
+use crate::redis::host::Admin;
 use crate::redis::types::value::Value;
 use slotcask_resp::Arguments;
+
+/// The group `generic`.
+pub static COMMANDS: &[Command] = commands! { GENERIC:
+    "del" -2 TAKE ALL del, "Removes keys";
+    "exists" -2 READ ALL exists, "Counts how many of the given keys exist";
+    "expire" -3 TAKE_FAST ONE expiry::expire, "Sets a time to live in seconds";
+    "ttl" 2 READ ONE expiry::ttl, "Returns the time to live in seconds";
+    "unlink" -2 TAKE_FAST ALL del, "Removes keys";
+    "pexpire" -3 TAKE_FAST ONE expiry::pexpire, "Sets a time to live in milliseconds";
+    "expireat" -3 TAKE_FAST ONE expiry::expireat, "Sets an expiry time in seconds since 1970";
+    "pexpireat" -3 TAKE_FAST ONE expiry::pexpireat, "Sets an expiry time in milliseconds since 1970";
+    "pttl" 2 READ ONE expiry::pttl, "Returns the time to live in milliseconds";
+    "persist" 2 TAKE_FAST ONE expiry::persist, "Removes the expiry time of a key";
+    "expiretime" 2 READ ONE expiry::expiretime, "Returns the expiry time in seconds since 1970";
+    "pexpiretime" 2 READ ONE expiry::pexpiretime, "Returns the expiry time in milliseconds since 1970";
+    "type" 2 READ ONE kind, "Returns the type of a value: string, list or none";
+    "scan" -2 READ_PART NONE scan, "Returns a page of keys and the next cursor",
+        route: Route::Leader;
+    "keys" 2 READ_PART NONE keys, "Returns all keys that match a pattern",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "rename" 3 TAKE TWO rename::rename, "Renames a key";
+    "renamenx" 3 TAKE_FAST TWO rename::renamenx, "Renames a key if the new name does not exist";
+    "copy" -3 PUT TWO rename::copy, "Copies a value to another key";
+    "dump" 2 READ_PART ONE dump::dump, "Serializes a value for RESTORE";
+    "restore" -4 PUT ONE dump::restore, "Creates a key from the output of DUMP",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "object" -2 READ_PART THIRD object::object, "Reports how a value is stored",
+        subcommands: object::OBJECT;
+    "touch" -2 READ ALL exists, "Counts how many of the given keys exist";
+    "randomkey" 1 READ_PART NONE randomkey, "Returns a random key";
+    "wait" 3 PLAIN NONE server::by_host, "Waits until replicas have all earlier writes, and counts them",
+        special: Special::Host(Admin::Wait), categories: Categories::CONNECTION;
+};
 
 type Done = Result<(), CommandError>;
 
@@ -133,10 +169,10 @@ fn page(
     cursor: u64,
     count: usize,
 ) -> Result<(Vec<Vec<u8>>, u64), CommandError> {
-    let Some(status) = context.server.cluster.as_ref().and_then(|member| member.status()) else {
+    let Some(term) = context.server.term() else {
         return Ok(context.view.page(cursor, count)?);
     };
-    let term = (status.term % 256) << SHARD_SHIFT;
+    let term = (term % 256) << SHARD_SHIFT;
     let position = Some(cursor ^ term).filter(|position| position >> SHARD_SHIFT == 0);
     let (keys, next) = context.view.page(position.unwrap_or(0), count)?;
     Ok((keys, if next == 0 { 0 } else { next | term }))

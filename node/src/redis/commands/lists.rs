@@ -1,54 +1,35 @@
-//! Commands for lists. Each list is stored as a single value of at most [`LIST_MAX`] bytes. A list that becomes empty
-//! is deleted.
+//! Commands for lists.
 
-use crate::redis::commands::options::{integer, is};
+use crate::redis::commands::command::{Command, Flags, commands};
+use crate::redis::commands::options::integer;
 use crate::redis::commands::{CommandError, Context};
 use crate::redis::pubsub::blocked::{Blocked, Waiters};
-use crate::redis::types::value::{Items, LIST_MAX, ListWrite, Value, encode_list};
+use crate::redis::types::lists::{End, items, store, take};
+use crate::redis::types::value::ListWrite;
 use slotcask_resp::Arguments;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The group `list`.
+pub static COMMANDS: &[Command] = commands! { LIST:
+    "lpush" -3 PUT_FAST ONE lpush, "Adds items at the head of a list";
+    "rpush" -3 PUT_FAST ONE rpush, "Adds items at the tail of a list";
+    "lpushx" -3 PUT_FAST ONE lpush, "Adds items at the head of an existing list";
+    "rpushx" -3 PUT_FAST ONE rpush, "Adds items at the tail of an existing list";
+    "lpop" -2 TAKE_FAST ONE lpop, "Removes and returns the first items of a list";
+    "rpop" -2 TAKE_FAST ONE rpop, "Removes and returns the last items of a list";
+    "blpop" -3 BLOCKS BUT_LAST blpop, "Waits for an item, and pops it from the head of a list";
+    "brpop" -3 BLOCKS BUT_LAST brpop, "Waits for an item, and pops it from the tail of a list";
+    "llen" 2 READ ONE llen, "Returns the length of a list";
+    "lindex" 3 READ_PART ONE lindex, "Returns the list item at an index";
+    "lrange" 4 READ_PART ONE lrange, "Returns the list items between two indexes";
+    "ltrim" 4 TAKE ONE ltrim, "Keeps only the items between two indexes";
+    "lset" 4 PUT ONE lset, "Replaces the item at an index";
+    "lrem" 4 TAKE ONE lrem, "Removes items that equal the argument";
+};
+
 type Done = Result<(), CommandError>;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
-    Head,
-    Tail,
-}
-
-/// Returns the items of a stored value. A missing value has none.
-fn items(stored: Option<&[u8]>) -> Result<Vec<&[u8]>, CommandError> {
-    match stored.map_or(Value::List(Items::default()), Value::decode) {
-        Value::List(items) => Ok(items.collect()),
-        Value::String(_) => Err(CommandError::WrongType),
-        Value::Unreadable(reason) => Err(CommandError::Unreadable(reason)),
-    }
-}
-
-/// Writes a list and keeps its expiry time, or deletes the key if there are no items.
-fn store(context: &mut Context<'_>, key: &[u8], command: ListWrite, items: &[&[u8]]) -> Done {
-    if items.is_empty() {
-        return Ok(context.view.delete(key).map(drop)?);
-    }
-    let stored = encode_list(command, items.iter().copied()).ok_or_else(|| {
-        CommandError::Text(format!(
-            "ERR a list has at most {LIST_MAX} bytes, with 4 for each item; remove items, or store them under keys of their own"
-        ))
-    })?;
-    Ok(context.view.replace_stored(key, &stored)?)
-}
-
-/// Wakes a client that waits for the list at `key`, after the commit.
-pub fn announce(context: &mut Context<'_>, key: &[u8]) -> Done {
-    if context.server.cluster.is_some() {
-        return context.session.asked.publish(None, key, &[]);
-    }
-    let key = key.to_vec();
-    context.view.after_commit(move |server| server.clients.waiters.wake(&key));
-    Ok(())
-}
 
 /// `LPUSH key item ...`, and `LPUSHX`, which creates no list.
 pub fn lpush(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
@@ -72,8 +53,8 @@ fn push(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
             items.rotate_right(new);
         }
         let command = if end == End::Head { ListWrite::Lpush } else { ListWrite::Rpush };
-        store(context, key, command, &items)?;
-        announce(context, key)?;
+        store(&mut context.view, key, command, &items)?;
+        context.view.effects().wake(key)?;
     }
     context.replies.count(items.len() as u64);
     Ok(())
@@ -99,7 +80,7 @@ fn pop(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
         count.ok_or_else(|| CommandError::text("ERR value is out of range, must be positive"))
     };
     let count = arguments.from(2).next().map(positive).transpose()?;
-    match (take(context, arguments.get(1), end, count.unwrap_or(1))?, count) {
+    match (take(&mut context.view, arguments.get(1), end, count.unwrap_or(1))?, count) {
         (None, None) => context.replies.null(),
         (None, Some(_)) => context.replies.null_array(),
         (Some(taken), count) => {
@@ -110,27 +91,6 @@ fn pop(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
         }
     }
     Ok(())
-}
-
-/// Removes and returns up to `count` items. Returns `None` if there is no list.
-fn take(
-    context: &mut Context<'_>,
-    key: &[u8],
-    end: End,
-    count: usize,
-) -> Result<Option<Vec<Vec<u8>>>, CommandError> {
-    let Some(stored) = context.view.stored(key)? else { return Ok(None) };
-    let mut items = items(Some(&stored))?;
-    let count = count.min(items.len());
-    let taken = match end {
-        End::Head => items.drain(..count).map(<[u8]>::to_vec).collect(),
-        End::Tail => items.drain(items.len() - count..).rev().map(<[u8]>::to_vec).collect(),
-    };
-    if count > 0 {
-        let command = if end == End::Head { ListWrite::Lpop } else { ListWrite::Rpop };
-        store(context, key, command, &items)?;
-    }
-    Ok(Some(taken))
 }
 
 /// `BLPOP key ... timeout`.
@@ -147,7 +107,8 @@ pub fn brpop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 fn pop_first(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
     timeout(arguments)?;
     for key in arguments.from(1).take(arguments.len() - 2) {
-        if let Some(item) = take(context, key, end, 1)?.and_then(|mut taken| taken.pop()) {
+        if let Some(item) = take(&mut context.view, key, end, 1)?.and_then(|mut taken| taken.pop())
+        {
             context.replies.array(2);
             context.replies.bulk(key);
             context.replies.bulk(&item);
@@ -176,8 +137,13 @@ fn timeout(arguments: Arguments<'_>) -> Result<Option<Duration>, CommandError> {
 
 /// If the command is a valid blocking pop, registers it as a waiter for its keys. `len` is the size of the command in
 /// the input.
-pub fn block(waiters: &Arc<Waiters>, arguments: Arguments<'_>, len: usize) -> Option<Blocked> {
-    if arguments.len() < 3 || !(is(arguments.get(0), "BLPOP") || is(arguments.get(0), "BRPOP")) {
+pub fn block(
+    waiters: &Arc<Waiters>,
+    command: &Command,
+    arguments: Arguments<'_>,
+    len: usize,
+) -> Option<Blocked> {
+    if !command.flags.contains(Flags::BLOCKING) || !command.takes(arguments.len()) {
         return None;
     }
     let keys = arguments.from(1).take(arguments.len() - 2).map(<[u8]>::to_vec).collect();
@@ -234,7 +200,12 @@ pub fn ltrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let indexes = (integer(arguments.get(2))?, integer(arguments.get(3))?);
     let stored = context.view.stored(arguments.get(1))?;
     let items = items(stored.as_deref())?;
-    store(context, arguments.get(1), ListWrite::Ltrim, &items[positions(indexes, items.len())])?;
+    store(
+        &mut context.view,
+        arguments.get(1),
+        ListWrite::Ltrim,
+        &items[positions(indexes, items.len())],
+    )?;
     context.replies.ok();
     Ok(())
 }
@@ -246,7 +217,7 @@ pub fn lset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut items = items(Some(&stored))?;
     let at = position(integer(arguments.get(2))?, items.len());
     items[at.ok_or_else(|| CommandError::text("ERR index out of range"))?] = arguments.get(3);
-    store(context, key, ListWrite::Lset, &items)?;
+    store(&mut context.view, key, ListWrite::Lset, &items)?;
     context.replies.ok();
     Ok(())
 }
@@ -263,7 +234,7 @@ pub fn lrem(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let is_removed = |number: u64| (first..first + removed).contains(&number);
     items.retain(|item| *item != unwanted || !seen.next().is_some_and(is_removed));
     if removed > 0 {
-        store(context, key, ListWrite::Lrem, &items)?;
+        store(&mut context.view, key, ListWrite::Lrem, &items)?;
     }
     context.replies.count(removed);
     Ok(())

@@ -1,12 +1,15 @@
-//! The commands. `table` lists them, `dispatch` runs them, and the other files implement them.
+//! The commands. Each group has a table of `command` entries in the file of its main commands. `table` finds an entry,
+//! `gate` decides whether the client may run it, and `dispatch` runs it.
 
 mod bitfield;
 mod bits;
+pub mod command;
 mod config;
 mod counters;
 pub mod dispatch;
 pub mod dump;
 mod expiry;
+pub mod gate;
 mod info;
 mod keys;
 mod kill;
@@ -22,7 +25,7 @@ mod ranges;
 mod rename;
 mod script;
 mod server;
-mod session;
+pub mod session;
 mod slowlog;
 mod strings;
 mod subcommands;
@@ -32,11 +35,10 @@ mod transaction;
 
 pub use crate::redis::error::{CommandError, store_error};
 pub use crate::redis::glob::Pattern;
+pub use command::Command;
 pub use dispatch::{Ran, run};
 pub use lists::block;
-pub use server::shuts_down_now;
-pub use session::{authenticate, client_name, greet, log_in};
-pub use table::{Command, find, last_command};
+pub use table::{find, last_command};
 
 use crate::redis::backend::forward::Asked;
 use crate::redis::backend::replicas::Count;
@@ -45,7 +47,7 @@ use crate::redis::commands::queue::Queue;
 use crate::redis::commands::transaction::Watched;
 use crate::redis::connection::client::Client;
 use crate::redis::keyspace::view::View;
-use crate::redis::lanes::{Lane, may_block};
+use crate::redis::lanes::may_block;
 use crate::redis::pubsub::blocked::Blocked;
 use crate::redis::pubsub::feed::Feed;
 use crate::redis::server::Server;
@@ -54,10 +56,6 @@ use crate::redis::stats::counters::Tally;
 use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
 use std::sync::Arc;
-
-/// Writes of at least this size may block even if the log has room, because they may wait for earlier writes to reach
-/// the disk.
-const LARGE: usize = 16 << 10;
 
 /// State of a connection between commands.
 #[derive(Debug, Default)]
@@ -130,13 +128,7 @@ impl Context<'_> {
 
 /// The implementation of a command. It writes exactly one answer; if it fails, its output is discarded. It may be
 /// retried until its writes are committed, so any other side effect must be idempotent.
-type Run = fn(&mut Context<'_>, Arguments<'_>) -> Result<(), CommandError>;
-
-/// Returns the lane for a command of `len` bytes, if it may block its thread.
-pub fn lane(arguments: Arguments<'_>, len: usize, server: &Server) -> Option<Lane> {
-    let has_backpressure = || len >= LARGE || server.has_backpressure();
-    find(arguments.get(0)).and_then(|command| command.lane(has_backpressure))
-}
+pub type Run = fn(&mut Context<'_>, Arguments<'_>) -> Result<(), CommandError>;
 
 /// Resets the counters of all commands.
 pub fn reset_stats() {

@@ -100,7 +100,7 @@ pub fn pause(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let time = Duration::from_millis(u64::try_from(time).map_err(|_| wrong("negative"))?);
     let end = Instant::now().checked_add(time).ok_or_else(|| wrong("out of range"))?;
     // Begin the pause after the commit, so that later commands of the same transaction still run.
-    context.view.after_commit(move |server| server.clients.pause.begin(end, is_for_writes));
+    context.view.effects().pauses.push(Some((end, is_for_writes)));
     context.replies.ok();
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::redis::commands::subcommands::{self, Subcommand, subcommands};
 use crate::redis::commands::{CommandError, Context, Pattern};
-use crate::redis::pubsub::channels::Kind;
+use crate::redis::effects::Kind;
 use slotcask_resp::Arguments;
 
 type Done = Result<(), CommandError>;
@@ -19,24 +19,12 @@ pub fn spublish(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 fn send(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind) -> Done {
     let (channel, text) = (arguments.get(1), arguments.get(2));
-    let channels = &context.server.clients.channels;
     if !context.view.is_in_transaction() {
-        context.replies.count(channels.publish(kind, channel, text));
-        if let Some(member) = &context.server.cluster {
-            member.publish(kind, channel, text);
-        }
+        context.replies.count(context.server.publish(kind, channel, text));
         return Ok(());
     }
-    context.replies.count(channels.audience(kind, channel));
-    if context.server.cluster.is_some() {
-        return context.session.asked.publish(Some(kind), channel, text);
-    }
-    context.view.add_message(channel.len() + text.len());
-    let (channel, text) = (channel.to_vec(), text.to_vec());
-    context.view.after_commit(move |server| {
-        server.clients.channels.publish(kind, &channel, &text);
-    });
-    Ok(())
+    context.replies.count(context.server.clients.channels.audience(kind, channel));
+    context.view.effects().publish(Some(kind), channel, text)
 }
 
 const PUBSUB: &[Subcommand] = subcommands! {

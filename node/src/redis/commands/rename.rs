@@ -1,7 +1,7 @@
 //! Commands that move and copy keys, with their expiry times.
 
 use crate::redis::commands::options::{integer, is};
-use crate::redis::commands::{CommandError, Context, lists};
+use crate::redis::commands::{CommandError, Context};
 use crate::redis::keyspace::Until;
 use crate::redis::types::value::ListWrite;
 use slotcask::Expiry;
@@ -23,7 +23,7 @@ fn duplicate(
     let is_list = command.note(&mut value);
     context.view.put_stored(to, &value, until)?;
     if is_list {
-        lists::announce(context, to)?;
+        context.view.effects().wake(to)?;
     }
     Ok(true)
 }

@@ -1,8 +1,11 @@
 //! Commands that run scripts, and `SCRIPT`.
 
+use crate::redis::commands::command::{Command, Flags, Route, Special, commands};
 use crate::redis::commands::options::{integer, is};
+use crate::redis::commands::server;
 use crate::redis::commands::subcommands::{self, Subcommand, subcommands};
 use crate::redis::commands::{self, CommandError, Context, dispatch};
+use crate::redis::lanes::Lane;
 use crate::redis::lanes::may_block;
 use bytes::BytesMut;
 use slotcask::Error;
@@ -11,6 +14,22 @@ use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+/// The group `scripting`.
+pub static COMMANDS: &[Command] = commands! { SCRIPTING:
+    "eval" -3 SCRIPT NONE eval, "Runs a script",
+        special: Special::Eval, lane: Some(Lane::Writes);
+    "evalsha" -3 SCRIPT NONE evalsha, "Runs a script by its SHA-1 digest",
+        special: Special::Eval, lane: Some(Lane::Writes);
+    "eval_ro" -3 SCRIPT NONE eval_ro, "Runs a read-only script",
+        special: Special::Eval, route: Route::Leader;
+    "evalsha_ro" -3 SCRIPT NONE evalsha_ro, "Runs a read-only script by its SHA-1 digest",
+        special: Special::Eval, route: Route::Leader;
+    "script" -2 NEVER NONE script, "Manages the script cache",
+        special: Special::Script;
+    "function" -2 ADMIN NONE server::function, "Accepts only FLUSH, because functions are not supported",
+        subcommands: server::FUNCTION;
+};
 
 type Done = Result<(), CommandError>;
 
@@ -151,13 +170,10 @@ fn call(
         Some(command) if !command.takes(arguments.len()) => {
             Some("ERR Wrong number of args calling Redis command from script")
         }
-        Some(command) if command.flags.contains(&"noscript") => {
+        Some(command) if command.flags.contains(Flags::NOSCRIPT) => {
             Some("ERR This Redis command is not allowed from script")
         }
-        Some(command)
-            if is_read_only
-                && (command.is_write() || matches!(command.name, "publish" | "spublish")) =>
-        {
+        Some(command) if is_read_only && command.has_effects() => {
             Some("ERR Write commands are not allowed from read-only scripts.")
         }
         Some(command) if *is_full && command.needs_memory() => {

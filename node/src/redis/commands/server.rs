@@ -1,13 +1,51 @@
-//! Commands that describe the server, and `SHUTDOWN`.
+//! Commands that describe the server.
 
+use crate::redis::commands::command::{Categories, Special, commands};
 use crate::redis::commands::options::{integer, is};
 use crate::redis::commands::subcommands::{self, Subcommand, subcommands};
-use crate::redis::commands::table::{self, Command};
+use crate::redis::commands::{Command, table};
 use crate::redis::commands::{CommandError, Context};
-use crate::serve::role::NextRole;
+use crate::redis::commands::{config, info, keys, object, slowlog};
+use crate::redis::host::Admin;
+use crate::redis::lanes::Lane;
 use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The group `server`.
+pub static COMMANDS: &[Command] = commands! { SERVER:
+    "memory" -2 READ_PART THIRD object::memory, "Reports the size of a key and its value",
+        subcommands: object::MEMORY;
+    "dbsize" 1 READ NONE keys::dbsize, "Returns the number of keys",
+        categories: Categories::KEYSPACE;
+    "flushdb" -1 TAKE NONE keys::flush, "Removes all keys",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "flushall" -1 TAKE NONE keys::flush, "Removes all keys",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "command" -1 SLOW NONE command, "Describes the supported commands",
+        categories: Categories::CONNECTION, subcommands: COMMAND;
+    "config" -2 ADMIN NONE config::config, "Reads and changes settings",
+        subcommands: config::SUBCOMMANDS;
+    "slowlog" -2 ADMIN NONE slowlog::slowlog, "Reads or clears the log of slow commands",
+        subcommands: slowlog::SUBCOMMANDS;
+    "time" 1 PLAIN NONE time, "Returns the server's time as seconds since 1970 and microseconds";
+    "info" -1 SLOW NONE info::info, "Returns information and statistics about the server",
+        special: Special::Info, lane: Some(Lane::Statistics), categories: Categories::DANGEROUS;
+    "role" 1 OWN NONE by_host, "Returns the replication role: master or replica",
+        special: Special::Host(Admin::Role), lane: Some(Lane::Statistics), categories: Categories::ADMIN;
+    "replicaof" 3 ADMIN NONE by_host, "Follows a leader; REPLICAOF NO ONE promotes this server",
+        special: Special::Host(Admin::ReplicaOf), lane: Some(Lane::Statistics);
+    "slaveof" 3 ADMIN NONE by_host, "The former name of REPLICAOF",
+        special: Special::Host(Admin::ReplicaOf), lane: Some(Lane::Statistics);
+    "bgsave" -1 ADMIN NONE by_host, "Starts a backup in the background",
+        special: Special::Host(Admin::BgSave), lane: Some(Lane::Statistics);
+    "lastsave" 1 PLAIN NONE by_host, "Returns the start time of the last successful backup",
+        special: Special::Host(Admin::LastSave), categories: Categories::ADMIN;
+    "slotcask" -2 ALONE NONE by_host, "Manages replication, backups and the cluster",
+        special: Special::Host(Admin::Slotcask), lane: Some(Lane::Statistics);
+    "shutdown" -1 ALONE NONE by_host, "Stops the server; all acknowledged writes are kept",
+        special: Special::Host(Admin::Shutdown);
+};
 
 type Done = Result<(), CommandError>;
 
@@ -53,7 +91,7 @@ pub fn command(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             replies.array(keys.len());
             keys.iter().for_each(|key| replies.bulk(key));
         }
-        Some(_) if is_all => document(table::COMMANDS.iter().collect(), replies),
+        Some(_) if is_all => document(table::COMMANDS.clone(), replies),
         Some(_) => document(named.flatten().collect(), replies),
         None => {}
     }
@@ -64,7 +102,7 @@ pub fn command(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
     let invalid = |what: &str| CommandError::Text(format!("ERR Invalid {what}"));
     let command = table::find(words[0]).ok_or_else(|| invalid("command specified"))?;
-    let is_script = command.name.starts_with("eval");
+    let is_script = command.special == Special::Eval;
     if !is_script && command.keys.0 == 0 {
         return Err(CommandError::text("ERR The command has no key arguments"));
     }
@@ -82,8 +120,8 @@ fn describe(command: &Command, replies: &mut Replies) {
     replies.array(10);
     replies.bulk(command.name.as_bytes());
     replies.integer(command.arity.into());
-    replies.set(command.flags.len());
-    command.flags.iter().for_each(|flag| replies.simple(flag));
+    replies.set(command.flags.iter().count());
+    command.flags.iter_names().for_each(|(flag, _)| replies.simple(&flag.to_ascii_lowercase()));
     let (first, last, step) = command.keys;
     [first, last, step].into_iter().for_each(|number| replies.integer(number.into()));
     // Categories of access lists, hints, key specifications and subcommands are empty.
@@ -134,28 +172,10 @@ pub fn time(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Checks the options of `SHUTDOWN` when no shutdown is in progress. Returns whether `NOW` is among them.
-pub fn shuts_down_now(arguments: Arguments<'_>) -> Result<bool, CommandError> {
-    if arguments.len() == 2 && is(arguments.get(1), "ABORT") {
-        return Err(CommandError::text("ERR No shutdown in progress."));
+/// Passes an administrative command to the host.
+pub fn by_host(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    match table::find(arguments.get(0)).map(|command| command.special) {
+        Some(Special::Host(admin)) => context.server.host.run(admin, context, arguments),
+        _ => Err(crate::redis::error::unknown(arguments)),
     }
-    let words = ["NOSAVE", "SAVE", "NOW", "FORCE"];
-    let is_known = |given: &[u8]| words.iter().any(|word| is(given, word));
-    let has = |word: &str| arguments.from(1).any(|given| is(given, word));
-    if !arguments.from(1).all(is_known) || has("SAVE") && has("NOSAVE") {
-        return Err(CommandError::Syntax);
-    }
-    Ok(has("NOW"))
-}
-
-/// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE]` stops the server like a signal does. All writes are durable. Unless `NOW`
-/// is given, the server waits for followers that lack records. The connection closes without an answer.
-pub fn shutdown(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let is_now = shuts_down_now(arguments)?;
-    context.session.closing = true;
-    match is_now {
-        true => context.server.end_with(NextRole::EndNow),
-        false => context.server.shut_down(),
-    }
-    Ok(())
 }

@@ -1,18 +1,48 @@
 //! Commands for the connection itself.
 
+use crate::redis::commands::command::Route;
+use crate::redis::commands::command::{Command, Special, commands};
+use crate::redis::commands::gate;
 use crate::redis::commands::kill::{client_type, has_type, kill};
 use crate::redis::commands::modes::{self, Muted};
 use crate::redis::commands::options::{integer, is, text};
 use crate::redis::commands::subcommands::{self, Subcommand, subcommands};
 use crate::redis::commands::{CommandError, Context};
 use crate::redis::connection::client::Client;
-use crate::serve::role::Role;
 use slotcask_net::Secret;
 use slotcask_resp::Arguments;
 use slotcask_resp::REDIS_VERSION;
 use slotcask_resp::Replies;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// The group `connection`.
+pub static COMMANDS: &[Command] = commands! { CONNECTION:
+    "ping" -1 PLAIN NONE ping, "Returns PONG, or the argument",
+        special: Special::Ping, route: Route::Short;
+    "echo" 2 PLAIN NONE echo, "Returns the argument",
+        route: Route::Short;
+    "hello" -1 OPEN NONE hello, "Selects the protocol version, and optionally authenticates",
+        special: Special::Hello;
+    "auth" -2 OPEN NONE auth, "Authenticates the connection",
+        special: Special::Auth;
+    "quit" -1 OPEN NONE quit, "Closes the connection",
+        special: Special::Quit;
+    "select" 2 PLAIN NONE select, "Selects a database; only 0 exists",
+        special: Special::Select;
+    "reset" 1 OPEN NONE reset, "Resets the connection to its initial state",
+        special: Special::Reset;
+    "client" -2 OWN NONE client, "Inspects and manages connections",
+        special: Special::Client, subcommands: CLIENT;
+};
+
+/// The group `cluster`.
+pub static CLUSTER: &[Command] = commands! { CLUSTER:
+    "readonly" 1 OWN NONE readonly, "Runs later reads on this cluster member, which may lag",
+        special: Special::ReadOnly;
+    "readwrite" 1 OWN NONE readonly, "Runs later reads on the cluster's leader again",
+        special: Special::ReadWrite;
+};
 
 type Done = Result<(), CommandError>;
 
@@ -60,7 +90,7 @@ pub fn reset(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     if client.trusted.load(Ordering::Relaxed) {
         client.secret_due_ms.store(context.server.clients.now_ms(), Ordering::Relaxed);
     }
-    client.trusted.store(context.server.secret.is_none(), Ordering::Release);
+    client.trusted.store(context.server.clients.secret.is_none(), Ordering::Release);
     client.name.lock().clear();
     context.replies.simple("RESET");
     Ok(())
@@ -82,52 +112,41 @@ pub fn select(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `AUTH [username] password`.
 pub fn auth(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    log_in(context.server.secret.as_deref(), context.client, arguments)?;
+    gate::log_in(context.server.clients.secret.as_deref(), context.client, arguments)?;
     context.replies.ok();
-    Ok(())
-}
-
-/// Checks the arguments of `AUTH`, and trusts the client if they are right.
-pub fn log_in(secret: Option<&Secret>, client: &Client, arguments: Arguments<'_>) -> Done {
-    match arguments.len() {
-        1 => Err(CommandError::ArgumentCount { command: "auth".to_owned() }),
-        2 if secret.is_none() => Err(CommandError::text(
-            "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
-        )),
-        2 => authenticate(secret, client, (b"default", arguments.get(1))),
-        3 => authenticate(secret, client, (arguments.get(1), arguments.get(2))),
-        _ => Err(CommandError::Syntax),
-    }
-}
-
-/// Checks user and secret. If the server has no secret, the default user may give any password.
-pub fn authenticate(
-    secret: Option<&Secret>,
-    client: &Client,
-    (user, given): (&[u8], &[u8]),
-) -> Done {
-    if user != b"default" || !secret.is_none_or(|secret| secret.is(given)) {
-        return Err(CommandError::WrongSecret);
-    }
-    client.trusted.store(true, Ordering::Relaxed);
     Ok(())
 }
 
 /// `HELLO [version [AUTH username password] [SETNAME name]]`.
 pub fn hello(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let mut resp3 = context.replies.resp3;
-    if arguments.len() > 1 {
-        resp3 = match integer(arguments.get(1)) {
-            Ok(2) => false,
-            Ok(3) => true,
-            Ok(_) => return Err(CommandError::text("NOPROTO unsupported protocol version")),
-            Err(_) => {
-                return Err(CommandError::text(
-                    "ERR Protocol version is not an integer or out of range",
-                ));
-            }
-        };
+    let (secret, is_master) =
+        (context.server.clients.secret.as_deref(), context.server.host.is_master());
+    greet((secret, is_master), context.client, context.replies, arguments)
+}
+
+/// Returns whether `HELLO` selects version 3 of the protocol. `resp3` is the current choice.
+///
+/// # Errors
+/// If the version is neither 2 nor 3.
+pub fn selects_resp3(arguments: Arguments<'_>, resp3: bool) -> Result<bool, CommandError> {
+    match arguments.from(1).next().map(integer) {
+        None => Ok(resp3),
+        Some(Ok(version @ (2 | 3))) => Ok(version == 3),
+        Some(Ok(_)) => Err(CommandError::text("NOPROTO unsupported protocol version")),
+        Some(Err(_)) => {
+            Err(CommandError::text("ERR Protocol version is not an integer or out of range"))
+        }
     }
+}
+
+/// Runs `HELLO`, which needs no store.
+pub fn greet(
+    (secret, is_master): (Option<&Secret>, bool),
+    client: &Client,
+    replies: &mut Replies,
+    arguments: Arguments<'_>,
+) -> Done {
+    let resp3 = selects_resp3(arguments, replies.resp3)?;
     let (mut credentials, mut name) = (None, None);
     let mut at = 2;
     while at < arguments.len() {
@@ -146,25 +165,35 @@ pub fn hello(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
     }
     if let Some(credentials) = credentials {
-        authenticate(context.server.secret.as_deref(), context.client, credentials)?;
+        gate::authenticate(secret, client, credentials)?;
     }
-    if !context.client.trusted.load(Ordering::Relaxed) {
+    if gate::authorize(client, None).is_err() {
         return Err(CommandError::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         ));
     }
     if let Some(name) = name {
-        *context.client.name.lock() = name;
+        *client.name.lock() = name;
     }
-    context.replies.resp3 = resp3;
-    context.client.resp3.store(resp3, Ordering::Relaxed);
-    let cluster = context.server.cluster.as_ref().and_then(|member| member.status());
-    let role = match context.server.role {
-        Role::Leads { .. } if cluster.is_some_and(|status| !status.is_leader()) => "replica",
-        Role::Leads { .. } => "master",
-        Role::Follows { .. } | Role::Rests { .. } => "replica",
-    };
-    greet(context.replies, context.client.id, role);
+    replies.resp3 = resp3;
+    client.resp3.store(resp3, Ordering::Relaxed);
+    replies.map(7);
+    for (name, value) in [("server", "slotcask"), ("version", REDIS_VERSION)] {
+        replies.bulk(name.as_bytes());
+        replies.bulk(value.as_bytes());
+    }
+    replies.bulk(b"proto");
+    replies.integer(if replies.resp3 { 3 } else { 2 });
+    replies.bulk(b"id");
+    replies.count(client.id);
+    for (name, value) in
+        [("mode", "standalone"), ("role", if is_master { "master" } else { "replica" })]
+    {
+        replies.bulk(name.as_bytes());
+        replies.bulk(value.as_bytes());
+    }
+    replies.bulk(b"modules");
+    replies.array(0);
     Ok(())
 }
 
@@ -217,7 +246,7 @@ pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         Some("PAUSE") => modes::pause(context, arguments)?,
         Some("UNPAUSE") => {
             // Deferred like PAUSE, so that both keep their order within a transaction.
-            context.view.after_commit(|server| server.clients.pause.end());
+            context.view.effects().pauses.push(None);
             context.replies.ok();
         }
         Some("INFO") => {
@@ -258,23 +287,4 @@ fn select_clients(
         _ => return Err(CommandError::Syntax),
     }
     Ok(())
-}
-
-/// Writes the answer to `HELLO`.
-pub fn greet(replies: &mut Replies, id: u64, role: &str) {
-    replies.map(7);
-    for (name, value) in [("server", "slotcask"), ("version", REDIS_VERSION)] {
-        replies.bulk(name.as_bytes());
-        replies.bulk(value.as_bytes());
-    }
-    replies.bulk(b"proto");
-    replies.integer(if replies.resp3 { 3 } else { 2 });
-    replies.bulk(b"id");
-    replies.count(id);
-    for (name, value) in [("mode", "standalone"), ("role", role)] {
-        replies.bulk(name.as_bytes());
-        replies.bulk(value.as_bytes());
-    }
-    replies.bulk(b"modules");
-    replies.array(0);
 }

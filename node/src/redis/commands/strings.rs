@@ -1,9 +1,39 @@
 //! Commands that read and write values.
 
+use crate::redis::commands::command::{Command, Route, commands};
 use crate::redis::commands::options::{Clock, is};
 use crate::redis::commands::{CommandError, Context, expiry};
+use crate::redis::commands::{counters, lcs, ranges};
 use crate::redis::keyspace::Until;
+use crate::redis::lanes::Lane;
 use slotcask_resp::Arguments;
+
+/// The group `string`.
+pub static COMMANDS: &[Command] = commands! { STRING:
+    "get" 2 READ ONE get, "Returns the value of a key";
+    "set" -3 PUT ONE set, "Sets the value of a key";
+    "incr" 2 PUT_FAST ONE counters::incr, "Increments an integer by one";
+    "mget" -2 READ ALL mget, "Returns the values of several keys";
+    "mset" -3 PUT PAIRS mset, "Sets the values of several keys";
+    "setex" 4 PUT ONE setex, "Sets a value with a time to live in seconds";
+    "psetex" 4 PUT ONE psetex, "Sets a value with a time to live in milliseconds";
+    "setnx" 3 PUT_FAST ONE setnx, "Sets a value if the key does not exist";
+    "getset" 3 PUT_FAST ONE getset, "Sets a new value and returns the old value";
+    "msetnx" -3 PUT PAIRS msetnx, "Sets several values if none of the keys exists";
+    "getrange" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
+    "substr" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
+    "setrange" 4 PUT ONE ranges::setrange, "Overwrites part of a value";
+    "getdel" 2 TAKE_FAST ONE getdel, "Returns a value and deletes its key";
+    "getex" -2 TAKE_FAST ONE getex, "Returns a value and changes its expiry time";
+    "lcs" -3 READ_PART TWO lcs::lcs, "Finds the longest common subsequence of two values",
+        lane: Some(Lane::Scans), route: Route::Long;
+    "strlen" 2 READ ONE strlen, "Returns the length of a value in bytes";
+    "append" 3 PUT_FAST ONE append, "Appends bytes to a value";
+    "decr" 2 PUT_FAST ONE counters::decr, "Decrements an integer by one";
+    "incrby" 3 PUT_FAST ONE counters::incrby, "Increments an integer by the given amount";
+    "decrby" 3 PUT_FAST ONE counters::decrby, "Decrements an integer by the given amount";
+    "incrbyfloat" 3 PUT_FAST ONE counters::incrbyfloat, "Increments a floating-point number";
+};
 
 type Done = Result<(), CommandError>;
 

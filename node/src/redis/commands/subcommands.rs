@@ -1,7 +1,7 @@
 //! Subcommands: names, numbers of arguments, and `HELP`.
 
+use crate::redis::commands::command::takes;
 use crate::redis::commands::options::{is, text};
-use crate::redis::commands::table::takes;
 use crate::redis::commands::{CommandError, Context};
 use slotcask_resp::Arguments;
 

@@ -1,13 +1,36 @@
 //! Commands that subscribe to events.
 
+use crate::redis::commands::command::{Command, Special, commands};
 use crate::redis::commands::options::is;
+use crate::redis::commands::publish;
 use crate::redis::commands::{CommandError, Context};
+use crate::redis::effects::Kind;
 use crate::redis::pubsub::changes::{Changes, Wanted};
-use crate::redis::pubsub::channels::Kind;
 use crate::redis::pubsub::feed::{Feed, Subscriptions};
 use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
 use std::sync::atomic::Ordering;
+
+/// The group `pubsub`.
+pub static COMMANDS: &[Command] = commands! { PUBSUB:
+    "subscribe" -2 EVENTS NONE subscribe, "Subscribes to channels",
+        special: Special::Subscription;
+    "psubscribe" -2 EVENTS NONE psubscribe, "Subscribes to all channels that match patterns",
+        special: Special::Subscription;
+    "unsubscribe" -1 EVENTS NONE unsubscribe, "Unsubscribes from channels",
+        special: Special::Subscription;
+    "punsubscribe" -1 EVENTS NONE punsubscribe, "Unsubscribes from patterns",
+        special: Special::Subscription;
+    "ssubscribe" -2 EVENTS NONE ssubscribe, "Subscribes to shard channels",
+        special: Special::Subscription;
+    "sunsubscribe" -1 EVENTS NONE sunsubscribe, "Unsubscribes from shard channels",
+        special: Special::Subscription;
+    "publish" 3 SEND NONE publish::publish, "Sends a message to the subscribers of a channel";
+    "spublish" 3 SEND NONE publish::spublish, "Sends a message to the subscribers of a shard channel";
+    "pubsub" -2 SLOW NONE publish::pubsub, "Lists active channels and counts their subscribers";
+    "slotcask.watch" -2 EVENTS NONE watch, "Streams the events of a table from a given position",
+        special: Special::Events;
+};
 
 type Done = Result<(), CommandError>;
 
@@ -43,13 +66,11 @@ pub fn sunsubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done
 
 fn add(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind, word: &str) -> Done {
     let (server, client) = (context.server, context.client);
-    let new = || {
-        Feed::Channels(Subscriptions::new(&server.clients.channels, client, server.cluster.clone()))
-    };
+    let new = || Feed::Channels(Subscriptions::new(&server.clients.channels, client));
     let feed = context.session.feed.get_or_insert_with(new);
     let Feed::Channels(subscriptions) = feed else { return Err(watching()) };
     for name in arguments.from(1) {
-        subscriptions.add(kind, name, &server.keyspace);
+        subscriptions.add(kind, name, server);
         confirm(context.replies, word, Some(name), subscriptions.count(kind));
     }
     Ok(())

@@ -1,34 +1,49 @@
 //! `MULTI` and `WATCH`. The commands of a transaction are queued, and `EXEC` evaluates them in one view, whose writes are
 //! committed together.
 
+use crate::redis::commands::command::{Special, commands};
 use crate::redis::commands::queue::Queue;
-use crate::redis::commands::table::{self, Command};
+use crate::redis::commands::{Command, table};
 use crate::redis::commands::{CommandError, Context, Session, dispatch};
 use crate::redis::keyspace::Keyspace;
 use crate::redis::keyspace::absent::AbsentKey;
+use crate::redis::lanes::Lane;
 use slotcask::Error;
 use slotcask_resp::Arguments;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-type Done = Result<(), CommandError>;
+/// The group `transactions`.
+pub static COMMANDS: &[Command] = commands! { TRANSACTIONS:
+    "multi" 1 OWN NONE multi, "Begins a transaction: the next commands are queued",
+        special: Special::Multi;
+    "exec" 1 OWN NONE exec, "Runs the queued commands atomically",
+        special: Special::Exec, lane: Some(Lane::Writes);
+    "discard" 1 OWN NONE discard, "Discards the queued commands",
+        special: Special::Discard;
+    "watch" -2 OWN ALL watch, "Makes EXEC abort if one of the given keys changes",
+        special: Special::Watch;
+    "unwatch" 1 OWN NONE unwatch, "Stops watching all keys",
+        special: Special::Unwatch;
+};
 
-/// Commands that run at once inside a transaction.
-const IMMEDIATE: [&str; 6] = ["multi", "exec", "discard", "watch", "quit", "reset"];
+type Done = Result<(), CommandError>;
 
 /// While the buffers of all clients are full, a client may not queue commands or watch keys beyond this size in bytes.
 const KEPT: usize = 64 << 10;
 
 /// Returns whether a command is queued instead of run.
 pub fn queues(session: &Session, command: &Command) -> bool {
-    session.queue.is_some() && !IMMEDIATE.contains(&command.name)
+    use Special::{Discard, Exec, Multi, Quit, Reset, Watch};
+    session.queue.is_some()
+        && !matches!(command.special, Multi | Exec | Discard | Watch | Quit | Reset)
 }
 
 /// Returns whether a command, or one that `EXEC` will run, may need memory for keys and values.
 pub fn needs_memory(session: &Session, command: &Command) -> bool {
     let needs = |command: &Command| command.needs_memory();
     match &session.queue {
-        Some(queue) if command.name == "exec" => {
+        Some(queue) if command.special == Special::Exec => {
             queue.commands().any(|arguments| table::find(arguments.get(0)).is_some_and(needs))
         }
         _ => needs(command),
@@ -66,7 +81,7 @@ pub fn reject(
     error: CommandError,
 ) -> CommandError {
     let Some(queue) = &mut session.queue else { return error };
-    if command.is_none_or(|command| command.name != "exec") {
+    if command.is_none_or(|command| command.special != Special::Exec) {
         queue.abort();
         return error;
     }
@@ -79,7 +94,7 @@ pub fn reject(
 /// Ends the transaction once `EXEC` has finished. `EXEC` cannot do so itself, because it may be retried.
 pub fn after(session: &mut Session, command: &Command) {
     // Without MULTI, EXEC keeps the watched keys.
-    if command.name == "exec" && session.queue.is_some() {
+    if command.special == Special::Exec && session.queue.is_some() {
         session.end_transaction();
     }
 }
@@ -120,7 +135,7 @@ fn run(context: &mut Context<'_>, queue: &Queue, watched: &Watched) -> Done {
     }
     context.view.join_transaction(false);
     // A long script reads a snapshot, which must begin before the commands in front of it.
-    let is_script = |command: &Command| command.name.starts_with("eval");
+    let is_script = |command: &Command| command.special == Special::Eval;
     let mut commands = queue.commands().filter_map(|it| table::find(it.get(0)));
     if context.runs_long_scripts() && commands.any(is_script) {
         context.view.begin_snapshot()?;

@@ -32,7 +32,7 @@ pub fn take(
     if command.runs_again() {
         context.replies.limit();
     }
-    if command.class() != Class::Read || !may_block() {
+    if command.class != Class::Read || !may_block() {
         return Ok(None);
     }
     // Values are read one after the other.

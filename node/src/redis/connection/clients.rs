@@ -6,6 +6,7 @@
 use crate::redis::commands::{Session, find, last_command};
 use crate::redis::connection::client::{Client, Ended, Phase};
 use crate::redis::connection::registry::Registry;
+use crate::redis::effects::{self, Effects};
 use crate::redis::keyspace::maxmemory::MaxMemory;
 use crate::redis::pause::Pause;
 use crate::redis::pubsub::blocked::Waiters;
@@ -14,11 +15,11 @@ use crate::redis::pubsub::notifications::Notifications;
 use crate::redis::settings::Settings;
 use crate::redis::stats::counters::Counters;
 use crate::redis::stats::slow_log::SlowLog;
-use crate::serve::descriptors::{self, Port};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use slotcask_lua::Library;
 use slotcask_net::Accepting;
+use slotcask_net::Secret;
 use slotcask_net::Stream;
 use slotcask_net::socket;
 use slotcask_net::tls::Tls;
@@ -72,14 +73,18 @@ pub struct Clients {
     /// Milliseconds since `began`, updated at each check.
     now_ms: AtomicU64,
     next_id: AtomicU64,
-    pub settings: Settings,
+    pub(crate) settings: Settings,
     /// Maximum number of connections.
     max: AtomicUsize,
     /// A spare descriptor. It is closed to accept and refuse a connection when the process has run out of descriptors.
     spare: Mutex<Option<OwnedFd>>,
-    /// Clients need no secret.
-    pub is_open: bool,
-    pub counters: Arc<Counters>,
+    /// The secret that clients must send, if any.
+    pub secret: Option<Arc<Secret>>,
+    /// Stands in for the real client when a member of a cluster runs forwarded commands.
+    pub(crate) placeholder: Arc<Client>,
+    /// The time and the count of commands at the last update of their rate.
+    rate_since: Mutex<(u64, u64)>,
+    pub(crate) counters: Arc<Counters>,
     all: Mutex<Registry>,
     /// The current second, and its number of lines for [`Clients::may_log`].
     logged: Mutex<(u64, u64)>,
@@ -105,17 +110,20 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Creates the state without connections.
-    pub fn new(settings: Settings, is_open: bool, counters: Arc<Counters>) -> Self {
+    /// Creates the state without connections. `max` is their maximum number.
+    pub fn new(settings: Settings, secret: Option<Arc<Secret>>, max: usize) -> Self {
+        let nowhere = SocketAddr::from(([0; 4], 0));
         Self {
             began: Instant::now(),
             now_ms: 0.into(),
             next_id: 1.into(),
             settings,
-            max: descriptors::connections_max(Port::Clients).into(),
+            max: max.into(),
             spare: Mutex::default(),
-            is_open,
-            counters,
+            secret,
+            placeholder: Arc::new(Client::new(0, (nowhere, None), false, 0, true)),
+            rate_since: Mutex::default(),
+            counters: Arc::default(),
             all: Mutex::default(),
             logged: Mutex::default(),
             transfers: Mutex::default(),
@@ -133,10 +141,38 @@ impl Clients {
         }
     }
 
-    /// Lowers the maximum number of connections to fit the descriptors left after opening the store.
-    pub fn fit_descriptors(&self) {
-        descriptors::fit(self.len());
-        self.max.store(descriptors::connections_max(Port::Clients), Ordering::Relaxed);
+    /// Changes the maximum number of connections.
+    pub fn set_max(&self, max: usize) {
+        self.max.store(max, Ordering::Relaxed);
+    }
+
+    /// Delivers the effects of commands whose writes are committed.
+    pub(crate) fn deliver(&self, effects: &Effects) {
+        self.hear(&effects.messages);
+        for pause in &effects.pauses {
+            match *pause {
+                Some((end, is_for_writes)) => self.pause.begin(end, is_for_writes),
+                None => self.pause.end(),
+            }
+        }
+    }
+
+    /// Passes published messages to the subscribers of this process, and wakes its blocking pops.
+    pub(crate) fn hear(&self, messages: &[u8]) {
+        for (kind, channel, text) in effects::messages(messages) {
+            match kind {
+                Some(kind) => drop(self.channels.publish(kind, channel, text)),
+                None => self.waiters.wake(channel),
+            }
+        }
+    }
+
+    /// Closes the connections that have subscribed or watched, so that their clients look for another server.
+    pub fn end_subscribers(&self) {
+        let all = self.all.lock();
+        let listens =
+            |it: &&Arc<Client>| it.is_subscriber() || it.has_watched.load(Ordering::Relaxed);
+        all.iter().filter(listens).for_each(|client| client.end(Ended::Answer));
     }
 
     /// Maximum number of connections.
@@ -236,7 +272,7 @@ impl Clients {
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let addresses = (address, stream.local_addr().ok());
-        let is_trusted = self.is_open && tls.is_none();
+        let is_trusted = self.secret.is_none() && tls.is_none();
         let client = Client::new(id, addresses, tls.is_some(), self.now_ms(), is_trusted);
         let client = Arc::new(client);
         all.insert(&client);
@@ -278,7 +314,7 @@ impl Clients {
     }
 
     /// Number of connections.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.all.lock().len()
     }
 
@@ -292,14 +328,21 @@ impl Clients {
         self.all.lock().iter().filter(|client| client.has_tls).count()
     }
 
-    /// Closes connections that have exceeded a timeout. No-op if the previous check was less than half of
-    /// [`LOOK_EVERY`] ago.
+    /// Closes connections that have exceeded a timeout, and updates the rate of commands. No-op if the previous check was
+    /// less than half of [`LOOK_EVERY`] ago.
     pub fn look(&self) {
         let now_ms = self.began.elapsed().as_millis() as u64;
         if now_ms < self.now_ms() + LOOK_EVERY.as_millis() as u64 / 2 {
             return;
         }
         self.now_ms.store(now_ms, Ordering::Relaxed);
+        let (commands, mut since) =
+            (self.counters.commands.load(Ordering::Relaxed), self.rate_since.lock());
+        if now_ms >= since.0 + 1000 {
+            let rate = (commands - since.1) * 1000 / (now_ms - since.0);
+            self.counters.commands_per_second.store(rate, Ordering::Relaxed);
+            *since = (now_ms, commands);
+        }
         let patience = &self.settings.patience;
         let is_awaited = self.buffers.is_awaited();
         for client in self.all.lock().iter() {

@@ -39,7 +39,7 @@ impl Clients {
             client.register_waker().await;
             match within_its_time(&client, handshake(stream, &tls)).await {
                 Ok(stream) => {
-                    client.trusted.store(clients.is_open, Ordering::Relaxed);
+                    client.trusted.store(clients.secret.is_none(), Ordering::Relaxed);
                     clients.transfer(Transfer::new(client, stream));
                 }
                 Err(refusal) => {

@@ -4,6 +4,7 @@ pub mod answer_memory;
 pub mod client;
 pub mod clients;
 pub mod handshake;
+pub mod loading;
 pub mod outbox;
 pub mod registry;
 pub mod stage;

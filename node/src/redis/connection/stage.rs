@@ -1,14 +1,20 @@
-//! Connections in the current role of the server, and how they end.
+//! A stage is the time in which the process serves one store in one role, or has no store. At its end, the connections
+//! pass to the next stage.
 
+use crate::redis::connection::client::Ended;
+use crate::redis::connection::clients::Clients;
+use crate::redis::drain::Drain;
+use crate::redis::lanes::Lanes;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
-/// How connections end when the role ends. Every connection is passed to the next role, even if only to be closed
+/// How connections end when a stage ends. Every connection is passed to the next stage, even if only to be closed
 /// there, because exiting the process is faster than closing thousands of sockets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Ending {
-    /// The role continues.
+    /// The stage continues.
     Not = 0,
     /// The server stops. Each connection is passed on once its client has read its answers.
     Exit = 1,
@@ -19,51 +25,76 @@ pub enum Ending {
     Renew = 3,
 }
 
-/// Connections in the current role of the server.
-#[derive(Debug, Default)]
-pub struct Connections {
+/// The connections of a stage, and the threads that run their commands.
+#[derive(Debug)]
+pub struct Stage {
+    pub(crate) clients: Arc<Clients>,
+    /// Threads for commands that may block.
+    pub(crate) lanes: Lanes,
+    /// Ends the waits of commands when the stage ends.
+    pub(crate) drain: Drain,
     count: AtomicUsize,
     none: Notify,
     ending: AtomicU8,
 }
 
-impl Connections {
+impl Stage {
+    pub(crate) fn new(clients: &Arc<Clients>) -> Arc<Self> {
+        let (lanes, drain, clients) =
+            (Lanes::new(&clients.pause), Drain::new(), Arc::clone(clients));
+        Arc::new(Self {
+            clients,
+            lanes,
+            drain,
+            count: 0.into(),
+            none: Notify::new(),
+            ending: 0.into(),
+        })
+    }
+
     /// Adds a connection.
-    pub fn begin(&self) {
+    pub(crate) fn add(&self) {
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Removes a connection.
-    pub fn end(&self) {
-        self.remove(1);
-    }
-
     /// Removes this number of connections.
-    pub fn remove(&self, count: usize) {
+    pub(crate) fn remove(&self, count: usize) {
         if self.count.fetch_sub(count, Ordering::AcqRel) == count {
             self.none.notify_one();
         }
     }
 
     /// Number of connections.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.count.load(Ordering::Acquire)
     }
 
     /// Waits until there are no connections.
     pub async fn none(&self) {
-        while self.len() > 0 {
+        while self.count() > 0 {
             self.none.notified().await;
         }
     }
 
-    /// Sets how connections end.
-    pub fn begin_ending(&self, how: Ending) {
+    /// Ends input on all connections. Commands that were already read are still answered. If `is_last` is set, no stage
+    /// follows, and idle connections are left to the exit of the process.
+    pub fn end(&self, how: Ending, is_last: bool) {
         self.ending.store(how as u8, Ordering::Release);
+        self.drain.begin();
+        if is_last {
+            self.remove(self.clients.park_or_drain());
+        } else {
+            self.clients.end(Ended::Drain);
+        }
+    }
+
+    /// Closes all connections without their remaining answers.
+    pub fn abort(&self) {
+        self.clients.end(Ended::Answer);
     }
 
     /// Returns how connections end.
-    pub fn ending(&self) -> Ending {
+    pub(crate) fn ending(&self) -> Ending {
         match self.ending.load(Ordering::Acquire) {
             0 => Ending::Not,
             1 => Ending::Exit,
@@ -73,7 +104,7 @@ impl Connections {
     }
 
     /// Returns whether the next role of the server waits for the connections.
-    pub fn is_changing_role(&self) -> bool {
+    pub(crate) fn is_changing_role(&self) -> bool {
         matches!(self.ending(), Ending::Demote | Ending::Renew)
     }
 }

@@ -3,17 +3,18 @@
 //! One task does all three concurrently. It reads and runs further commands while earlier answers wait for a sync, for
 //! followers or for the client. `has_room` and `may_read` in `running` limit how far the task runs ahead.
 //!
-//! Answers wait in `outbox`. Commands that can block run on the threads of `lanes`. For a client with TLS, `handshake`
-//! completes the handshake before this task begins, and `stream` encrypts.
+//! While there is no store, the same loop passes commands to `loading`. Answers wait in `outbox`. Commands that can
+//! block run on the threads of `lanes`. For a client with TLS, `handshake` runs before this task begins.
 
 mod running;
 mod waiting;
 
 use crate::redis::commands::{CommandError, Session};
 use crate::redis::connection::client::{Client, Ended};
-use crate::redis::connection::clients::Transfer;
+use crate::redis::connection::clients::{Clients, Transfer};
 use crate::redis::connection::outbox::Outbox;
-use crate::redis::connection::stage::Ending;
+use crate::redis::connection::stage::{Ending, Stage};
+use crate::redis::host::LoadingHost;
 use crate::redis::lanes::{Lane, Permit};
 use crate::redis::server::Server;
 use bytes::BytesMut;
@@ -83,8 +84,16 @@ enum Event {
     Left,
 }
 
+/// The source of a connection's answers.
+pub enum Backing {
+    Store(Arc<Server>),
+    Loading(Arc<dyn LoadingHost>),
+}
+
 struct Connection {
-    server: Arc<Server>,
+    backing: Backing,
+    stage: Arc<Stage>,
+    clients: Arc<Clients>,
     client: Arc<Client>,
     stream: Stream,
     input: BytesMut,
@@ -121,15 +130,30 @@ struct Connection {
     overdraft: Option<Overdraft>,
 }
 
-/// Serves a client until either side closes the connection, or the next role of the server takes it over.
-pub async fn serve(server: Arc<Server>, transfer: Transfer) {
+impl Server {
+    /// Serves a client on a new task.
+    pub fn admit(self: &Arc<Self>, transfer: Transfer) {
+        spawn(&self.stage, Backing::Store(Arc::clone(self)), transfer);
+    }
+}
+
+/// Serves a client on a new task, until either side closes the connection or the next stage takes it over.
+pub fn spawn(stage: &Arc<Stage>, backing: Backing, transfer: Transfer) {
+    stage.add();
+    tokio::spawn(serve(Arc::clone(stage), backing, transfer));
+}
+
+async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
     let Transfer { client, stream, input, unsent, mut session } = transfer;
     session.expects_short_scripts = true;
     client.register_waker().await;
-    let mut replies = Replies::new(server.settings.answer_max).within(&server.clients.buffers);
+    let clients = Arc::clone(&stage.clients);
+    let mut replies = Replies::new(clients.settings.answer_max).within(&clients.buffers);
     replies.resp3 = client.resp3.load(Ordering::Relaxed);
     let mut connection = Connection {
-        server,
+        backing,
+        stage,
+        clients,
         client,
         stream,
         flow: if session.closing { Flow::Close } else { Flow::Run },
@@ -162,20 +186,20 @@ pub async fn serve(server: Arc<Server>, transfer: Transfer) {
 impl Connection {
     /// Closes the connection, or passes it to the next role of the server.
     async fn leave(mut self, is_there: bool) {
-        let Self { server, client, stream, mut outbox, mut session, flow, .. } = self;
-        server.clients.buffers.count(&mut self.counted, 0);
+        let Self { stage, clients, client, stream, mut outbox, mut session, flow, .. } = self;
+        clients.buffers.count(&mut self.counted, 0);
         let unsent = std::mem::take(&mut outbox.sending);
-        if is_there && server.connections.ending() != Ending::Not {
+        if is_there && stage.ending() != Ending::Not {
             session.closing = flow != Flow::Leave;
             // A blocking pop is still in the input, and begins again.
             session.blocked = None;
             let input = self.input;
-            server.clients.transfer(Transfer { client, stream, input, unsent, session });
+            clients.transfer(Transfer { client, stream, input, unsent, session });
         } else {
             stream.close().await;
-            server.clients.remove(&client);
+            clients.remove(&client);
         }
-        server.connections.end();
+        stage.remove(1);
     }
 
     async fn run(&mut self) -> Result<(), Gone> {
@@ -184,11 +208,9 @@ impl Connection {
             match self.flow {
                 Flow::Run if self.has_room() => self.flow = self.answer(None),
                 Flow::Enter(lane) if self.permit.is_none() && self.has_room() => {
-                    match self.server.lanes.try_enter(lane) {
+                    match self.stage.lanes.try_enter(lane) {
                         Some(permit) => self.enter(lane, permit),
-                        None => {
-                            self.permit = Some(self.server.lanes.enter(lane, &self.server.drain))
-                        }
+                        None => self.permit = Some(self.stage.lanes.enter(lane, &self.stage.drain)),
                     }
                 }
                 _ => {}
@@ -206,7 +228,7 @@ impl Connection {
                 continue;
             }
             if matches!(self.flow, Flow::Read(_)) && self.input_ended
-                || self.may_run() && self.server.connections.is_changing_role()
+                || self.may_run() && self.stage.is_changing_role()
             {
                 self.flow = self.flow_after_input();
             }
@@ -226,7 +248,7 @@ impl Connection {
                     self.end_input();
                 }
                 Event::Received(len) => {
-                    self.server.counters.received(len);
+                    self.clients.counters.received(len);
                     if let Flow::Read(_) = self.flow {
                         self.flow = Flow::Run;
                     }
@@ -256,7 +278,7 @@ impl Connection {
 
     /// Handles the server's request to close the connection.
     fn notice(&mut self, ended: Ended) -> Result<(), Gone> {
-        match ended.reason(&self.server.settings.patience) {
+        match ended.reason(&self.clients.settings.patience) {
             Some(_) if ended == Ended::Request && (self.room.is_some() || self.lacking() > 0) => {
                 self.refuse(&CommandError::BuffersFull.to_string())
             }
@@ -270,7 +292,7 @@ impl Connection {
 
     /// Decides whether the connection closes or moves to the next role after its last command in this role.
     fn flow_after_input(&self) -> Flow {
-        let is_transferred = matches!(self.server.connections.ending(), Ending::Exit | Ending::Renew)
+        let is_transferred = matches!(self.stage.ending(), Ending::Exit | Ending::Renew)
             && !self.is_half_closed
             // Subscribers must notice that they may have missed events, so their connection closes.
             && self.session.feed.is_none()

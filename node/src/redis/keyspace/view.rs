@@ -15,10 +15,10 @@
 mod listing;
 mod marks;
 
+use crate::redis::effects::Effects;
 use crate::redis::keyspace::absent::AbsentKey;
 use crate::redis::keyspace::frozen::Frozen;
 use crate::redis::keyspace::{Keyspace, Quiet, Touched, Until};
-use crate::redis::server::Server;
 use crate::redis::types::value::{ListWrite, encode_string};
 use slotcask::{Batch, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
 use std::cell::OnceCell;
@@ -59,18 +59,13 @@ pub struct Evaluation {
     count: usize,
     /// The size in bytes that the transaction would have had with a write that was refused.
     refused_size: Option<usize>,
-    /// Bytes of the messages that are published after the commit.
-    messages_size: usize,
-    after_commit: Vec<AfterCommit>,
+    effects: Effects,
     /// In a cluster: the snapshot of commands that only read.
     frozen: Option<Rc<Frozen>>,
 }
 
 /// The keys written after a clear; `None` if there was no clear.
 type Cleared = Option<BTreeSet<Vec<u8>>>;
-
-/// A side effect that runs after the commit, such as publishing a message.
-type AfterCommit = Box<dyn FnOnce(&Arc<Server>)>;
 
 /// The commands that an evaluation covers.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -146,10 +141,9 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Runs `effect` after a successful commit, and never otherwise. Use it for side effects such as messages to other
-    /// clients.
-    pub fn after_commit(&mut self, effect: impl FnOnce(&Arc<Server>) + 'static) {
-        self.evaluation.after_commit.push(Box::new(effect));
+    /// The effects on other clients, which are delivered after a successful commit, and never otherwise.
+    pub const fn effects(&mut self) -> &mut Effects {
+        &mut self.evaluation.effects
     }
 
     /// Skips the validation of later reads at the commit. No-op inside a transaction or script. The command must not
@@ -389,7 +383,7 @@ impl<'a> View<'a> {
         Ok(&mut parts[last])
     }
 
-    /// Applies all writes together, then runs the side effects. Returns the shards that must be synced before the
+    /// Applies all writes together, then calls `deliver`. Returns the shards that must be synced before the
     /// answer is sent. Returns `None` and writes nothing if another writer has changed a key that was read.
     ///
     /// Writes to several shards are atomic on each shard. Other commands see them all at once, but a crash may keep
@@ -400,14 +394,14 @@ impl<'a> View<'a> {
     /// [`Error::WouldBlock`] if another evaluation has locked out writers, and this thread must not wait.
     pub fn commit(
         &mut self,
-        server: &Arc<Server>,
         is_write: bool,
+        deliver: impl FnOnce(Effects),
     ) -> Result<Option<Touched>, Error> {
         // Release the snapshot, or the commit would keep old rows for it.
         self.evaluation.snapshot.take();
-        let Evaluation { parts, cleared, absent, after_commit, written, .. } = &*self.evaluation;
+        let Evaluation { parts, cleared, absent, effects, written, .. } = &*self.evaluation;
         // A plain `SET` has already written its value.
-        if parts.is_empty() && cleared.is_none() && absent.is_empty() && after_commit.is_empty() {
+        if parts.is_empty() && cleared.is_none() && absent.is_empty() && effects.is_empty() {
             return Ok(Some(*written));
         }
         let evaluation = std::mem::take(&mut *self.evaluation);
@@ -420,16 +414,16 @@ impl<'a> View<'a> {
         if is_write || evaluation.has_write_commands {
             evaluation.parts.iter().for_each(|part| shards.add(part.shard));
         }
-        Ok(self.apply(server, evaluation)?.then_some(shards))
+        Ok(self.apply(evaluation, deliver)?.then_some(shards))
     }
 
-    fn apply(&self, server: &Arc<Server>, evaluation: Evaluation) -> Result<bool, Error> {
-        let Evaluation { mut parts, cleared, is_exclusive, absent, after_commit, quiet, .. } =
+    fn apply(&self, evaluation: Evaluation, deliver: impl FnOnce(Effects)) -> Result<bool, Error> {
+        let Evaluation { mut parts, cleared, is_exclusive, absent, effects, quiet, .. } =
             evaluation;
         let written = parts.iter().filter(|part| part.has_writes).count();
         let has_writes = cleared.is_some() || written > 0;
         let (keyspace, store) = (self.keyspace, self.keyspace.store());
-        if quiet.is_some() && !has_writes && after_commit.is_empty() {
+        if quiet.is_some() && !has_writes && effects.is_empty() {
             // All reads belong to the moment of the snapshot.
             return Ok(true);
         }
@@ -441,7 +435,7 @@ impl<'a> View<'a> {
         let _excluded = excludes.then(|| keyspace.exclude_writers()).transpose()?;
         let _joined = joins.then(|| keyspace.join_writers()).transpose()?;
         let _writing = has_writes.then(|| keyspace.writing());
-        let is_announced = has_writes && !after_commit.is_empty();
+        let is_announced = has_writes && !effects.is_empty();
         let _in_order = is_announced.then(|| keyspace.order_messages()).transpose()?;
         if absent.iter().any(|key| key.was_put(&keyspace.absent)) {
             return Ok(false);
@@ -478,7 +472,7 @@ impl<'a> View<'a> {
                 }
             }
         }
-        after_commit.into_iter().for_each(|run| run(server));
+        deliver(effects);
         Ok(true)
     }
 

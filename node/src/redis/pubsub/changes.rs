@@ -1,9 +1,8 @@
 //! The changes of a table, read from a store's log or from a cluster's Raft log.
 
-use crate::events::WatchEvent;
+use crate::redis::pubsub::event::WatchEvent;
 use crate::redis::server::Server;
 use crate::redis::types::value;
-use crate::serve::reserved;
 use slotcask::watch::{Event, EventKind, Watcher};
 use slotcask_raft::cluster::watch as cluster;
 use std::task::{Context, Poll};
@@ -47,14 +46,7 @@ impl Changes {
         name: &str,
         wanted: &Wanted<'_>,
     ) -> Result<Self, Box<dyn std::error::Error>> {
-        if let Some(owner) =
-            reserved::owner(name).filter(|_| name != server.keyspace.table().name())
-        {
-            return Err(
-                format!("the table {name} belongs to {owner}, and cannot be watched here").into()
-            );
-        }
-        let table = crate::opening::AnyTable::open(server.keyspace.store(), name)?;
+        let watch = server.host.watch(name)?;
         macro_rules! start {
             ($watch:expr) => {{
                 let watch = $watch.prefix(wanted.prefix).previous(wanted.previous);
@@ -66,9 +58,9 @@ impl Changes {
                 .start()?
             }};
         }
-        Ok(match server.cluster.as_ref().and_then(|member| member.watch(name)) {
+        Ok(match server.cluster.as_ref().map(|cluster| cluster.watch(name)) {
             Some(watch) => Self::Cluster(Box::new(start!(watch))),
-            None => Self::Store(start!(table.watch())),
+            None => Self::Store(start!(watch)),
         })
     }
 
@@ -95,7 +87,7 @@ impl Changes {
 
 impl Change {
     /// The event for a client of `SLOTCASK.WATCH`.
-    pub fn told(&self) -> WatchEvent {
+    pub fn for_client(&self) -> WatchEvent {
         match self {
             Self::Store(event) => WatchEvent::of(event),
             Self::Cluster(event) => WatchEvent::of_cluster(event),

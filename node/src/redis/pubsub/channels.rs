@@ -4,23 +4,13 @@
 //! share one copy of a message. They receive a publisher's messages in order, because each message is in all mailboxes
 //! before the next is published.
 
-use crate::redis::commands::Pattern;
+use crate::redis::effects::Kind;
+use crate::redis::glob::Pattern;
 use crate::redis::pubsub::mailbox::{Letter, Mailbox, Message};
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-
-/// Type of a subscription.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// A subscription to a channel, by `SUBSCRIBE`.
-    Channel,
-    /// A subscription to all channels that match a pattern, by `PSUBSCRIBE`.
-    Pattern,
-    /// A subscription to a shard channel, by `SSUBSCRIBE`. Shard channels have a separate namespace.
-    Shard,
-}
 
 /// Subscribers of a channel or a pattern, by the id of the client.
 #[derive(Debug)]

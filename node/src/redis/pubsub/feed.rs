@@ -4,14 +4,14 @@
 //! the log. Events that have left the log by then are skipped without an error. As in Redis, notifications are
 //! delivered at most once.
 
-use crate::redis::commands::Pattern;
 use crate::redis::connection::client::Client;
-use crate::redis::keyspace::Keyspace;
+use crate::redis::effects::Kind;
+use crate::redis::glob::Pattern;
 use crate::redis::pubsub::changes::{Change, Changes};
-use crate::redis::pubsub::channels::{Channels, Kind};
+use crate::redis::pubsub::channels::Channels;
 use crate::redis::pubsub::mailbox::Mailbox;
 use crate::redis::pubsub::notifications::Notifications;
-use crate::serve::member::Member;
+use crate::redis::server::Server;
 use slotcask_resp::Replies;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -47,19 +47,12 @@ pub struct Subscriptions {
     notified: usize,
     /// Watches the keys while `notified` is not zero.
     watcher: Option<Changes>,
-    /// On a member of a cluster, the changes come from its log.
-    cluster: Option<Arc<Member>>,
 }
 
 impl Feed {
     /// Waits for an event for the client, and writes it together with others that are available. Returns false when the
     /// feed has ended.
-    pub async fn next(
-        &mut self,
-        keyspace: &Keyspace,
-        notifications: &Notifications,
-        replies: &mut Replies,
-    ) -> bool {
+    pub async fn next(&mut self, server: &Server, replies: &mut Replies) -> bool {
         match self {
             Self::Events(watcher) => {
                 let Some(event) = poll_fn(|context| watcher.poll_recv(context)).await else {
@@ -74,8 +67,7 @@ impl Feed {
                 true
             }
             Self::Channels(subscriptions) => {
-                poll_fn(|context| subscriptions.poll(context, keyspace, notifications, replies))
-                    .await;
+                poll_fn(|context| subscriptions.poll(context, server, replies)).await;
                 true
             }
         }
@@ -84,18 +76,13 @@ impl Feed {
 
 impl Subscriptions {
     /// Creates the state without subscriptions.
-    pub fn new(
-        channels: &Arc<Channels>,
-        client: &Arc<Client>,
-        cluster: Option<Arc<Member>>,
-    ) -> Self {
+    pub fn new(channels: &Arc<Channels>, client: &Arc<Client>) -> Self {
         Self {
             channels: Arc::clone(channels),
             mailbox: Arc::new(Mailbox::new(Arc::clone(client))),
             names: Default::default(),
             notified: 0,
             watcher: None,
-            cluster,
         }
     }
 
@@ -121,12 +108,12 @@ impl Subscriptions {
     }
 
     /// Adds a subscription. The client gets everything that happens after this call.
-    pub fn add(&mut self, kind: Kind, name: &[u8], keyspace: &Keyspace) {
+    pub fn add(&mut self, kind: Kind, name: &[u8], server: &Server) {
         let pattern = (kind == Kind::Pattern).then(|| Pattern::new(name));
         if self.names[kind as usize].insert(name.to_vec(), pattern).is_none() {
             self.channels.subscribe(kind, name, &self.mailbox);
             self.notified += usize::from(may_notify(kind, name));
-            self.listen(keyspace);
+            self.listen(server);
             self.show();
         }
     }
@@ -156,10 +143,10 @@ impl Subscriptions {
     }
 
     /// Starts watching the keys if a subscription needs notifications and no watch is running.
-    fn listen(&mut self, keyspace: &Keyspace) {
+    fn listen(&mut self, server: &Server) {
         if self.watcher.is_none() && self.notified > 0 {
-            let table = keyspace.table();
-            self.watcher = match self.cluster.as_ref().and_then(|member| member.watch(table.name()))
+            let table = server.keyspace.table();
+            self.watcher = match server.cluster.as_ref().map(|cluster| cluster.watch(table.name()))
             {
                 Some(watch) => watch.start().ok().map(|watcher| Changes::Cluster(watcher.into())),
                 None => table.watch().start().ok().map(Changes::Store),
@@ -171,8 +158,7 @@ impl Subscriptions {
     fn poll(
         &mut self,
         context: &mut Context<'_>,
-        keyspace: &Keyspace,
-        notifications: &Notifications,
+        server: &Server,
         replies: &mut Replies,
     ) -> Poll<()> {
         if self.mailbox.poll(context, replies, AT_ONCE).is_ready() {
@@ -182,17 +168,17 @@ impl Subscriptions {
             // If no watch can start, the store is being closed. The connection ends too.
             let Some(watcher) = &mut self.watcher else { return Poll::Pending };
             match ready!(watcher.poll_recv(context)) {
-                Some(event) => self.write(&event, notifications, replies),
+                Some(event) => self.write(&event, &server.clients.notifications, replies),
                 None => {
                     self.watcher = None;
-                    self.listen(keyspace);
+                    self.listen(server);
                 }
             }
         }
         while replies.len() < AT_ONCE
             && let Some(event) = self.watcher.as_mut().and_then(|at| at.try_next())
         {
-            self.write(&event, notifications, replies);
+            self.write(&event, &server.clients.notifications, replies);
         }
         Poll::Ready(())
     }
@@ -259,7 +245,7 @@ fn write_words(words: &[&[u8]], replies: &mut Replies) {
 }
 
 fn write_event(event: &Change, replies: &mut Replies) {
-    let words = event.told().words();
+    let words = event.for_client().words();
     replies.begin();
     replies.push(words.len());
     words.iter().for_each(|word| replies.bulk_or_null(word.as_deref()));

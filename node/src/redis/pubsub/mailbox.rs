@@ -1,7 +1,7 @@
 //! Published messages that a subscriber has not read.
 
 use crate::redis::connection::client::{Client, Ended};
-use crate::redis::pubsub::channels::Kind;
+use crate::redis::effects::Kind;
 use parking_lot::Mutex;
 use slotcask_resp::KEPT;
 use slotcask_resp::Replies;

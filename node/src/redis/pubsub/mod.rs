@@ -3,6 +3,7 @@
 pub mod blocked;
 pub mod changes;
 pub mod channels;
+pub mod event;
 pub mod feed;
 pub mod mailbox;
 pub mod notifications;

@@ -1,6 +1,6 @@
 //! Reads and writes of strings. Reading a key that holds a list fails with `WRONGTYPE`.
 
-use crate::redis::commands::CommandError;
+use crate::redis::error::CommandError;
 use crate::redis::keyspace::Until;
 use crate::redis::keyspace::view::View;
 use crate::redis::types::value::{Value, encode_string};

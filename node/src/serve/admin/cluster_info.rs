@@ -1,7 +1,11 @@
 //! Commands that report on the cluster, and commands whose answer differs on a cluster member.
 
+use crate::fields;
+use crate::redis::commands::CommandError;
 use crate::redis::commands::options::{is, text};
+use crate::redis::host::{Admin, Deferred};
 use crate::serve::admin::replication::wait_arguments;
+use crate::serve::admin::role_info::Position;
 use crate::serve::member::Member;
 use metrics::{counter, gauge};
 use serde_json::{Value, json};
@@ -11,20 +15,11 @@ use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
 use std::fmt::Write;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::sync::Arc;
 
 /// Names of the labels that hold a member's client address and Sentinel address.
 pub const CLIENTS: &str = "clients";
 pub const SENTINEL: &str = "sentinel";
-
-/// A long-running request: one of `slotcask cluster`, or `WAIT`.
-#[derive(Debug)]
-pub enum Order {
-    Change(Change),
-    Compare,
-    /// The wanted number of followers, and the timeout.
-    Wait(usize, Duration),
-}
 
 /// Host and port from a member's label. If the member listens on all interfaces, the host of its peer address is used.
 pub fn address_of(member: &MemberStatus, label: &str) -> Option<(String, u16)> {
@@ -34,19 +29,6 @@ pub fn address_of(member: &MemberStatus, label: &str) -> Option<(String, u16)> {
         false => address.ip().to_string(),
     };
     Some((host, address.port()))
-}
-
-/// Host and port of the leader for clients.
-fn leader_of(status: &ClusterStatus) -> Option<(String, u16)> {
-    address_of(status.members.iter().find(|member| status.leader == Some(member.id))?, CLIENTS)
-}
-
-/// Client host and port of each reachable follower, with the index of its last entry. Only the leader knows the
-/// indexes.
-fn followers_of(status: &ClusterStatus) -> Vec<((String, u16), u64)> {
-    let others =
-        status.members.iter().filter(|member| member.id != status.id && member.is_reachable);
-    others.filter_map(|member| address_of(member, CLIENTS).zip(member.matched)).collect()
 }
 
 fn applied(status: &ClusterStatus) -> u64 {
@@ -69,81 +51,61 @@ fn role_of(status: &ClusterStatus, member: Option<&MemberStatus>) -> &'static st
 const MEMBER: &str = "ERR this server is a member of a cluster, whose leader is elected; see `slotcask cluster status`";
 
 impl Member {
-    /// Answers commands about replication. Returns false for all others.
-    pub fn report(&self, arguments: Arguments<'_>, replies: &mut Replies) -> bool {
-        let (name, word) = (arguments.get(0), arguments.get(1));
-        let names = ["WAIT", "REPLICAOF", "SLAVEOF", "SLOTCASK"];
-        let cluster = self.cluster.get().filter(|_| names.iter().any(|known| is(name, known)));
-        let Some(status) = cluster.map(|cluster| cluster.status()) else { return false };
-        replies.begin();
-        if is(name, "WAIT") {
-            // A write is acknowledged by a majority, so half of the voters (rounded down) have it besides the leader.
-            let voters = status.members.iter().filter(|member| member.votes).count();
-            match wait_arguments(arguments) {
-                Ok(_) => replies.count(voters as u64 / 2),
-                Err(error) => replies.error(&error.to_string()),
+    /// Answers the commands whose answer differs on a member. Returns false for all others.
+    pub fn report(
+        &self,
+        command: Admin,
+        arguments: Arguments<'_>,
+        replies: &mut Replies,
+    ) -> Result<bool, CommandError> {
+        let (Some(cluster), word) = (self.cluster(), arguments.get(1)) else { return Ok(false) };
+        match command {
+            Admin::Wait => {
+                wait_arguments(arguments)?;
+                // A write is acknowledged by a majority, so half of the voters (rounded down) have it besides the leader.
+                let voters = cluster.status().members.iter().filter(|member| member.votes).count();
+                replies.count(voters as u64 / 2);
             }
-        } else if is(name, "REPLICAOF") || is(name, "SLAVEOF") {
-            replies.error(MEMBER);
-        } else if is(name, "SLOTCASK") && is(word, "CLUSTER") {
-            replies.bulk(describe(&status).to_string().as_bytes());
-        } else if is(name, "SLOTCASK") && (is(word, "PROMOTE") || is(word, "HANDOVER")) {
-            replies.error(MEMBER);
-        } else {
-            return false;
+            Admin::Slotcask if is(word, "CLUSTER") => {
+                replies.bulk(describe(&cluster.status()).to_string().as_bytes())
+            }
+            Admin::Slotcask if is(word, "PROMOTE") || is(word, "HANDOVER") => {
+                return Err(CommandError::text(MEMBER));
+            }
+            Admin::ReplicaOf => return Err(CommandError::text(MEMBER)),
+            _ => return Ok(false),
         }
-        true
+        Ok(true)
     }
 
-    /// Writes the answer to `ROLE`. Offsets are indexes of entries.
-    pub fn role(&self, replies: &mut Replies) {
-        let Some(status) = self.status() else { return replies.error("LOADING the member starts") };
-        if status.is_leader() {
-            let followers = followers_of(&status);
-            replies.array(3);
-            replies.bulk(b"master");
-            replies.count(applied(&status));
-            replies.array(followers.len());
-            for ((host, port), entry) in followers {
-                replies.array(3);
-                [host, port.to_string(), entry.to_string()]
-                    .iter()
-                    .for_each(|word| replies.bulk(word.as_bytes()));
-            }
-            return;
+    /// The position of this member. Offsets are indexes of entries, and only the leader knows those of its followers.
+    pub fn position(&self) -> Position {
+        let Some(status) = self.status() else { return Position::default() };
+        let leader = status.members.iter().find(|member| status.leader == Some(member.id));
+        let (host, port) =
+            leader.and_then(|leader| address_of(leader, CLIENTS)).unwrap_or_default();
+        let state = if status.leader.is_some() { "connected" } else { "connect" };
+        let others =
+            status.members.iter().filter(|member| member.id != status.id && member.is_reachable);
+        let followers = others.filter_map(|member| address_of(member, CLIENTS).zip(member.matched));
+        Position {
+            leader: (!status.is_leader()).then_some((host, port, state)),
+            offset: Some(applied(&status)),
+            followers: followers
+                .map(|((host, port), entry)| (host, port, entry, false, 0))
+                .collect(),
         }
-        let (host, port) = leader_of(&status).unwrap_or_default();
-        replies.array(5);
-        replies.bulk(b"slave");
-        replies.bulk(host.as_bytes());
-        replies.count(port.into());
-        replies.bulk(if status.leader.is_some() { b"connected" } else { b"connect" });
-        replies.count(applied(&status));
     }
 
     /// Adds the fields of `INFO replication`.
     pub fn replication(&self, text: &mut String) {
-        let Some(status) = self.status() else { return };
-        let (offset, followers) = (applied(&status), followers_of(&status));
-        if status.is_leader() {
-            *text += "role:master\r\n";
-        } else {
-            let (host, port) = leader_of(&status).unwrap_or_default();
-            let link = if status.leader.is_some() { "up" } else { "down" };
+        let position = self.position();
+        position.head(text);
+        if position.leader.is_some() {
             // A follower is not read-only: it accepts writes and forwards them to the leader.
-            let _ = write!(
-                text,
-                "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{link}\r\nslave_repl_offset:{offset}\r\nslave_read_only:0\r\n"
-            );
+            fields!(text, "slave_repl_offset": position.offset.unwrap_or(0), "slave_read_only": 0);
         }
-        let _ = write!(text, "connected_slaves:{}\r\n", followers.len());
-        for (number, ((host, port), entry)) in followers.iter().enumerate() {
-            let _ = write!(
-                text,
-                "slave{number}:ip={host},port={port},state=online,offset={entry},lag=0\r\n"
-            );
-        }
-        let _ = write!(text, "master_repl_offset:{offset}\r\n");
+        position.tail(text);
     }
 
     /// Adds the fields of `INFO cluster`.
@@ -200,7 +162,7 @@ impl Member {
 
     /// Reason why the member cannot run commands now.
     pub fn obstacle(&self) -> Option<String> {
-        let cluster = self.cluster.get()?;
+        let cluster = self.cluster()?;
         let status = cluster.status();
         let obstacle = match status.leader {
             _ if status.trouble.is_some() => return status.trouble,
@@ -214,35 +176,44 @@ impl Member {
         Some(std::iter::once(obstacle).chain(causes).collect::<Vec<_>>().join("; "))
     }
 
-    /// Parses a cluster request: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD` (makes this
-    /// member the leader), `SLOTCASK CLUSTER CHECK`, or a valid `WAIT`.
-    pub fn change_of(&self, arguments: Arguments<'_>) -> Option<Order> {
-        if arguments.len() == 3 && is(arguments.get(0), "WAIT") {
-            return wait_arguments(arguments)
-                .ok()
-                .map(|(wanted, within)| Order::Wait(wanted, within));
+    /// Starts a request that needs other members: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD`
+    /// (makes this member the leader), `SLOTCASK CLUSTER CHECK`, or a valid `WAIT` whose answer is not muted.
+    pub fn defer(
+        &self,
+        command: Admin,
+        arguments: Arguments<'_>,
+        is_muted: bool,
+    ) -> Option<Deferred> {
+        let (cluster, kind) = (Arc::clone(self.cluster()?), arguments.get(2));
+        if command == Admin::Wait && !is_muted {
+            let (wanted, within) = wait_arguments(arguments).ok()?;
+            return Some(Box::pin(async move {
+                let count = cluster.copies(wanted, within).await;
+                count.map_or_else(
+                    |error| done(Err(error)),
+                    |count| format!(":{count}\r\n").into_bytes(),
+                )
+            }));
         }
-        let is_change = is(arguments.get(0), "SLOTCASK")
-            && (3..=4).contains(&arguments.len())
-            && is(arguments.get(1), "CLUSTER");
-        let kind = is_change.then(|| arguments.get(2))?;
-        if is(kind, "LEAD") && arguments.len() == 3 {
-            return Some(Order::Change(Change::Lead { address: self.status()?.address }));
-        }
-        if is(kind, "CHECK") && arguments.len() == 3 {
-            return Some(Order::Compare);
-        }
-        let address = (arguments.len() == 4).then(|| text(arguments.get(3)))?;
-        if is(kind, "ADD") || is(kind, "LEARN") {
-            Some(Order::Change(Change::Add { address, votes: is(kind, "ADD") }))
-        } else {
-            is(kind, "REMOVE").then_some(Order::Change(Change::Remove { address }))
-        }
+        let address = text(arguments.get(3));
+        let change = match arguments.len() {
+            _ if command != Admin::Slotcask || !is(arguments.get(1), "CLUSTER") => return None,
+            3 if is(kind, "CHECK") => {
+                return Some(Box::pin(async move { done(cluster.compare().await.map(Some)) }));
+            }
+            3 if is(kind, "LEAD") => Change::Lead { address: cluster.status().address },
+            4 if is(kind, "ADD") || is(kind, "LEARN") => {
+                Change::Add { address, votes: is(kind, "ADD") }
+            }
+            4 if is(kind, "REMOVE") => Change::Remove { address },
+            _ => return None,
+        };
+        Some(Box::pin(async move { done(cluster.change(change).await.map(|()| None)) }))
     }
 }
 
 /// Encodes the answer to a cluster request.
-pub fn done(result: Result<Option<Comparison>, Error>) -> Vec<u8> {
+fn done(result: Result<Option<Comparison>, Error>) -> Vec<u8> {
     let mut replies = Replies::new(usize::MAX);
     match result {
         Ok(None) => replies.ok(),

@@ -1,11 +1,11 @@
-//! Commands for followers, leaders and backups.
+//! Commands for followers, leaders and backups, and `SHUTDOWN`.
 
 use crate::redis::backend::replicas::Count;
 use crate::redis::commands::options::{integer, is, text};
 use crate::redis::commands::{CommandError, Context};
-use crate::serve::admin::role_info;
 use crate::serve::leader_address;
 use crate::serve::role::{NextRole, Role};
+use crate::serve::serving::Serving;
 use crate::status::{ACCEPT_LOSS, LOSS};
 use serde_json::json;
 use slotcask::{FollowerState, PromotionLoss};
@@ -34,9 +34,9 @@ pub fn wait_arguments(arguments: Arguments<'_>) -> Result<(usize, Duration), Com
 
 /// `WAIT replicas timeout`: counts the followers on which all earlier writes are durable, including those of other
 /// clients.
-pub fn wait(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+pub fn wait(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (count, timeout) = wait_arguments(arguments)?;
-    match &context.server.role {
+    match &host.role {
         Role::Follows { .. } | Role::Rests { .. } => {
             let reason = "ERR WAIT cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.";
             return Err(CommandError::text(reason));
@@ -56,32 +56,17 @@ pub fn wait(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// `ROLE`.
-pub fn role(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
-    match &context.server.cluster {
-        Some(member) => member.role(context.replies),
-        None => role_info::role(&context.server.role, context.replies),
-    }
-    Ok(())
-}
-
 /// `REPLICAOF host port` and `REPLICAOF NO ONE`. After the answer, the server closes all connections and changes its
 /// role.
-pub fn replicaof(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let (host, port) = (text(arguments.get(1)), text(arguments.get(2)));
-    let role = &context.server.role;
+pub fn replicaof(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let role = &host.role;
     if is(arguments.get(1), "NO") && is(arguments.get(2), "ONE") {
         // Failover tools send this after the leader is lost, so accept a loss of records.
-        return lead(context, Vec::new(), true);
+        return lead(host, context, Vec::new(), true);
     }
-    if context.server.settings.has_etcd {
-        return Err(CommandError::text(crate::serve::etcd::NO_FOLLOWER));
-    }
-    if port.parse::<u16>().is_err() {
-        return Err(CommandError::text("ERR Invalid master port"));
-    }
-    let mut new = format!("{host}:{port}");
-    let (dir, secret) = (context.server.keyspace.store().path(), context.server.secret.as_deref());
+    let mut new = leader_address::of_replicaof(arguments, host.has_etcd)?;
+    let (dir, secret) =
+        (context.server.keyspace.store().path(), context.server.clients.secret.as_deref());
     // Naming the current leader again makes a failed follower retry.
     let is_followed = |new: &str| {
         matches!(role, Role::Follows { address, follower, .. }
@@ -91,7 +76,7 @@ pub fn replicaof(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         new = leader_address::check_and_ask(
             &new,
             role.replicate(),
-            context.server.address,
+            context.server.settings.address,
             dir,
             secret,
         )
@@ -102,15 +87,20 @@ pub fn replicaof(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return Ok(());
     }
     context.session.closing = true;
-    context.server.end_with(NextRole::Follow(new));
+    host.end_with(NextRole::Follow(new));
     context.replies.simple("OK");
     Ok(())
 }
 
 /// Promotes a follower. The follower first fetches missing records from the followers at `siblings`. Refuses a known or
 /// possible loss unless `accept_loss` is set.
-fn lead(context: &mut Context<'_>, siblings: Vec<String>, accept_loss: bool) -> Done {
-    let loss = match &context.server.role {
+fn lead(
+    host: &Serving,
+    context: &mut Context<'_>,
+    siblings: Vec<String>,
+    accept_loss: bool,
+) -> Done {
+    let loss = match &host.role {
         Role::Leads { .. } => None,
         Role::Rests { .. } => Some(PromotionLoss::NoLeader),
         Role::Follows { follower, .. } if follower.store().is_none() => {
@@ -131,74 +121,68 @@ fn lead(context: &mut Context<'_>, siblings: Vec<String>, accept_loss: bool) -> 
         None => {}
     }
     // A leader may already be about to become a follower.
-    let is_leaving = *context.server.next_role.lock() != NextRole::End;
-    if is_leaving || !matches!(context.server.role, Role::Leads { .. }) {
+    let is_leaving = *host.next_role.lock() != NextRole::End;
+    if is_leaving || !matches!(host.role, Role::Leads { .. }) {
         context.session.closing = true;
-        context.server.end_with(NextRole::Lead(siblings));
+        host.end_with(NextRole::Lead(siblings));
     }
     context.replies.simple("OK");
     Ok(())
 }
 
 /// `BGSAVE [SCHEDULE]`.
-pub fn bgsave(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+pub fn bgsave(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if arguments.len() > 2 || arguments.len() == 2 && !is(arguments.get(1), "SCHEDULE") {
         return Err(CommandError::Syntax);
     }
     let store = context.server.keyspace.store();
-    context.server.backups.begin(store, None).map_err(CommandError::text)?;
+    host.backups.begin(store, None).map_err(CommandError::text)?;
     context.replies.simple("Background saving started");
-    Ok(())
-}
-
-/// `LASTSAVE`: seconds since 1970.
-pub fn lastsave(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
-    context.replies.integer(context.server.backups.last_or_start() as i64);
     Ok(())
 }
 
 /// `SLOTCASK HANDOVER id address ms`: hands over to the follower `id` at `address` once it has all records. If the
 /// follower has not caught up after `ms` milliseconds, the server remains the leader.
-fn hand_over(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+fn hand_over(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (follower, to) = (text(arguments.get(2)), text(arguments.get(3)));
     let within = Duration::from_millis(u64::try_from(integer(arguments.get(4))?).unwrap_or(0));
-    let Role::Leads { trouble, .. } = &context.server.role else {
+    let Role::Leads { trouble, .. } = &host.role else {
         return Err(CommandError::text("ERR the server does not lead"));
     };
-    if !context.server.role.replicas().iter().any(|one| one.id == follower && !one.copying) {
+    if !host.role.replicas().iter().any(|one| one.id == follower && !one.copying) {
         return Err(CommandError::text("ERR this follower is not connected, or has no copy yet"));
     }
-    leader_address::check(&to, context.server.role.replicate(), Some(context.server.address))
+    leader_address::check(&to, host.role.replicate(), Some(context.server.settings.address))
         .map_err(|why| CommandError::text(format!("ERR {why}")))?;
     *trouble.lock() = None;
     context.session.closing = true;
-    context.server.end_with(NextRole::HandOver { follower, to, within });
+    host.end_with(NextRole::HandOver { follower, to, within });
     context.replies.simple("OK");
     Ok(())
 }
 
 /// `SLOTCASK STATUS | BACKUP name | PROMOTE [ACCEPT-LOSS] address ... | HANDOVER id address ms`: requests of the
 /// `slotcask` binary.
-pub fn slotcask(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+pub fn slotcask(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let word = arguments.get(1);
     match arguments.len() {
         2 if is(word, "STATUS") => {
-            let mut status = context.server.role.status()?;
-            status.backup = context.server.backups.status();
+            let mut status = host.role.status()?;
+            status.backup = host.backups.status();
             context.replies.bulk(json!(status).to_string().as_bytes());
         }
         2.. if is(word, "PROMOTE") => {
             let accept_loss = arguments.len() > 2 && is(arguments.get(2), ACCEPT_LOSS);
             let first = if accept_loss { 3 } else { 2 };
             let siblings = (first..arguments.len()).map(|at| text(arguments.get(at))).collect();
-            lead(context, siblings, accept_loss)?;
+            lead(host, context, siblings, accept_loss)?;
         }
-        5 if is(word, "HANDOVER") => hand_over(context, arguments)?,
+        5 if is(word, "HANDOVER") => hand_over(host, context, arguments)?,
         3 if is(word, "BACKUP") => {
             let name = std::str::from_utf8(arguments.get(2))
                 .map_err(|_| CommandError::text("ERR the name of the backup is not UTF-8"))?;
             let store = context.server.keyspace.store();
-            let to = context.server.backups.begin(store, Some(name)).map_err(CommandError::text)?;
+            let to = host.backups.begin(store, Some(name)).map_err(CommandError::text)?;
             context.replies.bulk(to.display().to_string().as_bytes());
         }
         _ => {
@@ -206,6 +190,35 @@ pub fn slotcask(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
                 command: "SLOTCASK".to_owned(),
                 name: text(word),
             });
+        }
+    }
+    Ok(())
+}
+
+/// Checks the options of `SHUTDOWN` when no shutdown is in progress. Returns whether `NOW` is among them.
+pub fn shuts_down_now(arguments: Arguments<'_>) -> Result<bool, CommandError> {
+    if arguments.len() == 2 && is(arguments.get(1), "ABORT") {
+        return Err(CommandError::text("ERR No shutdown in progress."));
+    }
+    let words = ["NOSAVE", "SAVE", "NOW", "FORCE"];
+    let is_known = |given: &[u8]| words.iter().any(|word| is(given, word));
+    let has = |word: &str| arguments.from(1).any(|given| is(given, word));
+    if !arguments.from(1).all(is_known) || has("SAVE") && has("NOSAVE") {
+        return Err(CommandError::Syntax);
+    }
+    Ok(has("NOW"))
+}
+
+/// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE]` stops the server like a signal does. All writes are durable. Unless `NOW`
+/// is given, the server waits for followers that lack records. The connection closes without an answer.
+pub fn shutdown(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let is_now = shuts_down_now(arguments)?;
+    context.session.closing = true;
+    match is_now {
+        true => host.end_with(NextRole::EndNow),
+        false => {
+            tracing::info!(cause = "SHUTDOWN", "the server ends");
+            host.end_with(NextRole::End);
         }
     }
     Ok(())

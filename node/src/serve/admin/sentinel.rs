@@ -7,6 +7,7 @@ mod view;
 use crate::errors::Failure;
 use crate::redis::commands::Pattern;
 use crate::redis::commands::options::{is, text};
+use crate::redis::commands::session::selects_resp3;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::member::Member;
 use bytes::{Buf, BytesMut};
@@ -223,10 +224,9 @@ impl Session {
     }
 
     fn hello(&mut self, arguments: Arguments<'_>) {
-        let resp3 = match arguments.from(1).next() {
-            None => self.replies.resp3,
-            Some(version @ (b"2" | b"3")) => version == b"3",
-            Some(_) => return self.replies.error("NOPROTO unsupported protocol version"),
+        let resp3 = match selects_resp3(arguments, self.replies.resp3) {
+            Ok(resp3) => resp3,
+            Err(error) => return self.replies.error(&error.to_string()),
         };
         let replies = &mut self.replies;
         replies.resp3 = resp3;

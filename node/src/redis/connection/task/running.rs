@@ -1,10 +1,11 @@
 //! Runs the commands of a connection, and queues their answers.
 
-use super::{AHEAD, Connection, Flow, READ, SEND_AT};
-use crate::redis::backend::forward::Taken;
+use super::{AHEAD, Backing, Connection, Flow, READ, SEND_AT};
+use crate::redis::backend::forward::{self, Taken};
 use crate::redis::backend::replicas;
 use crate::redis::commands::{self, Context, Ran};
 use crate::redis::connection::client::Phase;
+use crate::redis::connection::loading;
 use crate::redis::connection::outbox::{Batch, Claim};
 use crate::redis::keyspace::Touched;
 use crate::redis::keyspace::view::{Evaluation, View};
@@ -16,6 +17,10 @@ use slotcask_resp::{Next, RequestLimits};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
+
+/// Writes of at least this size may block even if the log has room, because they may wait for earlier writes to reach
+/// the disk.
+const LARGE: usize = 16 << 10;
 
 impl Connection {
     /// Runs commands on a thread that may block. The runtime moves this thread's other tasks to another thread.
@@ -42,8 +47,8 @@ impl Connection {
     pub(super) fn may_queue(&self) -> bool {
         let size = self.outbox.size();
         let may_run_ahead = || {
-            self.server.clients.buffers.has_room_for_answers()
-                && size < self.server.settings.answers_max
+            self.clients.buffers.has_room_for_answers()
+                && size < self.clients.settings.answers_max
                 && (size < AHEAD || self.is_stalled)
         };
         size < SEND_AT || may_run_ahead()
@@ -56,8 +61,7 @@ impl Connection {
             Flow::Run | Flow::Enter(_) => self.large_answer,
             Flow::Read(_) | Flow::Count | Flow::Close | Flow::Leave => 0,
         };
-        let has_room =
-            || self.overdraft.is_some() || self.server.clients.buffers.has_room_for(needed);
+        let has_room = || self.overdraft.is_some() || self.clients.buffers.has_room_for(needed);
         if needed == 0 || has_room() { 0 } else { needed }
     }
 
@@ -70,15 +74,15 @@ impl Connection {
             Flow::Read(_) => true,
             Flow::Run | Flow::Enter(_) | Flow::Count => {
                 self.input.len() < READ
-                    || self.input.len() < self.server.settings.answers_max
-                        && self.server.clients.buffers.has_room_for_answers()
+                    || self.input.len() < self.clients.settings.answers_max
+                        && self.clients.buffers.has_room_for_answers()
             }
         }
     }
 
     /// Runs received commands until there are enough answers to send. `lane` is the lane of this thread, if any.
     pub(super) fn answer(&mut self, lane: Option<Lane>) -> Flow {
-        self.client.mark(Phase::Working, self.server.clients.now_ms());
+        self.client.mark(Phase::Working, self.clients.now_ms());
         let (mut used, mut tally) = (0, Tally::default());
         let (mut claims, mut writes) = (Vec::new(), Vec::new());
         let flow = loop {
@@ -86,25 +90,44 @@ impl Connection {
                 break Flow::Run;
             }
             let limits = match self.client.trusted.load(Ordering::Relaxed) {
-                true => self.server.settings.request,
+                true => self.clients.settings.request,
                 false => RequestLimits::STRANGER,
             };
             match self.reader.next(&self.input[used..], &limits) {
                 Ok(Next::Command(arguments, len)) => {
-                    if limits.trusted
+                    let command = commands::find(arguments.get(0));
+                    let server = match &self.backing {
+                        Backing::Store(server) => server,
+                        Backing::Loading(_) if lane.is_none() && loading::may_block(command) => {
+                            break Flow::Enter(Lane::Statistics);
+                        }
+                        Backing::Loading(host) => {
+                            let (session, replies) = (&mut self.session, &mut self.replies);
+                            let caller = (&*self.clients, &*self.client, session);
+                            loading::run(&**host, caller, replies, command, arguments);
+                            used += len;
+                            if self.session.closing {
+                                break Flow::Close;
+                            }
+                            continue;
+                        }
+                    };
+                    if let Some(command) = command
+                        && limits.trusted
                         && self.session.blocked.is_none()
                         && self.session.queue.is_none()
                         && let Some(blocked) =
-                            commands::block(&self.server.clients.waiters, arguments, len)
+                            commands::block(&self.clients.waiters, command, arguments, len)
                     {
                         if self.session.asked.has_commands() {
                             break Flow::Run;
                         }
                         self.session.blocked = Some(blocked);
                     }
-                    if let Some(member) = self.server.cluster.as_ref().filter(|_| limits.trusted) {
+                    if server.cluster.is_some() {
                         let begin = self.replies.len();
-                        match member.take(&mut self.session, &mut self.replies, arguments) {
+                        let caller = (&*self.client, &mut self.session);
+                        match forward::take(server, caller, &mut self.replies, command, arguments) {
                             // A blocking pop stays in the input, to be retried until the leader returns an item or the
                             // timeout passes.
                             Taken::Yes if self.session.blocked.is_some() => break Flow::Run,
@@ -120,7 +143,8 @@ impl Connection {
                             Taken::No => {}
                         }
                     }
-                    match commands::lane(arguments, len, &self.server) {
+                    let has_backpressure = || len >= LARGE || server.has_backpressure();
+                    match command.and_then(|command| command.lane(has_backpressure)) {
                         needed if needed == lane => {}
                         Some(needed) => break Flow::Enter(needed),
                         // The command needs no lane, but keep it in the current lane: the log may have regained room,
@@ -133,15 +157,15 @@ impl Connection {
                     }
                     let (begin, mut evaluation) = (self.replies.len(), Evaluation::default());
                     let mut context = Context {
-                        server: &self.server,
+                        server,
                         client: &self.client,
                         session: &mut self.session,
                         replies: &mut self.replies,
-                        view: View::new(&self.server.keyspace, &mut evaluation),
+                        view: View::new(&server.keyspace, &mut evaluation),
                         tally: &mut tally,
                     };
                     let has_memory = self.overdraft.is_some();
-                    let shards = match commands::run(&mut context, arguments, has_memory) {
+                    let shards = match commands::run(&mut context, command, arguments, has_memory) {
                         Ran::Done(shards) => shards,
                         Ran::MustBlock(lane) => break Flow::Enter(lane),
                         Ran::Blocked => break Flow::Count,
@@ -156,8 +180,8 @@ impl Connection {
                     let end = self.replies.len();
                     // Without an answer, nothing waits for the sync.
                     if !shards.is_empty() && end > begin {
-                        if self.server.replicas.is_some() {
-                            let last = |shard| self.server.last_sequence(shard);
+                        if server.replicas.is_some() {
+                            let last = |shard| server.last_sequence(shard);
                             let last = shards.shards().filter_map(last);
                             writes.extend(last.map(|write| (claims.len(), write)));
                         }
@@ -181,8 +205,8 @@ impl Connection {
                 // Answer the earlier commands first. The next parse finds the error again.
                 Err(_) if self.session.asked.has_commands() => break Flow::Run,
                 Err(error) => {
-                    self.server.clients.note(&self.client, &error);
-                    self.replies.error(&error.answer(self.server.settings.replicate_port));
+                    self.clients.note(&self.client, &error);
+                    self.replies.error(&error.answer(self.clients.settings.replicate_port));
                     tally.errors += 1;
                     break Flow::Close;
                 }
@@ -192,11 +216,12 @@ impl Connection {
             self.input.advance(used);
             self.begun_ms = None;
         }
-        self.server.counters.add(&tally);
+        self.clients.counters.add(&tally);
         self.push_written(claims, writes);
-        let (asked, resp3) = (&mut self.session.asked, self.replies.resp3);
-        match &self.server.cluster {
-            Some(member) if member.ask(asked, resp3) => Flow::Count,
+        match &self.backing {
+            Backing::Store(server) if self.session.asked.send(server, self.replies.resp3) => {
+                Flow::Count
+            }
             _ => flow,
         }
     }
@@ -209,16 +234,16 @@ impl Connection {
         }
         self.replies.pass_count(&mut self.counted);
         let bytes = self.replies.take(std::mem::take(&mut self.spare));
-        if claims.is_empty() {
+        let (Backing::Store(server), false) = (&self.backing, claims.is_empty()) else {
             return self.outbox.push(bytes);
-        }
+        };
         let mut shards = Touched::default();
         claims.iter().for_each(|claim| shards.merge(claim.shards));
-        let syncs = self.server.commit.begin(shards);
-        let replicas = self.server.replicas.as_ref();
+        let syncs = server.commit.begin(shards);
+        let replicas = server.replicas.as_ref();
         let replicas =
-            replicas.map(|wanted| replicas::Pending::new(wanted, writes, &self.server.drain));
-        let (began, counters) = (Instant::now(), Arc::clone(&self.server.counters));
+            replicas.map(|wanted| replicas::Pending::new(wanted, writes, &self.stage.drain));
+        let (began, counters) = (Instant::now(), Arc::clone(&self.clients.counters));
         self.outbox.push_batch(Batch { bytes, claims, syncs, replicas, began, counters });
     }
 }

@@ -1,6 +1,6 @@
 //! Waiting for the socket, a thread, memory and events.
 
-use super::{AHEAD, Connection, Event, Flow, Gone, READ, SEND_AT, STALLED_AFTER};
+use super::{AHEAD, Backing, Connection, Event, Flow, Gone, READ, SEND_AT, STALLED_AFTER};
 use crate::redis::backend::forward::Replied;
 use crate::redis::commands;
 use crate::redis::connection::client::Phase;
@@ -30,7 +30,7 @@ impl Connection {
         }
         // The client does not read its answers now, so the next role of the server sends them.
         if matches!(self.flow, Flow::Close | Flow::Leave)
-            && self.server.connections.is_changing_role()
+            && self.stage.is_changing_role()
             && self.outbox.poll_all(context).is_ready()
         {
             return Poll::Ready(Ok(Event::Left));
@@ -72,7 +72,7 @@ impl Connection {
         }
         let lacking = self.lacking();
         if lacking > 0 {
-            let buffers = &self.server.clients.buffers;
+            let buffers = &self.clients.buffers;
             let room = self.room.get_or_insert_with(|| Box::pin(buffers.clone().wait(lacking)));
             if let Poll::Ready(overdraft) = room.as_mut().poll(context) {
                 self.room = None;
@@ -143,11 +143,9 @@ impl Connection {
     /// Returns true once the feed has written events, and false once the feed has ended. Reads no events while earlier
     /// answers wait.
     fn poll_feed(&mut self, context: &mut task::Context<'_>) -> Poll<bool> {
-        match (self.flow, &mut self.session.feed) {
-            (Flow::Read(_), Some(feed)) if self.outbox.size() < SEND_AT => {
-                let (keyspace, notifications) =
-                    (&self.server.keyspace, &self.server.clients.notifications);
-                pin!(feed.next(keyspace, notifications, &mut self.replies)).poll(context)
+        match (self.flow, &mut self.session.feed, &self.backing) {
+            (Flow::Read(_), Some(feed), Backing::Store(server)) if self.outbox.size() < SEND_AT => {
+                pin!(feed.next(server, &mut self.replies)).poll(context)
             }
             _ => Poll::Pending,
         }
@@ -163,7 +161,7 @@ impl Connection {
 
     /// Updates the phase, on which the timeouts depend.
     pub(super) fn mark(&mut self) {
-        let clients = &self.server.clients;
+        let clients = &self.clients;
         let now_ms = clients.now_ms();
         let (phase, since_ms) = match (self.blocked_ms, self.flow) {
             (Some(blocked_ms), _) => (Phase::Sending, blocked_ms),
@@ -187,12 +185,12 @@ impl Connection {
         while !(sending.is_empty() && self.stream.is_flushed()) {
             match self.stream.try_write(sending) {
                 Ok(len) => {
-                    self.server.counters.sent(len);
+                    self.clients.counters.sent(len);
                     sending.advance(len);
                     (self.blocked_ms, self.stall, self.is_stalled) = (None, None, false);
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.blocked_ms.get_or_insert(self.server.clients.now_ms());
+                    self.blocked_ms.get_or_insert(self.clients.now_ms());
                     return Ok(());
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -219,7 +217,7 @@ impl Connection {
         memory.room.store(room, Ordering::Relaxed);
         memory.output.store(output, Ordering::Relaxed);
         let size = room + output + self.session.size();
-        self.server.clients.buffers.count(&mut self.counted, size);
+        self.clients.buffers.count(&mut self.counted, size);
         if self.counted == 0 && self.large_answer == 0 {
             self.overdraft = None;
         }

@@ -3,9 +3,6 @@
 use super::{Evaluation, View};
 use slotcask::{Batch, Error, Savepoint};
 
-/// Estimated bytes of a message in addition to its channel and text.
-const MESSAGE_REST: usize = 72;
-
 /// A savepoint in an evaluation.
 #[derive(Debug, Clone, Copy)]
 pub struct Mark {
@@ -87,19 +84,14 @@ impl View<'_> {
         staged
     }
 
-    /// Counts a message that waits in memory for the commit.
-    pub const fn add_message(&mut self, len: usize) {
-        self.evaluation.messages_size += MESSAGE_REST + len;
-    }
-
     /// Refuses a transaction as soon as its writes exceed the limit of a batch, without waiting for the commit. Also
     /// refuses it if its uncompressed writes and its messages take twice as much memory.
     ///
     /// # Errors
     /// [`Error::BatchTooLarge`].
     pub fn check_memory(&self) -> Result<(), Error> {
-        let Evaluation { cleared_size, messages_size, refused_size, .. } = &*self.evaluation;
-        let size = self.evaluation.live_size() + cleared_size + messages_size;
+        let Evaluation { cleared_size, effects, refused_size, .. } = &*self.evaluation;
+        let size = self.evaluation.live_size() + cleared_size + effects.messages.len();
         let max = self.keyspace.store().batch_len_max();
         let found = refused_size.or(Some(size).filter(|size| *size > 2 * max));
         found.map_or(Ok(()), |found| Err(Error::BatchTooLarge { found, max }))

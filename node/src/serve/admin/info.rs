@@ -1,0 +1,52 @@
+//! The sections of `INFO` about the process and its backups.
+
+use crate::fields;
+use crate::redis::server::Server;
+use crate::serve::process::{Memory, ProcessorTime};
+use crate::serve::serving::Serving;
+use crate::text::display_size;
+
+pub fn memory(server: &Server, text: &mut String) {
+    if let Some(memory) = Memory::of_this_process() {
+        fields!(text,
+            "used_memory": memory.resident,
+            "used_memory_human": display_size(memory.resident),
+            "used_memory_rss": memory.resident,
+            "used_memory_peak": memory.peak,
+            "used_memory_peak_human": display_size(memory.peak),
+        );
+    }
+    fields!(text,
+        "client_buffers_bytes": server.clients.buffers.size(),
+        "number_of_cached_scripts": server.clients.scripts.count(),
+        "used_memory_dataset": server.keyspace.table().size(),
+        "maxmemory": server.clients.maxmemory.size(),
+        "maxmemory_human": display_size(server.clients.maxmemory.size()),
+        "maxmemory_policy": server.clients.maxmemory.policy(),
+    );
+}
+
+pub fn persistence(server: &Serving, text: &mut String) {
+    let last = server.backups.status();
+    let running = last.as_ref().is_some_and(|backup| backup.running);
+    let failed = last.as_ref().is_some_and(|backup| backup.error.is_some());
+    // The store is open before the first connection, and each write is synced before its answer.
+    fields!(text,
+        "loading": 0,
+        "aof_enabled": 1,
+        "aof_rewrite_in_progress": 0,
+        "aof_last_write_status": if server.failure().is_some() { "err" } else { "ok" },
+        "rdb_bgsave_in_progress": u8::from(running),
+        "rdb_last_save_time": server.backups.last_or_start(),
+        "rdb_last_bgsave_status": if failed { "err" } else { "ok" },
+    );
+}
+
+pub fn cpu(text: &mut String) {
+    if let Some(time) = ProcessorTime::of_this_process() {
+        fields!(text,
+            "used_cpu_sys": format_args!("{:.6}", time.system),
+            "used_cpu_user": format_args!("{:.6}", time.user),
+        );
+    }
+}
