@@ -9,7 +9,9 @@ use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::extend_encode_borrowed;
 use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
 use slotcask_net::Secret;
+use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::advice;
+use socket2::SockRef;
 use std::ffi::OsStr;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -26,13 +28,16 @@ pub const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN_MIN: Duration = Duration::from_secs(1);
 
 /// Maximum length of an answer in bytes.
-const ANSWER_MAX: usize = 64 << 20;
+const ANSWER_MAX: usize = 128 << 20;
 
 /// Advice against a promotion that would lose records.
 pub const ACCEPT_HELP: &str = "while the leader runs, end it with SHUTDOWN, which first sends all records. If it is lost, take the records of the other followers (--from), or give up those that only the leader has (--accept-loss)";
 
 /// Advice for a refusal that has no more specific advice.
 pub const SEE_THE_LOG: &str = "see the log of the server";
+
+const ASK_AGAIN: &str = "the server ended, or closed the connection: ask it again";
+const FOREIGN: &str = "does not speak the Redis protocol";
 
 /// Location of a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -162,6 +167,8 @@ impl Remote {
                 Ok(stream) => {
                     stream.set_read_timeout(Some(within)).map_err(unreachable)?;
                     stream.set_write_timeout(Some(within)).map_err(unreachable)?;
+                    // A watch would otherwise wait for ever if the server's machine is lost.
+                    notice_loss(&SockRef::from(&stream), Duration::ZERO);
                     let stream = Wire::over(stream, address, &args.tls)?;
                     let received = BytesMut::new();
                     let mut remote = Self { address: address.to_owned(), stream, received, within };
@@ -176,10 +183,10 @@ impl Remote {
         Err(unreachable(last))
     }
 
-    /// Removes the timeout for answers.
-    pub fn be_patient(&self) {
+    /// Changes the timeout for answers; `None` removes it.
+    pub fn set_timeout(&self, timeout: Option<Duration>) {
         // If this fails, the old timeout still applies.
-        let _ = self.stream.set_read_timeout(None);
+        let _ = self.stream.set_read_timeout(timeout);
     }
 
     /// Sends a command, and returns the answer as text.
@@ -201,8 +208,10 @@ impl Remote {
         let mut bytes = BytesMut::new();
         // The encoder only fails for lack of room, and the buffer grows.
         let _ = extend_encode_borrowed(&mut bytes, &BorrowedFrame::Array(&words), false);
-        let within = self.within;
-        self.stream.write_all(&bytes).map_err(|error| lost(&self.address, within, &error))
+        self.stream.write_all(&bytes).map_err(|error| match is_late(&error) {
+            true => unanswered(&self.address, self.within),
+            false => lost(&self.address, &error, ASK_AGAIN),
+        })
     }
 
     /// Returns the next answer.
@@ -210,29 +219,38 @@ impl Remote {
     /// # Errors
     /// As [`Remote::ask`].
     pub fn receive(&mut self) -> Result<String, Failure> {
-        let (address, within) = (self.address.clone(), self.within);
-        let failed = |error: std::io::Error| lost(&address, within, &error);
-        let foreign = || wrong_port(&address, "does not speak the Redis protocol");
+        match self.frame(ASK_AGAIN)?.ok_or_else(|| unanswered(&self.address, self.within))? {
+            OwnedFrame::Error(error) => Err(self.refused(&error)),
+            OwnedFrame::SimpleString(text) | OwnedFrame::BulkString(text) => {
+                String::from_utf8(text).map_err(|_| wrong_port(&self.address, FOREIGN))
+            }
+            OwnedFrame::Integer(number) => Ok(number.to_string()),
+            OwnedFrame::Array(_) | OwnedFrame::Null => Ok(String::new()),
+        }
+    }
+
+    /// Returns the next answer or event as it is, or `None` at the timeout. `help` is the advice for a lost connection.
+    ///
+    /// # Errors
+    /// If the connection ends, or the server speaks another protocol.
+    pub fn frame(&mut self, help: &str) -> Result<Option<OwnedFrame>, Failure> {
+        let (address, mut piece) = (&self.address, [0; 16 << 10]);
+        let foreign = || wrong_port(address, FOREIGN);
         loop {
             if self.received.starts_with(b"HTTP") {
-                return Err(wrong_port(&address, "speaks HTTP, as the port of --metrics does"));
+                return Err(wrong_port(address, "speaks HTTP, as the port of --metrics does"));
             }
             if let Some((frame, size)) = decode(&self.received).map_err(|_| foreign())? {
                 let _ = self.received.split_to(size);
-                return match frame {
-                    OwnedFrame::Error(error) => Err(self.refused(&error)),
-                    OwnedFrame::SimpleString(text) | OwnedFrame::BulkString(text) => {
-                        String::from_utf8(text).map_err(|_| foreign())
-                    }
-                    OwnedFrame::Integer(number) => Ok(number.to_string()),
-                    OwnedFrame::Array(_) | OwnedFrame::Null => Ok(String::new()),
-                };
+                return Ok(Some(frame));
             }
-            let mut piece = [0; 16 << 10];
-            match self.stream.read(&mut piece).map_err(failed)? {
-                0 => return Err(failed(std::io::ErrorKind::UnexpectedEof.into())),
-                _ if self.received.len() > ANSWER_MAX => return Err(foreign()),
-                len => self.received.extend_from_slice(&piece[..len]),
+            match self.stream.read(&mut piece) {
+                Ok(0) => return Err(lost(address, &ErrorKind::UnexpectedEof.into(), help)),
+                Ok(_) if self.received.len() > ANSWER_MAX => return Err(foreign()),
+                Ok(len) => self.received.extend_from_slice(&piece[..len]),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if is_late(&error) => return Ok(None),
+                Err(error) => return Err(lost(address, &error, help)),
             }
         }
     }
@@ -289,13 +307,9 @@ impl Remote {
     }
 }
 
-/// Describes why there is no answer.
-fn lost(address: &str, within: Duration, error: &std::io::Error) -> Failure {
-    if is_late(error) {
-        return unanswered(address, within);
-    }
-    let help = advice(error).unwrap_or("the server ended, or closed the connection: ask it again");
-    Failure::new(Exit::Io, format!("{address}: {error}"), help)
+/// Describes a lost connection. `help` applies unless TLS has failed.
+fn lost(address: &str, error: &std::io::Error, help: &str) -> Failure {
+    Failure::new(Exit::Io, format!("{address}: {error}"), advice(error).unwrap_or(help))
 }
 
 /// True for the errors of a timeout.

@@ -213,7 +213,7 @@ fn parse(answer: &str) -> Result<Value, Failure> {
 /// Sends a request that may take hours. Gives up when the member answers no other request either.
 fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, Failure> {
     let mut remote = Remote::connect(address, secret)?;
-    remote.be_patient();
+    remote.set_timeout(None);
     let words = ["SLOTCASK", "CLUSTER"].iter().chain(words).map(|word| word.as_bytes().to_vec());
     let (words, (sender, answer)) = (words.collect::<Vec<_>>(), mpsc::channel());
     // The thread ends with the process if the member never answers.

@@ -7,9 +7,8 @@ use crate::output::Output;
 use crate::redis::pubsub::event::WatchEvent;
 use crate::remote::SecretArgs;
 use crate::signals::Interrupt;
-use crate::watch_client::Connected;
+use crate::watch_client;
 use slotcask::Error;
-use slotcask_net::Secret;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -64,16 +63,14 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
     let prefix = prefix.unwrap_or_default();
     let interrupt = Interrupt::install();
     if let Some(address) = address_of(&args.at) {
-        let secret = Secret::find(args.secret.secret_file.as_deref())?;
-        let mut server = Connected::to(address, secret.as_ref(), &args.secret.tls, LOOK_EVERY)?;
         let mut words: Vec<&[u8]> = vec![b"SLOTCASK.WATCH", args.table.as_bytes()];
         words.extend([&b"PREFIX"[..], &prefix]);
         if let Some(from) = &args.from {
             words.extend([&b"FROM"[..], from.as_bytes()]);
         }
         words.extend(args.previous.then_some(&b"PREVIOUS"[..]));
-        server.ask(&words)?;
-        return print(args, output, &interrupt, || server.event());
+        let next = watch_client::start(address, &args.secret, &words, LOOK_EVERY)?;
+        return print(args, output, &interrupt, next);
     }
     let store = match opening::for_writing(&args.at, output.wait()) {
         Err(failure) if failure.exit == Exit::Busy => {
