@@ -1,8 +1,8 @@
 //! Events of a watch as text and as JSON.
 
-use crate::redis::pubsub::event::WatchEvent;
 use crate::text::{Style, insert_stored, to_json};
 use serde_json::{Map, Value, json};
+use slotcask_redis::WatchEvent;
 
 /// The event as a JSON object.
 pub fn json(event: &WatchEvent, style: Style) -> String {

@@ -20,7 +20,6 @@ mod marks;
 mod opening;
 mod output;
 mod progress;
-mod redis;
 mod remote;
 mod rows;
 mod serve;
@@ -33,7 +32,7 @@ mod types;
 mod watch_client;
 
 #[cfg(feature = "fuzzing")]
-pub use serve::fuzzing;
+pub mod fuzzing;
 
 /// Runs the command in the arguments of the process.
 #[must_use]

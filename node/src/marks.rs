@@ -5,8 +5,8 @@
 //! `export` announces such a row, so that `load` stores it unchanged.
 
 use crate::opening::AnyTable;
-use crate::serve::{StoredValue, encode_string};
 use crate::types::MapTypes;
+use slotcask_redis::{Value as StoredValue, encode_string};
 use std::borrow::Cow;
 
 /// The line of TSV or CSV before a row whose value must be stored unchanged. It contains no delimiter.

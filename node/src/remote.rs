@@ -1,7 +1,6 @@
 //! Connections to servers, for commands that accept a directory or an address.
 
 use crate::errors::{Exit, Failure};
-use crate::serve::TLS_ONLY;
 use crate::status::{LOSS, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS};
 use crate::tls::{TlsArgs, Wire};
 use bytes::BytesMut;
@@ -11,6 +10,7 @@ use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
 use slotcask_net::Secret;
 use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::advice;
+use slotcask_redis::TLS_ONLY;
 use socket2::SockRef;
 use std::ffi::OsStr;
 use std::io::{ErrorKind, Read, Write};

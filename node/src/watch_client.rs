@@ -1,9 +1,9 @@
 //! Watches a table of a running server, for `slotcask watch`.
 
 use crate::errors::{Exit, Failure};
-use crate::redis::pubsub::event::WatchEvent;
 use crate::remote::{Remote, SecretArgs};
 use redis_protocol::resp2::types::OwnedFrame;
+use slotcask_redis::WatchEvent;
 use std::time::Duration;
 
 const CONTINUE: &str =

@@ -3,9 +3,10 @@
 use crate::errors::{Exit, Failure};
 use crate::logging::{self, LogFormat};
 use crate::output::Output;
-use crate::serve::{self, AuthClients, Policy};
+use crate::serve::{self, AuthClients};
 use crate::signals;
 use crate::text::{parse_duration, parse_size};
+use slotcask_redis::Policy;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;

@@ -3,8 +3,6 @@
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
-use crate::redis::server::Server;
-use crate::redis::stats::counters::{Class, Counters, Refusal};
 use crate::serve::backups::Backups;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::etcd::Port as EtcdPort;
@@ -27,6 +25,7 @@ use parking_lot::RwLock;
 use slotcask_etcd::{Etcd, Page as Answer};
 use slotcask_net::tls::Tls;
 use slotcask_raft::cluster::gate::Standing;
+use slotcask_redis::{Class, Counters, Refusal, Server};
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -275,7 +274,7 @@ fn gather(server: &Server, host: &Serving, restarting: &Restarting) {
     gauge!("slotcask_server_clients").set(server.clients.count() as f64);
     gauge!("slotcask_server_tls_clients").set(server.clients.with_tls() as f64);
     gauge!("slotcask_server_buffers_bytes").set(server.clients.buffers.size() as f64);
-    gauge!("slotcask_server_keys").set(server.keyspace.len() as f64);
+    gauge!("slotcask_server_keys").set(server.keyspace.table().len() as f64);
     gauge!("slotcask_server_keys_bytes").set(server.keyspace.table().size() as f64);
     let Ok(stats) = server.keyspace.store().stats() else { return };
     for shard in stats.shards {

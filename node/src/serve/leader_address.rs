@@ -1,13 +1,12 @@
 //! Checks the address of a leader before the server follows it.
 
 use crate::errors::Failure;
-use crate::redis::commands::CommandError;
-use crate::redis::commands::options::text;
 use crate::serve::foreign_server;
 use crate::serve::role::following;
 use crate::text::is_unprintable;
 use slotcask::{Follower, LeaderAnswer};
 use slotcask_net::Secret;
+use slotcask_redis::{CommandError, text};
 use slotcask_resp::{Arguments, FOLLOWER, NAMED_PORT};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};

@@ -1,14 +1,12 @@
 //! The process as the host of a Redis server that has no store: it reports the role, and takes orders to change it.
 
-use crate::redis::commands::options::is;
-use crate::redis::commands::{CommandError, Session};
-use crate::redis::host::{Admin, LoadingHost};
 use crate::serve::admin::replication::shuts_down_now;
 use crate::serve::admin::role_info::{self, Position};
 use crate::serve::leader_address;
 use crate::serve::member::Member;
 use crate::serve::role::{NextRole, Role};
 use parking_lot::Mutex;
+use slotcask_redis::{Admin, CommandError, LoadingHost, Session, is};
 use slotcask_resp::{Arguments, Replies};
 use std::sync::Arc;
 use tokio::sync::Notify;

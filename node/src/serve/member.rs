@@ -3,8 +3,6 @@
 use crate::commands::raft_dump::failure;
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
-use crate::redis::backend::evaluate::Evaluator;
-use crate::redis::server::Server;
 use crate::serve::admin::cluster_info;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::restored::advance_counters;
@@ -14,6 +12,7 @@ use slotcask_etcd::Routed;
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
 use slotcask_raft::{Error, RaftLogConfig};
+use slotcask_redis::{Evaluator, Server};
 use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};

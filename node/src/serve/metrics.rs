@@ -205,6 +205,7 @@ mod tests {
         let mut texts = Vec::new();
         for room in [
             "node",
+            "server/redis",
             "src",
             "engine/log",
             "engine/shard",

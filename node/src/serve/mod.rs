@@ -1,38 +1,32 @@
-//! `slotcask serve`: a store behind the Redis protocol.
+//! `slotcask serve`: the process that hosts the servers for Redis and etcd clients.
 //!
-//! `run` starts and stops the server. `connection` reads commands (`request`), runs them (`commands`) on the keys
-//! (`view`), and sends their answers (`reply`) in order (`outbox`). It sends the answer to a write when the write is
-//! durable (`sync_queue`) and followers have it (`replicas`). Commands that may block run on the threads of `lanes`.
+//! `run` opens the ports, and goes from one `role` to the next. `serving` is the host of the Redis server while there is a
+//! store, and `loading` while there is none. `admin` has the commands that they run for clients.
 
-pub mod admin;
-pub mod backups;
-pub mod config;
-pub mod descriptors;
+mod admin;
+mod backups;
+mod config;
+mod descriptors;
 pub mod etcd;
-pub mod foreign_server;
-#[cfg(feature = "fuzzing")]
-pub mod fuzzing;
-pub mod hand_over;
-pub mod http;
-pub mod leader_address;
-pub mod loading;
-pub mod member;
-pub mod metrics;
-pub mod ports;
-pub mod process;
-pub mod replication;
+mod foreign_server;
+mod hand_over;
+mod http;
+mod leader_address;
+mod loading;
+mod member;
+mod metrics;
+mod ports;
+mod process;
+mod replication;
 pub mod reserved;
-pub mod restored;
-pub mod role;
-pub mod run;
-pub mod serving;
-pub mod signals;
-pub mod startup;
-pub mod status;
+mod restored;
+mod role;
+mod run;
+mod serving;
+mod signals;
+mod startup;
+mod status;
 
-pub use crate::redis::connection::handshake::TLS_ONLY;
-pub use crate::redis::keyspace::maxmemory::Policy;
-pub use crate::redis::types::value::{Value as StoredValue, encode_string};
 pub use config::with_file;
 pub use ports::AuthClients;
 pub use restored::advance_counters;
@@ -50,7 +44,7 @@ mod tests {
             include_str!("../../../docs/operating/CLUSTER.md"),
             include_str!("../../../docs/operating/ETCD.md")
         );
-        for name in crate::redis::commands::table::names() {
+        for name in slotcask_redis::names() {
             let name = name.to_ascii_uppercase();
             assert!(page.contains(&format!("`{name}`")), "{name}");
         }

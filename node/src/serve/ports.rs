@@ -2,11 +2,10 @@
 
 use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
-use crate::redis::connection::client::Patience;
-use crate::redis::settings::Settings;
 use slotcask_net::Listeners;
 use slotcask_net::socket::bind;
 use slotcask_net::tls::{Files, PemFile, Tls};
+use slotcask_redis::{Patience, Settings};
 use slotcask_resp::RequestLimits;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;

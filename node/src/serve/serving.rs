@@ -1,10 +1,6 @@
 //! The process as the host of a Redis server, for the time of one role with one store.
 
 use crate::opening::AnyTable;
-use crate::redis::commands::{CommandError, Context};
-use crate::redis::connection::clients::LOOK_EVERY;
-use crate::redis::host::{Admin, Deferred, Host, Section};
-use crate::redis::server::Server;
 use crate::serve::admin::{info, replication, role_info};
 use crate::serve::backups::Backups;
 use crate::serve::member::Member;
@@ -13,6 +9,7 @@ use crate::serve::role::{NextRole, Role};
 use parking_lot::Mutex;
 use slotcask::watch::Watch;
 use slotcask::{Error, ShardStats, Store};
+use slotcask_redis::{Admin, CommandError, Context, Deferred, Host, LOOK_EVERY, Section, Server};
 use slotcask_resp::Arguments;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};

@@ -2,13 +2,12 @@
 //! Signals and some commands work.
 
 use crate::errors::{Exit, Failure};
-use crate::redis::connection::clients::Clients;
-use crate::redis::connection::loading::Loading;
 use crate::serve::loading::Starting;
 use crate::serve::role::{NextRole, Role};
 use crate::serve::signals::Signals;
 use slotcask::{CaskTable, FollowerState, Store};
 use slotcask_net::Listeners;
+use slotcask_redis::{Clients, Loading};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;

@@ -1,9 +1,5 @@
 //! Commands that report on the cluster, and commands whose answer differs on a cluster member.
 
-use crate::fields;
-use crate::redis::commands::CommandError;
-use crate::redis::commands::options::{is, text};
-use crate::redis::host::{Admin, Deferred};
 use crate::serve::admin::replication::wait_arguments;
 use crate::serve::admin::role_info::Position;
 use crate::serve::member::Member;
@@ -11,6 +7,7 @@ use metrics::{counter, gauge};
 use serde_json::{Value, json};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, ClusterStatus, Comparison, MemberStatus};
+use slotcask_redis::{Admin, CommandError, Deferred, fields, is, text};
 use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
 use std::fmt::Write;

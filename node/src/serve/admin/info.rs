@@ -1,10 +1,9 @@
 //! The sections of `INFO` about the process and its backups.
 
-use crate::fields;
-use crate::redis::server::Server;
 use crate::serve::process::{Memory, ProcessorTime};
 use crate::serve::serving::Serving;
 use crate::text::display_size;
+use slotcask_redis::{Server, fields};
 
 pub fn memory(server: &Server, text: &mut String) {
     if let Some(memory) = Memory::of_this_process() {

@@ -1,14 +1,12 @@
 //! Commands for followers, leaders and backups, and `SHUTDOWN`.
 
-use crate::redis::backend::replicas::Count;
-use crate::redis::commands::options::{integer, is, text};
-use crate::redis::commands::{CommandError, Context};
 use crate::serve::leader_address;
 use crate::serve::role::{NextRole, Role};
 use crate::serve::serving::Serving;
 use crate::status::{ACCEPT_LOSS, LOSS};
 use serde_json::json;
 use slotcask::{FollowerState, PromotionLoss};
+use slotcask_redis::{CommandError, Context, Count, integer, is, text};
 use slotcask_resp::Arguments;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! `INFO replication` and `ROLE`, as Redis tools expect them. Both also work while a follower has no copy.
 
-use crate::fields;
 use crate::serve::role::Role;
 use crate::status::{Replica, State, Status};
 use slotcask::{FollowerState, Store};
+use slotcask_redis::fields;
 use slotcask_resp::Replies;
 
 /// A follower: host, port, offset, whether it receives a copy, and seconds since its last message.

@@ -5,9 +5,6 @@ mod events;
 mod view;
 
 use crate::errors::Failure;
-use crate::redis::commands::Pattern;
-use crate::redis::commands::options::{is, text};
-use crate::redis::commands::session::selects_resp3;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::member::Member;
 use bytes::{Buf, BytesMut};
@@ -15,6 +12,7 @@ use events::Event;
 use parking_lot::Mutex;
 use slotcask_net::socket::{bind, notice_loss};
 use slotcask_raft::cluster::gate::{Place, Standing};
+use slotcask_redis::{Pattern, is, selects_resp3, text};
 use slotcask_resp::REDIS_VERSION;
 use slotcask_resp::Replies;
 use slotcask_resp::{Arguments, Next, Reader, RequestLimits};

@@ -1,0 +1,281 @@
+//! Runs commands on the leader, for the clients of all members.
+
+use crate::backend::format::{self, Answer, Kind, Watched};
+use crate::backend::reading::{self, Side};
+use crate::backend::watching::AbsentWatches;
+use crate::commands::{self, CommandError, Context, Session, dispatch};
+use crate::effects::Effects;
+use crate::keyspace::view::{Evaluation, Scope, View};
+use crate::lanes;
+use crate::server::Server;
+use crate::stats::counters::Tally;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use slotcask::Store;
+use slotcask_raft::cluster::{self, Application, Evaluated};
+use slotcask_raft::store::WriteSet;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// Maximum bytes of an answer. It exceeds the longest value, and fits into a message between members.
+pub const ANSWER_MAX: usize = 20 << 20;
+
+/// A batch ends once its answers reach this size in bytes.
+pub const ANSWERS: usize = 4 << 20;
+
+/// The error for an answer above [`ANSWER_MAX`].
+pub const TOO_LONG: &str = "ERR an answer of a cluster has at most 20 MiB; ask for fewer keys";
+
+/// A batch ends once it has run for this time, so that the answer of one long script does not wait for the next script.
+const BATCH_TIME: Duration = Duration::from_millis(250);
+
+/// The commands of the server, as the application of a cluster.
+#[derive(Debug, Default)]
+pub struct Evaluator {
+    server: Mutex<Weak<Server>>,
+    absent: Mutex<AbsentWatches>,
+}
+
+impl Evaluator {
+    /// Sets the server that runs the commands.
+    pub fn serve(&self, server: &Arc<Server>) {
+        *self.server.lock() = Arc::downgrade(server);
+    }
+
+    /// Delivers the messages that another member has broadcast.
+    pub fn hear(&self, messages: &[u8]) {
+        let server = self.server.lock().upgrade();
+        server.inspect(|server| server.clients.hear(messages));
+    }
+}
+
+impl Application for Evaluator {
+    fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {
+        let server = self.server.lock().upgrade();
+        // Answer nothing while the server starts, stops or switches to a new copy of the store. The requests are
+        // retried, possibly on another leader.
+        match server {
+            Some(server) if server.keyspace.store().path() == store.path() => {
+                lanes::run(|| Batch::new(&server, &self.absent, room).run(requests))
+            }
+            _ => Evaluated::default(),
+        }
+    }
+
+    fn read(&self, request: &Bytes) -> Option<cluster::Running> {
+        let server = self.server.lock().upgrade();
+        let server = server.filter(|server| reading::only_reads(server, request))?;
+        let request = request.clone();
+        Some(Box::pin(async move {
+            Ok(reading::read(&server, Side::Leader, &request).await?.encode().into())
+        }))
+    }
+}
+
+/// Requests that run together. Their writes become one entry of the log.
+struct Batch<'a> {
+    server: &'a Arc<Server>,
+    absent: &'a Mutex<AbsentWatches>,
+    room: usize,
+    evaluation: Evaluation,
+    tally: Tally,
+    began: Instant,
+    /// Messages that the current request has published.
+    messages: Vec<u8>,
+    /// No more commands may run before the writes are applied.
+    is_over: bool,
+}
+
+impl<'a> Batch<'a> {
+    fn new(server: &'a Arc<Server>, absent: &'a Mutex<AbsentWatches>, room: usize) -> Self {
+        let mut evaluation = Evaluation::default();
+        // The evaluator is the only writer of the store.
+        View::new(&server.keyspace, &mut evaluation).restart(Scope::Transaction, true);
+        Self {
+            server,
+            absent,
+            room,
+            evaluation,
+            tally: Tally::default(),
+            began: Instant::now(),
+            messages: Vec::new(),
+            is_over: false,
+        }
+    }
+
+    fn run(mut self, requests: &[Bytes]) -> Evaluated {
+        let (mut answers, mut len) = (Vec::new(), 0);
+        for request in requests {
+            let answer = self.answer(request);
+            if answer.done == 0 {
+                break;
+            }
+            len += answer.replies.len() + answer.messages.len();
+            answers.push(answer.encode().into());
+            if self.is_over || len >= ANSWERS {
+                break;
+            }
+        }
+        self.server.counters.add(&self.tally);
+        match self.writes() {
+            Ok(writes) => Evaluated { answers, writes },
+            // Reading a value to keep its expiry time failed. Answer nothing, so that the requests run again.
+            Err(_) => Evaluated::default(),
+        }
+    }
+
+    /// Runs the commands of a request. May stop early if the batch is full.
+    fn answer(&mut self, request: &[u8]) -> Answer {
+        let mut replies = Replies::new(ANSWER_MAX);
+        let (head, commands) = match format::decode(request) {
+            Ok(decoded) => decoded,
+            Err(reason) => {
+                replies.error(&format!("ERR a member of another version sent a request: {reason}"));
+                return Answer { done: 1, ..answer_of(replies) };
+            }
+        };
+        replies.resp3 = head.resp3;
+        let mut done = 0;
+        let mut watched = Watched::default();
+        match &head.kind {
+            Kind::Each => {
+                for arguments in commands.iter(request) {
+                    if !self.call(&mut replies, |context| dispatch::call(context, arguments)) {
+                        break;
+                    }
+                    done += 1;
+                    if self.is_over || replies.len() + self.messages.len() >= ANSWERS {
+                        break;
+                    }
+                }
+            }
+            // Versions in the table do not reflect this batch's writes. End the batch, so that `EXEC` runs in the next
+            // one.
+            Kind::Exec(watched) if !watched.keys.is_empty() && self.has_writes() => {
+                self.is_over = true;
+            }
+            Kind::Exec(watched) => {
+                let is_unchanged = self.absent.lock().is_unchanged(self.server, watched);
+                let all = || commands.iter(request);
+                let exec =
+                    |context: &mut Context<'_>| exec(context, is_unchanged, commands.len(), all());
+                done = if self.call(&mut replies, exec) { commands.len().max(1) } else { 0 };
+            }
+            Kind::Watch => {
+                let keys = commands.iter(request).flat_map(|arguments| arguments.from(1));
+                match self.absent.lock().watch(self.server, keys) {
+                    Ok(versions) => {
+                        watched = versions;
+                        replies.ok();
+                    }
+                    Err(error) => replies.error(&commands::store_error(&error)),
+                }
+                done = 1;
+            }
+        }
+        Answer { done, watched, messages: std::mem::take(&mut self.messages), ..answer_of(replies) }
+    }
+
+    /// Runs a command or a transaction, which writes one answer. Returns false, without any effect, if its writes do
+    /// not fit into this batch. If they would not fit into an empty batch either, the answer is an error.
+    fn call(
+        &mut self,
+        replies: &mut Replies,
+        run: impl FnOnce(&mut Context<'_>) -> Result<(), CommandError>,
+    ) -> bool {
+        replies.begin();
+        let mut view = View::new(&self.server.keyspace, &mut self.evaluation);
+        let mark = view.mark();
+        *view.effects() = Effects { is_sent: true, ..Effects::default() };
+        let (mut session, tally) = (Session::default(), self.tally);
+        let mut context = Context {
+            server: self.server,
+            client: &self.server.clients.placeholder,
+            session: &mut session,
+            replies: &mut *replies,
+            view: view.share(),
+            tally: &mut self.tally,
+        };
+        let mut result = run(&mut context);
+        if let Err(CommandError::Paused) = result {
+            view.undo(mark);
+            replies.take_back();
+            (self.tally, self.is_over) = (tally, true);
+            return false;
+        }
+        if result.is_ok() && replies.is_too_long() {
+            result = Err(CommandError::text(TOO_LONG));
+        }
+        if view.size() > self.room {
+            if !mark.is_first() {
+                view.undo(mark);
+                replies.take_back();
+                self.tally = tally;
+                self.is_over = true;
+                return false;
+            }
+            let reason = format!("ERR a command of a cluster writes at most {} bytes", self.room);
+            result = Err(CommandError::Text(reason));
+        }
+        if let Err(error) = result {
+            view.undo(mark);
+            replies.take_back();
+            replies.error(&error.to_string());
+        } else {
+            self.messages.append(&mut view.effects().messages);
+        }
+        session.inner_calls.count(&self.server.clients.slow_log);
+        // After a clear, end the batch: later commands could not tell which keys were removed.
+        self.is_over = view.is_cleared() || self.tally.began() > self.began + BATCH_TIME;
+        true
+    }
+
+    fn has_writes(&mut self) -> bool {
+        !View::new(&self.server.keyspace, &mut self.evaluation).mark().is_first()
+    }
+
+    fn writes(&mut self) -> Result<WriteSet, slotcask::Error> {
+        let table = self.server.keyspace.table().name();
+        let mut writes = WriteSet::new();
+        let (is_cleared, batch) =
+            View::new(&self.server.keyspace, &mut self.evaluation).take_writes();
+        if is_cleared {
+            writes.clear(table);
+        }
+        if let Some(batch) = batch {
+            batch.resolve(|table, key, value| {
+                self.server.keyspace.absent.count(key);
+                match value {
+                    Some((value, expires_ms)) => writes.put(table, key, value, expires_ms),
+                    None => writes.delete(table, key),
+                }
+            })?;
+        }
+        Ok(writes)
+    }
+}
+
+/// An answer with these replies.
+pub fn answer_of(mut replies: Replies) -> Answer {
+    Answer { replies: replies.buffer().to_vec(), ..Answer::default() }
+}
+
+/// `EXEC`: runs all commands, or none if a watched key has changed.
+///
+/// # Errors
+/// As [`dispatch::call`].
+pub fn exec<'a>(
+    context: &mut Context<'_>,
+    is_unchanged: bool,
+    count: usize,
+    mut commands: impl Iterator<Item = Arguments<'a>>,
+) -> Result<(), CommandError> {
+    if !is_unchanged {
+        context.replies.null_array();
+        return Ok(());
+    }
+    context.replies.array(count);
+    commands.try_for_each(|arguments| dispatch::call(context, arguments))
+}

@@ -1,0 +1,314 @@
+//! Forwards a client's commands to the leader, or to `reading` if they only read.
+//!
+//! A connection collects these commands as it reads them, and sends them in one request. It runs no other command until
+//! the answers arrive, so all commands take effect in order.
+
+use crate::backend::format::{Answer, Head, Kind, Watched, add_command};
+use crate::backend::reading::{self, Side};
+use crate::commands::command::{Flags, Route, Special};
+use crate::commands::{Command, Session, gate};
+use crate::connection::client::Client;
+use crate::host::Deferred;
+use crate::server::Server;
+use slotcask_format::Reason;
+use slotcask_raft::Cluster;
+use slotcask_raft::Error;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+/// Maximum bytes of a command. An entry of the log has at most 24 MiB.
+pub const COMMAND_MAX: usize = 23 << 20;
+
+/// The collected commands are sent once they reach this size in bytes.
+const ENOUGH: usize = 256 << 10;
+
+/// The answer to a command whose outcome is unknown. Client libraries repeat a command after a closed connection and after
+/// codes such as `TRYAGAIN`, but pass an error with another code to the application.
+const UNKNOWN: &str = "-UNKNOWN the outcome is unknown: the leader was lost, or did not answer in time. The command may have run, or may still run; read before you repeat it\r\n";
+
+/// Commands of a connection for the leader.
+#[derive(Default)]
+pub struct Asked {
+    /// Collected commands, and where each of them ends.
+    commands: Vec<u8>,
+    ends: Vec<usize>,
+    kind: Kind,
+    /// Where the collected commands run.
+    route: Route,
+    /// The cluster had no leader. The commands that were already received are refused, and the connection then closes.
+    is_lost: bool,
+    /// A command of the host. It waits on its own, without other commands.
+    deferred: Option<Deferred>,
+    /// Keys of `WATCH`.
+    watched: Watched,
+    /// After `READONLY`: reads run on the client's member.
+    is_local: bool,
+    asking: Option<Pin<Box<dyn Future<Output = Replied> + Send>>>,
+}
+
+/// The answers to collected commands.
+#[derive(Debug, Default)]
+pub struct Replied {
+    /// The answers, encoded in the client's version of the protocol.
+    pub bytes: Vec<u8>,
+    /// The cluster has no leader.
+    is_lost: bool,
+    watched: Option<Watched>,
+    /// Commands that have not run yet, and where each of them ends.
+    rest: (Vec<u8>, Vec<usize>),
+}
+
+impl Replied {
+    /// An answer that the client's own member gives.
+    pub fn with(bytes: &[u8]) -> Self {
+        Self { bytes: bytes.to_vec(), ..Self::default() }
+    }
+}
+
+/// How a member handles a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Taken {
+    /// The command was collected for the leader, or answered.
+    Yes,
+    /// The command must wait for the answers to earlier commands.
+    Later,
+    /// The command runs on this member, as on a single server.
+    No,
+}
+
+/// Intercepts a command that must run on the leader, or that the host defers.
+pub fn take(
+    server: &Server,
+    (client, session): (&Client, &mut Session),
+    replies: &mut Replies,
+    command: Option<&'static Command>,
+    arguments: Arguments<'_>,
+) -> Taken {
+    // Leave refused commands, and those of RESP2 subscribers, to the local dispatcher, which has their errors.
+    let is_free = session.feed.is_none() || replies.resp3;
+    let command = gate::admit(client, command, arguments).ok().filter(|_| is_free);
+    let is_busy = session.asked.has_commands();
+    let Some(command) = command else { return if is_busy { Taken::Later } else { Taken::No } };
+    let is_queued = session.queue.is_some();
+    // Abort a transaction that is too large for the leader. `EXEC` then fails on this member.
+    if let Some(queue) = session.queue.as_mut().filter(|queue| queue.size() > COMMAND_MAX) {
+        queue.abort();
+    }
+    let kind = match command.special {
+        Special::Exec if session.queue.as_ref().is_some_and(|queue| !queue.is_aborted) => {
+            Some(Kind::Exec(Watched::default()))
+        }
+        Special::Watch if !is_queued => Some(Kind::Watch),
+        _ if is_queued => None,
+        // Scripts are stored on the leader, so script commands run there too.
+        _ if command.is_write()
+            || matches!(command.special, Special::Eval | Special::Script)
+            || command.flags.contains(Flags::READONLY) && !session.asked.is_local =>
+        {
+            let size: usize = arguments.from(0).map(<[u8]>::len).sum();
+            (size <= COMMAND_MAX).then_some(Kind::Each)
+        }
+        _ => None,
+    };
+    let route = Route::of_command(command, arguments);
+    // Only plain commands share a request.
+    if is_busy
+        && (kind != Some(Kind::Each)
+            || session.asked.deferred.is_some()
+            || session.asked.kind != Kind::Each
+            || !session.asked.route.joins(route)
+            || !session.wants_answers()
+            || session.asked.commands.len() >= ENOUGH)
+    {
+        return Taken::Later;
+    }
+    let Some(kind) = kind else {
+        match command.special {
+            Special::Discard | Special::Exec if is_queued => {
+                session.asked.watched = Watched::default()
+            }
+            Special::Unwatch if !is_queued => session.asked.watched = Watched::default(),
+            Special::Reset => session.asked = Asked::default(),
+            Special::ReadOnly | Special::ReadWrite if !is_queued => {
+                session.asked.is_local = command.special == Special::ReadOnly;
+                replies.begin();
+                replies.ok();
+                return Taken::Yes;
+            }
+            Special::Host(admin) if !is_queued => {
+                session.asked.deferred =
+                    server.host.defer(admin, arguments, !session.wants_answers());
+                return if session.asked.deferred.is_some() { Taken::Yes } else { Taken::No };
+            }
+            _ => {}
+        }
+        return Taken::No;
+    };
+    let asked = &mut session.asked;
+    asked.kind = kind;
+    match &mut asked.kind {
+        Kind::Exec(watched) => {
+            *watched = std::mem::take(&mut asked.watched);
+            let queue = session.queue.take().unwrap_or_default();
+            let route = queue.commands().map(Route::of).max().unwrap_or_default();
+            asked.route = if asked.kind.watches() { Route::Batch } else { route };
+            queue.commands().for_each(|command| session.asked.add(command));
+        }
+        Kind::Each | Kind::Watch => {
+            asked.route = if is_busy { asked.route.max(route) } else { route };
+            asked.add(arguments);
+        }
+    }
+    Taken::Yes
+}
+
+/// Runs a request where its route says.
+async fn answer(
+    (server, cluster): (&Arc<Server>, &Cluster),
+    route: Route,
+    request: Vec<u8>,
+) -> Result<Result<Answer, Reason>, Error> {
+    if route <= Route::Long {
+        match reading::read(server, Side::Client, &request).await {
+            Ok(answer) => return Ok(Ok(answer)),
+            Err(error @ Error::NotLeader { .. }) => return Err(error),
+            // The leader answers instead.
+            Err(_) => {}
+        }
+    }
+    let asked =
+        if route == Route::Batch { cluster.run(request) } else { cluster.run_read(request) };
+    asked.await.map(|answer| Answer::decode(&answer))
+}
+
+/// Runs collected commands. Without a route, they are refused.
+async fn ask(
+    server: Arc<Server>,
+    route: Option<Route>,
+    head: Head,
+    mut commands: Vec<u8>,
+    mut ends: Vec<usize>,
+) -> Replied {
+    let mut replied = Replied::default();
+    let Some(cluster) = &server.cluster else { return replied };
+    let mut request = head.encode();
+    request.extend_from_slice(&commands);
+    // If `WATCH` fails, an `EXEC` in the same pipeline must not run unguarded.
+    replied.watched = (head.kind == Kind::Watch).then(Watched::broken);
+    let answer = match route {
+        Some(route) => answer((&server, cluster), route, request).await,
+        None => Err(Error::Stopped),
+    };
+    let answer = answer.map_err(|error| match error {
+        Error::Stopped => Error::NotLeader { leader: None },
+        error => error,
+    });
+    match answer {
+        Ok(Ok(answer)) => {
+            if !answer.messages.is_empty() {
+                server.clients.hear(&answer.messages);
+                cluster.broadcast(answer.messages);
+            }
+            replied.bytes = answer.replies;
+            replied.watched = (head.kind == Kind::Watch).then_some(answer.watched);
+            if head.kind == Kind::Each {
+                // The remaining commands are sent again when there is room for more answers.
+                let done = answer.done.max(1).min(ends.len());
+                let begin = ends.drain(..done).next_back().unwrap_or_default();
+                ends.iter_mut().for_each(|end| *end -= begin);
+                replied.rest = (commands.split_off(begin), ends);
+            }
+        }
+        Err(error @ (Error::NotLeader { .. } | Error::DiskLow | Error::LogFull)) => {
+            // An empty transaction has no commands, and one answer.
+            let count = if head.kind == Kind::Each { ends.len() } else { 1 };
+            // Clients look for another member only when their connection closes.
+            replied.is_lost = matches!(error, Error::NotLeader { .. });
+            let error = match error {
+                Error::DiskLow => format!("-ERR {error}\r\n"),
+                Error::LogFull => format!("-TRYAGAIN {error}\r\n"),
+                _ => "-TRYAGAIN the cluster has no leader, and did not run the command\r\n"
+                    .to_owned(),
+            };
+            replied.bytes = error.repeat(count).into_bytes();
+        }
+        Ok(Err(_)) | Err(_) => {
+            let count = if head.kind == Kind::Each { ends.len() } else { 1 };
+            replied.bytes = UNKNOWN.repeat(count).into_bytes();
+        }
+    }
+    replied
+}
+
+impl Asked {
+    /// Sends the collected commands to the leader. Returns false if there are none.
+    pub fn send(&mut self, server: &Arc<Server>, resp3: bool) -> bool {
+        if !self.has_commands() {
+            return false;
+        }
+        self.asking = Some(match self.deferred.take() {
+            Some(deferred) => {
+                Box::pin(async { Replied { bytes: deferred.await, ..Replied::default() } })
+            }
+            None => {
+                let (commands, ends) =
+                    (std::mem::take(&mut self.commands), std::mem::take(&mut self.ends));
+                let head = Head { resp3, kind: std::mem::take(&mut self.kind) };
+                let route = Some(self.route).filter(|_| !self.is_lost);
+                Box::pin(ask(Arc::clone(server), route, head, commands, ends))
+            }
+        });
+        true
+    }
+
+    /// Returns whether commands were collected.
+    pub fn has_commands(&self) -> bool {
+        !self.ends.is_empty() || self.deferred.is_some() || matches!(self.kind, Kind::Exec(_))
+    }
+
+    /// Returns whether the connection must close after the commands that it has received.
+    pub const fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    fn add(&mut self, arguments: Arguments<'_>) {
+        add_command(&mut self.commands, arguments);
+        self.ends.push(self.commands.len());
+    }
+
+    /// Completes when the leader has answered. Stays pending if no request is in flight.
+    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Replied> {
+        let Some(asking) = &mut self.asking else { return Poll::Pending };
+        asking.as_mut().poll(context).map(|mut replied| {
+            self.asking = None;
+            self.is_lost |= replied.is_lost;
+            (self.commands, self.ends) = std::mem::take(&mut replied.rest);
+            if let Some(watched) = replied.watched.take() {
+                // Versions from different leaders cannot be compared. If they are mixed, clear `run`, so that `EXEC`
+                // fails.
+                if self.watched.run == watched.run || self.watched.keys.is_empty() {
+                    self.watched.run = watched.run;
+                    self.watched.keys.extend(watched.keys);
+                } else {
+                    self.watched.run = String::new();
+                }
+            }
+            replied
+        })
+    }
+
+    /// Bytes in memory.
+    pub fn size(&self) -> usize {
+        self.commands.len() + self.watched.keys.iter().map(|(key, _)| key.len()).sum::<usize>()
+    }
+}
+
+impl fmt::Debug for Asked {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Asked").field("commands", &self.ends.len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,85 @@
+//! `WATCH` on the leader of a cluster.
+//!
+//! The client's member keeps the versions of the watched keys, and sends them with `EXEC`. A key without a value has no
+//! version, but it may be created and deleted again. So the leader counts the writes of such a key, and returns a ticket in
+//! place of the version. The leader does not learn of `UNWATCH`, so it drops the oldest tickets beyond a limit; an
+//! `EXEC` with a dropped ticket fails as if the key had changed.
+
+use crate::backend::format::Watched;
+use crate::keyspace::absent::AbsentKey;
+use crate::server::Server;
+use slotcask::Error;
+use std::collections::BTreeMap;
+
+/// The bit that marks a number as a ticket. No version has this bit set.
+const TICKET: u64 = 1 << 63;
+
+/// Maximum bytes of all tickets.
+const SIZE_MAX: usize = 64 << 20;
+
+/// Estimated bytes of a ticket in addition to the two copies of its key.
+const TICKET_REST: usize = 200;
+
+/// Watched keys without a value.
+#[derive(Debug, Default)]
+pub struct AbsentWatches {
+    /// The watches and their sizes, by ticket.
+    tickets: BTreeMap<u64, (AbsentKey, usize)>,
+    issued: u64,
+    size: usize,
+}
+
+/// Identifies this process and its current term. The term is included because another leader may have written between
+/// two terms of this process.
+fn leadership(server: &Server) -> String {
+    format!("{}-{}", server.run_id, server.term().unwrap_or(0))
+}
+
+impl AbsentWatches {
+    /// Begins to watch keys.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn watch<'a>(
+        &mut self,
+        server: &Server,
+        keys: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<Watched, Error> {
+        let mut watched = Watched { run: leadership(server), keys: Vec::new() };
+        for key in keys {
+            let version = server.keyspace.version(key)?;
+            watched.keys.push((key.to_vec(), version.or_else(|| Some(self.issue(server, key)))));
+        }
+        Ok(watched)
+    }
+
+    fn issue(&mut self, server: &Server, key: &[u8]) -> u64 {
+        let (ticket, size) = (TICKET | self.issued, 2 * key.len() + TICKET_REST);
+        self.tickets.insert(ticket, (server.keyspace.absent.watch(key), size));
+        (self.issued, self.size) = (self.issued + 1, self.size + size);
+        while self.size > SIZE_MAX
+            && let Some((_, (_, size))) = self.tickets.pop_first()
+        {
+            self.size -= size;
+        }
+        ticket
+    }
+
+    /// Ends a watch, and returns whether none of its keys was written. A key that cannot be read counts as written.
+    pub fn is_unchanged(&mut self, server: &Server, watched: &Watched) -> bool {
+        if !watched.keys.is_empty() && watched.run != leadership(server) {
+            return false;
+        }
+        let mut is_unchanged = true;
+        for (key, version) in &watched.keys {
+            is_unchanged &= match version.and_then(|ticket| self.tickets.remove(&ticket)) {
+                Some((absent, size)) => {
+                    self.size -= size;
+                    !absent.was_put(&server.keyspace.absent)
+                }
+                None => server.keyspace.version(key).is_ok_and(|now| now == *version),
+            };
+        }
+        is_unchanged
+    }
+}

@@ -1,0 +1,235 @@
+//! Commands for the bits of a value. Bit 0 is the most significant bit of the first byte.
+
+use crate::commands::bitfield;
+use crate::commands::command::{Command, commands};
+use crate::commands::options::{integer, is};
+use crate::commands::{CommandError, Context};
+use crate::keyspace::Until;
+use slotcask_resp::Arguments;
+
+/// The group `bitmap`.
+pub static COMMANDS: &[Command] = commands! { BITMAP:
+    "getbit" 3 READ ONE getbit, "Returns one bit of a value";
+    "setbit" 4 PUT ONE setbit, "Changes a bit of a value";
+    "bitcount" -2 READ_PART ONE bitcount, "Counts the set bits of a value";
+    "bitpos" -3 READ_PART ONE bitpos, "Finds the first set or clear bit of a value";
+    "bitop" -4 PUT FROM_SECOND bitop, "Combines the bits of values, and stores the result";
+    "bitfield" -2 PUT ONE bitfield::bitfield, "Reads and changes integers of any width within a value";
+    "bitfield_ro" -2 READ ONE bitfield::bitfield_ro, "Reads integers of any width within a value";
+};
+
+type Done = Result<(), CommandError>;
+
+/// Maximum length of a value in Redis. It limits the offsets that commands accept.
+const REDIS_VALUE_MAX: i64 = 512 << 20;
+
+/// Returns the bit at `offset`. Bits past the end are 0.
+fn bit(value: &[u8], offset: usize) -> bool {
+    value.get(offset / 8).is_some_and(|byte| byte >> (7 - offset % 8) & 1 == 1)
+}
+
+/// Parses a bit offset that is given in units of `width` bits.
+pub fn offset(text: &[u8], width: usize) -> Result<usize, CommandError> {
+    let offset = integer(text).ok().and_then(|fields| fields.checked_mul(width as i64));
+    let offset = offset.filter(|offset| (0..REDIS_VALUE_MAX * 8).contains(offset));
+    let wrong = || CommandError::text("ERR bit offset is not an integer or out of range");
+    offset.map(|offset| offset as usize).ok_or_else(wrong)
+}
+
+/// Lengthens a value so that it has the bit at `offset`.
+pub fn reach(
+    context: &Context<'_>,
+    value: &mut Vec<u8>,
+    offset: usize,
+) -> Result<(), CommandError> {
+    let len = offset / 8 + 1;
+    if len > context.server.settings.request.size {
+        return Err(CommandError::text(
+            "ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+        ));
+    }
+    Ok(super::ranges::grow(value, len)?)
+}
+
+/// `GETBIT key offset`.
+pub fn getbit(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let offset = offset(arguments.get(2), 1)?;
+    let found = context.view.get_with(arguments.get(1), |value| bit(value, offset))?;
+    context.tally.read(found.is_some());
+    context.replies.integer(found.unwrap_or(false).into());
+    Ok(())
+}
+
+/// `SETBIT key offset 0|1`.
+pub fn setbit(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (key, offset) = (arguments.get(1), offset(arguments.get(2), 1)?);
+    let new = match arguments.get(3) {
+        b"0" => false,
+        b"1" => true,
+        _ => return Err(CommandError::text("ERR bit is not an integer or out of range")),
+    };
+    let mut value = context.view.value(key)?.unwrap_or_default();
+    let (old, old_len) = (bit(&value, offset), value.len());
+    reach(context, &mut value, offset)?;
+    if old != new {
+        value[offset / 8] ^= 1 << (7 - offset % 8);
+    }
+    if old != new || value.len() != old_len {
+        context.view.replace(key, &value)?;
+    }
+    context.replies.integer(old.into());
+    Ok(())
+}
+
+/// A range of bits; `None` if it is empty.
+type Bits = Option<(usize, usize)>;
+
+/// Converts a range with inclusive ends, in bytes or bits, to bits. Negative ends count from the end of the value.
+fn range(len: usize, start: i64, end: i64, unit: usize) -> Bits {
+    let total = (len * 8 / unit) as i64;
+    let place = |at: i64| if at < 0 { at.saturating_add(total).max(0) } else { at };
+    let (start, end) = (place(start), place(end).min(total - 1));
+    (start <= end).then(|| (start as usize * unit, (end as usize + 1) * unit))
+}
+
+/// Parses `BYTE` or `BIT` to the number of bits.
+fn unit(word: &[u8]) -> Result<usize, CommandError> {
+    match word {
+        _ if is(word, "BIT") => Ok(1),
+        _ if is(word, "BYTE") => Ok(8),
+        _ => Err(CommandError::Syntax),
+    }
+}
+
+/// Returns the position of the first bit in a range that equals `wanted`.
+fn find(value: &[u8], (start, end): (usize, usize), wanted: bool) -> Option<usize> {
+    let skipped = if wanted { 0 } else { u8::MAX };
+    let mut at = start;
+    while at < end {
+        if at % 8 == 0 && at + 8 <= end && value[at / 8] == skipped {
+            at += 8;
+        } else if bit(value, at) == wanted {
+            return Some(at);
+        } else {
+            at += 1;
+        }
+    }
+    None
+}
+
+/// `BITCOUNT key [start end [BYTE | BIT]]`. As in Redis 7.0, the options of a missing key are not checked.
+pub fn bitcount(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let counted = context.view.get_with(arguments.get(1), |value| {
+        let bits = match arguments.len() {
+            2 => range(value.len(), 0, -1, 8),
+            4 | 5 => {
+                let (start, end) = (integer(arguments.get(2))?, integer(arguments.get(3))?);
+                let is_reversed = start < 0 && end < 0 && start > end;
+                let unit =
+                    if arguments.len() == 5 && !is_reversed { unit(arguments.get(4))? } else { 8 };
+                range(value.len(), start, end, unit).filter(|_| !is_reversed)
+            }
+            _ => return Err(CommandError::Syntax),
+        };
+        Ok(bits.map_or(0, |bits| count(value, bits)))
+    })?;
+    context.tally.read(counted.is_some());
+    context.replies.count(counted.transpose()?.unwrap_or(0));
+    Ok(())
+}
+
+/// Counts the set bits in a range.
+fn count(value: &[u8], (start, end): (usize, usize)) -> u64 {
+    let (first, last) = (start.next_multiple_of(8).min(end), (end / 8 * 8).max(start));
+    let ones = |from: usize, to: usize| (from..to).filter(|at| bit(value, *at)).count() as u64;
+    if first >= last {
+        return ones(start, end);
+    }
+    let whole = value[first / 8..last / 8].iter().map(|byte| u64::from(byte.count_ones()));
+    ones(start, first) + whole.sum::<u64>() + ones(last, end)
+}
+
+/// `BITPOS key bit [start [end [BYTE | BIT]]]`. As in Redis 7.0, the range of a missing key is not checked.
+pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let wanted = match integer(arguments.get(2))? {
+        0 => false,
+        1 => true,
+        _ => return Err(CommandError::text("ERR The bit argument must be 1 or 0.")),
+    };
+    let found = context.view.get_with(arguments.get(1), |value| {
+        let count = arguments.len();
+        if count > 6 {
+            return Err(CommandError::Syntax);
+        }
+        let start = if count > 3 { integer(arguments.get(3))? } else { 0 };
+        let unit = if count > 5 { unit(arguments.get(5))? } else { 8 };
+        let end = if count > 4 { integer(arguments.get(4))? } else { -1 };
+        let Some(bits) = range(value.len(), start, end, unit) else { return Ok(-1) };
+        Ok(match find(value, bits, wanted) {
+            Some(at) => at as i64,
+            // If no end was given, the value counts as padded with zeros.
+            None if !wanted && count < 5 => bits.1 as i64,
+            None => -1,
+        })
+    })?;
+    context.tally.read(found.is_some());
+    context.replies.integer(found.transpose()?.unwrap_or(if wanted { -1 } else { 0 }));
+    Ok(())
+}
+
+/// `BITOP AND|OR|XOR|NOT destination key ...`. Shorter values are padded with zeros.
+pub fn bitop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let word = arguments.get(1);
+    let join: Option<fn(u8, u8) -> u8> = match word {
+        _ if is(word, "AND") => Some(|a, b| a & b),
+        _ if is(word, "OR") => Some(|a, b| a | b),
+        _ if is(word, "XOR") => Some(|a, b| a ^ b),
+        _ if is(word, "NOT") => None,
+        _ => return Err(CommandError::Syntax),
+    };
+    if join.is_none() && arguments.len() != 4 {
+        return Err(CommandError::text("ERR BITOP NOT must be called with a single source key."));
+    }
+    let mut result: Option<Vec<u8>> = None;
+    for key in arguments.from(3) {
+        let value = context.view.value(key)?.unwrap_or_default();
+        result = Some(match (result, join) {
+            (None, Some(_)) => value,
+            (Some(mut result), Some(join)) => {
+                result.resize(result.len().max(value.len()), 0);
+                let rest = std::iter::repeat(&0);
+                let others = value.iter().chain(rest);
+                result.iter_mut().zip(others).for_each(|(byte, other)| *byte = join(*byte, *other));
+                result
+            }
+            (_, None) => value.iter().map(|byte| !byte).collect(),
+        });
+    }
+    let (destination, result) = (arguments.get(2), result.unwrap_or_default());
+    if result.is_empty() {
+        context.view.delete(destination)?;
+    } else {
+        context.view.put(destination, &result, Until::Forever)?;
+    }
+    context.replies.count(result.len() as u64);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_of_bits_are_counted_and_searched_bit_by_bit() {
+        let value = [0xff, 0xf0, 0x00, 0x81];
+        for start in 0..32 {
+            for end in start + 1..=32 {
+                let ones = (start..end).filter(|at| bit(&value, *at));
+                assert_eq!(count(&value, (start, end)), ones.clone().count() as u64);
+                assert_eq!(find(&value, (start, end), true), ones.min());
+                let zeros = (start..end).filter(|at| !bit(&value, *at));
+                assert_eq!(find(&value, (start, end), false), zeros.min());
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! `CONFIG`: the settings of the server under their names in Redis.
+
+use crate::commands::options::{is, text};
+use crate::commands::subcommands::{self, Subcommand, subcommands};
+use crate::commands::{CommandError, Context};
+use crate::glob::Pattern;
+use crate::keyspace::maxmemory::parse_redis_size;
+use crate::pubsub::notifications::Notifications;
+use crate::stats::slow_log::{self, SlowLog};
+use slotcask_resp::Arguments;
+
+type Done = Result<(), CommandError>;
+
+/// Subcommands of `CONFIG`.
+pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
+    "GET" -3 "GET <pattern>", "Settings whose names match the pattern, and their values.";
+    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events and the settings of SLOWLOG. Other settings accept only their current value.";
+    "RESETSTAT" 2 "RESETSTAT", "Resets the counters of INFO.";
+    "REWRITE" 2 "REWRITE", "Refused: settings are options of the command line.";
+};
+
+// The settings that can change while the server runs.
+const NOTIFY: &str = "notify-keyspace-events";
+const MAXMEMORY: &str = "maxmemory";
+const POLICY: &str = "maxmemory-policy";
+
+/// `CONFIG GET pattern ... | SET name value ... | RESETSTAT | REWRITE | HELP`.
+pub fn config(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    match subcommands::find(context, "CONFIG", SUBCOMMANDS, arguments)? {
+        Some("GET") => get(context, arguments),
+        Some("SET") => set(context, arguments),
+        Some("RESETSTAT") => {
+            context.server.reset_counts();
+            context.replies.ok();
+            Ok(())
+        }
+        Some(_) => Err(CommandError::text("ERR The server is running without a config file")),
+        None => Ok(()),
+    }
+}
+
+fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
+    let (server, clients) = (context.server, &context.server.clients);
+    let mut settings = server.settings.as_redis_names(clients.max());
+    settings.extend([
+        (MAXMEMORY, clients.maxmemory.size().to_string()),
+        (POLICY, clients.maxmemory.policy().to_string()),
+        (NOTIFY, clients.notifications.to_string()),
+    ]);
+    let slow_log = slow_log::SETTINGS.into_iter().zip(clients.slow_log.settings());
+    settings.extend(slow_log.map(|(name, value)| (name, value.to_string())));
+    settings
+}
+
+/// Validates the new value of a setting whose current value is `now`. Applies it only if `applies` is set.
+fn change(
+    context: &Context<'_>,
+    (name, now): (&str, &str),
+    value: &[u8],
+    applies: bool,
+) -> Result<(), String> {
+    let (clients, table) = (&context.server.clients, context.server.keyspace.table());
+    match name {
+        NOTIFY if applies => clients.notifications.set(value)?,
+        NOTIFY => Notifications::default().set(value)?,
+        name if slow_log::SETTINGS.contains(&name) => {
+            let unused = SlowLog::default();
+            let slow_log = if applies { &clients.slow_log } else { &unused };
+            slow_log.set(name, value)?;
+        }
+        _ if is(value, now) => {}
+        MAXMEMORY | POLICY if !context.server.may_evict() => {
+            return Err("a cluster evicts no keys".to_owned());
+        }
+        MAXMEMORY => {
+            let size = std::str::from_utf8(value).ok().and_then(parse_redis_size);
+            let size = size.ok_or("argument must be a memory value")?;
+            if applies {
+                clients.maxmemory.set_size(size, table);
+            }
+        }
+        POLICY => {
+            let policy = text(value).parse()?;
+            if applies {
+                clients.maxmemory.set_policy(policy, table);
+            }
+        }
+        _ => return Err("can't set immutable config".to_owned()),
+    }
+    Ok(())
+}
+
+/// `CONFIG GET`. It never reports the secret.
+fn get(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let patterns: Vec<Pattern> =
+        arguments.from(2).map(|pattern| Pattern::new(&pattern.to_ascii_lowercase())).collect();
+    let mut settings = settings(context);
+    settings.retain(|(name, _)| patterns.iter().any(|pattern| pattern.matches(name.as_bytes())));
+    context.replies.map(settings.len());
+    for (name, value) in settings {
+        context.replies.bulk(name.as_bytes());
+        context.replies.bulk(value.as_bytes());
+    }
+    Ok(())
+}
+
+/// `CONFIG SET`. Setting a read-only option to its current value succeeds, because some clients do that to verify it.
+fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    if !arguments.len().is_multiple_of(2) {
+        return Err(CommandError::Syntax);
+    }
+    let failed = |name: &str, reason: &str| {
+        CommandError::Text(format!(
+            "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
+        ))
+    };
+    let settings = settings(context);
+    let mut changes: Vec<(&str, &str, &[u8])> = Vec::new();
+    for (name, value) in arguments.from(2).step_by(2).zip(arguments.from(3).step_by(2)) {
+        let Some((known, now)) = settings.iter().find(|(known, _)| is(name, known)) else {
+            return Err(CommandError::Text(format!(
+                "ERR Unknown option or number of arguments for CONFIG SET - '{}'",
+                text(name)
+            )));
+        };
+        if changes.iter().any(|(other, ..)| other == known) {
+            return Err(failed(known, "duplicate parameter"));
+        }
+        changes.push((*known, now, value));
+    }
+    // Either all settings change or none.
+    for applies in [false, true] {
+        for (name, now, value) in &changes {
+            change(context, (name, now), value, applies).map_err(|reason| failed(name, &reason))?;
+        }
+    }
+    context.replies.ok();
+    Ok(())
+}

@@ -1,0 +1,337 @@
+//! Runs commands. A standalone command is evaluated and committed at once. Commands after `MULTI` are queued, and
+//! [`call`] later runs them in one transaction, just like the commands of a script.
+
+use crate::commands::command::{Categories, Flags, Special};
+use crate::commands::gate;
+use crate::commands::modes::Muted;
+use crate::commands::{Command, table};
+use crate::commands::{CommandError, Context, subcommands, transaction};
+use crate::connection::answer_memory;
+use crate::keyspace::Touched;
+use crate::keyspace::view::Scope;
+use crate::lanes::{Lane, may_block};
+use crate::stats::calls::{CommandStats, Outcome};
+use crate::stats::counters::Class;
+use crate::stats::slow_log::Entry;
+use slotcask::Error;
+use slotcask_resp::Arguments;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// Number of conflicts after which a command locks out other writers and runs alone.
+const CONFLICTS_MAX: usize = 4;
+
+/// Outcome of a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ran {
+    /// The answer was written. It must wait until these shards are synced.
+    Done(Touched),
+    /// The command must read the disk or wait for another command, but this thread must not block. The command had no
+    /// effect, and must be rerun in this lane.
+    MustBlock(Lane),
+    /// There is no memory for the answer, which needs this number of bytes. The command had no effect.
+    NeedsMemory(usize),
+    /// A blocking pop has found no item. It had no effect, and runs again after its pause.
+    Blocked,
+}
+
+/// Runs a command and writes its answer. If `has_memory` is set, the command may exceed the memory limit for buffers.
+pub fn run(
+    context: &mut Context<'_>,
+    command: Option<&'static Command>,
+    arguments: Arguments<'_>,
+    has_memory: bool,
+) -> Ran {
+    context.replies.begin();
+    if let Some(command) = command {
+        context.client.command.store(command.number(arguments), Ordering::Relaxed);
+    }
+    let was_muted = context.session.muted == Muted::All;
+    let mut ran = run_command(context, command, arguments, has_memory);
+    // The answer to WAIT comes later.
+    if let Ran::Done(touched) = &mut ran
+        && context.session.count.is_none()
+    {
+        if let Some(code) = context.replies.error_code() {
+            context.server.counters.error_codes.count(code);
+        }
+        // A muted client still gets subscription confirmations, but no errors and no QUEUED.
+        let is_confirmation = command
+            .is_some_and(|command| command.special == Special::Subscription)
+            && !context.replies.is_line();
+        if context.session.is_muted() && !is_confirmation {
+            context.replies.take_back();
+        } else if was_muted && context.server.is_writable {
+            // The first answer after `CLIENT REPLY OFF` implies that all earlier writes are durable, so wait for all
+            // shards.
+            *touched = Touched::all(context.server.keyspace.store().shard_count());
+        }
+    }
+    ran
+}
+
+fn run_command(
+    context: &mut Context<'_>,
+    command: Option<&'static Command>,
+    arguments: Arguments<'_>,
+    has_memory: bool,
+) -> Ran {
+    let (tally, resp3) = (*context.tally, context.replies.resp3);
+    let (mut is_rejected, mut touched) = (false, Touched::default());
+    let result = match check(context, command, arguments) {
+        Err(error) => {
+            is_rejected = true;
+            Err(transaction::reject(context.session, command, error))
+        }
+        Ok(command) if context.server.clients.pause.stops(command) => {
+            return Ran::MustBlock(Lane::Pause);
+        }
+        Ok(command) if transaction::queues(context.session, command) => {
+            let queued = transaction::queue(context, arguments);
+            if queued.is_ok() {
+                // A queued command is counted when it runs.
+                return Ran::Done(touched);
+            }
+            queued
+        }
+        Ok(command) => {
+            let ran = evaluate(context, command, arguments, has_memory);
+            let stop = match ran {
+                Err(CommandError::Store(Error::WouldBlock)) => {
+                    Some(Ran::MustBlock(command.lane_for_waits()))
+                }
+                Err(CommandError::AnswerMemory(size)) => Some(Ran::NeedsMemory(size)),
+                Err(CommandError::Paused) => Some(Ran::MustBlock(Lane::Pause)),
+                Err(CommandError::Blocked) => Some(Ran::Blocked),
+                _ => None,
+            };
+            if let Some(stop) = stop {
+                context.replies.take_back();
+                context.session.inner_calls.clear();
+                (*context.tally, context.replies.resp3) = (tally, resp3);
+                return stop;
+            }
+            transaction::after(context.session, command);
+            ran.map(|shards| touched = shards).map_err(|error| match error {
+                // The next role of the server begins in a moment.
+                CommandError::Store(Error::Closed) if context.server.cluster.is_some() => {
+                    CommandError::text("LOADING this member has received a new copy of the store")
+                }
+                error => error,
+            })
+        }
+    };
+    context.tally.commands += 1;
+    context.session.inner_calls.count(&context.server.clients.slow_log);
+    if let Some(call) = finish(context, command, arguments, tally.began(), &result, is_rejected) {
+        call.stats.count(call.outcome, call.took);
+        call.slow.into_iter().for_each(|entry| context.server.clients.slow_log.add(entry));
+    }
+    if let Err(error) = result {
+        context.replies.take_back();
+        context.replies.error(&error.to_string());
+    }
+    Ran::Done(touched)
+}
+
+/// Evaluates a command and commits its writes. Retries if another writer has changed a key that the command read.
+/// Returns the shards that must be synced before the answer is sent.
+fn evaluate(
+    context: &mut Context<'_>,
+    command: &Command,
+    arguments: Arguments<'_>,
+    has_memory: bool,
+) -> Result<Touched, CommandError> {
+    let (server, mut conflicts) = (context.server, 0);
+    // Saved for retries: HELLO in a transaction changes the protocol version of the answers after it.
+    let (tally, resp3) = (*context.tally, context.replies.resp3);
+    if server.cluster.is_some() && (command.is_write() || command.special == Special::Eval) {
+        // Only commands too large to forward to the leader get here. Running them would change only this member's
+        // store.
+        return Err(CommandError::text("ERR a command of a cluster has at most 23 MiB"));
+    }
+    loop {
+        let turn = match conflicts {
+            ..CONFLICTS_MAX => None,
+            _ => Some(server.keyspace.exclude_writers()?),
+        };
+        // A multi-key read on one shard is atomic if the shard's sequence does not change during it. Otherwise the read
+        // is retried, and validated by a commit.
+        let reads_all = command.reads_keys() && conflicts == 0;
+        let shard = if reads_all { server.keyspace.only_shard } else { None };
+        let before = shard.and_then(|shard| server.last_sequence(shard));
+        let reads_directly = command.reads_one_key() || before.is_some();
+        let scope = if reads_directly { Scope::Read } else { Scope::Command };
+        context.view.restart(scope, turn.is_some());
+        let reading = match has_memory {
+            true => None,
+            false => answer_memory::take(context, command, arguments)?,
+        };
+        match (command.run)(context, arguments) {
+            Ok(()) if context.replies.is_too_long() => {
+                return Err(CommandError::AnswerTooLong { max: server.settings.answer_max });
+            }
+            Ok(()) => {
+                if let Some(needed) = context.replies.needed() {
+                    context.replies.free();
+                    let size = needed + reading.map_or(0, |reading| reading.size);
+                    return Err(CommandError::AnswerMemory(size));
+                }
+                if scope == Scope::Read {
+                    if shard.is_none_or(|shard| server.last_sequence(shard) == before) {
+                        return Ok(Touched::default());
+                    }
+                    conflicts += 1;
+                } else {
+                    match context.view.commit(command.is_write(), |it| server.clients.deliver(&it))
+                    {
+                        Ok(Some(shards)) => return Ok(shards),
+                        Ok(None) => conflicts += 1,
+                        Err(Error::Conflict) => conflicts = CONFLICTS_MAX,
+                        Err(error) => return Err(error.into()),
+                    }
+                }
+            }
+            Err(CommandError::Store(Error::Conflict)) => conflicts = CONFLICTS_MAX,
+            Err(error) => return Err(error),
+        }
+        context.replies.take_back();
+        context.replies.begin();
+        context.session.inner_calls.clear();
+        (*context.tally, context.replies.resp3) = (tally, resp3);
+    }
+}
+
+/// Runs a command of a transaction or script. It reads and writes through `context.view`, and nothing is written before
+/// the whole transaction is committed. Its answer, which may be an error, is added to `context.replies`.
+///
+/// # Errors
+/// Errors after which the transaction cannot continue. The caller must return them.
+pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), CommandError> {
+    let (begin, began) = (context.replies.len(), context.tally.began());
+    let mark = context.view.mark();
+    let command = table::find(arguments.get(0));
+    let checked = gate::admit(context.client, command, arguments)
+        .and_then(|command| check_role(context, command).map(|()| command));
+    let is_rejected = checked.is_err();
+    let result = checked.and_then(|command| {
+        context.view.join_transaction(command.is_write());
+        if !may_block() && command.lane(|| false).is_some() {
+            return Err(Error::WouldBlock.into());
+        }
+        if context.server.clients.pause.stops(command) {
+            return Err(CommandError::Paused);
+        }
+        (command.run)(context, arguments)
+    });
+    if let Err(
+        CommandError::ScriptEnded(_)
+        | CommandError::Paused
+        | CommandError::Store(Error::WouldBlock | Error::Conflict | Error::BatchOverShards { .. }),
+    ) = &result
+    {
+        context.view.release(mark);
+        return result;
+    }
+    context.view.check_memory()?;
+    context.tally.commands += 1;
+    if let Some(call) = finish(context, command, arguments, began, &result, is_rejected) {
+        let (calls, slow_log) =
+            (&mut context.session.inner_calls, &context.server.clients.slow_log);
+        calls.add(call.stats, call.outcome, call.took);
+        call.slow.into_iter().for_each(|entry| calls.add_slow(entry, slow_log.len_max()));
+    }
+    if let Err(error) = result {
+        context.view.undo(mark);
+        context.replies.truncate(begin);
+        context.replies.error(&error.to_string());
+    }
+    context.view.release(mark);
+    Ok(())
+}
+
+/// A command that has run.
+struct Call {
+    stats: &'static CommandStats,
+    outcome: Outcome,
+    took: Duration,
+    /// The `SLOWLOG` entry, if the command was slow.
+    slow: Option<Entry>,
+}
+
+/// Records the end of a command that began at `began`. The caller has to count the returned call.
+fn finish(
+    context: &mut Context<'_>,
+    command: Option<&Command>,
+    arguments: Arguments<'_>,
+    began: Instant,
+    result: &Result<(), CommandError>,
+    is_rejected: bool,
+) -> Option<Call> {
+    let (counters, class) = (&context.server.counters, command.map_or(Class::Other, |it| it.class));
+    let took = context.tally.ran(began, class, counters);
+    if let (Class::Write, Err(CommandError::Store(error))) = (class, result) {
+        counters.refuse(error);
+    }
+    context.tally.errors += u64::from(result.is_err());
+    let command = command?;
+    let outcome = match result {
+        Ok(()) => Outcome::Done,
+        Err(_) if is_rejected => Outcome::Rejected,
+        Err(_) => Outcome::Failed,
+    };
+    // The commands of a transaction have entries of their own.
+    let is_slow = !is_rejected
+        && command.special != Special::Exec
+        && context.server.clients.slow_log.is_slow(took);
+    let slow = is_slow.then(|| {
+        Entry::new(arguments, took, context.client.address, context.client.name.lock().clone())
+    });
+    Some(Call { stats: command.stats, outcome, took, slow })
+}
+
+/// Returns the command if it may run with these arguments and in this state of the connection.
+fn check(
+    context: &Context<'_>,
+    command: Option<&'static Command>,
+    arguments: Arguments<'_>,
+) -> Result<&'static Command, CommandError> {
+    let command = gate::admit(context.client, command, arguments)?;
+    if context.session.feed.is_some() && !context.replies.resp3 && !command.is_for_subscribers() {
+        // Clients of version 2 cannot distinguish events from answers.
+        return Err(CommandError::Text(format!(
+            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+            command.name
+        )));
+    }
+    if transaction::queues(context.session, command) {
+        if command.flags.contains(Flags::NO_MULTI) {
+            return Err(CommandError::text("ERR Command not allowed inside a transaction"));
+        }
+        // The leader runs the transaction, and has neither the client's connection nor its server's settings.
+        let is_local = command.flags.contains(Flags::NOSCRIPT)
+            && !command.categories.intersects(Categories::SCRIPTING | Categories::TRANSACTION);
+        if is_local && context.server.cluster.is_some() {
+            let name = command.name;
+            return Err(CommandError::Text(format!(
+                "ERR a transaction of a cluster cannot contain '{name}': send it outside of MULTI"
+            )));
+        }
+        if !command.subcommands.is_empty() && arguments.len() > 1 {
+            subcommands::check(command.name, command.subcommands, arguments)?;
+        }
+        check_role(context, command)?;
+    }
+    if transaction::needs_memory(context.session, command) && context.server.is_out_of_memory() {
+        return Err(CommandError::OutOfMemory);
+    }
+    Ok(command)
+}
+
+/// Refuses a write command on a follower, before the transaction starts writing.
+fn check_role(context: &Context<'_>, command: &Command) -> Result<(), CommandError> {
+    if !command.is_write() || context.server.is_writable {
+        return Ok(());
+    }
+    Ok(context.server.keyspace.store().accepted(0).map(drop)?)
+}

@@ -1,0 +1,202 @@
+//! Commands that list or delete keys.
+
+use crate::commands::command::{Categories, Command, Route, Special, commands};
+use crate::commands::options::{integer, is};
+use crate::commands::{CommandError, Context};
+use crate::commands::{dump, expiry, object, rename, server};
+use crate::glob::Pattern;
+use crate::host::Admin;
+use crate::types::value::Value;
+use slotcask_resp::Arguments;
+
+/// The group `generic`.
+pub static COMMANDS: &[Command] = commands! { GENERIC:
+    "del" -2 TAKE ALL del, "Removes keys";
+    "exists" -2 READ ALL exists, "Counts how many of the given keys exist";
+    "expire" -3 TAKE_FAST ONE expiry::expire, "Sets a time to live in seconds";
+    "ttl" 2 READ ONE expiry::ttl, "Returns the time to live in seconds";
+    "unlink" -2 TAKE_FAST ALL del, "Removes keys";
+    "pexpire" -3 TAKE_FAST ONE expiry::pexpire, "Sets a time to live in milliseconds";
+    "expireat" -3 TAKE_FAST ONE expiry::expireat, "Sets an expiry time in seconds since 1970";
+    "pexpireat" -3 TAKE_FAST ONE expiry::pexpireat, "Sets an expiry time in milliseconds since 1970";
+    "pttl" 2 READ ONE expiry::pttl, "Returns the time to live in milliseconds";
+    "persist" 2 TAKE_FAST ONE expiry::persist, "Removes the expiry time of a key";
+    "expiretime" 2 READ ONE expiry::expiretime, "Returns the expiry time in seconds since 1970";
+    "pexpiretime" 2 READ ONE expiry::pexpiretime, "Returns the expiry time in milliseconds since 1970";
+    "type" 2 READ ONE kind, "Returns the type of a value: string, list or none";
+    "scan" -2 READ_PART NONE scan, "Returns a page of keys and the next cursor",
+        route: Route::Leader;
+    "keys" 2 READ_PART NONE keys, "Returns all keys that match a pattern",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "rename" 3 TAKE TWO rename::rename, "Renames a key";
+    "renamenx" 3 TAKE_FAST TWO rename::renamenx, "Renames a key if the new name does not exist";
+    "copy" -3 PUT TWO rename::copy, "Copies a value to another key";
+    "dump" 2 READ_PART ONE dump::dump, "Serializes a value for RESTORE";
+    "restore" -4 PUT ONE dump::restore, "Creates a key from the output of DUMP",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "object" -2 READ_PART THIRD object::object, "Reports how a value is stored",
+        subcommands: object::OBJECT;
+    "touch" -2 READ ALL exists, "Counts how many of the given keys exist";
+    "randomkey" 1 READ_PART NONE randomkey, "Returns a random key";
+    "wait" 3 PLAIN NONE server::by_host, "Waits until replicas have all earlier writes, and counts them",
+        special: Special::Host(Admin::Wait), categories: Categories::CONNECTION;
+};
+
+type Done = Result<(), CommandError>;
+
+/// Maximum number of keys that a `SCAN` reads, regardless of its `COUNT`.
+const SCAN_MAX: usize = 100_000;
+
+/// Number of bits below the shard in a position of [`slotcask::KeyPages`].
+const SHARD_SHIFT: u32 = 45;
+
+/// `DEL key ...` and `UNLINK key ...`.
+pub fn del(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let mut count = 0;
+    for key in arguments.from(1) {
+        count += u64::from(context.view.delete(key)?);
+    }
+    context.replies.count(count);
+    Ok(())
+}
+
+/// `EXISTS key ...` and `TOUCH key ...`.
+pub fn exists(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let mut count = 0;
+    for key in arguments.from(1) {
+        let found = context.view.exists(key)?;
+        context.tally.read(found);
+        count += u64::from(found);
+    }
+    context.replies.count(count);
+    Ok(())
+}
+
+/// `TYPE key`.
+pub fn kind(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let name = type_name(context, arguments.get(1))?;
+    context.replies.simple(name);
+    Ok(())
+}
+
+fn type_name(context: &mut Context<'_>, key: &[u8]) -> Result<&'static str, CommandError> {
+    let name = context.view.stored_with(key, |stored| Value::decode(stored).type_name())?;
+    Ok(name.unwrap_or("none"))
+}
+
+/// `DBSIZE`.
+pub fn dbsize(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    let len = context.view.len()?;
+    context.replies.count(len);
+    Ok(())
+}
+
+/// `RANDOMKEY`.
+pub fn randomkey(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    let key = context.view.random_key()?;
+    context.replies.bulk_or_null(key.as_deref());
+    Ok(())
+}
+
+/// `KEYS pattern`.
+pub fn keys(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let pattern = Pattern::new(arguments.get(1));
+    let mut found = Vec::new();
+    let (mut size, max) = (0, context.server.settings.answer_max);
+    context.view.for_each_key(|key| {
+        if pattern.matches(key) {
+            size += key.len();
+            found.push(key.to_vec());
+        }
+        size <= max
+    })?;
+    if size > max {
+        return Err(CommandError::AnswerTooLong { max });
+    }
+    context.replies.array(found.len());
+    found.iter().for_each(|key| context.replies.bulk(key));
+    Ok(())
+}
+
+/// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
+pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let cursor = cursor(arguments.get(1)).ok_or(CommandError::Cursor)?;
+    let (mut pattern, mut count, mut wanted) = (None, 10, None);
+    let mut words = arguments.from(2);
+    while let Some(word) = words.next() {
+        let value = words.next().ok_or(CommandError::Syntax)?;
+        if is(word, "MATCH") {
+            pattern = Some(Pattern::new(value));
+        } else if is(word, "COUNT") {
+            count = usize::try_from(integer(value)?).unwrap_or(0);
+            if count == 0 {
+                return Err(CommandError::Syntax);
+            }
+        } else if is(word, "TYPE") {
+            wanted = Some(value);
+        } else {
+            return Err(CommandError::Syntax);
+        }
+    }
+    let has_type = wanted.is_none_or(|name| is(name, "string") || is(name, "list"));
+    let (mut found, next) =
+        if has_type { page(context, cursor, count.min(SCAN_MAX))? } else { (Vec::new(), 0) };
+    if let Some(pattern) = pattern {
+        found.retain(|key| pattern.matches(key));
+    }
+    if let Some(wanted) = wanted {
+        context.view.skip_comparison();
+        for key in std::mem::take(&mut found) {
+            if is(wanted, type_name(context, &key)?) {
+                found.push(key);
+            }
+        }
+    }
+    context.replies.array(2);
+    context.replies.bulk(next.to_string().as_bytes());
+    context.replies.array(found.len());
+    found.iter().for_each(|key| context.replies.bulk(key));
+    Ok(())
+}
+
+/// Returns the keys at a cursor, and the next cursor.
+///
+/// Each member of a cluster orders its keys differently. A cluster's cursor therefore stores the term, in the bits
+/// where a single server stores the shard. If the term has changed, the scan restarts. Clients tolerate repeated keys,
+/// but not missing keys.
+fn page(
+    context: &Context<'_>,
+    cursor: u64,
+    count: usize,
+) -> Result<(Vec<Vec<u8>>, u64), CommandError> {
+    let Some(term) = context.server.term() else {
+        return Ok(context.view.page(cursor, count)?);
+    };
+    let term = (term % 256) << SHARD_SHIFT;
+    let position = Some(cursor ^ term).filter(|position| position >> SHARD_SHIFT == 0);
+    let (keys, next) = context.view.page(position.unwrap_or(0), count)?;
+    Ok((keys, if next == 0 { 0 } else { next | term }))
+}
+
+/// Parses a cursor like Redis does with `strtoul`: it may have a sign, or be empty.
+fn cursor(text: &[u8]) -> Option<u64> {
+    let (sign, digits) = match text {
+        [] => return Some(0),
+        [sign @ (b'-' | b'+'), digits @ ..] => (*sign, digits),
+        digits => (b'+', digits),
+    };
+    let digits = std::str::from_utf8(digits).ok().filter(|text| !text.starts_with('+'))?;
+    let number: u64 = digits.parse().ok()?;
+    Some(if sign == b'-' { number.wrapping_neg() } else { number })
+}
+
+/// `FLUSHDB [ASYNC | SYNC]` and `FLUSHALL [ASYNC | SYNC]`.
+pub fn flush(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let is_known = |word: &[u8]| is(word, "ASYNC") || is(word, "SYNC");
+    if arguments.len() > 2 || arguments.from(1).any(|word| !is_known(word)) {
+        return Err(CommandError::Syntax);
+    }
+    context.view.clear()?;
+    context.replies.ok();
+    Ok(())
+}

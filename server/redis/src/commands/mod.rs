@@ -1,0 +1,136 @@
+//! The commands. Each group has a table of `command` entries in the file of its main commands. `table` finds an entry,
+//! `gate` decides whether the client may run it, and `dispatch` runs it.
+
+mod bitfield;
+mod bits;
+pub mod command;
+mod config;
+mod counters;
+pub mod dispatch;
+pub mod dump;
+mod expiry;
+pub mod gate;
+mod info;
+mod keys;
+mod kill;
+mod lcs;
+mod lists;
+mod long_double;
+mod modes;
+mod object;
+pub mod options;
+mod publish;
+pub mod queue;
+mod ranges;
+mod rename;
+mod script;
+mod server;
+pub mod session;
+mod slowlog;
+mod strings;
+mod subcommands;
+mod subscribe;
+pub mod table;
+mod transaction;
+
+pub use crate::error::{CommandError, store_error};
+pub use crate::glob::Pattern;
+pub use command::Command;
+pub use dispatch::{Ran, run};
+pub use lists::block;
+pub use table::{find, last_command};
+
+use crate::backend::forward::Asked;
+use crate::backend::replicas::Count;
+use crate::commands::modes::Muted;
+use crate::commands::queue::Queue;
+use crate::commands::transaction::Watched;
+use crate::connection::client::Client;
+use crate::keyspace::view::View;
+use crate::lanes::may_block;
+use crate::pubsub::blocked::Blocked;
+use crate::pubsub::feed::Feed;
+use crate::server::Server;
+use crate::stats::calls::InnerCalls;
+use crate::stats::counters::Tally;
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
+use std::sync::Arc;
+
+/// State of a connection between commands.
+#[derive(Debug, Default)]
+pub struct Session {
+    /// The connection closes after its answers.
+    pub closing: bool,
+    /// Pending answer to `WAIT`. Later commands wait for it.
+    pub count: Option<Count>,
+    /// The blocking pop at the front of the input.
+    pub blocked: Option<Blocked>,
+    /// Commands for the leader of a cluster. Later commands wait for the answers.
+    pub asked: Asked,
+    /// Subscriptions of the client.
+    pub feed: Option<Feed>,
+    /// Commands since `MULTI`.
+    pub queue: Option<Queue>,
+    /// Keys of `WATCH`.
+    pub watched: Watched,
+    /// Commands of the transaction or script that is running.
+    pub inner_calls: InnerCalls,
+    /// Answers that the client does not want.
+    pub muted: Muted,
+    /// Scripts of the next command run as short ones also in a lane, until one proves slow. A slow script takes a
+    /// snapshot and locks out other writers for its commit, which sends their scripts into the lane too. If those counted
+    /// as slow, they would keep each other there.
+    pub expects_short_scripts: bool,
+}
+
+impl Session {
+    /// Bytes of queued commands and watched keys.
+    pub fn size(&self) -> usize {
+        self.queue.as_ref().map_or(0, Queue::size) + self.watched.size + self.asked.size()
+    }
+}
+
+/// Context of a running command.
+pub struct Context<'a> {
+    /// State that all connections share.
+    pub server: &'a Arc<Server>,
+    /// Shared state of the connection.
+    pub client: &'a Arc<Client>,
+    /// State of the connection.
+    pub session: &'a mut Session,
+    /// Receives the answer.
+    pub replies: &'a mut Replies,
+    /// The keys. Writes take effect when the command has succeeded.
+    pub view: View<'a>,
+    /// Local counters for commands, errors, hits and misses.
+    pub tally: &'a mut Tally,
+}
+
+impl Context<'_> {
+    /// Returns whether scripts get their whole time, and read a snapshot.
+    pub fn runs_long_scripts(&self) -> bool {
+        may_block() && !self.session.expects_short_scripts
+    }
+
+    /// The same context with another buffer for answers, for commands that a script runs.
+    pub const fn with_replies<'b>(&'b mut self, replies: &'b mut Replies) -> Context<'b> {
+        Context {
+            server: self.server,
+            client: self.client,
+            session: self.session,
+            replies,
+            view: self.view.share(),
+            tally: self.tally,
+        }
+    }
+}
+
+/// The implementation of a command. It writes exactly one answer; if it fails, its output is discarded. It may be
+/// retried until its writes are committed, so any other side effect must be idempotent.
+pub type Run = fn(&mut Context<'_>, Arguments<'_>) -> Result<(), CommandError>;
+
+/// Resets the counters of all commands.
+pub fn reset_stats() {
+    table::COMMANDS.iter().for_each(|command| command.stats.reset());
+}

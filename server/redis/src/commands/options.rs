@@ -1,0 +1,101 @@
+//! Parsing of numbers, times and words for several commands.
+
+use crate::commands::CommandError;
+use crate::keyspace::Until;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Unit and starting point of a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Clock {
+    /// Seconds from now.
+    Seconds,
+    /// Milliseconds from now.
+    Millis,
+    /// Seconds since 1970.
+    UnixSeconds,
+    /// Milliseconds since 1970.
+    UnixMillis,
+}
+
+impl Clock {
+    /// Returns the clock for the options `EX`, `PX`, `EXAT` and `PXAT`.
+    pub fn of_option(name: &[u8]) -> Option<Self> {
+        let all = [
+            ("EX", Self::Seconds),
+            ("PX", Self::Millis),
+            ("EXAT", Self::UnixSeconds),
+            ("PXAT", Self::UnixMillis),
+        ];
+        all.into_iter().find(|(option, _)| is(name, option)).map(|(_, clock)| clock)
+    }
+
+    /// Converts a number to an expiry time, which may have passed.
+    pub fn deadline(self, number: i64, command: &'static str) -> Result<Until, CommandError> {
+        let wrong = || CommandError::ExpireTime { command };
+        let factor = if matches!(self, Self::Seconds | Self::UnixSeconds) { 1000 } else { 1 };
+        let millis = number.checked_mul(factor).ok_or_else(wrong)?;
+        Ok(match self {
+            // A time before 1970 is treated like any other past time.
+            Self::UnixSeconds | Self::UnixMillis => Until::At(u64::try_from(millis).unwrap_or(0)),
+            Self::Seconds | Self::Millis => {
+                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                let now = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+                now.checked_add(millis).ok_or_else(wrong)?;
+                match u64::try_from(millis) {
+                    Ok(millis) if millis > 0 => Until::After(Duration::from_millis(millis)),
+                    _ => Until::At(0),
+                }
+            }
+        })
+    }
+
+    /// As [`Clock::deadline`], but the number must be positive.
+    pub fn positive_deadline(
+        self,
+        number: &[u8],
+        command: &'static str,
+    ) -> Result<Until, CommandError> {
+        match integer(number)? {
+            ..=0 => Err(CommandError::ExpireTime { command }),
+            number => self.deadline(number, command),
+        }
+    }
+}
+
+/// Compares an argument with a word, ignoring case.
+pub fn is(argument: &[u8], word: &str) -> bool {
+    argument.eq_ignore_ascii_case(word.as_bytes())
+}
+
+/// Parses an integer as strictly as Redis: no plus, no leading zeros, no spaces.
+pub fn integer(text: &[u8]) -> Result<i64, CommandError> {
+    let digits = text.strip_prefix(b"-").unwrap_or(text);
+    let is_plain = match digits {
+        [b'0'] => text.len() == 1,
+        [b'1'..=b'9', rest @ ..] => rest.iter().all(u8::is_ascii_digit),
+        _ => false,
+    };
+    let number =
+        std::str::from_utf8(text).ok().filter(|_| is_plain).and_then(|text| text.parse().ok());
+    number.ok_or(CommandError::NotAnInteger)
+}
+
+/// Converts the bytes of a client to text.
+pub fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_written_in_one_way() {
+        for number in [0, 1, -1, 42, i64::MIN, i64::MAX] {
+            assert_eq!(integer(number.to_string().as_bytes()).unwrap(), number);
+        }
+        for text in ["", "-", "-0", "+1", "01", " 1", "1 ", "1.0", "9223372036854775808", "x"] {
+            assert!(integer(text.as_bytes()).is_err(), "{text:?}");
+        }
+    }
+}

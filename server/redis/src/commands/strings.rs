@@ -1,0 +1,299 @@
+//! Commands that read and write values.
+
+use crate::commands::command::{Command, Route, commands};
+use crate::commands::options::{Clock, is};
+use crate::commands::{CommandError, Context, expiry};
+use crate::commands::{counters, lcs, ranges};
+use crate::keyspace::Until;
+use crate::lanes::Lane;
+use slotcask_resp::Arguments;
+
+/// The group `string`.
+pub static COMMANDS: &[Command] = commands! { STRING:
+    "get" 2 READ ONE get, "Returns the value of a key";
+    "set" -3 PUT ONE set, "Sets the value of a key";
+    "incr" 2 PUT_FAST ONE counters::incr, "Increments an integer by one";
+    "mget" -2 READ ALL mget, "Returns the values of several keys";
+    "mset" -3 PUT PAIRS mset, "Sets the values of several keys";
+    "setex" 4 PUT ONE setex, "Sets a value with a time to live in seconds";
+    "psetex" 4 PUT ONE psetex, "Sets a value with a time to live in milliseconds";
+    "setnx" 3 PUT_FAST ONE setnx, "Sets a value if the key does not exist";
+    "getset" 3 PUT_FAST ONE getset, "Sets a new value and returns the old value";
+    "msetnx" -3 PUT PAIRS msetnx, "Sets several values if none of the keys exists";
+    "getrange" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
+    "substr" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
+    "setrange" 4 PUT ONE ranges::setrange, "Overwrites part of a value";
+    "getdel" 2 TAKE_FAST ONE getdel, "Returns a value and deletes its key";
+    "getex" -2 TAKE_FAST ONE getex, "Returns a value and changes its expiry time";
+    "lcs" -3 READ_PART TWO lcs::lcs, "Finds the longest common subsequence of two values",
+        lane: Some(Lane::Scans), route: Route::Long;
+    "strlen" 2 READ ONE strlen, "Returns the length of a value in bytes";
+    "append" 3 PUT_FAST ONE append, "Appends bytes to a value";
+    "decr" 2 PUT_FAST ONE counters::decr, "Decrements an integer by one";
+    "incrby" 3 PUT_FAST ONE counters::incrby, "Increments an integer by the given amount";
+    "decrby" 3 PUT_FAST ONE counters::decrby, "Decrements an integer by the given amount";
+    "incrbyfloat" 3 PUT_FAST ONE counters::incrbyfloat, "Increments a floating-point number";
+};
+
+type Done = Result<(), CommandError>;
+
+/// `GET key`.
+pub fn get(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    one(context, arguments.get(1))
+}
+
+fn one(context: &mut Context<'_>, key: &[u8]) -> Done {
+    let found = context.view.get_with(key, |value| context.replies.bulk(value))?;
+    if found.is_none() {
+        context.replies.null();
+    }
+    context.tally.read(found.is_some());
+    Ok(())
+}
+
+/// `MGET key ...`.
+pub fn mget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let keys = arguments.from(1);
+    context.replies.array(keys.len());
+    for key in keys {
+        match one(context, key) {
+            Err(CommandError::WrongType | CommandError::Unreadable(_)) => context.replies.null(),
+            result => result?,
+        }
+        if context.replies.is_too_long() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// `STRLEN key`.
+pub fn strlen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let len = context.view.get_with(arguments.get(1), <[u8]>::len)?;
+    context.tally.read(len.is_some());
+    context.replies.count(len.unwrap_or(0) as u64);
+    Ok(())
+}
+
+/// Expiry options of a command.
+#[derive(Debug, Clone, Copy)]
+enum Time<'a> {
+    /// `KEEPTTL` or `PERSIST`.
+    Word,
+    /// `EX seconds`, `PX milliseconds`, `EXAT seconds` or `PXAT milliseconds`.
+    At(Clock, &'a [u8]),
+}
+
+impl<'a> Time<'a> {
+    /// Parses an option and its number. If an option is repeated, its last value counts. Different options cannot be
+    /// combined.
+    fn add(
+        time: &mut Option<Self>,
+        word: &[u8],
+        other: &str,
+        words: &mut impl Iterator<Item = &'a [u8]>,
+    ) -> Result<(), CommandError> {
+        let new = match Clock::of_option(word) {
+            Some(clock) => Self::At(clock, words.next().ok_or(CommandError::Syntax)?),
+            None if is(word, other) => Self::Word,
+            None => return Err(CommandError::Syntax),
+        };
+        match (*time, new) {
+            (None, _) | (Some(Self::Word), Self::Word) => {}
+            (Some(Self::At(before, _)), Self::At(clock, _)) if before == clock => {}
+            _ => return Err(CommandError::Syntax),
+        }
+        *time = Some(new);
+        Ok(())
+    }
+}
+
+/// Options of `SET`.
+#[derive(Debug, Default)]
+struct SetOptions {
+    /// `Some(true)`: write only if the key exists. `Some(false)`: write only if it does not.
+    exists: Option<bool>,
+    get: bool,
+    keep: bool,
+    until: Option<Until>,
+}
+
+impl SetOptions {
+    fn parse(arguments: Arguments<'_>) -> Result<Self, CommandError> {
+        let (mut options, mut time) = (Self::default(), None);
+        let mut words = arguments.from(3);
+        while let Some(word) = words.next() {
+            if is(word, "GET") {
+                options.get = true;
+            } else if is(word, "NX") && options.exists != Some(true) {
+                options.exists = Some(false);
+            } else if is(word, "XX") && options.exists != Some(false) {
+                options.exists = Some(true);
+            } else {
+                Time::add(&mut time, word, "KEEPTTL", &mut words)?;
+            }
+        }
+        match time {
+            Some(Time::At(clock, number)) => {
+                options.until = Some(clock.positive_deadline(number, "set")?);
+            }
+            Some(Time::Word) => options.keep = true,
+            None => {}
+        }
+        Ok(options)
+    }
+}
+
+/// `SET key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]`.
+pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (key, value) = (arguments.get(1), arguments.get(2));
+    if arguments.len() == 3 {
+        context.view.put_last(key, value, Until::Forever)?;
+        context.replies.ok();
+        return Ok(());
+    }
+    let options = SetOptions::parse(arguments)?;
+    let view = &mut context.view;
+    let old = if options.get { view.value(key)? } else { None };
+    let may = match options.exists {
+        None => true,
+        Some(expected) => expected == if options.get { old.is_some() } else { view.exists(key)? },
+    };
+    if may {
+        match options.until {
+            None if options.keep => view.replace(key, value)?,
+            until => view.put_last(key, value, until.unwrap_or(Until::Forever))?,
+        }
+    }
+    if options.get {
+        context.tally.read(old.is_some());
+        context.replies.bulk_or_null(old.as_deref());
+    } else if may {
+        context.replies.ok();
+    } else {
+        context.replies.null();
+    }
+    Ok(())
+}
+
+/// `SETNX key value`.
+pub fn setnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let key = arguments.get(1);
+    let free = !context.view.exists(key)?;
+    if free {
+        context.view.put(key, arguments.get(2), Until::Forever)?;
+    }
+    context.replies.integer(i64::from(free));
+    Ok(())
+}
+
+/// `SETEX key seconds value`.
+pub fn setex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    set_until(context, arguments, Clock::Seconds, "setex")
+}
+
+/// `PSETEX key milliseconds value`.
+pub fn psetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    set_until(context, arguments, Clock::Millis, "psetex")
+}
+
+fn set_until(
+    context: &mut Context<'_>,
+    arguments: Arguments<'_>,
+    clock: Clock,
+    name: &'static str,
+) -> Done {
+    let until = clock.positive_deadline(arguments.get(2), name)?;
+    context.view.put_last(arguments.get(1), arguments.get(3), until)?;
+    context.replies.ok();
+    Ok(())
+}
+
+/// `MSET key value ...`.
+pub fn mset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    for (key, value) in pairs(arguments, "mset")? {
+        context.view.put(key, value, Until::Forever)?;
+    }
+    context.replies.ok();
+    Ok(())
+}
+
+/// `MSETNX key value ...`: writes all keys, or none if any of them exists.
+pub fn msetnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let pairs = pairs(arguments, "msetnx")?;
+    let mut free = true;
+    for (key, _) in pairs.clone() {
+        free = free && !context.view.exists(key)?;
+    }
+    for (key, value) in pairs.filter(|_| free) {
+        context.view.put(key, value, Until::Forever)?;
+    }
+    context.replies.integer(i64::from(free));
+    Ok(())
+}
+
+/// The keys and values of a command.
+fn pairs<'a>(
+    arguments: Arguments<'a>,
+    command: &str,
+) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone, CommandError> {
+    if arguments.len().is_multiple_of(2) {
+        return Err(CommandError::ArgumentCount { command: command.to_owned() });
+    }
+    Ok(arguments.from(1).step_by(2).zip(arguments.from(2).step_by(2)))
+}
+
+/// `GETSET key value`.
+pub fn getset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let key = arguments.get(1);
+    let value = context.view.value(key)?;
+    context.view.put(key, arguments.get(2), Until::Forever)?;
+    context.tally.read(value.is_some());
+    context.replies.bulk_or_null(value.as_deref());
+    Ok(())
+}
+
+/// `GETDEL key`.
+pub fn getdel(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let key = arguments.get(1);
+    let value = context.view.value(key)?;
+    if value.is_some() {
+        context.view.delete(key)?;
+    }
+    context.tally.read(value.is_some());
+    context.replies.bulk_or_null(value.as_deref());
+    Ok(())
+}
+
+/// `GETEX key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]`.
+pub fn getex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (mut time, mut words) = (None, arguments.from(2));
+    while let Some(word) = words.next() {
+        Time::add(&mut time, word, "PERSIST", &mut words)?;
+    }
+    let Some(time) = time else { return one(context, arguments.get(1)) };
+    let key = arguments.get(1);
+    let value = context.view.value(key)?;
+    // Redis checks the time only if the key exists.
+    match (&value, time) {
+        (None, _) => {}
+        (Some(_), Time::Word) => drop(expiry::remove(context, key)?),
+        (Some(value), Time::At(clock, number)) => {
+            let until = clock.positive_deadline(number, "getex")?;
+            context.view.put(key, value, until)?;
+        }
+    }
+    context.tally.read(value.is_some());
+    context.replies.bulk_or_null(value.as_deref());
+    Ok(())
+}
+
+/// `APPEND key value`.
+pub fn append(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let key = arguments.get(1);
+    let mut value = context.view.value(key)?.unwrap_or_default();
+    value.extend_from_slice(arguments.get(2));
+    context.view.replace(key, &value)?;
+    context.replies.count(value.len() as u64);
+    Ok(())
+}

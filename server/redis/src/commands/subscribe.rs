@@ -1,0 +1,147 @@
+//! Commands that subscribe to events.
+
+use crate::commands::command::{Command, Special, commands};
+use crate::commands::options::is;
+use crate::commands::publish;
+use crate::commands::{CommandError, Context};
+use crate::effects::Kind;
+use crate::pubsub::changes::{Changes, Wanted};
+use crate::pubsub::feed::{Feed, Subscriptions};
+use slotcask_resp::Arguments;
+use slotcask_resp::Replies;
+use std::sync::atomic::Ordering;
+
+/// The group `pubsub`.
+pub static COMMANDS: &[Command] = commands! { PUBSUB:
+    "subscribe" -2 EVENTS NONE subscribe, "Subscribes to channels",
+        special: Special::Subscription;
+    "psubscribe" -2 EVENTS NONE psubscribe, "Subscribes to all channels that match patterns",
+        special: Special::Subscription;
+    "unsubscribe" -1 EVENTS NONE unsubscribe, "Unsubscribes from channels",
+        special: Special::Subscription;
+    "punsubscribe" -1 EVENTS NONE punsubscribe, "Unsubscribes from patterns",
+        special: Special::Subscription;
+    "ssubscribe" -2 EVENTS NONE ssubscribe, "Subscribes to shard channels",
+        special: Special::Subscription;
+    "sunsubscribe" -1 EVENTS NONE sunsubscribe, "Unsubscribes from shard channels",
+        special: Special::Subscription;
+    "publish" 3 SEND NONE publish::publish, "Sends a message to the subscribers of a channel";
+    "spublish" 3 SEND NONE publish::spublish, "Sends a message to the subscribers of a shard channel";
+    "pubsub" -2 SLOW NONE publish::pubsub, "Lists active channels and counts their subscribers";
+    "slotcask.watch" -2 EVENTS NONE watch, "Streams the events of a table from a given position",
+        special: Special::Events;
+};
+
+type Done = Result<(), CommandError>;
+
+/// `SUBSCRIBE channel ..`.
+pub fn subscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    add(context, arguments, Kind::Channel, "subscribe")
+}
+
+/// `PSUBSCRIBE pattern ..`.
+pub fn psubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    add(context, arguments, Kind::Pattern, "psubscribe")
+}
+
+/// `SSUBSCRIBE shardchannel ..`.
+pub fn ssubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    add(context, arguments, Kind::Shard, "ssubscribe")
+}
+
+/// `UNSUBSCRIBE [channel ..]`.
+pub fn unsubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    remove(context, arguments, Kind::Channel, "unsubscribe")
+}
+
+/// `PUNSUBSCRIBE [pattern ..]`.
+pub fn punsubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    remove(context, arguments, Kind::Pattern, "punsubscribe")
+}
+
+/// `SUNSUBSCRIBE [shardchannel ..]`.
+pub fn sunsubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    remove(context, arguments, Kind::Shard, "sunsubscribe")
+}
+
+fn add(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind, word: &str) -> Done {
+    let (server, client) = (context.server, context.client);
+    let new = || Feed::Channels(Subscriptions::new(&server.clients.channels, client));
+    let feed = context.session.feed.get_or_insert_with(new);
+    let Feed::Channels(subscriptions) = feed else { return Err(watching()) };
+    for name in arguments.from(1) {
+        subscriptions.add(kind, name, server);
+        confirm(context.replies, word, Some(name), subscriptions.count(kind));
+    }
+    Ok(())
+}
+
+fn remove(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind, word: &str) -> Done {
+    let given: Vec<&[u8]> = arguments.from(1).collect();
+    let subscriptions = match &mut context.session.feed {
+        Some(Feed::Channels(subscriptions)) => subscriptions,
+        Some(Feed::Events(_)) => return Err(watching()),
+        None if given.is_empty() => {
+            confirm(context.replies, word, None, 0);
+            return Ok(());
+        }
+        None => {
+            given.iter().for_each(|name| confirm(context.replies, word, Some(name), 0));
+            return Ok(());
+        }
+    };
+    // Inside a transaction, the answer to EXEC has already begun, and a message would corrupt it.
+    if !context.view.is_in_transaction() {
+        subscriptions.write_messages(context.replies);
+    }
+    let all = if given.is_empty() { subscriptions.names(kind) } else { Vec::new() };
+    if given.is_empty() && all.is_empty() {
+        confirm(context.replies, word, None, subscriptions.count(kind));
+    }
+    for name in given.into_iter().chain(all.iter().map(Vec::as_slice)) {
+        subscriptions.remove(kind, name);
+        confirm(context.replies, word, Some(name), subscriptions.count(kind));
+    }
+    if subscriptions.is_empty() {
+        context.session.feed = None;
+    }
+    Ok(())
+}
+
+fn confirm(replies: &mut Replies, word: &str, name: Option<&[u8]>, count: usize) {
+    replies.push(3);
+    replies.bulk(word.as_bytes());
+    replies.bulk_or_null(name);
+    replies.count(count as u64);
+}
+
+/// `SLOTCASK.WATCH table [PREFIX prefix] [FROM position | FROM oldest] [PREVIOUS]`.
+pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    if context.session.feed.is_some() {
+        return Err(watching());
+    }
+    let name = String::from_utf8_lossy(arguments.get(1)).into_owned();
+    let (mut wanted, mut words) = (Wanted::default(), arguments.from(2));
+    while let Some(word) = words.next() {
+        if is(word, "PREVIOUS") {
+            wanted.previous = true;
+        } else if is(word, "PREFIX") {
+            wanted.prefix = words.next().ok_or(CommandError::Syntax)?;
+        } else if is(word, "FROM") {
+            let position = words.next().ok_or(CommandError::Syntax)?;
+            wanted.from = Some(String::from_utf8_lossy(position).into_owned());
+        } else {
+            return Err(CommandError::Syntax);
+        }
+    }
+    let changes = Changes::start(context.server, &name, &wanted);
+    let changes = changes.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+    context.client.has_watched.store(true, Ordering::Relaxed);
+    context.session.feed = Some(Feed::Events(changes));
+    context.replies.ok();
+    Ok(())
+}
+
+fn watching() -> CommandError {
+    CommandError::text("ERR this connection watches or has subscribed already; use another one")
+}

@@ -1,0 +1,225 @@
+//! `MULTI` and `WATCH`. The commands of a transaction are queued, and `EXEC` evaluates them in one view, whose writes are
+//! committed together.
+
+use crate::commands::command::{Special, commands};
+use crate::commands::queue::Queue;
+use crate::commands::{Command, table};
+use crate::commands::{CommandError, Context, Session, dispatch};
+use crate::keyspace::Keyspace;
+use crate::keyspace::absent::AbsentKey;
+use crate::lanes::Lane;
+use slotcask::Error;
+use slotcask_resp::Arguments;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The group `transactions`.
+pub static COMMANDS: &[Command] = commands! { TRANSACTIONS:
+    "multi" 1 OWN NONE multi, "Begins a transaction: the next commands are queued",
+        special: Special::Multi;
+    "exec" 1 OWN NONE exec, "Runs the queued commands atomically",
+        special: Special::Exec, lane: Some(Lane::Writes);
+    "discard" 1 OWN NONE discard, "Discards the queued commands",
+        special: Special::Discard;
+    "watch" -2 OWN ALL watch, "Makes EXEC abort if one of the given keys changes",
+        special: Special::Watch;
+    "unwatch" 1 OWN NONE unwatch, "Stops watching all keys",
+        special: Special::Unwatch;
+};
+
+type Done = Result<(), CommandError>;
+
+/// While the buffers of all clients are full, a client may not queue commands or watch keys beyond this size in bytes.
+const KEPT: usize = 64 << 10;
+
+/// Returns whether a command is queued instead of run.
+pub fn queues(session: &Session, command: &Command) -> bool {
+    use Special::{Discard, Exec, Multi, Quit, Reset, Watch};
+    session.queue.is_some()
+        && !matches!(command.special, Multi | Exec | Discard | Watch | Quit | Reset)
+}
+
+/// Returns whether a command, or one that `EXEC` will run, may need memory for keys and values.
+pub fn needs_memory(session: &Session, command: &Command) -> bool {
+    let needs = |command: &Command| command.needs_memory();
+    match &session.queue {
+        Some(queue) if command.special == Special::Exec => {
+            queue.commands().any(|arguments| table::find(arguments.get(0)).is_some_and(needs))
+        }
+        _ => needs(command),
+    }
+}
+
+/// Queues a command.
+pub fn queue(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (max, buffers) = (context.server.settings.request.size, &context.server.clients.buffers);
+    if let Some(queue) = &mut context.session.queue {
+        let size = queue.size() + arguments.from(0).map(<[u8]>::len).sum::<usize>();
+        if size > max || size > KEPT && buffers.is_full() {
+            queue.abort();
+            let reason = format!("ERR a transaction has at most {max} bytes (--request-max)");
+            return Err(if size > max {
+                CommandError::Text(reason)
+            } else {
+                CommandError::BuffersFull
+            });
+        }
+        // Once a command was refused, the transaction will not run, so later commands need not be stored.
+        if !queue.is_aborted {
+            queue.push(arguments);
+        }
+    }
+    context.replies.simple("QUEUED");
+    Ok(())
+}
+
+/// Handles a command that was refused before it could run or be queued. Inside a transaction, `EXEC` will then run
+/// nothing.
+pub fn reject(
+    session: &mut Session,
+    command: Option<&Command>,
+    error: CommandError,
+) -> CommandError {
+    let Some(queue) = &mut session.queue else { return error };
+    if command.is_none_or(|command| command.special != Special::Exec) {
+        queue.abort();
+        return error;
+    }
+    session.end_transaction();
+    let reason = error.to_string();
+    let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
+    CommandError::Text(format!("EXECABORT Transaction discarded because of: {reason}"))
+}
+
+/// Ends the transaction once `EXEC` has finished. `EXEC` cannot do so itself, because it may be retried.
+pub fn after(session: &mut Session, command: &Command) {
+    // Without MULTI, EXEC keeps the watched keys.
+    if command.special == Special::Exec && session.queue.is_some() {
+        session.end_transaction();
+    }
+}
+
+impl Session {
+    /// Forgets the queued commands and the watched keys.
+    pub fn end_transaction(&mut self) {
+        (self.queue, self.watched) = (None, Watched::default());
+    }
+}
+
+/// `MULTI`.
+pub fn multi(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    if context.session.queue.is_some() {
+        return Err(CommandError::text("ERR MULTI calls can not be nested"));
+    }
+    context.session.queue = Some(Queue::default());
+    context.replies.ok();
+    Ok(())
+}
+
+/// `EXEC`.
+pub fn exec(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    let Some(queue) = context.session.queue.take() else {
+        return Err(CommandError::text("ERR EXEC without MULTI"));
+    };
+    // `EXEC` may be repeated, so a queued `UNWATCH` must not reach the watched keys.
+    let watched = std::mem::take(&mut context.session.watched);
+    let done = run(context, &queue, &watched);
+    (context.session.queue, context.session.watched) = (Some(queue), watched);
+    done
+}
+
+fn run(context: &mut Context<'_>, queue: &Queue, watched: &Watched) -> Done {
+    if queue.is_aborted {
+        let reason = "EXECABORT Transaction discarded because of previous errors.";
+        return Err(CommandError::text(reason));
+    }
+    context.view.join_transaction(false);
+    // A long script reads a snapshot, which must begin before the commands in front of it.
+    let is_script = |command: &Command| command.special == Special::Eval;
+    let mut commands = queue.commands().filter_map(|it| table::find(it.get(0)));
+    if context.runs_long_scripts() && commands.any(is_script) {
+        context.view.begin_snapshot()?;
+    }
+    for (key, seen) in &watched.keys {
+        let version = context.view.version(key)?;
+        let is_same = match seen {
+            Seen::Version(seen) => version == Some(*seen),
+            Seen::Absent(absent) => {
+                version.is_none() && !absent.was_put(&context.server.keyspace.absent)
+            }
+        };
+        if !is_same {
+            context.replies.null_array();
+            return Ok(());
+        }
+        if let Seen::Absent(absent) = seen {
+            context.view.expect_absent(absent);
+        }
+    }
+    context.replies.array(queue.len());
+    queue.commands().try_for_each(|arguments| dispatch::call(context, arguments))
+}
+
+/// `DISCARD`.
+pub fn discard(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    if context.session.queue.is_none() {
+        return Err(CommandError::text("ERR DISCARD without MULTI"));
+    }
+    context.session.end_transaction();
+    context.replies.ok();
+    Ok(())
+}
+
+/// The state of a key at the time of `WATCH`.
+#[derive(Debug)]
+enum Seen {
+    Version(u64),
+    Absent(Arc<AbsentKey>),
+}
+
+/// Keys of `WATCH`.
+#[derive(Debug, Default)]
+pub struct Watched {
+    keys: BTreeMap<Vec<u8>, Seen>,
+    /// Bytes in memory.
+    pub size: usize,
+}
+
+/// `WATCH key ...`.
+pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    if context.session.queue.is_some() {
+        return Err(CommandError::text("ERR WATCH inside MULTI is not allowed"));
+    }
+    let Watched { keys, size } = &mut context.session.watched;
+    for key in arguments.from(1) {
+        if *size > KEPT && context.server.clients.buffers.is_full() {
+            return Err(CommandError::BuffersFull);
+        }
+        if !keys.contains_key(key) {
+            keys.insert(key.to_vec(), see(&context.server.keyspace, key)?);
+            *size += key.len() + size_of::<(Vec<u8>, Seen)>();
+        }
+    }
+    context.replies.ok();
+    Ok(())
+}
+
+fn see(keyspace: &Keyspace, key: &[u8]) -> Result<Seen, Error> {
+    if let Some(version) = keyspace.version(key)? {
+        return Ok(Seen::Version(version));
+    }
+    let absent = keyspace.absent.watch(key);
+    // Commits already in progress do not count puts of this key. Wait for them, and read the version again.
+    drop(keyspace.exclude_writers()?);
+    Ok(match keyspace.version(key)? {
+        Some(version) => Seen::Version(version),
+        None => Seen::Absent(Arc::new(absent)),
+    })
+}
+
+/// `UNWATCH`.
+pub fn unwatch(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    context.session.watched = Watched::default();
+    context.replies.ok();
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! Serves clients while there is no store, because it is being opened or a follower has no copy yet. Like Redis while it
+//! loads, the server reports its status, accepts some commands, and answers all others with a `LOADING` error.
+
+use crate::commands::command::Special;
+use crate::commands::options::is;
+use crate::commands::queue::Queue;
+use crate::commands::{Command, CommandError, Session, gate, session};
+use crate::connection::client::Client;
+use crate::connection::clients::{Clients, LOOK_EVERY};
+use crate::connection::stage::{Ending, Stage};
+use crate::connection::task::{self, Backing};
+use crate::host::LoadingHost;
+use crate::lanes::Lane;
+use slotcask_net::Accepting;
+use slotcask_resp::{Arguments, Replies};
+use std::sync::Arc;
+
+/// A stage without a store. Dropping it passes the connections, with their unread commands, to the next stage.
+#[derive(Debug)]
+pub struct Loading {
+    stage: Arc<Stage>,
+    host: Arc<dyn LoadingHost>,
+}
+
+impl Loading {
+    /// Begins the stage.
+    pub fn new(clients: &Arc<Clients>, host: Arc<dyn LoadingHost>) -> Self {
+        Self { stage: Stage::new(clients), host }
+    }
+
+    /// Checks the timeouts of all connections, and waits a moment for a connection to serve.
+    pub async fn admit(&self, listener: &Accepting) {
+        self.stage.clients.look();
+        if let Ok(transfer) =
+            tokio::time::timeout(LOOK_EVERY, self.stage.clients.next(listener)).await
+        {
+            task::spawn(&self.stage, Backing::Loading(Arc::clone(&self.host)), transfer);
+        }
+    }
+}
+
+impl Drop for Loading {
+    fn drop(&mut self) {
+        self.stage.end(Ending::Renew, false);
+    }
+}
+
+/// Returns whether a command may wait for locks of the store.
+pub fn may_block(command: Option<&Command>) -> bool {
+    command.is_some_and(|command| command.lane == Some(Lane::Statistics))
+}
+
+/// Runs a command and writes its answer.
+pub fn run(
+    host: &dyn LoadingHost,
+    caller: (&Clients, &Client, &mut Session),
+    replies: &mut Replies,
+    command: Option<&Command>,
+    arguments: Arguments<'_>,
+) {
+    replies.begin();
+    let max = caller.0.settings.answer_max;
+    let error = match answer(
+        host,
+        caller,
+        replies,
+        command.map_or(Special::No, |it| it.special),
+        arguments,
+    ) {
+        Ok(()) if !replies.is_too_long() => return,
+        Ok(()) => CommandError::AnswerTooLong { max },
+        Err(error) => error,
+    };
+    replies.take_back();
+    replies.error(&error.to_string());
+}
+
+fn answer(
+    host: &dyn LoadingHost,
+    (clients, client, session): (&Clients, &Client, &mut Session),
+    replies: &mut Replies,
+    special: Special,
+    arguments: Arguments<'_>,
+) -> Result<(), CommandError> {
+    let (secret, word) = (clients.secret.as_deref(), arguments.get(1));
+    if !matches!(special, Special::Quit | Special::Hello | Special::Auth) {
+        gate::authorize(client, None)?;
+    }
+    match (special, &mut session.queue) {
+        (Special::Quit, _) => session.closing = true,
+        (Special::Hello, _) => {
+            return session::greet((secret, host.is_master()), client, replies, arguments);
+        }
+        (Special::Auth, _) => gate::log_in(secret, client, arguments)?,
+        // Commands of a transaction that began here must not run one by one when the store is open.
+        (Special::Multi, queue @ None) => *queue = Some(Queue::default()),
+        (Special::Discard, queue @ Some(_)) => *queue = None,
+        (Special::Exec, queue @ Some(_)) => {
+            *queue = None;
+            return Err(host.refusal());
+        }
+        (_, Some(queue)) => {
+            queue.abort();
+            return Err(host.refusal());
+        }
+        // Clients send these when they connect.
+        (Special::Client, _) if is(word, "SETNAME") && arguments.len() == 3 => {
+            *client.name.lock() = session::client_name(arguments.get(2))?;
+        }
+        (Special::Client, _) if is(word, "SETINFO") => {}
+        (Special::Select, _) if word == b"0" => {}
+        (Special::Info, _) => {
+            let mut text = "# Persistence\r\nloading:1\r\n\r\n# Replication\r\n".to_owned();
+            host.replication(&mut text);
+            replies.text(&text);
+            return Ok(());
+        }
+        (Special::Host(admin), _) => return host.run(admin, session, replies, arguments),
+        _ => return Err(host.refusal()),
+    }
+    replies.ok();
+    Ok(())
+}

@@ -1,0 +1,310 @@
+//! A connection: reads commands, runs them, and sends their answers in order.
+//!
+//! One task does all three concurrently. It reads and runs further commands while earlier answers wait for a sync, for
+//! followers or for the client. `has_room` and `may_read` in `running` limit how far the task runs ahead.
+//!
+//! While there is no store, the same loop passes commands to `loading`. Answers wait in `outbox`. Commands that can
+//! block run on the threads of `lanes`. For a client with TLS, `handshake` runs before this task begins.
+
+mod running;
+mod waiting;
+
+use crate::commands::{CommandError, Session};
+use crate::connection::client::{Client, Ended};
+use crate::connection::clients::{Clients, Transfer};
+use crate::connection::outbox::Outbox;
+use crate::connection::stage::{Ending, Stage};
+use crate::host::LoadingHost;
+use crate::lanes::{Lane, Permit};
+use crate::server::Server;
+use bytes::BytesMut;
+use slotcask_net::Stream;
+use slotcask_resp::Overdraft;
+use slotcask_resp::Reader;
+use slotcask_resp::Replies;
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::coop;
+use tokio::time::Sleep;
+
+/// Minimum capacity for reading.
+const READ: usize = 16 << 10;
+
+/// Send answers at this size, even if more commands wait.
+const SEND_AT: usize = 64 << 10;
+
+/// Maximum bytes of answers to prepare for a client that reads them.
+const AHEAD: usize = 1 << 20;
+
+/// A client that reads nothing for this time counts as stalled: it may be sending all its commands before it reads.
+const STALLED_AFTER: Duration = Duration::from_millis(2);
+
+/// Error for a command that still waits for a thread when the server stops or changes its role.
+const NOT_RUN: &str = "ERR the server is shutting down, and did not run the command";
+
+/// The socket failed, so no answer can be sent.
+#[derive(Debug)]
+struct Gone;
+
+/// Next step for the received input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Flow {
+    /// Run commands as soon as there is room for their answers.
+    Run,
+    /// Read more: the next command is incomplete, and lacks at least this number of bytes.
+    Read(usize),
+    /// Wait for a thread of this lane, because the next command may block.
+    Enter(Lane),
+    /// Wait for `Session::count`, `Session::asked` or `Session::blocked`.
+    Count,
+    /// Run no more commands, and close the connection after the answers.
+    Close,
+    /// Leave the input to the next role of the server.
+    Leave,
+}
+
+/// Event that a connection can wait for.
+enum Event {
+    /// There are answers to send, and the socket has room.
+    Send,
+    /// Bytes were received; zero at the end of the stream.
+    Received(usize),
+    /// The lane has a free thread, or `None` if the server stops.
+    Entered(Lane, Option<Permit>),
+    /// An answer was added, the feed has ended, or the connection should close.
+    Answered,
+    /// There is memory, or the connection may exceed the limit.
+    Room(Option<Overdraft>),
+    /// The client has read nothing for a while.
+    Stalled,
+    /// The next role of the server can take over the connection.
+    Left,
+}
+
+/// The source of a connection's answers.
+pub enum Backing {
+    Store(Arc<Server>),
+    Loading(Arc<dyn LoadingHost>),
+}
+
+struct Connection {
+    backing: Backing,
+    stage: Arc<Stage>,
+    clients: Arc<Clients>,
+    client: Arc<Client>,
+    stream: Stream,
+    input: BytesMut,
+    /// Bytes allocated for `input`.
+    input_size: usize,
+    /// No more input: the client has closed its side, or the server reads no more.
+    input_ended: bool,
+    /// The client has closed its side.
+    is_half_closed: bool,
+    /// Last noticed reason to close the connection.
+    ended: Ended,
+    reader: Reader,
+    flow: Flow,
+    /// The pending wait for a thread, in `Flow::Enter`.
+    permit: Option<Pin<Box<dyn Future<Output = Option<Permit>> + Send>>>,
+    replies: Replies,
+    outbox: Outbox,
+    /// Spare buffer for answers.
+    spare: BytesMut,
+    session: Session,
+    /// Time at which the incomplete command began to arrive.
+    begun_ms: Option<u64>,
+    /// Time since which the socket has no room for answers.
+    blocked_ms: Option<u64>,
+    stall: Option<Pin<Box<Sleep>>>,
+    is_stalled: bool,
+    /// Bytes of this connection's buffers that count towards the shared limit.
+    counted: usize,
+    /// Bytes that the next answer needs, if there was no memory for it.
+    large_answer: usize,
+    /// The pending wait for memory.
+    room: Option<Pin<Box<dyn Future<Output = Option<Overdraft>> + Send>>>,
+    /// Permit to exceed the memory limit.
+    overdraft: Option<Overdraft>,
+}
+
+impl Server {
+    /// Serves a client on a new task.
+    pub fn admit(self: &Arc<Self>, transfer: Transfer) {
+        spawn(&self.stage, Backing::Store(Arc::clone(self)), transfer);
+    }
+}
+
+/// Serves a client on a new task, until either side closes the connection or the next stage takes it over.
+pub fn spawn(stage: &Arc<Stage>, backing: Backing, transfer: Transfer) {
+    stage.add();
+    tokio::spawn(serve(Arc::clone(stage), backing, transfer));
+}
+
+async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
+    let Transfer { client, stream, input, unsent, mut session } = transfer;
+    session.expects_short_scripts = true;
+    client.register_waker().await;
+    let clients = Arc::clone(&stage.clients);
+    let mut replies = Replies::new(clients.settings.answer_max).within(&clients.buffers);
+    replies.resp3 = client.resp3.load(Ordering::Relaxed);
+    let mut connection = Connection {
+        backing,
+        stage,
+        clients,
+        client,
+        stream,
+        flow: if session.closing { Flow::Close } else { Flow::Run },
+        input,
+        input_size: 0,
+        input_ended: false,
+        is_half_closed: false,
+        ended: Ended::Not,
+        reader: Reader::default(),
+        permit: None,
+        replies,
+        outbox: Outbox::default(),
+        spare: BytesMut::new(),
+        session,
+        begun_ms: None,
+        blocked_ms: None,
+        stall: None,
+        is_stalled: false,
+        counted: 0,
+        large_answer: 0,
+        room: None,
+        overdraft: None,
+    };
+    connection.outbox.push(unsent);
+    // After an error, the client has already been sent the reason if that was possible.
+    let is_there = connection.run().await.is_ok();
+    connection.leave(is_there).await;
+}
+
+impl Connection {
+    /// Closes the connection, or passes it to the next role of the server.
+    async fn leave(mut self, is_there: bool) {
+        let Self { stage, clients, client, stream, mut outbox, mut session, flow, .. } = self;
+        clients.buffers.count(&mut self.counted, 0);
+        let unsent = std::mem::take(&mut outbox.sending);
+        if is_there && stage.ending() != Ending::Not {
+            session.closing = flow != Flow::Leave;
+            // A blocking pop is still in the input, and begins again.
+            session.blocked = None;
+            let input = self.input;
+            clients.transfer(Transfer { client, stream, input, unsent, session });
+        } else {
+            stream.close().await;
+            clients.remove(&client);
+        }
+        stage.remove(1);
+    }
+
+    async fn run(&mut self) -> Result<(), Gone> {
+        self.client.wake_up().await;
+        loop {
+            match self.flow {
+                Flow::Run if self.has_room() => self.flow = self.answer(None),
+                Flow::Enter(lane) if self.permit.is_none() && self.has_room() => {
+                    match self.stage.lanes.try_enter(lane) {
+                        Some(permit) => self.enter(lane, permit),
+                        None => self.permit = Some(self.stage.lanes.enter(lane, &self.stage.drain)),
+                    }
+                }
+                _ => {}
+            }
+            self.send()?;
+            self.count_buffers();
+            let ended = self.client.ended();
+            if ended != self.ended {
+                self.ended = ended;
+                self.notice(ended)?;
+            }
+            if self.may_run() && self.has_room() {
+                // Let other tasks run.
+                coop::consume_budget().await;
+                continue;
+            }
+            if matches!(self.flow, Flow::Read(_)) && self.input_ended
+                || self.may_run() && self.stage.is_changing_role()
+            {
+                self.flow = self.flow_after_input();
+            }
+            if matches!(self.flow, Flow::Close | Flow::Leave)
+                && self.outbox.is_empty()
+                && self.stream.is_flushed()
+            {
+                return Ok(());
+            }
+            self.mark();
+            let event = poll_fn(|context| self.poll(context)).await;
+            self.client.wake_up().await;
+            match event? {
+                Event::Send | Event::Answered => {}
+                Event::Received(0) => {
+                    self.is_half_closed = true;
+                    self.end_input();
+                }
+                Event::Received(len) => {
+                    self.clients.counters.received(len);
+                    if let Flow::Read(_) = self.flow {
+                        self.flow = Flow::Run;
+                    }
+                }
+                Event::Entered(lane, Some(permit)) => self.enter(lane, permit),
+                Event::Entered(_, None) => match self.flow_after_input() {
+                    Flow::Leave => self.flow = Flow::Leave,
+                    _ => self.refuse(NOT_RUN),
+                },
+                Event::Room(overdraft) => self.overdraft = overdraft,
+                Event::Stalled => self.is_stalled = true,
+                Event::Left => return Ok(()),
+            }
+        }
+    }
+
+    /// Stops reading. Complete commands still run and get answers, because the client may have closed only its own
+    /// side.
+    fn end_input(&mut self) {
+        if !self.input_ended {
+            self.input_ended = true;
+            if let Some(count) = &mut self.session.count {
+                count.hurry();
+            }
+        }
+    }
+
+    /// Handles the server's request to close the connection.
+    fn notice(&mut self, ended: Ended) -> Result<(), Gone> {
+        match ended.reason(&self.clients.settings.patience) {
+            Some(_) if ended == Ended::Request && (self.room.is_some() || self.lacking() > 0) => {
+                self.refuse(&CommandError::BuffersFull.to_string())
+            }
+            Some(why) if self.flow != Flow::Close => self.refuse(&why),
+            _ if ended == Ended::Answer => return Err(Gone),
+            _ if ended == Ended::Drain => self.end_input(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Decides whether the connection closes or moves to the next role after its last command in this role.
+    fn flow_after_input(&self) -> Flow {
+        let is_transferred = matches!(self.stage.ending(), Ending::Exit | Ending::Renew)
+            && !self.is_half_closed
+            // Subscribers must notice that they may have missed events, so their connection closes.
+            && self.session.feed.is_none()
+            // Otherwise the next role would answer later commands before the ones forwarded to the leader.
+            && !self.session.asked.has_commands();
+        if is_transferred { Flow::Leave } else { Flow::Close }
+    }
+
+    /// Adds an error after the waiting answers, and closes the connection.
+    fn refuse(&mut self, why: &str) {
+        self.replies.error(why);
+        self.push_written(Vec::new(), Vec::new());
+        self.flow = Flow::Close;
+    }
+}

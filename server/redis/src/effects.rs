@@ -1,0 +1,80 @@
+//! Effects of commands on other clients. A command only records them, because it may run again. The backend delivers
+//! them after the commit.
+
+use crate::error::CommandError;
+use slotcask_format::bytes::{Reader, Writer};
+use tokio::time::Instant;
+
+/// Maximum bytes of the messages that travel between members of a cluster.
+const SENT_MAX: usize = 20 << 20;
+
+/// Type of a subscription.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// A subscription to a channel, by `SUBSCRIBE`.
+    Channel,
+    /// A subscription to all channels that match a pattern, by `PSUBSCRIBE`.
+    Pattern,
+    /// A subscription to a shard channel, by `SSUBSCRIBE`. Shard channels have a separate namespace.
+    Shard,
+}
+
+/// The recorded effects.
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// Published messages and wake-ups, encoded by [`add_message`].
+    pub messages: Vec<u8>,
+    /// The messages are sent to other members, which limits their size.
+    pub is_sent: bool,
+    /// Each `CLIENT PAUSE` with its end and whether it is for writes only, and `None` for each `CLIENT UNPAUSE`.
+    pub pauses: Vec<Option<(Instant, bool)>>,
+}
+
+impl Effects {
+    /// Returns whether there is nothing to deliver.
+    pub const fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.pauses.is_empty()
+    }
+
+    /// Records a message, as [`add_message`] does.
+    pub fn publish(
+        &mut self,
+        kind: Option<Kind>,
+        channel: &[u8],
+        text: &[u8],
+    ) -> Result<(), CommandError> {
+        if self.is_sent && self.messages.len() + channel.len() + text.len() > SENT_MAX {
+            return Err(CommandError::text(
+                "ERR a script or transaction of a cluster publishes at most 20 MiB",
+            ));
+        }
+        add_message(&mut self.messages, kind, channel, text);
+        Ok(())
+    }
+
+    /// Records that a client which waits for the list at `key` must wake up.
+    pub fn wake(&mut self, key: &[u8]) -> Result<(), CommandError> {
+        self.publish(None, key, &[])
+    }
+}
+
+/// Appends a published message to `messages`. If `kind` is `None`, the message is a wake-up for blocking pops, and
+/// `channel` is the key of the list that has new items.
+pub fn add_message(messages: &mut Vec<u8>, kind: Option<Kind>, channel: &[u8], text: &[u8]) {
+    let mut out = Writer::new();
+    out.u8(kind.map_or(2, |kind| u8::from(kind == Kind::Shard))).bytes(channel).bytes(text);
+    messages.extend_from_slice(&out.finish());
+}
+
+/// The messages of [`add_message`], each with its kind, its channel and its text.
+pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Option<Kind>, &[u8], &[u8])> {
+    let mut reader = Reader::new(bytes);
+    std::iter::from_fn(move || {
+        let kind = match reader.u8().ok()? {
+            0 => Some(Kind::Channel),
+            1 => Some(Kind::Shard),
+            _ => None,
+        };
+        Some((kind, reader.bytes().ok()?, reader.bytes().ok()?))
+    })
+}

@@ -1,0 +1,114 @@
+//! Errors of commands. They have the texts of Redis, because some clients compare them.
+
+use crate::types::value::Unreadable;
+use slotcask::Error;
+use slotcask_resp::Arguments;
+use thiserror::Error as ThisError;
+
+/// Maximum bytes of arguments in the error for an unknown command.
+const REPEATED: usize = 128;
+
+/// Reason why a command failed.
+#[derive(Debug, ThisError)]
+#[expect(missing_docs, reason = "the texts describe the variants")]
+pub enum CommandError {
+    #[error("ERR syntax error")]
+    Syntax,
+    #[error("ERR wrong number of arguments for '{command}' command")]
+    ArgumentCount { command: String },
+    #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
+    WrongType,
+    #[error("WRONGTYPE {0}")]
+    Unreadable(Unreadable),
+    #[error("ERR value is not an integer or out of range")]
+    NotAnInteger,
+    #[error("ERR increment or decrement would overflow")]
+    Overflow,
+    #[error("ERR decrement would overflow")]
+    DecrementOverflow,
+    #[error("ERR invalid expire time in '{command}' command")]
+    ExpireTime { command: &'static str },
+    #[error("ERR invalid cursor")]
+    Cursor,
+    #[error("ERR DB index is out of range")]
+    Database,
+    #[error("NOAUTH Authentication required.")]
+    NoSecret,
+    #[error("WRONGPASS invalid username-password pair or user is disabled.")]
+    WrongSecret,
+    #[error("ERR unknown subcommand '{name}'. Try {command} HELP.")]
+    Subcommand { command: String, name: String },
+    #[error("ERR the answer has more than {max} bytes (--answer-max); ask for fewer keys")]
+    AnswerTooLong { max: usize },
+    #[error("OOM command not allowed when used memory > 'maxmemory'.")]
+    OutOfMemory,
+    #[error("ERR the buffers of all clients are full (--buffers-max); try again")]
+    BuffersFull,
+    /// The command must wait until this number of bytes is free for its answer. Never sent to a client.
+    #[error("ERR the answer needs {0} bytes of memory")]
+    AnswerMemory(usize),
+    /// The command has to wait for the end of `CLIENT PAUSE`. Never sent to a client.
+    #[error("ERR commands are paused")]
+    Paused,
+    /// A blocking pop has found no item, and waits. Never sent to a client.
+    #[error("ERR the lists are empty")]
+    Blocked,
+    /// A script was aborted, so its whole transaction writes nothing.
+    #[error("{0}")]
+    ScriptEnded(String),
+    #[error("{0}")]
+    Text(String),
+    #[error("{}", store_error(.0))]
+    Store(#[from] Error),
+}
+
+impl CommandError {
+    /// An error with its own text.
+    pub fn text(text: impl Into<String>) -> Self {
+        Self::Text(text.into())
+    }
+}
+
+/// Converts an error of the store to one for the client. The first word tells clients whether they can retry.
+pub fn store_error(error: &Error) -> String {
+    let code = match error {
+        Error::ReadOnly { .. } | Error::NotLeader { .. } => "READONLY",
+        Error::NotEnoughReplicas { .. } => "NOREPLICAS",
+        Error::DiskFull { .. } | Error::Poisoned { .. } | Error::Io(_) => "MISCONF",
+        Error::Memory { .. } => "OOM",
+        // A new copy replaces the store, and is served in a moment.
+        Error::Closed => "LOADING",
+        Error::BatchOverShards { .. } => "CROSSSLOT",
+        _ => "ERR",
+    };
+    format!("{code} {error}")
+}
+
+/// The error for an unknown command, with the first of its arguments.
+pub fn unknown(arguments: Arguments<'_>) -> CommandError {
+    let text =
+        |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(REPEATED)]).into_owned();
+    let mut repeated = String::new();
+    for argument in arguments.from(1) {
+        if repeated.len() >= REPEATED {
+            break;
+        }
+        repeated += &format!("'{}' ", text(argument));
+    }
+    let name = text(arguments.get(0));
+    CommandError::Text(format!(
+        "ERR unknown command '{name}', with args beginning with: {repeated}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_of_the_store_have_the_first_words_that_clients_know() {
+        let error = Error::Poisoned { shard: 1, cause: "no sync".to_owned() };
+        assert!(store_error(&error).starts_with("MISCONF "), "{}", store_error(&error));
+        assert!(store_error(&Error::Closed).starts_with("LOADING "));
+    }
+}

@@ -1,0 +1,112 @@
+//! Entry points for the fuzz targets of the server's decoders. Each returns whether it accepted the input, and panics
+//! if an accepted input violates a property.
+
+use crate::backend::format::{self, Answer, Kind};
+use crate::commands::dump;
+use crate::types::value::{self, Value};
+use bytes::BytesMut;
+use slotcask_lua::{Guard, Library};
+use slotcask_resp::Replies;
+use slotcask_resp::{Next, ProtocolError, Reader, RequestLimits};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+/// Limit for requests, values and answers.
+const SIZE_MAX: usize = 1 << 16;
+
+type Commands = Vec<Vec<Vec<u8>>>;
+
+/// Parses a stream that arrives `step` bytes at a time. The flag is true if the stream ends after a command.
+fn commands(stream: &[u8], step: usize) -> (Commands, Result<bool, ProtocolError>) {
+    let limits = RequestLimits { arguments: 64, size: SIZE_MAX, trusted: true };
+    let (mut reader, mut found) = (Reader::default(), Vec::new());
+    let (mut begin, mut end) = (0, 0);
+    loop {
+        match reader.next(&stream[begin..end], &limits) {
+            Ok(Next::Command(arguments, len)) => {
+                assert!(!arguments.is_empty() && len > 0);
+                found.push(arguments.from(0).map(<[u8]>::to_vec).collect());
+                begin += len;
+            }
+            Ok(Next::Nothing(len)) => begin += len,
+            Ok(Next::Incomplete(_)) if end == stream.len() => return (found, Ok(begin == end)),
+            Ok(Next::Incomplete(missing)) => {
+                assert!((1..=SIZE_MAX + 2).contains(&missing));
+                end = stream.len().min(end + step);
+            }
+            Err(error) => return (found, Err(error)),
+        }
+    }
+}
+
+/// Requests of a client. The result must not depend on how the network splits them.
+#[must_use]
+pub fn resp(data: &[u8]) -> bool {
+    let whole = commands(data, data.len());
+    assert_eq!(whole, commands(data, 1 + data.len() / 256));
+    whole.1 == Ok(true)
+}
+
+/// The payload of `RESTORE`. `DUMP` of the value must restore the same value.
+#[must_use]
+pub fn restore(data: &[u8]) -> bool {
+    let Some(value) = dump::decode(data, SIZE_MAX) else { return false };
+    assert!(value.len() <= SIZE_MAX.max(data.len()));
+    let dumped = dump::encode(&value);
+    assert!(dump::decode(&dumped[1..dumped.len() - dump::FOOTER], SIZE_MAX) == Some(value));
+    true
+}
+
+/// A list in the table. Any bytes, stored as a string, must stay that string.
+#[must_use]
+pub fn stored_value(data: &[u8]) -> bool {
+    assert_eq!(Value::decode(&value::encode_string(data)), Value::String(data));
+    let Value::List(items) = Value::decode(data) else { return false };
+    assert!(items.map(|item| item.len() + 4).sum::<usize>() < data.len());
+    true
+}
+
+/// Commands that a member forwards to the leader (first byte 0), or their answer (1).
+#[must_use]
+pub fn forwarded(data: &[u8]) -> bool {
+    match data {
+        [0, request @ ..] => format::decode(request).is_ok_and(|(head, commands)| {
+            let first = commands.iter(request).next().filter(|words| !words.is_empty());
+            if let (Kind::Each, Some(words)) = (&head.kind, first) {
+                assert_eq!(format::first_name(request), Some(words.get(0)));
+            }
+            let mut encoded = head.encode();
+            commands.iter(request).for_each(|words| format::add_command(&mut encoded, words));
+            let (same_head, same) = format::decode(&encoded).expect("an encoded request decodes");
+            assert_eq!((same_head, same.len()), (head, commands.len()));
+            let mut pairs = commands.iter(request).zip(same.iter(&encoded));
+            assert!(pairs.all(|(first, second)| first.from(0).eq(second.from(0))));
+            true
+        }),
+        [1, answer @ ..] => Answer::decode(answer).is_ok_and(|answer| {
+            assert!(crate::effects::messages(&answer.messages).count() <= answer.messages.len());
+            assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
+            true
+        }),
+        _ => false,
+    }
+}
+
+/// Runs a script as `EVAL` does. Every command of the script answers with the same string. Returns the encoded answer;
+/// `None` if the script does not compile, or exceeds a limit.
+#[must_use]
+pub fn script(text: &[u8], arguments: &[&[u8]], time_max: Duration) -> Option<Vec<u8>> {
+    static LIBRARY: LazyLock<Library> =
+        LazyLock::new(|| Library::new(Duration::MAX, 16 << 20, |_| true));
+    let script = LIBRARY.add(text, true).ok()?;
+    let mut interpreter = LIBRARY.lend().expect("there is memory for an interpreter");
+    interpreter.compile(&script).ok()?;
+    let guard = Guard::new(Instant::now() + time_max);
+    let answer = BytesMut::from("$5\r\nvalue\r\n");
+    let outcome =
+        interpreter.run(&script, &[], arguments, &guard, &mut |_, _| Some(answer.clone()));
+    let mut replies = Replies::new(SIZE_MAX);
+    replies.begin();
+    let is_whole = outcome.ok()?.write(&mut replies, SIZE_MAX, &guard).ok()?;
+    is_whole.then(|| replies.buffer().to_vec())
+}

@@ -1,0 +1,151 @@
+//! The keys as a linearizable read of a cluster sees them: a snapshot, at the time of the cluster.
+
+use crate::keyspace::Keyspace;
+use crate::lanes::may_block;
+use slotcask::{CaskTable, Error, Expiry, TableView};
+use slotcask_raft::cluster::Reading;
+use std::cell::Cell;
+use std::time::Duration;
+
+/// Number of random draws before `RANDOMKEY` takes the first key of the snapshot.
+const DRAWS: usize = 16;
+
+/// Reason why the answer of a command must not be used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flaw {
+    /// The command has met a value that has expired, and whose removal is not logged yet.
+    Unsettled,
+    /// The snapshot has ended, for example because the table was cleared.
+    Outdated,
+    /// This member cannot read a value. Another member may have an intact copy.
+    Unreadable,
+}
+
+/// The keys of one [`Reading`].
+#[derive(Debug)]
+pub struct Frozen {
+    table: TableView<CaskTable>,
+    time_ms: u64,
+    is_settled: bool,
+    /// Kept apart from the returned errors, because a script may catch those.
+    flaw: Cell<Option<Flaw>>,
+}
+
+impl Frozen {
+    /// Creates a view of the served keys. `reading` must belong to their store.
+    pub fn new(keyspace: &Keyspace, reading: &Reading) -> Self {
+        Self {
+            table: keyspace.table().at(reading.snapshot()),
+            time_ms: reading.time_ms(),
+            is_settled: reading.is_settled(),
+            flaw: Cell::default(),
+        }
+    }
+
+    /// Takes the flaw of the reads since the last call.
+    pub fn take_flaw(&self) -> Option<Flaw> {
+        self.flaw.take()
+    }
+
+    fn note<T>(&self, read: Result<T, Error>) -> Result<T, Error> {
+        match &read {
+            Err(Error::SnapshotOver { .. } | Error::TableDropped { .. } | Error::Closed) => {
+                self.flaw.set(Some(Flaw::Outdated));
+            }
+            Err(Error::Corrupt { .. } | Error::Io(_)) => self.flaw.set(Some(Flaw::Unreadable)),
+            _ => {}
+        }
+        read
+    }
+
+    /// Ends the command unless the reading is settled.
+    fn need_settled(&self) -> Result<(), Error> {
+        if self.is_settled {
+            return Ok(());
+        }
+        self.flaw.set(Some(Flaw::Unsettled));
+        Err(Error::Conflict)
+    }
+
+    /// Calls `f` with the stored bytes and the expiry time of a key.
+    fn read<T>(
+        &self,
+        key: &[u8],
+        f: impl FnOnce(&[u8], Option<u64>) -> T,
+    ) -> Result<Option<T>, Error> {
+        let Some(record) = self.note(self.table.record(key, may_block()))? else { return Ok(None) };
+        if record.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= self.time_ms) {
+            self.need_settled()?;
+        }
+        Ok(Some(f(record.value(), record.deadline_ms())))
+    }
+
+    /// Returns the bytes that the table has for a key.
+    ///
+    /// # Errors
+    /// Errors of the table. [`Error::Conflict`] for [`Flaw::Unsettled`].
+    pub fn stored(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.read(key, |value, _| value.to_vec())
+    }
+
+    /// Returns when the value of a key expires, or `None` if there is no value.
+    ///
+    /// # Errors
+    /// As [`Frozen::stored`].
+    pub fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>, Error> {
+        let at = |deadline_ms: u64| {
+            let left = Duration::from_millis(deadline_ms.saturating_sub(self.time_ms).max(1));
+            Expiry::At { deadline_ms, left }
+        };
+        self.read(key, |_, deadline_ms| deadline_ms.map_or(Expiry::Never, at))
+    }
+
+    /// Number of keys.
+    ///
+    /// # Errors
+    /// As [`Frozen::stored`].
+    pub fn len(&self) -> Result<u64, Error> {
+        self.need_settled()?;
+        self.note(self.table.len())
+    }
+
+    /// Calls `f` with each key until it returns false.
+    ///
+    /// # Errors
+    /// As [`Frozen::stored`].
+    pub fn for_each_key(&self, mut f: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
+        self.need_settled()?;
+        let mut records = self.table.iter();
+        while self.note(records.next_key())?.is_some_and(|key| f(&key)) {}
+        Ok(())
+    }
+
+    /// Returns a page of `SCAN`, and the next cursor. As on a single server, the page comes from the current rows.
+    ///
+    /// # Errors
+    /// As [`Frozen::stored`].
+    pub fn page(
+        &self,
+        keyspace: &Keyspace,
+        cursor: u64,
+        count: usize,
+    ) -> Result<(Vec<Vec<u8>>, u64), Error> {
+        self.need_settled()?;
+        self.note(keyspace.pages().page(cursor, count))
+    }
+
+    /// Returns a random key.
+    ///
+    /// # Errors
+    /// As [`Frozen::stored`].
+    pub fn random_key(&self, keyspace: &Keyspace) -> Result<Option<Vec<u8>>, Error> {
+        for _ in 0..DRAWS {
+            let Some(key) = self.note(keyspace.table().random_key())? else { break };
+            if self.expiry(&key)?.is_some() {
+                return Ok(Some(key));
+            }
+        }
+        self.need_settled()?;
+        self.note(self.table.iter().next_key())
+    }
+}

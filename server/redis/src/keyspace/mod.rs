@@ -1,0 +1,317 @@
+//! The served keys: a cask table.
+//!
+//! Writes are buffered, so calls return once a write is accepted. [`Touched`] lists the shards that must be synced
+//! before the answer is sent.
+//!
+//! Writers run optimistically: a commit validates the keys that its command has read. A command locks out all other
+//! writers only if it conflicts repeatedly or reads all keys.
+
+pub mod absent;
+pub mod frozen;
+pub mod maxmemory;
+pub mod view;
+
+use crate::keyspace::absent::AbsentKeys;
+use crate::lanes::may_block;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use slotcask::{CaskTable, Error, Expiry, KeyPages, Placement, Store, WriteOptions};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// The table, and the lock that excludes writers.
+#[derive(Debug)]
+pub struct Keyspace {
+    store: Store,
+    table: CaskTable,
+    pages: KeyPages,
+    /// The shard that holds all keys; `None` if they are spread over several.
+    pub only_shard: Option<u32>,
+    /// Shared during each commit, exclusive during the evaluations that exclude other writers.
+    writers: RwLock<()>,
+    /// Held during each commit that publishes messages.
+    publishers: Mutex<()>,
+    /// Watched keys without a value.
+    pub absent: Arc<AbsentKeys>,
+    /// Number of commits to several shards in progress.
+    spreading: AtomicUsize,
+    /// Odd from [`Keyspace::begin_quiet`] until the next write ends. Writers only read it otherwise.
+    quiet: AtomicU64,
+}
+
+/// A period without writes of clients. Expiry and eviction do not end it.
+#[derive(Debug, Clone, Copy)]
+pub struct Quiet(u64);
+
+/// Guard for a write. Dropping it ends the quiet period, so drop it before the writers' lock.
+#[derive(Debug)]
+pub struct Writing<'a>(&'a AtomicU64);
+
+impl Drop for Writing<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        let period = self.0.load(Ordering::SeqCst);
+        if period % 2 == 1 {
+            self.0.fetch_max(period + 1, Ordering::SeqCst);
+        }
+    }
+}
+
+/// Guard for a commit to several shards, whose writes become visible one shard at a time. Dropping it marks the commit
+/// as finished.
+#[derive(Debug)]
+pub struct Spread<'a>(&'a AtomicUsize);
+
+impl Drop for Spread<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// Expiry of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    /// The value does not expire.
+    Forever,
+    /// The value expires after this duration.
+    After(Duration),
+    /// The value expires at this time in milliseconds since 1970, which may have passed.
+    At(u64),
+}
+
+impl Until {
+    /// The options of a put.
+    pub fn options(self) -> WriteOptions {
+        match self {
+            Self::Forever => WriteOptions::new(),
+            Self::After(ttl) => WriteOptions::new().ttl(ttl),
+            Self::At(deadline_ms) => WriteOptions::new().deadline_ms(deadline_ms),
+        }
+    }
+
+    /// Returns whether this is later than `expiry`. "Never" counts as later than any time.
+    pub fn is_after(self, expiry: Expiry) -> bool {
+        match (self, expiry) {
+            (_, Expiry::Never) => false,
+            (Self::Forever, _) => true,
+            (Self::After(ttl), Expiry::At { left, .. }) => ttl > left,
+            (Self::At(at), Expiry::At { deadline_ms, .. }) => at > deadline_ms,
+        }
+    }
+
+    /// Returns whether this is earlier than `expiry`.
+    pub fn is_before(self, expiry: Expiry) -> bool {
+        match (self, expiry) {
+            (Self::Forever, _) => false,
+            (_, Expiry::Never) => true,
+            (Self::After(ttl), Expiry::At { left, .. }) => ttl < left,
+            (Self::At(at), Expiry::At { deadline_ms, .. }) => at < deadline_ms,
+        }
+    }
+}
+
+/// Shards that must be synced before a connection sends an answer.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct Touched([u64; 4]);
+
+impl Touched {
+    /// Adds a shard.
+    pub const fn add(&mut self, shard: u32) {
+        self.0[shard as usize / 64 % 4] |= 1 << (shard % 64);
+    }
+
+    /// Adds other shards.
+    pub fn merge(&mut self, other: Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own |= other);
+    }
+
+    /// All shards of a store.
+    pub fn all(shard_count: u32) -> Self {
+        let mut all = Self::default();
+        (0..shard_count).for_each(|shard| all.add(shard));
+        all
+    }
+
+    /// Returns whether there are no shards.
+    pub fn is_empty(&self) -> bool {
+        self.0 == [0; 4]
+    }
+
+    /// Returns whether `shard` is included.
+    pub fn has(&self, shard: u32) -> bool {
+        self.0[shard as usize / 64 % 4] >> (shard % 64) & 1 == 1
+    }
+
+    /// Iterates over the shards.
+    pub fn shards(self) -> impl Iterator<Item = u32> {
+        (0..).zip(self.0).flat_map(|(at, mut bits)| {
+            std::iter::from_fn(move || {
+                let shard = bits.trailing_zeros();
+                bits &= bits.wrapping_sub(1);
+                (shard < 64).then_some(at * 64 + shard)
+            })
+        })
+    }
+}
+
+impl Keyspace {
+    /// Serves the keys of `table`.
+    pub fn new(store: Store, table: CaskTable) -> Self {
+        let only_shard = match table.info().placement {
+            Placement::Pinned(shard) => Some(u32::from(shard)),
+            _ => (store.shard_count() == 1).then_some(0),
+        };
+        Self {
+            store,
+            pages: table.key_pages(),
+            table,
+            only_shard,
+            writers: RwLock::new(()),
+            publishers: Mutex::new(()),
+            absent: Arc::default(),
+            spreading: AtomicUsize::new(0),
+            quiet: AtomicU64::new(0),
+        }
+    }
+
+    /// Calls `f` with the value of a key.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Error> {
+        if may_block() {
+            return self.table.get_with(key, f);
+        }
+        self.table.get_cached_with(key, f)?.ok_or(Error::WouldBlock)
+    }
+
+    /// Returns when the value of a key expires, or `None` if there is no value.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>, Error> {
+        self.check_cached(key)?;
+        self.table.expiry(key)
+    }
+
+    /// Returns the version of a key, which each write changes; `None` if there is no value.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn version(&self, key: &[u8]) -> Result<Option<u64>, Error> {
+        self.check_cached(key)?;
+        self.table.version(key)
+    }
+
+    /// Returns [`Error::WouldBlock`] if the value of a key is not in memory and this thread must not wait for the disk.
+    /// Nothing is written before the commit, so the command can run again on another thread.
+    ///
+    /// # Errors
+    /// [`Error::WouldBlock`], and errors of the table.
+    pub fn check_cached(&self, key: &[u8]) -> Result<(), Error> {
+        if may_block() || self.table.get_cached_with(key, |_| ())?.is_some() {
+            return Ok(());
+        }
+        Err(Error::WouldBlock)
+    }
+
+    /// The shard of a key.
+    pub fn shard_of(&self, key: &[u8]) -> u32 {
+        self.only_shard.unwrap_or_else(|| self.store.shard_of(key))
+    }
+
+    /// Takes the writers' lock in shared mode for a commit. Waits while a command holds it exclusively.
+    ///
+    /// # Errors
+    /// [`Error::WouldBlock`] if this thread must not wait.
+    pub fn join_writers(&self) -> Result<RwLockReadGuard<'_, ()>, Error> {
+        match self.writers.try_read() {
+            None if may_block() => Ok(self.writers.read()),
+            entered => entered.ok_or(Error::WouldBlock),
+        }
+    }
+
+    /// Excludes other writers from an evaluation and its commit.
+    ///
+    /// # Errors
+    /// [`Error::WouldBlock`] if this thread must not wait.
+    pub fn exclude_writers(&self) -> Result<RwLockWriteGuard<'_, ()>, Error> {
+        match self.writers.try_write() {
+            None if may_block() => Ok(self.writers.write()),
+            excluded => excluded.ok_or(Error::WouldBlock),
+        }
+    }
+
+    /// Serializes commits that publish messages, so that subscribers receive the messages in the order of the writes.
+    /// Take this lock after the writers' lock.
+    ///
+    /// # Errors
+    /// [`Error::WouldBlock`] if this thread must not wait.
+    pub fn order_messages(&self) -> Result<MutexGuard<'_, ()>, Error> {
+        match self.publishers.try_lock() {
+            None if may_block() => Ok(self.publishers.lock()),
+            entered => entered.ok_or(Error::WouldBlock),
+        }
+    }
+
+    /// Begins a write. The caller holds the writers' lock.
+    pub const fn writing(&self) -> Writing<'_> {
+        Writing(&self.quiet)
+    }
+
+    /// Returns the period that the next write ends.
+    pub fn begin_quiet(&self) -> Quiet {
+        Quiet(self.quiet.fetch_or(1, Ordering::SeqCst) | 1)
+    }
+
+    /// Excludes other writers, unless one has written since `quiet` began.
+    ///
+    /// # Errors
+    /// [`Error::WouldBlock`] if this thread must not wait.
+    pub fn exclude_if_quiet(
+        &self,
+        quiet: Quiet,
+    ) -> Result<Option<RwLockWriteGuard<'_, ()>>, Error> {
+        let lasts = || self.quiet.load(Ordering::SeqCst) == quiet.0;
+        Ok(lasts().then(|| self.exclude_writers()).transpose()?.filter(|_| lasts()))
+    }
+
+    /// Begins a commit to several shards.
+    pub fn spread(&self) -> Spread<'_> {
+        self.spreading.fetch_add(1, Ordering::SeqCst);
+        Spread(&self.spreading)
+    }
+
+    /// Returns whether a reader may see some writes of a commit to several shards, and miss others.
+    pub fn is_spreading(&self) -> bool {
+        self.spreading.load(Ordering::SeqCst) > 0
+    }
+
+    /// Number of keys.
+    pub(crate) fn len(&self) -> u64 {
+        self.table.len()
+    }
+
+    /// Access to the keys in pages, for `SCAN`.
+    pub const fn pages(&self) -> &KeyPages {
+        &self.pages
+    }
+
+    /// Deletes all keys durably.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    pub fn clear(&self) -> Result<(), Error> {
+        self.store.clear_table(self.table.name())
+    }
+
+    /// The table.
+    pub const fn table(&self) -> &CaskTable {
+        &self.table
+    }
+
+    /// The store.
+    pub const fn store(&self) -> &Store {
+        &self.store
+    }
+}

@@ -1,0 +1,49 @@
+//! A server for Redis clients on a store or a cluster. It knows no command line, role or backup: the process that runs it
+//! implements [`Host`].
+//!
+//! A `connection` reads commands, and finds them in the tables of `commands`. A command reads and writes `types` through
+//! a view of the `keyspace`, and records its `effects` on other clients. The `backend` commits the writes locally or in
+//! the cluster, and the answer is sent when they are durable. Commands that may block run on the threads of `lanes`.
+
+#![forbid(unsafe_code)]
+
+mod backend;
+mod commands;
+mod connection;
+mod drain;
+mod effects;
+mod error;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+mod glob;
+mod host;
+mod keyspace;
+mod lanes;
+mod pause;
+mod pubsub;
+mod server;
+mod settings;
+mod stats;
+mod types;
+
+pub use backend::evaluate::Evaluator;
+pub use backend::replicas::{Count, Replicas};
+pub use commands::options::{integer, is, text};
+pub use commands::session::selects_resp3;
+pub use commands::table::names;
+pub use commands::{Context, Session};
+pub use connection::client::Patience;
+pub use connection::clients::{Clients, LOOK_EVERY, Transfer};
+pub use connection::handshake::TLS_ONLY;
+pub use connection::loading::Loading;
+pub use connection::stage::{Ending, Stage};
+pub use error::CommandError;
+pub use glob::Pattern;
+pub use host::{Admin, Deferred, Host, LoadingHost, Section};
+pub use keyspace::Keyspace;
+pub use keyspace::maxmemory::Policy;
+pub use pubsub::event::WatchEvent;
+pub use server::{Backend, Server};
+pub use settings::Settings;
+pub use stats::counters::{Class, Counters, Refusal};
+pub use types::value::{Value, encode_string};

@@ -1,0 +1,123 @@
+//! `CLIENT PAUSE`: commands of clients wait until it is over.
+
+use crate::commands::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+/// A pause of the commands of all clients.
+#[derive(Debug)]
+pub struct Pause {
+    /// False if there is definitely no pause. Each command checks this flag first.
+    may_be_on: AtomicBool,
+    current: watch::Sender<Option<Current>>,
+}
+
+/// The current pause, which may be over.
+#[derive(Debug, Clone, Copy)]
+struct Current {
+    end: Instant,
+    /// True if the pause applies only to commands that write or publish, and to scripts that may do so.
+    is_for_writes: bool,
+}
+
+impl Default for Pause {
+    fn default() -> Self {
+        Self { may_be_on: AtomicBool::new(false), current: watch::Sender::new(None) }
+    }
+}
+
+impl Pause {
+    /// Begins a pause. If a pause is already active, the two are merged: the later end wins, and a pause of all
+    /// commands overrides a pause of writes only.
+    pub fn begin(&self, end: Instant, is_for_writes: bool) {
+        let new = Current { end, is_for_writes };
+        self.current.send_modify(|current| {
+            let old = current.filter(|old| old.end > Instant::now());
+            *current = Some(old.map_or(new, |old| Current {
+                end: old.end.max(end),
+                is_for_writes: old.is_for_writes && is_for_writes,
+            }));
+            self.may_be_on.store(true, Ordering::SeqCst);
+        });
+    }
+
+    /// Ends the pause.
+    pub fn end(&self) {
+        self.current.send_modify(|current| {
+            *current = None;
+            self.may_be_on.store(false, Ordering::SeqCst);
+        });
+    }
+
+    fn current(&self) -> Option<Current> {
+        if !self.may_be_on.load(Ordering::Relaxed) {
+            return None;
+        }
+        let now = Instant::now();
+        let current = self.current.borrow().filter(|current| current.end > now);
+        if current.is_none() {
+            // Clear the expired pause, so that later commands need not read the clock.
+            self.current.send_if_modified(|current| {
+                *current = current.filter(|current| current.end > now);
+                self.may_be_on.store(current.is_some(), Ordering::SeqCst);
+                false
+            });
+        }
+        current
+    }
+
+    /// Returns whether a command has to wait. Administrative commands never do, so that they can end the pause.
+    pub fn stops(&self, command: &Command) -> bool {
+        self.current().is_some_and(|current| match current.is_for_writes {
+            true => command.has_effects(),
+            false => !command.is_for_administration(),
+        })
+    }
+
+    /// Returns whether there is a pause.
+    pub fn is_on(&self) -> bool {
+        self.current().is_some()
+    }
+
+    /// Waits for the end of the pause.
+    pub async fn over(&self) {
+        let mut changes = self.current.subscribe();
+        loop {
+            let Some(current) = *changes.borrow_and_update() else { return };
+            tokio::select! {
+                () = sleep_until(current.end) => return,
+                // Cannot fail: the sender lives as long as `self`.
+                _ = changes.changed() => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::find;
+    use std::time::Duration;
+
+    #[test]
+    fn of_two_pauses_the_longer_and_the_stricter_counts() {
+        let (pause, now) = (Pause::default(), Instant::now());
+        let stopped = |pause: &Pause| {
+            let names = ["get", "publish", "set", "eval", "ping", "client", "config"];
+            let stopped = names.iter().filter(|name| pause.stops(find(name.as_bytes()).unwrap()));
+            stopped.copied().collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(stopped(&pause), "");
+        let hour = Duration::from_secs(3600);
+        pause.begin(now + 2 * hour, true);
+        assert_eq!(stopped(&pause), "publish set");
+        pause.begin(now + hour, false);
+        pause.begin(now + hour, true);
+        assert_eq!(stopped(&pause), "get publish set eval ping");
+        assert_eq!(pause.current().unwrap().end, now + 2 * hour);
+        pause.end();
+        pause.begin(now, false);
+        assert!(!pause.is_on());
+    }
+}

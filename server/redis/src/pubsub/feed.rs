@@ -1,0 +1,256 @@
+//! Events for subscribed clients: published messages with keyspace notifications of Redis, or all events of a watch.
+//!
+//! A client that does not read notifications costs only the bounded queue of its watch; the watch later catches up from
+//! the log. Events that have left the log by then are skipped without an error. As in Redis, notifications are
+//! delivered at most once.
+
+use crate::connection::client::Client;
+use crate::effects::Kind;
+use crate::glob::Pattern;
+use crate::pubsub::changes::{Change, Changes};
+use crate::pubsub::channels::Channels;
+use crate::pubsub::mailbox::Mailbox;
+use crate::pubsub::notifications::Notifications;
+use crate::server::Server;
+use slotcask_resp::Replies;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
+
+/// Maximum bytes of events to write at once.
+const AT_ONCE: usize = 64 << 10;
+
+/// Prefix of channels for keys.
+const KEYSPACE: &[u8] = b"__keyspace@0__:";
+/// Prefix of channels for events.
+const KEYEVENT: &[u8] = b"__keyevent@0__:";
+
+/// Subscriptions of a client.
+#[derive(Debug)]
+pub enum Feed {
+    /// Channels and patterns of channels.
+    Channels(Subscriptions),
+    /// The events of a watch, until it ends.
+    Events(Changes),
+}
+
+/// Subscribed channels of a client. They end when this is dropped.
+#[derive(Debug)]
+pub struct Subscriptions {
+    channels: Arc<Channels>,
+    mailbox: Arc<Mailbox>,
+    /// Subscribed names for each [`Kind`]. Patterns are stored with their compiled form.
+    names: [BTreeMap<Vec<u8>, Option<Pattern>>; 3],
+    /// Number of subscriptions that may match keyspace notifications.
+    notified: usize,
+    /// Watches the keys while `notified` is not zero.
+    watcher: Option<Changes>,
+}
+
+impl Feed {
+    /// Waits for an event for the client, and writes it together with others that are available. Returns false when the
+    /// feed has ended.
+    pub async fn next(&mut self, server: &Server, replies: &mut Replies) -> bool {
+        match self {
+            Self::Events(watcher) => {
+                let Some(event) = poll_fn(|context| watcher.poll_recv(context)).await else {
+                    return false;
+                };
+                write_event(&event, replies);
+                while replies.len() < AT_ONCE
+                    && let Some(event) = watcher.try_next()
+                {
+                    write_event(&event, replies);
+                }
+                true
+            }
+            Self::Channels(subscriptions) => {
+                poll_fn(|context| subscriptions.poll(context, server, replies)).await;
+                true
+            }
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Creates the state without subscriptions.
+    pub fn new(channels: &Arc<Channels>, client: &Arc<Client>) -> Self {
+        Self {
+            channels: Arc::clone(channels),
+            mailbox: Arc::new(Mailbox::new(Arc::clone(client))),
+            names: Default::default(),
+            notified: 0,
+            watcher: None,
+        }
+    }
+
+    /// The subscription count to report to the client. Shard channels are counted separately from channels and
+    /// patterns.
+    pub fn count(&self, kind: Kind) -> usize {
+        match kind {
+            Kind::Shard => self.names[Kind::Shard as usize].len(),
+            Kind::Channel | Kind::Pattern => {
+                self.names[Kind::Channel as usize].len() + self.names[Kind::Pattern as usize].len()
+            }
+        }
+    }
+
+    /// Returns whether there are no subscriptions.
+    pub fn is_empty(&self) -> bool {
+        self.names.iter().all(BTreeMap::is_empty)
+    }
+
+    /// All names of a kind.
+    pub fn names(&self, kind: Kind) -> Vec<Vec<u8>> {
+        self.names[kind as usize].keys().cloned().collect()
+    }
+
+    /// Adds a subscription. The client gets everything that happens after this call.
+    pub fn add(&mut self, kind: Kind, name: &[u8], server: &Server) {
+        let pattern = (kind == Kind::Pattern).then(|| Pattern::new(name));
+        if self.names[kind as usize].insert(name.to_vec(), pattern).is_none() {
+            self.channels.subscribe(kind, name, &self.mailbox);
+            self.notified += usize::from(may_notify(kind, name));
+            self.listen(server);
+            self.show();
+        }
+    }
+
+    /// Writes the messages that have arrived.
+    pub fn write_messages(&self, replies: &mut Replies) {
+        self.mailbox.empty(replies);
+        replies.begin();
+    }
+
+    /// Removes a subscription.
+    pub fn remove(&mut self, kind: Kind, name: &[u8]) {
+        if self.names[kind as usize].remove(name).is_some() {
+            self.channels.unsubscribe(kind, name, &self.mailbox);
+            self.notified -= usize::from(may_notify(kind, name));
+            if self.notified == 0 {
+                self.watcher = None;
+            }
+            self.show();
+        }
+    }
+
+    /// Updates the numbers of `CLIENT LIST`.
+    fn show(&self) {
+        let [channels, patterns, shards] = &self.names;
+        self.mailbox.client.listens_to(channels.len(), patterns.len(), shards.len());
+    }
+
+    /// Starts watching the keys if a subscription needs notifications and no watch is running.
+    fn listen(&mut self, server: &Server) {
+        if self.watcher.is_none() && self.notified > 0 {
+            let table = server.keyspace.table();
+            self.watcher = match server.cluster.as_ref().map(|cluster| cluster.watch(table.name()))
+            {
+                Some(watch) => watch.start().ok().map(|watcher| Changes::Cluster(watcher.into())),
+                None => table.watch().start().ok().map(Changes::Store),
+            };
+        }
+    }
+
+    /// Completes once messages or notifications were written to `replies`.
+    fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        server: &Server,
+        replies: &mut Replies,
+    ) -> Poll<()> {
+        if self.mailbox.poll(context, replies, AT_ONCE).is_ready() {
+            return Poll::Ready(());
+        }
+        while replies.is_empty() {
+            // If no watch can start, the store is being closed. The connection ends too.
+            let Some(watcher) = &mut self.watcher else { return Poll::Pending };
+            match ready!(watcher.poll_recv(context)) {
+                Some(event) => self.write(&event, &server.clients.notifications, replies),
+                None => {
+                    self.watcher = None;
+                    self.listen(server);
+                }
+            }
+        }
+        while replies.len() < AT_ONCE
+            && let Some(event) = self.watcher.as_mut().and_then(|at| at.try_next())
+        {
+            self.write(&event, &server.clients.notifications, replies);
+        }
+        Poll::Ready(())
+    }
+
+    fn write(&self, event: &Change, notifications: &Notifications, replies: &mut Replies) {
+        let Some((class, name, key)) = event.notification() else { return };
+        if !notifications.has(class) {
+            return;
+        }
+        let [channels, patterns, _] = &self.names;
+        for (kind, channel, message) in
+            [(b'K', [KEYSPACE, key].concat(), name), (b'E', [KEYEVENT, name].concat(), key)]
+        {
+            if !notifications.has(kind) {
+                continue;
+            }
+            if channels.contains_key(&channel) {
+                write_words(&[b"message", &channel, message], replies);
+            }
+            for (text, pattern) in patterns {
+                if pattern.as_ref().is_some_and(|pattern| pattern.matches(&channel)) {
+                    write_words(&[b"pmessage", text, &channel, message], replies);
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
+            for name in self.names[kind as usize].keys() {
+                self.channels.unsubscribe(kind, name, &self.mailbox);
+            }
+        }
+        let client = &self.mailbox.client;
+        client.listens_to(0, 0, 0);
+        // Unread messages are dropped with the mailbox.
+        client.memory.messages.store(0, Ordering::Relaxed);
+    }
+}
+
+/// Returns whether a subscription may match the channels of keyspace notifications.
+fn may_notify(kind: Kind, name: &[u8]) -> bool {
+    let is_plain = |byte: &&u8| !b"*?[\\".contains(byte);
+    [KEYSPACE, KEYEVENT].into_iter().any(|prefix| match kind {
+        Kind::Channel => name.starts_with(prefix),
+        // Compare the pattern up to its first wildcard.
+        Kind::Pattern => {
+            name.iter().take_while(is_plain).zip(prefix).all(|(one, other)| one == other)
+        }
+        Kind::Shard => false,
+    })
+}
+
+/// Writes a message, unless it exceeds the maximum length of answers.
+fn write_words(words: &[&[u8]], replies: &mut Replies) {
+    replies.begin();
+    replies.push(words.len());
+    words.iter().for_each(|word| replies.bulk(word));
+    if replies.is_too_long() {
+        replies.take_back();
+    }
+}
+
+fn write_event(event: &Change, replies: &mut Replies) {
+    let words = event.for_client().words();
+    replies.begin();
+    replies.push(words.len());
+    words.iter().for_each(|word| replies.bulk_or_null(word.as_deref()));
+    if replies.is_too_long() {
+        replies.take_back();
+        replies.error("ERR an event is longer than an answer may be (--answer-max)");
+    }
+}

@@ -1,0 +1,178 @@
+//! The state that all connections to one store share.
+
+use crate::backend::replicas::Replicas;
+use crate::backend::sync_queue::SyncQueue;
+use crate::commands;
+use crate::connection::clients::Clients;
+use crate::connection::stage::Stage;
+use crate::effects::{Kind, add_message};
+use crate::host::Host;
+use crate::keyspace::Keyspace;
+use crate::lanes::Lane;
+use crate::settings::Settings;
+use crate::stats::counters::Counters;
+use slotcask::ShardStats;
+use slotcask_raft::Cluster;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::runtime::Handle;
+
+/// Log usage in percent above which writes may have to wait for room.
+const BACKPRESSURE_FROM: u64 = 75;
+
+/// How a server makes writes durable.
+#[derive(Debug)]
+pub enum Backend {
+    /// It refuses writes, because its store is a copy.
+    ReadOnly,
+    /// It syncs its store, and waits for these followers.
+    Local(Option<Replicas>),
+    /// It forwards commands to the leader of this cluster, which runs them with [`Evaluator`](crate::Evaluator).
+    Cluster(Arc<Cluster>),
+}
+
+/// Serves the keys of one store. The host creates a new server whenever it has another store or role.
+#[derive(Debug)]
+pub struct Server {
+    /// The served keys.
+    pub keyspace: Keyspace,
+    /// All connections, including those that have not reached this server yet or have left it.
+    pub clients: Arc<Clients>,
+    /// The connections of this server.
+    pub stage: Arc<Stage>,
+    /// Counters for `INFO` and metrics.
+    pub counters: Arc<Counters>,
+    /// Limits and timeouts.
+    pub settings: Settings,
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) is_writable: bool,
+    pub(crate) cluster: Option<Arc<Cluster>>,
+    /// Syncs accepted writes.
+    pub(crate) commit: SyncQueue,
+    /// Followers that must have a write before it is answered.
+    pub(crate) replicas: Option<Replicas>,
+    /// Random id of this run.
+    pub(crate) run_id: String,
+    /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
+    backpressure_from: AtomicU64,
+}
+
+impl Server {
+    /// Starts the threads that sync writes. They run until [`Server::stop`].
+    ///
+    /// # Errors
+    /// If the system refuses a thread.
+    pub fn start(
+        clients: &Arc<Clients>,
+        keyspace: Keyspace,
+        backend: Backend,
+        host: Arc<dyn Host>,
+        runtime: &Handle,
+    ) -> std::io::Result<Arc<Self>> {
+        clients.maxmemory.begin(keyspace.table());
+        let (is_writable, replicas, cluster) = match backend {
+            Backend::ReadOnly => (false, None, None),
+            Backend::Local(replicas) => (true, replicas, None),
+            Backend::Cluster(cluster) => (true, None, Some(cluster)),
+        };
+        Ok(Arc::new(Self {
+            commit: SyncQueue::start(keyspace.store(), runtime)?,
+            keyspace,
+            clients: Arc::clone(clients),
+            stage: Stage::new(clients),
+            counters: Arc::clone(&clients.counters),
+            settings: clients.settings,
+            host,
+            is_writable,
+            cluster,
+            replicas,
+            run_id: run_id(),
+            backpressure_from: u64::MAX.into(),
+        }))
+    }
+
+    /// Returns whether a write may have to wait for room in the log, or for merges.
+    pub(crate) fn has_backpressure(&self) -> bool {
+        let received = self.counters.received_bytes.load(Ordering::Relaxed);
+        received >= self.backpressure_from.load(Ordering::Relaxed)
+            || self.stage.lanes.is_busy(Lane::Writes)
+    }
+
+    /// Returns the shard with its last accepted sequence; `None` for a copy, which accepts no writes.
+    pub fn last_sequence(&self, shard: u32) -> Option<(u32, u64)> {
+        self.keyspace.store().accepted(shard).ok().map(|ticket| (shard, ticket.sequence()))
+    }
+
+    /// Returns whether the keys exceed `maxmemory` and none may be evicted. Always false on followers, which apply
+    /// their leader's writes.
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        self.is_writable && self.clients.maxmemory.is_exceeded(self.keyspace.table())
+    }
+
+    /// Numbers of values that have expired, and of evicted ones, since the store was opened.
+    pub(crate) fn removed(&self) -> [u64; 2] {
+        let shards = self.keyspace.store().stats().map_or(Vec::new(), |stats| stats.shards);
+        let sum = |count: fn(&ShardStats) -> u64| shards.iter().map(count).sum();
+        // In a cluster, expired values are removed by the leader's entries, and counted there.
+        let by_entries = self.cluster.as_ref().map(|cluster| cluster.status());
+        [
+            by_entries.map_or_else(|| sum(|shard| shard.expired), |status| status.expired),
+            sum(|shard| shard.evicted),
+        ]
+    }
+
+    /// `CONFIG RESETSTAT`.
+    pub(crate) fn reset_counts(&self) {
+        self.counters.reset(self.removed());
+        self.counters.error_codes.reset();
+        commands::reset_stats();
+    }
+
+    /// Returns whether keys can be evicted. Members of a cluster would evict different ones.
+    pub(crate) const fn may_evict(&self) -> bool {
+        self.cluster.is_none()
+    }
+
+    /// The term of the cluster's leader; `None` on a single server.
+    pub(crate) fn term(&self) -> Option<u64> {
+        self.cluster.as_ref().map(|cluster| cluster.status().term)
+    }
+
+    /// Sends a message at once, also to the other members of a cluster. Returns the number of local receivers.
+    pub(crate) fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) -> u64 {
+        let count = self.clients.channels.publish(kind, channel, text);
+        if let Some(cluster) = &self.cluster {
+            let mut message = Vec::new();
+            add_message(&mut message, Some(kind), channel, text);
+            cluster.broadcast(message);
+        }
+        count
+    }
+
+    /// Estimates from the state of the shards when writes may begin to wait. Call it several times a second.
+    pub fn update_backpressure(&self, shards: &[ShardStats]) {
+        let room = shards.iter().map(|shard| match shard.merge_behind_permille {
+            0 => (shard.log_capacity * BACKPRESSURE_FROM / 100).saturating_sub(shard.log_bytes),
+            _ => 0,
+        });
+        // Until the next check, allow clients to send only half of the free room, because records are larger
+        // than their commands.
+        let received = self.counters.received_bytes.load(Ordering::Relaxed);
+        let from = received + room.min().unwrap_or(0) / 2;
+        self.backpressure_from.store(if from > received { from } else { 0 }, Ordering::Relaxed);
+    }
+
+    /// Stops the threads of the server.
+    pub fn stop(&self) {
+        self.commit.stop();
+    }
+}
+
+/// A random id of 40 hex digits for this run.
+fn run_id() -> String {
+    let now =
+        std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let seed = format!("{} {}", now.as_nanos(), std::process::id());
+    let (high, low) = (xxhash_rust::xxh3::xxh3_128(seed.as_bytes()), std::process::id());
+    format!("{high:032x}{low:08x}")
+}

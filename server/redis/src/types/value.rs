@@ -1,0 +1,207 @@
+//! The two types of values, and their bytes in the table.
+//!
+//! | value | bytes |
+//! | --- | --- |
+//! | string | the string |
+//! | string that begins with [`MARK`] | the mark, 0, the string |
+//! | list | the mark, the [`ListWrite`] that wrote it, then each item as its length (`u32`, little endian) and its bytes |
+//!
+//! The tags 1 to 63 belong to lists. Higher tags are reserved for further types, and commands refuse to read such a value.
+//!
+//! A list is stored as one value, so generic key commands, replication and eviction need not know the type. In return,
+//! each change writes the whole list, and [`LIST_MAX`] limits that cost.
+
+use std::borrow::Cow;
+use std::fmt;
+
+/// Maximum size of a list in bytes, counting each item and its 4-byte length.
+pub const LIST_MAX: usize = 64 << 10;
+
+/// Prefix of typed values. These random bytes are not valid UTF-8, so no text begins with them.
+const MARK: &[u8; 16] = b"\xff\x00\x9c\x4e\xb1\x27\xd8\x63\x05\xea\x7b\xc2\x36\x91\x58\xaf";
+const STRING: u8 = 0;
+
+/// The command that wrote a list. Keyspace notifications come from the log, and get their names from this byte.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListWrite {
+    Lpush = 1,
+    Rpush,
+    Lpop,
+    Rpop,
+    Ltrim,
+    Lset,
+    Lrem,
+    Expire,
+    Persist,
+    RenameTo,
+    CopyTo,
+}
+
+/// Class and name of the notification for each [`ListWrite`].
+const NOTIFICATIONS: [(u8, &str); 11] = [
+    (b'l', "lpush"),
+    (b'l', "rpush"),
+    (b'l', "lpop"),
+    (b'l', "rpop"),
+    (b'l', "ltrim"),
+    (b'l', "lset"),
+    (b'l', "lrem"),
+    (b'g', "expire"),
+    (b'g', "persist"),
+    (b'g', "rename_to"),
+    (b'g', "copy_to"),
+];
+
+impl ListWrite {
+    /// Records this command in a stored list. Returns false, and changes nothing, for any other value.
+    pub fn note(self, stored: &mut [u8]) -> bool {
+        let is_list = matches!(Value::decode(stored), Value::List(_));
+        if is_list {
+            stored[MARK.len()] = self as u8;
+        }
+        is_list
+    }
+}
+
+/// Returns the class and the name of the keyspace notification for a put of these bytes.
+pub fn notification(stored: &[u8]) -> (u8, &'static [u8]) {
+    let command = stored.strip_prefix(MARK).and_then(|rest| rest.first()?.checked_sub(1));
+    let known = command.and_then(|command| NOTIFICATIONS.get(usize::from(command)));
+    known.map_or((b'$', b"set"), |(class, name)| (*class, name.as_bytes()))
+}
+
+/// A value of the table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Value<'a> {
+    /// A string, without the mark.
+    String(&'a [u8]),
+    /// A list.
+    List(Items<'a>),
+    /// A value with the mark that is neither a string nor a list. It can be deleted, replaced, copied and renamed.
+    Unreadable(Unreadable),
+}
+
+/// The reason why a value with the mark cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unreadable {
+    /// The tag is unknown to this release.
+    Tag(u8),
+    /// The value has the tag of a list, but no items, or ends within an item.
+    List,
+}
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tag(tag) => write!(
+                f,
+                "the value has the unknown type tag {tag:#04x}: read it with the release that wrote it, or replace or delete the key"
+            ),
+            Self::List => f.write_str(
+                "the value is marked as a list, but is incomplete: replace or delete the key",
+            ),
+        }
+    }
+}
+
+/// The items of a list, from its head to its tail.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Items<'a>(&'a [u8]);
+
+impl<'a> Value<'a> {
+    /// Decodes a stored value.
+    pub fn decode(stored: &'a [u8]) -> Self {
+        match stored.strip_prefix(MARK) {
+            Some([STRING, string @ ..]) => Self::String(string),
+            Some([1..=0x3f, items @ ..]) => {
+                let mut rest = Items(items);
+                match rest.by_ref().count() > 0 && rest.0.is_empty() {
+                    true => Self::List(Items(items)),
+                    false => Self::Unreadable(Unreadable::List),
+                }
+            }
+            Some([tag, ..]) => Self::Unreadable(Unreadable::Tag(*tag)),
+            None | Some([]) => Self::String(stored),
+        }
+    }
+
+    /// The name that `TYPE` returns.
+    pub const fn type_name(&self) -> &'static str {
+        match self {
+            Self::String(_) => "string",
+            Self::List(_) => "list",
+            Self::Unreadable(_) => "unknown",
+        }
+    }
+}
+
+impl<'a> Iterator for Items<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (len, rest) = self.0.split_first_chunk()?;
+        let (item, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+        self.0 = rest;
+        Some(item)
+    }
+}
+
+/// Encodes a string for storage.
+pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
+    match string.starts_with(MARK) {
+        true => [&MARK[..], &[STRING], string].concat().into(),
+        false => string.into(),
+    }
+}
+
+/// Returns the bytes of a list for the table, or `None` if it exceeds [`LIST_MAX`].
+pub fn encode_list<'a>(
+    command: ListWrite,
+    items: impl IntoIterator<Item = &'a [u8]>,
+) -> Option<Vec<u8>> {
+    let mut stored = [&MARK[..], &[command as u8]].concat();
+    let end = stored.len() + LIST_MAX;
+    for item in items {
+        if stored.len() + size_of::<u32>() + item.len() > end {
+            return None;
+        }
+        stored.extend_from_slice(&(item.len() as u32).to_le_bytes());
+        stored.extend_from_slice(item);
+    }
+    Some(stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_with_the_bytes_of_a_list_stays_a_string() {
+        let list = encode_list(ListWrite::Rpop, [&b"a"[..], b"", b"bc"]).unwrap();
+        assert_eq!(notification(&list), (b'l', &b"rpop"[..]));
+        assert_eq!(notification(&encode_string(&list)), (b'$', &b"set"[..]));
+        let Value::List(items) = Value::decode(&list) else { panic!("a list") };
+        assert_eq!(items.collect::<Vec<_>>(), [&b"a"[..], b"", b"bc"]);
+        for string in [&list[..], MARK, b"plain", b""] {
+            assert_eq!(Value::decode(&encode_string(string)), Value::String(string));
+        }
+    }
+
+    #[test]
+    fn unknown_tags_and_incomplete_lists_are_unreadable() {
+        let list = encode_list(ListWrite::Rpush, [&b"abc"[..]]).unwrap();
+        for len in MARK.len() + 1..list.len() {
+            assert_eq!(Value::decode(&list[..len]), Value::Unreadable(Unreadable::List));
+        }
+        let mut future = [&MARK[..], b"\x40rest"].concat();
+        assert_eq!(Value::decode(&future), Value::Unreadable(Unreadable::Tag(0x40)));
+        assert!(!ListWrite::Expire.note(&mut future) && future[MARK.len()] == 0x40);
+    }
+
+    #[test]
+    fn the_limit_counts_items_and_their_lengths() {
+        let item = vec![0; LIST_MAX - 4];
+        assert!(encode_list(ListWrite::Lset, [&item[..]]).is_some());
+        assert_eq!(encode_list(ListWrite::Lset, [&item[..], b""]), None);
+    }
+}
