@@ -1,18 +1,20 @@
-//! Definition of the command line, and options of all commands.
+//! Definition of the command line.
 
 use crate::commands::{
-    aside, backup, bench, check, clear, cluster, completions, copy, create, del, demo, drop, dump,
-    etcd, export, get, load, merge, promote, put, raft_check, raft_dump, repair, reshard, restore,
-    salvage, scan, serve, stat, status, switchover, ttl, watch,
+    aside, backup, check, clear, cluster, completions, copy, create, del, demo, drop, dump, etcd,
+    export, get, merge, promote, put, raft_check, raft_dump, repair, reshard, restore, salvage,
+    scan, stat, status, switchover, ttl, watch,
 };
 use crate::file_type::{options, url};
+use crate::output::Global;
+use crate::serve::args::ServeArgs;
 use crate::text::shell_word;
+use crate::{bench, load};
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -134,35 +136,6 @@ pub fn fill_in(help: &str, arguments: &[OsString]) -> String {
     parts.collect::<Vec<_>>().join("`")
 }
 
-/// Options of all commands.
-#[derive(Debug, Clone, Copy, Args)]
-pub struct Global {
-    /// Print one JSON object or array on standard output
-    #[arg(long, global = true, help_heading = "Common options")]
-    pub json: bool,
-    /// Read and print keys and values as hex digits
-    #[arg(long, global = true, help_heading = "Common options")]
-    pub hex: bool,
-    /// Time to wait for a locked store. A killed process keeps its lock until its last writes are done
-    #[arg(
-        long,
-        global = true,
-        value_name = "SECONDS",
-        default_value = "2",
-        value_parser = parse_wait,
-        allow_negative_numbers = true,
-        help_heading = "Common options"
-    )]
-    pub wait: Duration,
-}
-
-fn parse_wait(text: &str) -> Result<Duration, String> {
-    match text.parse::<f64>() {
-        Ok(seconds) if (0.0..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err("a number of seconds from 0 to 86400".to_owned()),
-    }
-}
-
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -225,7 +198,7 @@ pub enum Command {
     /// Print the changes of a table
     Watch(watch::WatchArgs),
     /// Serve a store to clients of the Redis protocol
-    Serve(Box<serve::ServeArgs>),
+    Serve(Box<ServeArgs>),
     /// Measure throughput and latency of this machine and directory
     Bench(bench::BenchArgs),
     /// Create a small store with generated rows, and show get, scan and stat on it

@@ -166,6 +166,23 @@ impl From<slotcask_net::Error> for Failure {
     }
 }
 
+/// Converts an error of the Raft log.
+pub fn raft_failure(error: &slotcask_raft::Error) -> Failure {
+    use slotcask_raft::Error;
+    let (exit, help) = match error {
+        Error::Io(error) => return error.clone().into(),
+        Error::Store(error) => return error.clone().into(),
+        Error::Locked { .. } => (Exit::Busy, "stop the node that has it open, and run it again"),
+        Error::Founding { .. } => (Exit::Usage, "see docs/operating/CLUSTER.md"),
+        error if error.is_corrupt() => (
+            Exit::Corrupt,
+            "keep a copy of the directory, then restore this node from its peers as a new member",
+        ),
+        _ => (Exit::Io, "run it again; see the kernel log"),
+    };
+    Failure::new(exit, error.to_string(), help)
+}
+
 const MAKE_ROOM: &str = "make room (disk, quota, ulimit -f, ulimit -n) and run it again; acknowledged writes are kept, reads and deletes work";
 
 fn meaning(error: &Error) -> (Exit, &'static str) {

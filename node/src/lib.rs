@@ -23,6 +23,7 @@ mod progress;
 mod remote;
 mod rows;
 mod serve;
+mod shape;
 mod shell;
 mod signals;
 mod status;

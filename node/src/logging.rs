@@ -103,6 +103,24 @@ impl Write for Printable {
     }
 }
 
+/// Replaces each run of white space by one space.
+pub fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Prints a message and its advice to standard error, each on one line.
+pub fn complain(what: &str, help: &str) {
+    if log_failure(&one_line(what), &one_line(help)) {
+        return;
+    }
+    let mut stderr = std::io::stderr().lock();
+    // A failure of standard error cannot be reported anywhere.
+    let _ = writeln!(stderr, "slotcask: {}", printable(&one_line(what)));
+    if !help.is_empty() {
+        let _ = writeln!(stderr, "  help: {}", printable(&one_line(help)));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,39 @@
 //! Standard output: text, or one JSON value.
 
-use crate::args::Global;
 use crate::errors::Failure;
 use crate::text::{Style, printable, to_json};
 use serde_json::{Value, json};
 use std::io::{BufWriter, Stdout, Write};
 use std::time::Duration;
+
+/// Options of all commands.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct Global {
+    /// Print one JSON object or array on standard output
+    #[arg(long, global = true, help_heading = "Common options")]
+    pub json: bool,
+    /// Read and print keys and values as hex digits
+    #[arg(long, global = true, help_heading = "Common options")]
+    pub hex: bool,
+    /// Time to wait for a locked store. A killed process keeps its lock until its last writes are done
+    #[arg(
+        long,
+        global = true,
+        value_name = "SECONDS",
+        default_value = "2",
+        value_parser = parse_wait,
+        allow_negative_numbers = true,
+        help_heading = "Common options"
+    )]
+    pub wait: Duration,
+}
+
+fn parse_wait(text: &str) -> Result<Duration, String> {
+    match text.parse::<f64>() {
+        Ok(seconds) if (0.0..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
+        _ => Err("a number of seconds from 0 to 86400".to_owned()),
+    }
+}
 
 /// Standard output of a command. Write errors are reported, except that a reader may close the pipe early, which ends
 /// the command quietly.

@@ -1,15 +1,14 @@
 //! Entry point: parses arguments, sets up logging and signals, runs the command, and reports failures.
 
-use crate::args::{self, Command, Global};
+use crate::args::{self, Command};
 use crate::commands;
 use crate::errors::{Exit, Failure};
-use crate::logging::{self, LogFormat};
-use crate::output::Output;
+use crate::logging::{self, LogFormat, complain, one_line};
+use crate::output::{Global, Output};
 use crate::signals;
-use crate::text::printable;
+use crate::{bench, load};
 use clap::error::ErrorKind;
 use std::ffi::OsString;
-use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -58,7 +57,7 @@ pub fn dispatch(command: &Command, output: &mut Output) -> Result<Exit, Failure>
         Command::Copy(args) => commands::copy::run(args, output),
         Command::Clear(args) => commands::clear::run(args, output),
         Command::Drop(args) => commands::drop::run(args, output),
-        Command::Load(args) => commands::load::run(args, output),
+        Command::Load(args) => load::run(args, output),
         Command::Export(args) => commands::export::run(args, output),
         Command::Merge(args) => commands::merge::run(args, output),
         Command::Backup(args) => commands::backup::run(args, output),
@@ -78,7 +77,7 @@ pub fn dispatch(command: &Command, output: &mut Output) -> Result<Exit, Failure>
         Command::Reshard(args) => commands::reshard::run(args, output),
         Command::Salvage(args) => commands::salvage::run(args, output),
         Command::Serve(args) => commands::serve::run(args, output),
-        Command::Bench(args) => commands::bench::run(args, output),
+        Command::Bench(args) => bench::run(args, output),
         Command::Demo(args) => commands::demo::run(args, output),
         Command::Completions(args) => commands::completions::run(args, output),
     }
@@ -129,23 +128,6 @@ pub fn first_paragraphs(message: &str) -> (String, Option<String>) {
     let first = first.strip_prefix("error: ").unwrap_or(first);
     let tip = paragraphs.find_map(|paragraph| paragraph.trim_start().strip_prefix("tip: "));
     (one_line(first), tip.map(one_line))
-}
-
-fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
-}
-
-/// Prints a message and its advice to standard error, each on one line.
-pub fn complain(what: &str, help: &str) {
-    if logging::log_failure(&one_line(what), &one_line(help)) {
-        return;
-    }
-    let mut stderr = std::io::stderr().lock();
-    // A failure of standard error cannot be reported anywhere.
-    let _ = writeln!(stderr, "slotcask: {}", printable(&one_line(what)));
-    if !help.is_empty() {
-        let _ = writeln!(stderr, "  help: {}", printable(&one_line(help)));
-    }
 }
 
 /// Reports panics of all threads as one line without a backtrace.

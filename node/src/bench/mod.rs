@@ -1,9 +1,11 @@
 //! Benchmarks a machine and a directory.
 
+mod args;
 mod directory;
 mod keys;
 mod phase;
 mod report;
 mod run;
 
+pub use args::BenchArgs;
 pub use run::run;

@@ -2,7 +2,7 @@
 
 use super::keys::SEED;
 use super::phase::Phase;
-use crate::commands::bench::BenchArgs;
+use crate::bench::args::BenchArgs;
 use crate::text::{count, display_size, number};
 use serde_json::{Value, json};
 

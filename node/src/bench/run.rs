@@ -4,7 +4,7 @@ use super::directory::Directory;
 use super::keys::{Random, key_of};
 use super::phase::{Phase, Plan, latencies, measure};
 use super::report;
-use crate::commands::bench::BenchArgs;
+use crate::bench::args::BenchArgs;
 use crate::errors::{Exit, Failure};
 use crate::opening::environment;
 use crate::output::Output;

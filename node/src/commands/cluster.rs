@@ -1,7 +1,6 @@
 //! `cluster`: shows and changes the members of a cluster.
 
-use crate::commands::raft_dump::failure;
-use crate::errors::{Exit, Failure};
+use crate::errors::{Exit, Failure, raft_failure};
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::remote::{ANSWER_WITHIN, Remote, SEE_THE_LOG, SecretArgs, ask_again};
@@ -117,7 +116,7 @@ fn copy_failure(error: slotcask_raft::Error) -> Failure {
         slotcask_raft::Error::Founding { reason } => {
             Failure::usage(reason, "see docs/operating/CLUSTER.md")
         }
-        error => failure(&error),
+        error => raft_failure(&error),
     }
 }
 

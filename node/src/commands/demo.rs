@@ -1,9 +1,9 @@
 //! `demo`: creates a small store with sample data.
 
-use crate::args::{Cli, Global};
+use crate::args::Cli;
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable};
-use crate::output::Output;
+use crate::output::{Global, Output};
 use crate::shell::dispatch;
 use crate::text::{count, shell_word};
 use clap::Parser;

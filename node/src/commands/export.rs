@@ -2,11 +2,11 @@
 
 use crate::errors::{Exit, Failure};
 use crate::formats::{Format, FormatArgs};
+use crate::logging::complain;
 use crate::marks::Marks;
 use crate::opening::{self, AnyTable, Rows, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::rows::{Layout, RowFormat, RowWriter, Written};
-use crate::shell::complain;
 use crate::signals::Interrupt;
 use crate::text::{Style, count};
 use crate::types::MapTypes;

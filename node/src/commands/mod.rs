@@ -2,7 +2,6 @@
 
 pub mod aside;
 pub mod backup;
-pub mod bench;
 pub mod check;
 pub mod clear;
 pub mod cluster;
@@ -16,7 +15,6 @@ pub mod dump;
 pub mod etcd;
 pub mod export;
 pub mod get;
-pub mod load;
 pub mod merge;
 pub mod promote;
 pub mod put;

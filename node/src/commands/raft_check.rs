@@ -1,7 +1,6 @@
 //! `raft-check`: verifies all checksums of a Raft log.
 
-use crate::commands::raft_dump::failure;
-use crate::errors::{Exit, Failure};
+use crate::errors::{Exit, Failure, raft_failure};
 use crate::opening::environment;
 use crate::output::Output;
 use crate::text::count;
@@ -43,6 +42,6 @@ pub fn run(args: &RaftCheckArgs, output: &mut Output) -> Result<Exit, Failure> {
             output.result(&json!({ "damage": damage }), &format!("damage: {damage}"))?;
             Ok(Exit::No)
         }
-        Err(error) => Err(failure(&error)),
+        Err(error) => Err(raft_failure(&error)),
     }
 }

@@ -1,10 +1,10 @@
 //! `raft-dump`: prints the entries of a Raft log.
 
-use crate::errors::{Exit, Failure};
+use crate::errors::{Exit, Failure, raft_failure};
 use crate::opening::environment;
 use crate::output::Output;
 use serde_json::{Value, json};
-use slotcask_raft::{Error, Finding, inspect};
+use slotcask_raft::{Finding, inspect};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -45,7 +45,7 @@ pub fn run(args: &RaftDumpArgs, output: &mut Output) -> Result<Exit, Failure> {
     if let Some(failure) = failed {
         return Err(failure);
     }
-    let (dump, end) = inspected.map_err(|error| failure(&error))?;
+    let (dump, end) = inspected.map_err(|error| raft_failure(&error))?;
     if is_json {
         let groups = dump.groups.iter().map(|(id, group)| {
             json!({ "group": id.0, "state": group.state.to_string(), "entries": group.entries.len() })
@@ -83,20 +83,4 @@ fn object(finding: &Finding) -> Value {
         "segment": finding.segment,
         "offset": finding.offset,
     })
-}
-
-/// Converts an error of the Raft log.
-pub fn failure(error: &Error) -> Failure {
-    let (exit, help) = match error {
-        Error::Io(error) => return error.clone().into(),
-        Error::Store(error) => return error.clone().into(),
-        Error::Locked { .. } => (Exit::Busy, "stop the node that has it open, and run it again"),
-        Error::Founding { .. } => (Exit::Usage, "see docs/operating/CLUSTER.md"),
-        error if error.is_corrupt() => (
-            Exit::Corrupt,
-            "keep a copy of the directory, then restore this node from its peers as a new member",
-        ),
-        _ => (Exit::Io, "run it again; see the kernel log"),
-    };
-    Failure::new(exit, error.to_string(), help)
 }

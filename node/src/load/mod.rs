@@ -1,5 +1,6 @@
 //! Loads a file into a table.
 
+mod args;
 mod array;
 mod columns;
 mod decoding;
@@ -20,6 +21,7 @@ mod run;
 mod source;
 mod stream;
 
+pub use args::LoadArgs;
 pub use decoding::parse as parse_encoding;
 pub use delimiter::parse as parse_delimiter;
 pub use header::names_value_first;

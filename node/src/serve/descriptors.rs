@@ -3,7 +3,7 @@
 //! Connections get at most half of the limit, and less if the store needs more than the other half. Each port has its own
 //! share of that, so the clients of one port cannot lock out those of another.
 
-use crate::commands::serve::ServeArgs;
+use crate::serve::args::ServeArgs;
 use rustix::process::{Resource, getrlimit};
 use slotcask_raft::cluster::gate::Gate;
 use std::sync::{Arc, OnceLock};

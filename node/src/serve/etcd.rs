@@ -1,7 +1,7 @@
 //! The port for clients of etcd's API, and its options.
 
-use crate::commands::serve::{ServeArgs, parse_address, parse_count};
 use crate::errors::{Exit, Failure};
+use crate::serve::args::{ServeArgs, parse_address, parse_count};
 use crate::serve::descriptors;
 use crate::serve::member::Member;
 use crate::serve::role::Role;

@@ -1,8 +1,8 @@
 //! HTTP pages for monitoring: `/metrics` for Prometheus, `/healthz` and `/readyz`. With `--etcd`, also etcd's probes
 //! and metrics, because clients without a certificate cannot reach them on its own port.
 
-use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::etcd::Port as EtcdPort;

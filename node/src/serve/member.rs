@@ -1,9 +1,8 @@
 //! The process as a member of a cluster: its options, its start and its stop.
 
-use crate::commands::raft_dump::failure;
-use crate::commands::serve::ServeArgs;
-use crate::errors::Failure;
+use crate::errors::{Failure, raft_failure};
 use crate::serve::admin::cluster_info;
+use crate::serve::args::ServeArgs;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::restored::advance_counters;
 use crate::serve::role::Role;
@@ -141,7 +140,7 @@ impl Member {
             Some(cluster) => cluster,
             // Only one thread starts the member.
             None => {
-                let started = self.start(args, wait).map_err(|error| failure(&error))?;
+                let started = self.start(args, wait).map_err(|error| raft_failure(&error))?;
                 self.cluster.get_or_init(|| started)
             }
         };
@@ -151,7 +150,7 @@ impl Member {
                 Err(Error::NotReady { .. }) if !was_member => {}
                 // Without a majority, the member still reports its status and answers local reads.
                 Ok(()) | Err(Error::NotReady { .. }) => break,
-                Err(error) => return Err(failure(&error)),
+                Err(error) => return Err(raft_failure(&error)),
             }
         }
         let (store, trouble) = (cluster.store(), Arc::default());
@@ -198,8 +197,8 @@ impl Member {
     pub fn stop(&self) -> Result<(), Failure> {
         let Some(cluster) = self.cluster.get() else { return Ok(()) };
         let trouble = cluster.wait_ready(Duration::ZERO).err().filter(|_| self.trouble().is_some());
-        cluster.stop().map_err(|error| failure(&error))?;
-        trouble.map_or(Ok(()), |error| Err(failure(&error)))
+        cluster.stop().map_err(|error| raft_failure(&error))?;
+        trouble.map_or(Ok(()), |error| Err(raft_failure(&error)))
     }
 
     /// State of the cluster; `None` before the member has started.

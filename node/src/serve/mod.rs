@@ -4,8 +4,8 @@
 //! store, and `loading` while there is none. `admin` has the commands that they run for clients.
 
 mod admin;
+pub mod args;
 mod backups;
-mod config;
 mod descriptors;
 pub mod etcd;
 mod foreign_server;
@@ -27,8 +27,6 @@ mod signals;
 mod startup;
 mod status;
 
-pub use config::with_file;
-pub use ports::AuthClients;
 pub use restored::advance_counters;
 pub use role::promote_directory;
 pub use run::run;

@@ -1,7 +1,7 @@
 //! Converts the options to the ports and settings for Redis clients.
 
-use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::serve::args::ServeArgs;
 use slotcask_net::Listeners;
 use slotcask_net::socket::bind;
 use slotcask_net::tls::{Files, PemFile, Tls};

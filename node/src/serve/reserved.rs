@@ -1,7 +1,7 @@
 //! Keeps Redis clients away from the tables of etcd's API and of Raft, which share the store with their keys.
 
-use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::serve::args::ServeArgs;
 use slotcask::Store;
 
 /// The tables that hold the keys of etcd's API.

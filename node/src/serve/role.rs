@@ -1,8 +1,8 @@
 //! The role of the server: leader or follower. A role ends when the server changes it, or when a follower's copy is
 //! replaced. Most connections then continue in the next role.
 
-use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
+use crate::serve::args::ServeArgs;
 use crate::serve::descriptors;
 use crate::serve::hand_over::await_leader;
 use crate::serve::leader_address;

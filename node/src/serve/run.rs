@@ -1,9 +1,9 @@
 //! Starts the server, accepts connections, and stops it.
 
-use crate::commands::serve::ServeArgs;
 use crate::errors::{Exit, Failure};
 use crate::file_type::database;
 use crate::output::Output;
+use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
 use crate::serve::descriptors;
 use crate::serve::etcd::Port;

@@ -1,8 +1,5 @@
-//! `bench`: measures this machine and directory.
+//! Arguments of `slotcask bench`.
 
-use crate::bench;
-use crate::errors::{Exit, Failure};
-use crate::output::Output;
 use crate::text::parse_size;
 use std::path::PathBuf;
 
@@ -48,9 +45,4 @@ fn parse_seconds(text: &str) -> Result<f64, String> {
         Ok(seconds) if seconds > 0.0 && seconds <= 86_400.0 => Ok(seconds),
         _ => Err("a number of seconds above 0, at most 86400".to_owned()),
     }
-}
-
-/// Runs the measurement.
-pub fn run(args: &BenchArgs, output: &mut Output) -> Result<Exit, Failure> {
-    bench::run(args, output)
 }

@@ -1,11 +1,9 @@
-//! `load`: writes the rows of a file into a table.
+//! Arguments of `slotcask load`.
 
-use super::create::ShapeArgs;
-use crate::errors::{Exit, Failure};
 use crate::formats::FormatArgs;
-use crate::load::{self, KeyFrom, Names, parse_delimiter, parse_encoding};
+use crate::load::{KeyFrom, Names, parse_delimiter, parse_encoding};
 use crate::opening::TableArgs;
-use crate::output::Output;
+use crate::shape::ShapeArgs;
 use slotcask::Durability;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -129,9 +127,4 @@ impl When {
             Self::Buffered => "buffered",
         }
     }
-}
-
-/// Loads the file.
-pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
-    load::run(args, output)
 }

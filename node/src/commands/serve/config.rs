@@ -4,9 +4,9 @@
 //! environment override the file, and all values are checked in the same way.
 
 use crate::args::{self, Cli, Command};
-use crate::commands::serve::ServeArgs;
 use crate::errors::Failure;
 use crate::file_type::options;
+use crate::serve::args::ServeArgs;
 use crate::shell::first_paragraphs;
 use clap::FromArgMatches;
 use clap::parser::ValueSource;
