@@ -5,8 +5,11 @@
 
 use crate::serve::args::ServeArgs;
 use rustix::process::{Resource, getrlimit};
-use slotcask_raft::cluster::gate::Gate;
+use slotcask_raft::cluster::gate::{Gate, Place};
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
 
 /// Descriptors that the store may open later, in addition to a quarter of the limit for data files.
 const STORE_MORE: usize = 16;
@@ -121,6 +124,17 @@ pub fn fit(clients: usize) {
 pub fn gate(port: Port) -> Arc<Gate> {
     let found = BUDGET.get().into_iter().flatten().find(|(need, _)| need.port == port);
     found.map_or_else(|| Gate::new(1), |(_, gate)| Arc::clone(gate))
+}
+
+/// Waits for the next connection, and for its place. At the limit, it takes the place of a less useful one.
+pub async fn accept(listener: &TcpListener, gate: &Arc<Gate>) -> (TcpStream, SocketAddr, Place) {
+    loop {
+        match listener.accept().await {
+            Ok((stream, client)) => return (stream, client, gate.admit().await),
+            // The process may lack descriptors.
+            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+        }
+    }
 }
 
 /// Returns the maximum number of connections of a port.

@@ -35,8 +35,6 @@ pub const NO_FOLLOWER: &str =
 const BEGIN_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum shutdown grace period. Without it, a client that reads nothing would keep its stream open.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
-/// Pause after a failed accept, for example for lack of descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Time that a new connection waits for the store before its requests are refused.
 const STORE_WITHIN: Duration = Duration::from_millis(500);
 /// Minimum interval between log lines about failed handshakes.
@@ -279,11 +277,7 @@ async fn accept(
 ) {
     let logged_at = Arc::new(Mutex::new(None::<Instant>));
     loop {
-        let Ok((stream, client)) = listener.accept().await else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-            continue;
-        };
-        let place = gate.admit().await;
+        let (stream, client, place) = descriptors::accept(&listener, &gate).await;
         let (etcd, tls, logged_at) = (etcd.clone(), tls.clone(), Arc::clone(&logged_at));
         tokio::spawn(async move {
             let connected = connect(stream, etcd, tls.as_deref(), &place).await;

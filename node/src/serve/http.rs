@@ -227,11 +227,8 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
     });
     let gate = descriptors::gate(Port::Pages);
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            continue;
-        };
-        let (page, place) = (page.clone(), gate.admit().await);
+        let ((stream, _, place), page) =
+            (descriptors::accept(&listener, &gate).await, page.clone());
         tokio::spawn(async move {
             // A connection that sends nothing gives way to a new one.
             let mut first = [0];

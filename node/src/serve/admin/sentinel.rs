@@ -110,12 +110,7 @@ impl Sentinel {
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         let gate = descriptors::gate(Port::Sentinel);
         for id in 1.. {
-            let Ok((stream, _)) = listener.accept().await else {
-                // Accepting failed, for example for lack of descriptors. Retry after a pause.
-                sleep(LOOK_EVERY).await;
-                continue;
-            };
-            let place = gate.admit().await;
+            let (stream, _, place) = descriptors::accept(&listener, &gate).await;
             let (sentinel, replies) = (Arc::clone(&self), Replies::new(usize::MAX));
             let session =
                 Session { sentinel, id, replies, subscribed: BTreeSet::new(), is_closing: false };
