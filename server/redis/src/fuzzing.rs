@@ -76,7 +76,7 @@ pub fn forwarded(data: &[u8]) -> bool {
                 assert_eq!(format::first_name(request), Some(words.get(0)));
             }
             let mut encoded = head.encode();
-            commands.iter(request).for_each(|words| format::add_command(&mut encoded, words));
+            commands.iter(request).for_each(|words| _ = format::add_command(&mut encoded, words));
             let (same_head, same) = format::decode(&encoded).expect("an encoded request decodes");
             assert_eq!((same_head, same.len()), (head, commands.len()));
             let mut pairs = commands.iter(request).zip(same.iter(&encoded));

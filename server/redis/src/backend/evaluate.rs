@@ -3,17 +3,17 @@
 use crate::backend::format::{self, Answer, Kind, Watched};
 use crate::backend::reading::{self, Side};
 use crate::backend::watching::AbsentWatches;
-use crate::commands::{self, CommandError, Context, Session, dispatch};
+use crate::commands::command::Route;
+use crate::commands::{self, CommandError, Context, Session, dispatch, find};
 use crate::effects::Effects;
 use crate::keyspace::view::{Evaluation, Scope, View};
 use crate::lanes;
 use crate::server::Server;
 use crate::stats::counters::Tally;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use slotcask::Store;
 use slotcask_raft::cluster::{self, Application, Evaluated};
-use slotcask_raft::store::WriteSet;
 use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
 use std::sync::{Arc, Weak};
@@ -56,17 +56,42 @@ impl Application for Evaluator {
         let server = self.server.lock().upgrade();
         // Answer nothing while the server starts, stops or switches to a new copy of the store. The requests are
         // retried, possibly on another leader.
-        match server {
-            Some(server) if server.keyspace.store().path() == store.path() => {
-                lanes::run(|| Batch::new(&server, &self.absent, room).run(requests))
+        let Some(server) = server.filter(|server| server.keyspace.store().path() == store.path())
+        else {
+            return Evaluated::default();
+        };
+        let (mut batch, mut answers, mut len) =
+            (Batch::new(&server, &self.absent, room), Vec::new(), 0);
+        let writes = lanes::run(|| {
+            for request in requests {
+                let answer = batch.answer(request);
+                if answer.done == 0 {
+                    break;
+                }
+                len += answer.replies.len() + answer.messages.len();
+                answers.push(answer.encode().into());
+                if batch.is_over || len >= ANSWERS {
+                    break;
+                }
             }
-            _ => Evaluated::default(),
-        }
+            View::new(&server.keyspace, &mut batch.evaluation).take_writes()
+        });
+        server.counters.add(&batch.tally);
+        // If a value cannot be read to keep its expiry time, answer nothing, so that the requests run again.
+        writes.map(|writes| Evaluated { answers, writes }).unwrap_or_default()
     }
 
     fn read(&self, request: &Bytes) -> Option<cluster::Running> {
-        let server = self.server.lock().upgrade();
-        let server = server.filter(|server| reading::only_reads(server, request))?;
+        // Most requests begin with a write, and need not be decoded twice.
+        if format::first_name(request).and_then(find).is_some_and(|command| command.is_write()) {
+            return None;
+        }
+        let (server, (head, commands)) =
+            (self.server.lock().upgrade()?, format::decode(request).ok()?);
+        let reads = |it| Route::of(it) != Route::Batch || reading::has_no_writes(&server, it);
+        if head.kind.watches() || !commands.iter(request).all(reads) {
+            return None;
+        }
         let request = request.clone();
         Some(Box::pin(async move {
             Ok(reading::read(&server, Side::Leader, &request).await?.encode().into())
@@ -105,27 +130,6 @@ impl<'a> Batch<'a> {
         }
     }
 
-    fn run(mut self, requests: &[Bytes]) -> Evaluated {
-        let (mut answers, mut len) = (Vec::new(), 0);
-        for request in requests {
-            let answer = self.answer(request);
-            if answer.done == 0 {
-                break;
-            }
-            len += answer.replies.len() + answer.messages.len();
-            answers.push(answer.encode().into());
-            if self.is_over || len >= ANSWERS {
-                break;
-            }
-        }
-        self.server.counters.add(&self.tally);
-        match self.writes() {
-            Ok(writes) => Evaluated { answers, writes },
-            // Reading a value to keep its expiry time failed. Answer nothing, so that the requests run again.
-            Err(_) => Evaluated::default(),
-        }
-    }
-
     /// Runs the commands of a request. May stop early if the batch is full.
     fn answer(&mut self, request: &[u8]) -> Answer {
         let mut replies = Replies::new(ANSWER_MAX);
@@ -133,7 +137,11 @@ impl<'a> Batch<'a> {
             Ok(decoded) => decoded,
             Err(reason) => {
                 replies.error(&format!("ERR a member of another version sent a request: {reason}"));
-                return Answer { done: 1, ..answer_of(replies) };
+                return Answer {
+                    done: 1,
+                    replies: replies.take(BytesMut::new()).into(),
+                    ..Answer::default()
+                };
             }
         };
         replies.resp3 = head.resp3;
@@ -175,7 +183,12 @@ impl<'a> Batch<'a> {
                 done = 1;
             }
         }
-        Answer { done, watched, messages: std::mem::take(&mut self.messages), ..answer_of(replies) }
+        Answer {
+            done,
+            replies: replies.take(BytesMut::new()).into(),
+            watched,
+            messages: std::mem::take(&mut self.messages),
+        }
     }
 
     /// Runs a command or a transaction, which writes one answer. Returns false, without any effect, if its writes do
@@ -235,31 +248,6 @@ impl<'a> Batch<'a> {
     fn has_writes(&mut self) -> bool {
         !View::new(&self.server.keyspace, &mut self.evaluation).mark().is_first()
     }
-
-    fn writes(&mut self) -> Result<WriteSet, slotcask::Error> {
-        let table = self.server.keyspace.table().name();
-        let mut writes = WriteSet::new();
-        let (is_cleared, batch) =
-            View::new(&self.server.keyspace, &mut self.evaluation).take_writes();
-        if is_cleared {
-            writes.clear(table);
-        }
-        if let Some(batch) = batch {
-            batch.resolve(|table, key, value| {
-                self.server.keyspace.absent.count(key);
-                match value {
-                    Some((value, expires_ms)) => writes.put(table, key, value, expires_ms),
-                    None => writes.delete(table, key),
-                }
-            })?;
-        }
-        Ok(writes)
-    }
-}
-
-/// An answer with these replies.
-pub fn answer_of(mut replies: Replies) -> Answer {
-    Answer { replies: replies.buffer().to_vec(), ..Answer::default() }
 }
 
 /// `EXEC`: runs all commands, or none if a watched key has changed.

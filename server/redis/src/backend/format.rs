@@ -96,14 +96,14 @@ impl Head {
     }
 }
 
-/// Adds a command to a request.
-pub fn add_command(request: &mut Vec<u8>, arguments: Arguments<'_>) {
-    let mut out = Writer::new();
-    out.u32(arguments.len() as u32);
+/// Adds a command to a request. Returns the new length of the request.
+pub fn add_command(request: &mut Vec<u8>, arguments: Arguments<'_>) -> usize {
+    request.extend_from_slice(&(arguments.len() as u32).to_le_bytes());
     for argument in arguments.from(0) {
-        out.bytes(argument);
+        request.extend_from_slice(&(argument.len() as u32).to_le_bytes());
+        request.extend_from_slice(argument);
     }
-    request.extend_from_slice(&out.finish());
+    request.len()
 }
 
 /// The commands of a request, as ranges of its bytes.

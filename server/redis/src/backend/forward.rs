@@ -10,7 +10,7 @@ use crate::commands::{Command, Session, gate};
 use crate::connection::client::Client;
 use crate::host::Deferred;
 use crate::server::Server;
-use slotcask_format::Reason;
+use bytes::Bytes;
 use slotcask_raft::Cluster;
 use slotcask_raft::Error;
 use slotcask_resp::Arguments;
@@ -33,8 +33,8 @@ const UNKNOWN: &str = "-UNKNOWN the outcome is unknown: the leader was lost, or 
 /// Commands of a connection for the leader.
 #[derive(Default)]
 pub struct Asked {
-    /// Collected commands, and where each of them ends.
-    commands: Vec<u8>,
+    /// The head and the collected commands, and where each of these ends.
+    request: Vec<u8>,
     ends: Vec<usize>,
     kind: Kind,
     /// Where the collected commands run.
@@ -58,7 +58,7 @@ pub struct Replied {
     /// The cluster has no leader.
     is_lost: bool,
     watched: Option<Watched>,
-    /// Commands that have not run yet, and where each of them ends.
+    /// A request with the commands that have not run yet, and where each of them ends.
     rest: (Vec<u8>, Vec<usize>),
 }
 
@@ -114,7 +114,7 @@ pub fn take(
         }
         _ => None,
     };
-    let route = Route::of_command(command, arguments);
+    let route = if command.is_write() { Route::Batch } else { Route::of(arguments) };
     // Only plain commands share a request.
     if is_busy
         && (kind != Some(Kind::Each)
@@ -122,11 +122,11 @@ pub fn take(
             || session.asked.kind != Kind::Each
             || !session.asked.route.joins(route)
             || !session.wants_answers()
-            || session.asked.commands.len() >= ENOUGH)
+            || session.asked.request.len() >= ENOUGH)
     {
         return Taken::Later;
     }
-    let Some(kind) = kind else {
+    let Some(mut kind) = kind else {
         match command.special {
             Special::Discard | Special::Exec if is_queued => {
                 session.asked.watched = Watched::default()
@@ -149,59 +149,50 @@ pub fn take(
         return Taken::No;
     };
     let asked = &mut session.asked;
-    asked.kind = kind;
-    match &mut asked.kind {
-        Kind::Exec(watched) => {
-            *watched = std::mem::take(&mut asked.watched);
-            let queue = session.queue.take().unwrap_or_default();
-            let route = queue.commands().map(Route::of).max().unwrap_or_default();
-            asked.route = if asked.kind.watches() { Route::Batch } else { route };
-            queue.commands().for_each(|command| session.asked.add(command));
-        }
-        Kind::Each | Kind::Watch => {
-            asked.route = if is_busy { asked.route.max(route) } else { route };
-            asked.add(arguments);
-        }
+    let mut queue = None;
+    if let Kind::Exec(watched) = &mut kind {
+        *watched = std::mem::take(&mut asked.watched);
+        queue = session.queue.take();
     }
+    if !is_busy {
+        let head = Head { resp3: replies.resp3, kind };
+        (asked.request, asked.kind, asked.route) = (head.encode(), head.kind, Route::default());
+    }
+    let Some(queue) = queue else {
+        asked.route = asked.route.max(route);
+        asked.ends.push(add_command(&mut asked.request, arguments));
+        return Taken::Yes;
+    };
+    let route = queue.commands().map(Route::of).max().unwrap_or_default();
+    asked.route = if asked.kind.watches() { Route::Batch } else { route };
+    asked.ends.extend(queue.commands().map(|command| add_command(&mut asked.request, command)));
     Taken::Yes
 }
 
-/// Runs a request where its route says.
-async fn answer(
-    (server, cluster): (&Arc<Server>, &Cluster),
-    route: Route,
-    request: Vec<u8>,
-) -> Result<Result<Answer, Reason>, Error> {
-    if route <= Route::Long {
-        match reading::read(server, Side::Client, &request).await {
-            Ok(answer) => return Ok(Ok(answer)),
-            Err(error @ Error::NotLeader { .. }) => return Err(error),
-            // The leader answers instead.
-            Err(_) => {}
-        }
-    }
-    let asked =
-        if route == Route::Batch { cluster.run(request) } else { cluster.run_read(request) };
-    asked.await.map(|answer| Answer::decode(&answer))
-}
-
-/// Runs collected commands. Without a route, they are refused.
+/// Runs a request where its route says. Without a route, its commands are refused.
 async fn ask(
     server: Arc<Server>,
     route: Option<Route>,
     head: Head,
-    mut commands: Vec<u8>,
+    request: Bytes,
     mut ends: Vec<usize>,
 ) -> Replied {
     let mut replied = Replied::default();
     let Some(cluster) = &server.cluster else { return replied };
-    let mut request = head.encode();
-    request.extend_from_slice(&commands);
     // If `WATCH` fails, an `EXEC` in the same pipeline must not run unguarded.
     replied.watched = (head.kind == Kind::Watch).then(Watched::broken);
-    let answer = match route {
-        Some(route) => answer((&server, cluster), route, request).await,
-        None => Err(Error::Stopped),
+    let local = match route {
+        Some(Route::Short | Route::Long) => {
+            Some(reading::read(&server, Side::Client, &request).await)
+        }
+        _ => None,
+    };
+    let answer = match (local, route) {
+        (_, None) => Err(Error::Stopped),
+        (Some(answer @ (Ok(_) | Err(Error::NotLeader { .. }))), _) => answer.map(Ok),
+        (_, Some(Route::Batch)) => cluster.run(request.clone()).await.map(|it| Answer::decode(&it)),
+        // The leader also answers the reads that this member cannot.
+        _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),
     };
     let answer = answer.map_err(|error| match error {
         Error::Stopped => Error::NotLeader { leader: None },
@@ -215,12 +206,13 @@ async fn ask(
             }
             replied.bytes = answer.replies;
             replied.watched = (head.kind == Kind::Watch).then_some(answer.watched);
-            if head.kind == Kind::Each {
+            let done = answer.done.max(1);
+            if head.kind == Kind::Each && done < ends.len() {
                 // The remaining commands are sent again when there is room for more answers.
-                let done = answer.done.max(1).min(ends.len());
-                let begin = ends.drain(..done).next_back().unwrap_or_default();
-                ends.iter_mut().for_each(|end| *end -= begin);
-                replied.rest = (commands.split_off(begin), ends);
+                let (begin, head) = (ends[done - 1], head.encode());
+                ends.drain(..done);
+                ends.iter_mut().for_each(|end| *end -= begin - head.len());
+                replied.rest = ([&head, &request[begin..]].concat(), ends);
             }
         }
         Err(error @ (Error::NotLeader { .. } | Error::DiskLow | Error::LogFull)) => {
@@ -255,11 +247,11 @@ impl Asked {
                 Box::pin(async { Replied { bytes: deferred.await, ..Replied::default() } })
             }
             None => {
-                let (commands, ends) =
-                    (std::mem::take(&mut self.commands), std::mem::take(&mut self.ends));
+                let (request, ends) =
+                    (std::mem::take(&mut self.request), std::mem::take(&mut self.ends));
                 let head = Head { resp3, kind: std::mem::take(&mut self.kind) };
                 let route = Some(self.route).filter(|_| !self.is_lost);
-                Box::pin(ask(Arc::clone(server), route, head, commands, ends))
+                Box::pin(ask(Arc::clone(server), route, head, request.into(), ends))
             }
         });
         true
@@ -275,18 +267,13 @@ impl Asked {
         self.is_lost
     }
 
-    fn add(&mut self, arguments: Arguments<'_>) {
-        add_command(&mut self.commands, arguments);
-        self.ends.push(self.commands.len());
-    }
-
     /// Completes when the leader has answered. Stays pending if no request is in flight.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Replied> {
         let Some(asking) = &mut self.asking else { return Poll::Pending };
         asking.as_mut().poll(context).map(|mut replied| {
             self.asking = None;
             self.is_lost |= replied.is_lost;
-            (self.commands, self.ends) = std::mem::take(&mut replied.rest);
+            (self.request, self.ends) = std::mem::take(&mut replied.rest);
             if let Some(watched) = replied.watched.take() {
                 // Versions from different leaders cannot be compared. If they are mixed, clear `run`, so that `EXEC`
                 // fails.
@@ -303,7 +290,7 @@ impl Asked {
 
     /// Bytes in memory.
     pub fn size(&self) -> usize {
-        self.commands.len() + self.watched.keys.iter().map(|(key, _)| key.len()).sum::<usize>()
+        self.request.len() + self.watched.keys.iter().map(|(key, _)| key.len()).sum::<usize>()
     }
 }
 

@@ -4,9 +4,9 @@
 //! script cache and defines the order of the cursor. So do the reads of a member that lags, or cannot read a value. Long
 //! commands and disk reads take a thread of a lane, as on a single server.
 
-use crate::backend::evaluate::{ANSWER_MAX, ANSWERS, TOO_LONG, answer_of, exec};
+use crate::backend::evaluate::{ANSWER_MAX, ANSWERS, TOO_LONG, exec};
 use crate::backend::format::{self, Answer, Commands, Head, Kind};
-use crate::commands::command::{Command, Route, Special};
+use crate::commands::command::{Route, Special};
 use crate::commands::options::is;
 use crate::commands::{CommandError, Context, Session, dispatch, find};
 use crate::keyspace::frozen::{Flaw, Frozen};
@@ -14,6 +14,7 @@ use crate::keyspace::view::{Evaluation, View};
 use crate::lanes::{self, Lane};
 use crate::server::Server;
 use crate::stats::counters::Tally;
+use bytes::BytesMut;
 use slotcask_lua::{Script, Sha};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::Reading;
@@ -28,11 +29,8 @@ const RETRIES_MAX: usize = 8;
 impl Route {
     /// The route of a call.
     pub fn of(arguments: Arguments<'_>) -> Self {
-        find(arguments.get(0)).map_or(Self::Batch, |command| Self::of_command(command, arguments))
-    }
-
-    /// As [`Route::of`]. `SCRIPT KILL` must not wait behind the script that it ends.
-    pub fn of_command(command: &Command, arguments: Arguments<'_>) -> Self {
+        let Some(command) = find(arguments.get(0)) else { return Self::Batch };
+        // `SCRIPT KILL` must not wait behind the script that it ends.
         let kills = command.special == Special::Script && is(arguments.get(1), "KILL");
         if kills { Self::Leader } else { command.route }
     }
@@ -44,7 +42,7 @@ impl Route {
 }
 
 /// Returns whether a command runs a script with the flag `no-writes`.
-fn has_no_writes(server: &Server, arguments: Arguments<'_>) -> bool {
+pub fn has_no_writes(server: &Server, arguments: Arguments<'_>) -> bool {
     let (name, script) = (arguments.get(0), arguments.get(1));
     if is(name, "EVALSHA") {
         let script = Sha::parse(script).and_then(|sha| server.clients.scripts.find(sha));
@@ -53,17 +51,6 @@ fn has_no_writes(server: &Server, arguments: Arguments<'_>) -> bool {
     is(name, "EVAL")
         && script.starts_with(b"#!")
         && Script::new(script).is_ok_and(|script| script.is_read_only)
-}
-
-/// Returns whether the leader can run a request beside its batches.
-pub fn only_reads(server: &Server, request: &[u8]) -> bool {
-    if format::first_name(request).and_then(find).is_some_and(|command| command.is_write()) {
-        return false;
-    }
-    let Ok((head, commands)) = format::decode(request) else { return false };
-    let reads =
-        |arguments| Route::of(arguments) != Route::Batch || has_no_writes(server, arguments);
-    !head.kind.watches() && commands.iter(request).all(reads)
 }
 
 /// The member on which a request runs.
@@ -121,7 +108,13 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<An
             }
         };
         match need {
-            None => return Ok(Answer { done: run.done, ..answer_of(run.replies) }),
+            None => {
+                return Ok(Answer {
+                    done: run.done,
+                    replies: run.replies.take(BytesMut::new()).into(),
+                    ..Answer::default()
+                });
+            }
             Some(Need::Thread(needed)) => lane = Some(needed),
             Some(Need::Reading(Flaw::Unsettled)) => reading = cluster.settle().await?,
             Some(Need::Reading(Flaw::Outdated)) => {

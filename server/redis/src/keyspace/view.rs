@@ -260,7 +260,7 @@ impl<'a> View<'a> {
         let is_alone = *scope == Scope::Command && parts.is_empty() && !*is_exclusive;
         // An absolute expiry time may have passed, in which case `put` deletes the key.
         if !is_alone || matches!(until, Until::At(_)) {
-            return self.put(key, value, until);
+            return self.put_stored(key, &encode_string(value), until);
         }
         let keyspace = self.keyspace;
         let _joined = keyspace.join_writers()?;

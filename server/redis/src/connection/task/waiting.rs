@@ -55,9 +55,12 @@ impl Connection {
             self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
-        if self.flow == Flow::Count
-            && let Poll::Ready(replied) = self.poll_answer(context)
-        {
+        let replied = match self.flow {
+            Flow::Count if self.session.blocked.is_some() => self.poll_pop(context),
+            Flow::Count => self.session.asked.poll(context).map(Some),
+            _ => Poll::Pending,
+        };
+        if let Poll::Ready(replied) = replied {
             let Some(replied) = replied else {
                 self.flow = Flow::Run;
                 return Poll::Ready(Ok(Event::Answered));
@@ -119,11 +122,9 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Completes with the answers of a cluster's leader, or with `None` when a blocking pop is due to run again.
-    fn poll_answer(&mut self, context: &mut task::Context<'_>) -> Poll<Option<Replied>> {
-        let Some(blocked) = &mut self.session.blocked else {
-            return self.session.asked.poll(context).map(Some);
-        };
+    /// Completes with the answer to a blocking pop, or with `None` when the pop is due to run again.
+    fn poll_pop(&mut self, context: &mut task::Context<'_>) -> Poll<Option<Replied>> {
+        let Some(blocked) = &mut self.session.blocked else { return Poll::Pending };
         let no_item: &[u8] = if self.replies.resp3 { b"_\r\n" } else { b"*-1\r\n" };
         let answered = match self.session.asked.poll(context) {
             Poll::Ready(replied) if replied.bytes != no_item || !blocked.pause() => Some(replied),

@@ -2,6 +2,7 @@
 
 use super::{Evaluation, View};
 use slotcask::{Batch, Error, Savepoint};
+use slotcask_raft::store::WriteSet;
 
 /// A savepoint in an evaluation.
 #[derive(Debug, Clone, Copy)]
@@ -110,11 +111,25 @@ impl View<'_> {
         self.evaluation.cleared.is_some()
     }
 
-    /// Takes the pending writes instead of committing them. Returns whether all keys are cleared first, and the writes
-    /// after the clear.
-    pub fn take_writes(&mut self) -> (bool, Option<Batch>) {
-        let evaluation = std::mem::take(&mut *self.evaluation);
-        let mut written = evaluation.parts.into_iter().filter(|part| part.has_writes);
-        (evaluation.cleared.is_some(), written.next().map(|part| part.transaction.into()))
+    /// Takes the pending writes for an entry of a cluster's log, instead of committing them.
+    ///
+    /// # Errors
+    /// If a value cannot be read whose expiry time is kept.
+    pub fn take_writes(&mut self) -> Result<WriteSet, Error> {
+        let (evaluation, mut writes) = (std::mem::take(&mut *self.evaluation), WriteSet::new());
+        if evaluation.cleared.is_some() {
+            writes.clear(self.keyspace.table().name());
+        }
+        let Some(part) = evaluation.parts.into_iter().find(|part| part.has_writes) else {
+            return Ok(writes);
+        };
+        Batch::from(part.transaction).resolve(|table, key, value| {
+            self.keyspace.absent.count(key);
+            match value {
+                Some((value, expires_ms)) => writes.put(table, key, value, expires_ms),
+                None => writes.delete(table, key),
+            }
+        })?;
+        Ok(writes)
     }
 }
