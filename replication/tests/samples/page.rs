@@ -22,9 +22,7 @@ pub fn render(page: &str, goldens: &[Golden]) -> Result<String, String> {
     for layout in tables() {
         parts.push((format!("layout:{}", layout.name), layout.markdown()));
     }
-    for golden in goldens {
-        parts.push((format!("golden:{}", golden.name), dump::link(golden, "replication/golden")));
-    }
+    parts.push(("goldens".to_owned(), dump::links(goldens, "replication/golden")));
     markers::render(page, parts)
 }
 

@@ -6,10 +6,10 @@ use std::fmt::Write;
 /// Bytes shown in one line.
 const LINE: usize = 16;
 
-/// Returns the documentation's link to a golden file in `dir`, a sibling of the docs folder.
-pub fn link(golden: &Golden, dir: &str) -> String {
-    let (name, about) = (golden.name, golden.about);
-    format!("Byte by byte in [{name}_v1.txt](../{dir}/{name}_v1.txt): {about}.\n")
+/// Returns links from a page in `docs/internals` to the dumps in `dir`, a path from the root of the repository.
+pub fn links(goldens: &[Golden], dir: &str) -> String {
+    let link = |golden: &Golden| format!("[{0}](../../{dir}/{0}_v1.txt)", golden.name);
+    goldens.iter().map(link).collect::<Vec<_>>().join(",\n") + ".\n"
 }
 
 /// Returns the text dump that accompanies a golden file.

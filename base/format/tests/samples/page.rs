@@ -26,9 +26,7 @@ fn parts(goldens: &[Golden]) -> Vec<(String, String)> {
     for layout in layout::tables() {
         parts.push((format!("layout:{}", layout.name), layout.markdown()));
     }
-    for golden in goldens {
-        parts.push((format!("golden:{}", golden.name), dump::link(golden, "base/format/golden")));
-    }
+    parts.push(("goldens".to_owned(), dump::links(goldens, "base/format/golden")));
     parts
 }
 
