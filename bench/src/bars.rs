@@ -1,4 +1,4 @@
-//! The rows that `compare` prints, and their bars (required limits). `docs/reference/BENCHMARKS.md` explains each.
+//! The rows that `compare` prints, and their bars (required limits). `bench/README.md` explains each.
 
 use crate::engines::slotcask::LOG_SIZE;
 use crate::raw::arena::LAYOUT;

@@ -1,4 +1,4 @@
-//! Benchmarks of slotcask, and comparisons with its peers. `docs/reference/BENCHMARKS.md` explains each row.
+//! Benchmarks of slotcask, and comparisons with its peers. `bench/README.md` explains each row.
 //!
 //! `engine.rs` contains the trait for engines, `rows.rs` the table of measurements, and `bars.rs` the rows of the
 //! report. Tests run the rows only with small sizes, and assert nothing about times; the report judges those.
