@@ -2,7 +2,7 @@
 //!
 //! A lookup costs two CPU cache misses: one for the slot and one for the record. A caller that
 //! knows the key before the record's location can prefetch both together; see
-//! `docs/internals/decisions/0005-the-log-is-the-cache.md`.
+//! `docs/internals/DECISIONS.md`.
 //!
 //! A record enters the cache when it is read from disk. It also enters when it is evicted from the log's memory and is
 //! likely to be read ([`Cache::write_evicted`]). Small values of ordered tables lie in their pages instead.

@@ -1,5 +1,5 @@
 //! The rows of an ordered cask table on one shard, as a B+tree. Its pages hold each row's key and expiry time. The
-//! pages also cache the row's sequence and value while the budget allows. See `docs/internals/decisions/0009-ordered-pages.md`.
+//! pages also cache the row's sequence and value while the budget allows. See `docs/internals/DECISIONS.md`.
 //!
 //! | operation | tree lock | page lock |
 //! | --- | --- | --- |
