@@ -11,7 +11,6 @@ use crate::connection::client::Client;
 use crate::host::Deferred;
 use crate::server::Server;
 use bytes::Bytes;
-use slotcask_raft::Cluster;
 use slotcask_raft::Error;
 use slotcask_resp::Arguments;
 use slotcask_resp::Replies;
