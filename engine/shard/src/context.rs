@@ -1,7 +1,7 @@
 //! Settings that all shards of a store share while they are opened, and small helper functions.
 
 use crate::error::{Error, Result};
-use crate::past::Snapshots;
+use crate::versions::Snapshots;
 use parking_lot::Mutex;
 use slotcask_cask::CaskIdent;
 use slotcask_fixed::{FixedOptions, GrowthOptions, Loading, ShardIdent, SlotBudget};

@@ -30,7 +30,6 @@ mod log_memory;
 mod merge;
 mod one_time;
 mod opening;
-mod past;
 mod record_reader;
 mod recover;
 mod report;
@@ -42,6 +41,7 @@ mod shared;
 mod state;
 mod stats;
 mod upkeep;
+mod versions;
 mod wakeup;
 mod watches;
 mod witness;
@@ -61,10 +61,6 @@ pub use image::{Image, Place};
 pub use leases::Leases;
 pub use one_time::at_one_time;
 pub use opening::{latest, open_shards, serve_shard, settle_log, time_ahead, time_of};
-pub use past::{
-    KeySpan, KeySpans, OpenFiles, OpenSnapshot, Past, PastRow, ReadSet, ReadSetId, Reads,
-    SnapshotStats, Snapshots,
-};
 pub use record_reader::RecordReader;
 pub use recover::{OpenedShard, Redo};
 pub use report::{RecoveryReport, ShardRecovery};
@@ -74,5 +70,9 @@ pub use shard::{Shard, ShardOptions, Timer, Upkeep};
 pub use shared::{CaskShared, EXTENSION_ROOM, TableHead, TableInfo, TableShared};
 pub use state::{NewTable, ShardState};
 pub use stats::ShardStats;
+pub use versions::{
+    KeySpan, KeySpans, OpenFiles, OpenSnapshot, Past, PastRow, ReadSet, ReadSetId, Reads,
+    SnapshotStats, Snapshots,
+};
 pub use watches::{Watch, WatchOptions, WatchedTable, Watches};
 pub use worker::Worker;

@@ -1,8 +1,8 @@
 //! Range scans: merges the sorted keys of a table from all shards.
 
-use crate::past::{KeySpan, OpenSnapshot};
 use crate::scan_lengths::GUESS_FIRST;
 use crate::shard::Shard;
+use crate::versions::{KeySpan, OpenSnapshot};
 use slotcask_cask::{Keydir, Moment};
 use slotcask_format::mutants;
 use slotcask_ordered::{Chunk, CopiedRow, Direction, Order, Wanted, word_of};

@@ -5,7 +5,7 @@ use crate::catalogue::{Catalogue, Tables};
 use crate::deadlines::{Deadlines, RecordDeadlines, SlotPlace};
 use crate::error::Result;
 use crate::file_usage::FileUsage;
-use crate::past::Past;
+use crate::versions::Past;
 use slotcask_cask::Keydir;
 use slotcask_fixed::FixedTable;
 use slotcask_format::manifest::DataFileState;
@@ -136,7 +136,7 @@ struct Changing<'a> {
 }
 
 impl Changing<'_> {
-    fn forget_past(&mut self, table: u32) {
+    fn forget_versions(&mut self, table: u32) {
         if let Some(past) = &mut self.state.past {
             past.forget_table(table);
         }
@@ -156,7 +156,7 @@ impl Tables for Changing<'_> {
     }
 
     fn clear(&mut self, table: u32, sequence: u64) {
-        self.forget_past(table);
+        self.forget_versions(table);
         if let Some(table) = self.state.table(table) {
             table.clear(sequence);
         }
@@ -167,7 +167,7 @@ impl Tables for Changing<'_> {
     }
 
     fn drop(&mut self, table: u32) {
-        self.forget_past(table);
+        self.forget_versions(table);
         self.state.set_table(table, None);
         if mutants::active("merge_copies_dropped") {
             if let Some(keydir) = self.state.casks.get(&table) {

@@ -4,9 +4,9 @@
 use crate::apply::{Row, ShardGuard};
 use crate::context::index_hash;
 use crate::deadlines::SlotPlace;
-use crate::past::{Past, RowId};
 use crate::scan::Source;
 use crate::state::ShardState;
+use crate::versions::{Past, RowId};
 use slotcask_cask::Location;
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;

@@ -1,9 +1,9 @@
 //! Files that the store has deleted, and that snapshots still hold open. They take disk space, so snapshots end when
 //! the disk runs short.
 
-use crate::past::Reads;
-use crate::past::registry::Cause;
 use crate::shard::Shard;
+use crate::versions::Reads;
+use crate::versions::registry::Cause;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

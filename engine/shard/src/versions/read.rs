@@ -1,9 +1,9 @@
 //! Reads of rows that have changed since a snapshot. They hold the shard lock, and never read the disk.
 
 use crate::error::Result;
-use crate::past::{Content, KeySpan, OpenSnapshot, RowId, View};
 use crate::shard::Shard;
 use crate::state::ShardState;
+use crate::versions::{Content, KeySpan, OpenSnapshot, RowId, View};
 use slotcask_cask::{KeyHash, Keydir, Location};
 use slotcask_format::mutants;
 use slotcask_format::slot::SlotKind;

@@ -6,8 +6,8 @@
 //!
 //! Gaps only save time, so writers record a sample of them, in bounded memory.
 
-use crate::past::{KeySpan, KeySpans, Past, View};
 use crate::scan::Source;
+use crate::versions::{KeySpan, KeySpans, Past, View};
 use slotcask_format::mutants;
 use slotcask_ordered::{Direction, Wanted};
 use std::ops::Bound::{Excluded, Included, Unbounded};

@@ -2,8 +2,8 @@
 //! conflict without comparing its reads again.
 
 use crate::apply::ShardGuard;
-use crate::past::{KeySpan, KeySpans, Past};
 use crate::state::ShardState;
+use crate::versions::{KeySpan, KeySpans, Past};
 use std::collections::{BTreeMap, HashSet};
 
 /// Identifies a read set on its shard.
