@@ -38,6 +38,7 @@ mod scan_lengths;
 mod scrub;
 mod shard;
 mod shared;
+mod snapshot;
 mod state;
 mod stats;
 mod upkeep;
@@ -68,11 +69,11 @@ pub use scan_lengths::ScanLength;
 pub use scrub::ScrubReport;
 pub use shard::{Shard, ShardOptions, Timer, Upkeep};
 pub use shared::{CaskShared, EXTENSION_ROOM, TableHead, TableInfo, TableShared};
+pub use snapshot::{OpenFiles, PastRow};
 pub use state::{NewTable, ShardState};
 pub use stats::ShardStats;
 pub use versions::{
-    KeySpan, KeySpans, OpenFiles, OpenSnapshot, Past, PastRow, ReadSet, ReadSetId, Reads,
-    SnapshotStats, Snapshots,
+    KeySpan, KeySpans, OpenSnapshot, Past, ReadSet, ReadSetId, Reads, SnapshotStats, Snapshots,
 };
 pub use watches::{Watch, WatchOptions, WatchedTable, Watches};
 pub use worker::Worker;

@@ -18,14 +18,12 @@
 //! them, and the space is freed when the last reader ends.
 
 mod gaps;
-mod held;
-mod read;
 mod read_sets;
 mod registry;
 mod spans;
 
-pub use read::{OpenFiles, PastRow};
 pub use read_sets::{ReadSet, ReadSetId};
+pub(crate) use registry::Cause;
 pub use registry::{OpenSnapshot, Reads, SnapshotStats, Snapshots};
 pub use spans::{KeySpan, KeySpans};
 
@@ -50,7 +48,7 @@ pub struct Past {
     /// Previous values for watchers.
     pub(crate) watched: PreviousValues,
     /// Views of snapshots, oldest first.
-    views: Vec<View>,
+    pub(crate) views: Vec<View>,
     /// Number of keys that were inserted outside the known gaps.
     inserts: u64,
     read_sets: read_sets::ReadSets,
@@ -60,7 +58,7 @@ pub struct Past {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RowId {
     table: u32,
-    place: KeyHash,
+    pub(crate) place: KeyHash,
 }
 
 impl RowId {
@@ -109,22 +107,22 @@ impl Version {
 /// A snapshot on one shard.
 #[derive(Debug)]
 pub(crate) struct View {
-    snapshot: Arc<OpenSnapshot>,
+    pub(crate) snapshot: Arc<OpenSnapshot>,
     shard: u8,
     /// Last visible sequence.
-    last: u64,
+    pub(crate) last: u64,
     /// File generation and offset of the end of the log when the view was opened.
     place: (u64, u64),
-    rows: BTreeMap<RowId, Version>,
+    pub(crate) rows: BTreeMap<RowId, Version>,
     /// The files that contain the records in `rows`. They stay open even after a merge has deleted
     /// them.
-    files: BTreeMap<u64, Arc<dyn File>>,
+    pub(crate) files: BTreeMap<u64, Arc<dyn File>>,
     /// Removed keys by table, with their former slots.
-    removed: BTreeMap<u32, BTreeMap<Box<[u8]>, u32>>,
+    pub(crate) removed: BTreeMap<u32, BTreeMap<Box<[u8]>, u32>>,
     /// Key count at the time of the snapshot, for each table that has changed since.
-    lens: BTreeMap<u32, u64>,
+    pub(crate) lens: BTreeMap<u32, u64>,
     /// Ranges in which the tree has only newer keys, by table.
-    gaps: BTreeMap<u32, KeySpans>,
+    pub(crate) gaps: BTreeMap<u32, KeySpans>,
 }
 
 impl View {

@@ -98,7 +98,7 @@ struct Lost {
 
 /// Why the store ended a snapshot.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// The snapshots exceeded their size limit, given in bytes.
     Limit(u64),
     /// The disk was nearly full, and snapshots kept files.
@@ -170,7 +170,7 @@ impl Snapshots {
     }
 
     /// Sets the bytes of files on a shard that only snapshots still use.
-    pub(super) fn note_held(&self, shard: u8, bytes: u64) {
+    pub(crate) fn note_held(&self, shard: u8, bytes: u64) {
         let mut open = self.open.lock();
         let bytes = if open.by_number.is_empty() { 0 } else { bytes };
         open.held.insert(shard, bytes);
@@ -182,7 +182,7 @@ impl Snapshots {
     }
 
     /// Ends the oldest snapshot whose reads overlap with `reads`. Returns false if there is none.
-    pub(super) fn end_oldest(&self, reads: Reads, cause: Cause) -> bool {
+    pub(crate) fn end_oldest(&self, reads: Reads, cause: Cause) -> bool {
         let oldest = {
             let mut open = self.open.lock();
             let oldest = open.by_number.values().find(|snapshot| snapshot.reads.overlaps(reads));
@@ -216,11 +216,11 @@ impl Snapshots {
 }
 
 impl OpenSnapshot {
-    pub(super) const fn number(&self) -> u64 {
+    pub(crate) const fn number(&self) -> u64 {
         self.number
     }
 
-    pub(super) const fn reads(&self) -> Reads {
+    pub(crate) const fn reads(&self) -> Reads {
         self.reads
     }
 

@@ -2,8 +2,8 @@
 //! the disk runs short.
 
 use crate::shard::Shard;
+use crate::versions::Cause;
 use crate::versions::Reads;
-use crate::versions::registry::Cause;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
