@@ -1,10 +1,9 @@
 //! A shard's copy of the catalogue, and the function that applies changes to it.
 
-use crate::context::is_on_shard;
 use crate::error::Result;
 use slotcask_fixed::FixedTable;
 use slotcask_format::manifest::{TableCheckpoint, TableState};
-use slotcask_format::schema::{Ddl, DdlAction, TableSchema};
+use slotcask_format::schema::{Ddl, DdlAction, Placement, TableSchema};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -103,5 +102,13 @@ impl Catalogue {
             slots: is_small(*table).then(|| entry.slots.clone().unwrap_or_default()),
         };
         self.tables.iter().map(state).collect()
+    }
+}
+
+/// True when the table has keys on `shard`.
+pub fn is_on_shard(schema: &TableSchema, shard: u8) -> bool {
+    match schema.placement {
+        Placement::Hashed => true,
+        Placement::Pinned(pinned) => pinned == shard,
     }
 }

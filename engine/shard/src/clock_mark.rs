@@ -7,7 +7,6 @@
 //! The mark is the name of an empty file, so a rename updates it atomically and needs no free space.
 
 use crate::error::Result;
-use crate::shard::Timer;
 use parking_lot::Mutex;
 use slotcask_format::file_name::{clock_mark, parse_clock_mark};
 use slotcask_format::mutants;
@@ -34,6 +33,11 @@ pub struct ClockMark {
 impl ClockMark {
     const fn lead_ms(self) -> u64 {
         self.time_ms.saturating_sub(self.wall_ms)
+    }
+
+    /// True if a store must record this mark.
+    pub(crate) const fn is_needed(self) -> bool {
+        self.lead_ms() >= LEAD_MIN_MS && self.wall_ms >= WALL_MIN_MS
     }
 
     fn path(self, root: &Path) -> PathBuf {
@@ -101,6 +105,25 @@ impl ClockMarks {
         self.state.lock().marks.last().copied()
     }
 
+    /// Stores the mark that `now` returns, if the lead has changed. A failure is only logged.
+    pub(crate) fn keep(&self, env: &Env, now: impl FnOnce() -> Option<ClockMark>) {
+        let mut state = self.state.lock();
+        let wanted = now();
+        let is_current = match (&state.marks[..], wanted) {
+            ([], None) => true,
+            ([kept], Some(wanted)) => kept.lead_ms().abs_diff(wanted.lead_ms()) < LEAD_MIN_MS,
+            _ => false,
+        };
+        if is_current {
+            return;
+        }
+        let replaced = self.replace(env, &mut state.marks, wanted);
+        if let (Err(error), false) = (&replaced, state.has_failed) {
+            tracing::warn!(%error, "could not record how far the store's time is ahead of the clock");
+        }
+        state.has_failed = replaced.is_err();
+    }
+
     /// Makes `wanted` the only mark, or removes all marks.
     fn replace(
         &self,
@@ -120,43 +143,5 @@ impl ClockMarks {
         }
         *marks = wanted.into_iter().collect();
         Ok(env.disk.sync_dir(root)?)
-    }
-}
-
-impl Timer {
-    /// Returns a mark for this moment, if the store needs one.
-    fn mark(&self, env: &Env) -> Option<ClockMark> {
-        // Read the wall clock last, so that a pause in between cannot look like a lead.
-        let mark = ClockMark { time_ms: self.now_ms(env), wall_ms: env.clock.wall_ms() };
-        let is_needed = mark.lead_ms() >= LEAD_MIN_MS && mark.wall_ms >= WALL_MIN_MS;
-        (is_needed && self.driven.is_none()).then_some(mark)
-    }
-
-    /// Updates the mark of a store that is open for writing, if its lead has changed. A failure is only logged: without
-    /// the mark, values expire later, and the next call retries.
-    pub fn keep_mark(&self, env: &Env) {
-        let mut state = self.marks.state.lock();
-        let wanted = self.mark(env);
-        let is_current = match (&state.marks[..], wanted) {
-            ([], None) => true,
-            ([kept], Some(wanted)) => kept.lead_ms().abs_diff(wanted.lead_ms()) < LEAD_MIN_MS,
-            _ => false,
-        };
-        if is_current {
-            return;
-        }
-        let replaced = self.marks.replace(env, &mut state.marks, wanted);
-        if let (Err(error), false) = (&replaced, state.has_failed) {
-            tracing::warn!(%error, "could not record how far the store's time is ahead of the clock");
-        }
-        state.has_failed = replaced.is_err();
-    }
-
-    /// Gives the store's time to a copy in `root`, whose expiry times depend on it.
-    ///
-    /// # Errors
-    /// Errors of the disk.
-    pub fn pass_on(&self, env: &Env, root: &Path) -> Result<()> {
-        self.mark(env).map_or(Ok(()), |mark| mark.create(env, root))
     }
 }

@@ -1,5 +1,6 @@
 //! Settings that all shards of a store share while they are opened, and small helper functions.
 
+use crate::clock_mark::ClockMark;
 use crate::error::{Error, Result};
 use crate::versions::Snapshots;
 use parking_lot::Mutex;
@@ -8,7 +9,7 @@ use slotcask_fixed::{FixedOptions, GrowthOptions, Loading, ShardIdent, SlotBudge
 use slotcask_format::StoreId;
 use slotcask_format::file_name::HISTORY;
 use slotcask_format::history::History;
-use slotcask_format::schema::{Placement, TableSchema};
+use slotcask_format::schema::TableSchema;
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, Superblock};
 use slotcask_io::{Env, FreeMemory};
 use slotcask_log::recovery::ScanReport;
@@ -67,7 +68,7 @@ pub struct ShardContext {
     /// Ignore the latest time recorded in the shards, and start from the wall clock.
     pub reset_time: bool,
     /// The store's time and the wall clock at one moment, if the store was ahead of that clock.
-    pub clock_mark: Option<crate::ClockMark>,
+    pub clock_mark: Option<ClockMark>,
     /// Number of threads that load each shard.
     pub load_threads: usize,
     /// Whether this is a small store, as used in tests. Its files grow in small steps.
@@ -204,12 +205,4 @@ pub(crate) fn threads_within_limits() -> usize {
 #[inline]
 pub fn index_hash(seed: u64, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, seed)
-}
-
-/// True when the table has keys on `shard`.
-pub fn is_on_shard(schema: &TableSchema, shard: u8) -> bool {
-    match schema.placement {
-        Placement::Hashed => true,
-        Placement::Pinned(pinned) => pinned == shard,
-    }
 }

@@ -6,9 +6,10 @@
 //! removed before the first write.
 
 mod entries;
+pub(crate) mod exact;
 
-use crate::expiry::ExactDeadlines;
 use entries::Entries;
+use exact::ExactDeadlines;
 use slotcask_cask::{Expiring, KeyPlace, Keydir};
 use slotcask_format::{LeaseId, mutants};
 use std::collections::BTreeMap;
@@ -23,6 +24,13 @@ const PART: u64 = 256;
 const SHORTEST_MAX: usize = 8192;
 /// Of two long lists that are joined, the shorter one is copied.
 const SWAPPED_MIN: usize = 64;
+/// The lists are not cleaned up while they have fewer entries than this.
+const STALE_MIN: usize = 1 << 16;
+
+/// Number of entries that triggers the next cleanup, if the last cleanup left `kept` entries.
+pub(crate) fn stale_from(kept: usize) -> usize {
+    kept.saturating_mul(2).max(STALE_MIN)
+}
 
 /// References to values (`T`), grouped into intervals by expiry time. The entry of an overwritten value stays until its
 /// interval ends. The entry is then dropped, or added again under the new expiry time.

@@ -17,14 +17,13 @@ mod space;
 mod stale;
 
 pub(crate) use casks::RemovalCause;
-pub(crate) use exact::ExactDeadlines;
 pub use leased::LeasedKey;
 pub(crate) use space::Freeing;
 pub(crate) use stale::Passes;
 
 use crate::apply::{Change, Row, ShardGuard, WriteBlocked};
 use crate::context::index_hash;
-use crate::deadlines::SlotPlace;
+use crate::deadlines::{SlotPlace, stale_from};
 use crate::error::Result;
 use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
@@ -42,8 +41,6 @@ pub(crate) const EXPIRE_AT_ONCE: usize = 4096;
 pub(crate) const DUE: u64 = 0;
 /// Number of slots to check while holding the shard lock.
 const SLOTS_PER_HOLD: usize = 64;
-/// The lists are not cleaned up while they have fewer entries than this.
-const STALE_MIN: usize = 1 << 16;
 /// An opening checks the memory limits each time it has listed this many slots.
 const SLOTS_PER_CHECK: u32 = 1 << 16;
 const WHAT: &str = "the expiry times of a table";
@@ -246,11 +243,6 @@ impl Shard {
         state.expiry.append(listed);
         state.expiry.kept = state.expiry.len();
     }
-}
-
-/// Number of entries that triggers the next cleanup, if the last cleanup left `kept` entries.
-pub(crate) fn stale_from(kept: usize) -> usize {
-    kept.saturating_mul(2).max(STALE_MIN)
 }
 
 impl ShardState {

@@ -6,6 +6,14 @@
 //!
 //! The [`scan`] module implements scans in key order across all shards.
 
+// The layers, from the bottom up. A module imports only from its own layer and from lower ones.
+//
+// 1. Parts that know no shard: `error`, `timer`, `catalogue`, `deadlines`, `file_usage`, `versions`, `context`, `record_reader`.
+// 2. `state`: the parts that the shard lock protects.
+// 3. `shard`, the handle, with `apply` (writes), `scan`, `expiry` and `merge`. The handle holds their private state.
+// 4. Other work on a running shard: `snapshot`, `checkpoint`, `evict`, `image`, `watches`, `upkeep`, `worker`.
+// 5. `recover` and `opening`, which create shards.
+
 #![forbid(unsafe_code)]
 
 mod apply;
@@ -41,6 +49,7 @@ mod shared;
 mod snapshot;
 mod state;
 mod stats;
+mod timer;
 mod upkeep;
 mod versions;
 mod wakeup;
@@ -52,9 +61,9 @@ pub use apply::{
     Absent, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, Row, ShardGuard, Step,
     TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
 };
-pub use catalogue::{Catalogue, CatalogueEntry};
+pub use catalogue::{Catalogue, CatalogueEntry, is_on_shard};
 pub use clock_mark::{ClockMark, ClockMarks};
-pub use context::{Budgets, ShardContext, index_hash, is_on_shard, small_bytes};
+pub use context::{Budgets, ShardContext, index_hash, small_bytes};
 pub use deadlines::SlotPlace;
 pub use error::{Error, Result};
 pub use expiry::LeasedKey;
@@ -67,11 +76,12 @@ pub use recover::{OpenedShard, Redo};
 pub use report::{RecoveryReport, ShardRecovery};
 pub use scan_lengths::ScanLength;
 pub use scrub::ScrubReport;
-pub use shard::{Shard, ShardOptions, Timer, Upkeep};
+pub use shard::{Shard, ShardOptions, Upkeep};
 pub use shared::{CaskShared, EXTENSION_ROOM, TableHead, TableInfo, TableShared};
 pub use snapshot::{OpenFiles, PastRow};
 pub use state::{NewTable, ShardState};
 pub use stats::ShardStats;
+pub use timer::Timer;
 pub use versions::{
     KeySpan, KeySpans, OpenSnapshot, Past, ReadSet, ReadSetId, Reads, SnapshotStats, Snapshots,
 };

@@ -8,6 +8,7 @@ use crate::merge::job::MergeJob;
 use crate::merge::loan::Desk;
 use crate::record_reader::RecordReader;
 use crate::state::ShardState;
+use crate::timer::Timer;
 use crate::versions::Snapshots;
 use crate::wakeup::Wakeup;
 use parking_lot::{Mutex, RwLock};
@@ -109,55 +110,6 @@ pub struct Shard {
     pub watched: RwLock<BTreeSet<u32>>,
     /// The epochs of the store.
     pub history: Mutex<History>,
-}
-
-/// The clock for expiry. It starts at or after the latest recorded time, and does not change when the wall clock is
-/// set.
-#[derive(Debug)]
-pub struct Timer {
-    /// Time of the opening since 1970. It keeps sub-millisecond precision, so that the store's time
-    /// does not lag behind the wall clock from which callers compute expiry times.
-    pub base: Duration,
-    /// Time of the opening on the monotonic clock.
-    pub opened: Duration,
-    /// The current time in milliseconds since 1970, if the store's owner sets the time explicitly.
-    /// The clock is then ignored.
-    pub driven: Option<AtomicU64>,
-    /// Records how far this clock is ahead of the wall clock.
-    pub marks: crate::ClockMarks,
-}
-
-thread_local! {
-    /// Per-thread time override for stores with a driven time. It applies if it is later than the
-    /// store's own time.
-    static AHEAD_MS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
-}
-
-impl Timer {
-    /// Runs `f` with the time of driven stores advanced to `time_ms`, on this thread only.
-    pub fn ahead<T>(time_ms: u64, f: impl FnOnce() -> T) -> T {
-        struct Restore(u64);
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                AHEAD_MS.set(self.0);
-            }
-        }
-        let _restore = Restore(AHEAD_MS.replace(time_ms));
-        f()
-    }
-
-    /// The current time in milliseconds since 1970.
-    pub fn now_ms(&self, env: &Env) -> u64 {
-        crate::one_time::now_ms(|| self.clock_ms(env))
-    }
-
-    fn clock_ms(&self, env: &Env) -> u64 {
-        if let Some(driven) = &self.driven {
-            return driven.load(Ordering::Acquire).max(AHEAD_MS.get());
-        }
-        let elapsed = env.clock.monotonic().saturating_sub(self.opened);
-        u64::try_from(self.base.saturating_add(elapsed).as_millis()).unwrap_or(u64::MAX)
-    }
 }
 
 /// State of the upkeep.

@@ -1,17 +1,17 @@
 //! The state that the shard lock protects, apart from the log.
 
-use crate::apply::MemoryState;
 use crate::catalogue::{Catalogue, Tables};
 use crate::deadlines::{Deadlines, RecordDeadlines, SlotPlace};
 use crate::error::Result;
 use crate::file_usage::FileUsage;
-use crate::versions::Past;
+use crate::versions::{Past, ReadSet, ReadSetId};
 use slotcask_cask::Keydir;
 use slotcask_fixed::FixedTable;
 use slotcask_format::manifest::DataFileState;
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
 use slotcask_format::schema::{Ddl, TableSchema};
+use slotcask_io::NoMemory;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -57,6 +57,25 @@ pub struct ShardState {
     pub past: Option<Box<Past>>,
 }
 
+/// The result of the last check of the memory limits.
+#[derive(Debug, Default)]
+pub struct MemoryState {
+    /// Writers fill a flush to this size without a check; 0 while memory is short.
+    pub(crate) unchecked_len: usize,
+    /// Log position from which the next check is due.
+    pub(crate) due: u64,
+    pub(crate) shortage: Option<Shortage>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shortage {
+    pub(crate) error: NoMemory,
+    /// Puts of existing rows are refused too.
+    pub(crate) is_severe: bool,
+    /// The number of removed rows at the start of the shortage, plus the new rows since.
+    pub(crate) spent: u64,
+}
+
 /// Write counters. They are updated under the shard lock, so they need no atomics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counters {
@@ -97,6 +116,18 @@ impl ShardState {
     #[inline]
     pub(crate) fn has_cask(&self, id: u32) -> bool {
         self.casks.contains_key(&id) && self.interrupted != id
+    }
+
+    /// Returns whether no write has changed a read since the read was added to this set.
+    #[must_use]
+    pub fn reads_hold(&self, id: ReadSetId) -> bool {
+        let set = self.past.as_ref().and_then(|past| past.read_sets.open.get(&id));
+        set.is_some_and(|set| !set.is_outdated)
+    }
+
+    /// The read set `id`, unless it was closed.
+    pub fn read_set(&mut self, id: ReadSetId) -> Option<&mut ReadSet> {
+        self.past.as_mut()?.read_sets.open.get_mut(&id)
     }
 
     pub(crate) fn set_table(&mut self, id: u32, table: Option<FixedTable>) {

@@ -18,18 +18,18 @@
 //! them, and the space is freed when the last reader ends.
 
 mod gaps;
+mod previous;
 mod read_sets;
 mod registry;
 mod spans;
 
+pub(crate) use previous::{Known, Old, OldValue};
 pub use read_sets::{ReadSet, ReadSetId};
 pub(crate) use registry::Cause;
 pub use registry::{OpenSnapshot, Reads, SnapshotStats, Snapshots};
 pub use spans::{KeySpan, KeySpans};
 
-use crate::apply::{PreviousValues, ShardGuard};
 use crate::deadlines::SlotPlace;
-use crate::shard::Shard;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_format::mutants;
 use slotcask_io::File;
@@ -46,12 +46,12 @@ const VERSION_SIZE: u64 = 128;
 #[derive(Debug, Default)]
 pub struct Past {
     /// Previous values for watchers.
-    pub(crate) watched: PreviousValues,
+    pub(crate) watched: previous::PreviousValues,
     /// Views of snapshots, oldest first.
     pub(crate) views: Vec<View>,
     /// Number of keys that were inserted outside the known gaps.
     inserts: u64,
-    read_sets: read_sets::ReadSets,
+    pub(crate) read_sets: read_sets::ReadSets,
 }
 
 /// Identifies a row: by slot in a fixed table, by key hash in a cask table.
@@ -156,6 +156,19 @@ impl Past {
 
     pub(crate) fn has_views(&self) -> bool {
         !self.views.is_empty()
+    }
+
+    /// Adds the view of a snapshot that sees the sequences up to `last`. `place` is the end of the log.
+    pub(crate) fn open_view(
+        &mut self,
+        of: &Arc<OpenSnapshot>,
+        shard: u8,
+        last: u64,
+        place: (u64, u64),
+    ) {
+        let (rows, files, removed, lens, gaps) = Default::default();
+        let snapshot = Arc::clone(of);
+        self.views.push(View { snapshot, shard, last, place, rows, files, removed, lens, gaps });
     }
 
     /// True if a view has saved a version of `row`.
@@ -296,7 +309,7 @@ impl Past {
 
     /// Moves a batch of versions from a closed snapshot to older snapshots that can see them. Returns the closed view
     /// once it is empty, so that the caller can drop it. The `bool` tells whether work remains.
-    fn release(&mut self, snapshots: &Snapshots) -> (Option<View>, bool) {
+    pub(crate) fn release(&mut self, snapshots: &Snapshots) -> (Option<View>, bool) {
         let Some(closed) = self.views.iter().position(|view| !view.snapshot.is_open()) else {
             return (None, false);
         };
@@ -350,47 +363,5 @@ impl Past {
             }
         }
         (Some(view), true)
-    }
-}
-
-impl ShardGuard<'_> {
-    /// Opens the view of a snapshot. Returns the last sequence that the snapshot sees.
-    pub fn open_view(&mut self, snapshot: &Arc<OpenSnapshot>) -> u64 {
-        let (place, shard) = (self.end_place(), self.shard.number);
-        let last = self.last_sequence() - u64::from(mutants::active("snapshot_splits_batch"));
-        let view = View {
-            snapshot: Arc::clone(snapshot),
-            shard,
-            last,
-            place,
-            rows: BTreeMap::new(),
-            files: BTreeMap::new(),
-            removed: BTreeMap::new(),
-            lens: BTreeMap::new(),
-            gaps: BTreeMap::new(),
-        };
-        self.state().past.get_or_insert_default().views.push(view);
-        last
-    }
-}
-
-impl Shard {
-    /// Frees the versions of closed snapshots, except those that older snapshots can see.
-    pub fn release_snapshots(&self) {
-        loop {
-            let mut guard = self.lock();
-            let state = guard.state();
-            let Some(past) = state.past.as_deref_mut() else { return };
-            let (view, more) = past.release(&self.snapshots);
-            if past.is_idle() {
-                state.past = None;
-            }
-            // Dropping a large view is slow, so release the lock first.
-            drop(guard);
-            drop(view);
-            if !more {
-                return;
-            }
-        }
     }
 }

@@ -13,6 +13,7 @@
 
 use crate::apply::{ShardGuard, WriteBlocked};
 use crate::error::Error;
+use crate::state::{MemoryState, Shortage};
 use slotcask_cask::{Cache, Keydir};
 use slotcask_format::hint::HintEntry;
 use slotcask_io::{FreeMemory, NoMemory, table_bytes};
@@ -36,25 +37,6 @@ const OPENING_PART: u64 = 8;
 const CACHE_PART: i64 = 4;
 /// The log streams only if this many bytes are spare.
 const STREAM_SPARE: i64 = 256 << 20;
-
-/// The result of the last check of the memory limits.
-#[derive(Debug, Default)]
-pub struct MemoryState {
-    /// Writers fill a flush to this size without a check; 0 while memory is short.
-    unchecked_len: usize,
-    /// Log position from which the next check is due.
-    due: u64,
-    shortage: Option<Shortage>,
-}
-
-#[derive(Debug)]
-struct Shortage {
-    error: NoMemory,
-    /// Puts of existing rows are refused too.
-    is_severe: bool,
-    /// The number of removed rows at the start of the shortage, plus the new rows since.
-    spent: u64,
-}
 
 /// Returns the bytes that cask tables may allocate for `size` bytes of records.
 ///

@@ -36,7 +36,6 @@ pub use run::{Hashed, Paged};
 pub use wait::{WaitPolicy, WriteBlocked};
 
 pub(crate) use keydir::{follow_key, follow_range_delete, follow_record};
-pub(crate) use memory::{CHECK_BYTES, MemoryState, growth_for};
+pub(crate) use memory::{CHECK_BYTES, growth_for};
 pub(crate) use posted::Posts;
-pub(crate) use previous::{Known, Old, OldValue, PreviousValues};
 pub(crate) use range::EXPIRED;

@@ -6,82 +6,12 @@ use crate::context::index_hash;
 use crate::deadlines::SlotPlace;
 use crate::scan::Source;
 use crate::state::ShardState;
-use crate::versions::{Past, RowId};
-use slotcask_cask::Location;
+use crate::versions::{KeySpan, Known, Old, OldValue, Past, RowId};
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
 use slotcask_format::slot::SlotKind;
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
-
-/// Maximum memory per shard for previous values and their locations, in bytes.
-const SIZE_MAX: usize = 1 << 20;
-
-/// The previous values of the most recent changes to watched tables.
-#[derive(Debug, Default)]
-pub struct PreviousValues {
-    /// For each table, the first sequence whose previous value is known.
-    pub(crate) since: BTreeMap<u32, u64>,
-    /// The previous values, by ascending sequence. If a change is not listed, its key had no previous value.
-    changes: VecDeque<(u64, Old)>,
-    size: usize,
-}
-
-/// A replaced value.
-#[derive(Debug, Clone)]
-pub(crate) struct Old {
-    pub value: OldValue,
-    /// Time of the change. A previous value that had expired by then is treated as absent. 0 if the
-    /// change is the expiry itself.
-    pub now_ms: u64,
-}
-
-#[derive(Debug, Clone)]
-pub(crate) enum OldValue {
-    /// Copy of a slot's value, and its expiry time; 0 for no expiry.
-    Copied(Arc<[u8]>, u64),
-    /// Location of the record in the log or in a data file. The file may have been deleted since.
-    At(Location),
-}
-
-/// The result of looking up the previous value of a change.
-#[derive(Debug)]
-pub(crate) enum Known {
-    Unknown,
-    Nothing,
-    Old(Old),
-}
-
-impl PreviousValues {
-    pub(crate) fn add(&mut self, sequence: u64, old: Old) {
-        self.size += size_of(&old);
-        self.changes.push_back((sequence, old));
-        while self.size > SIZE_MAX
-            && let Some((forgotten, old)) = self.changes.pop_front()
-        {
-            self.size -= size_of(&old);
-            self.since.values_mut().for_each(|since| *since = (*since).max(forgotten + 1));
-        }
-    }
-
-    pub(crate) fn find(&self, table: u32, sequence: u64) -> Known {
-        if self.since.get(&table).is_none_or(|since| sequence < *since) {
-            return Known::Unknown;
-        }
-        match self.changes.binary_search_by_key(&sequence, |(at, _)| *at) {
-            Ok(at) => Known::Old(self.changes[at].1.clone()),
-            Err(_) => Known::Nothing,
-        }
-    }
-}
-
-fn size_of(old: &Old) -> usize {
-    let copied = match &old.value {
-        OldValue::Copied(value, _) => value.len(),
-        OldValue::At(_) => 0,
-    };
-    copied + std::mem::size_of::<(u64, Old)>()
-}
+use slotcask_ordered::{Direction, Wanted};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 impl ShardGuard<'_> {
     /// Saves the version that the change at `sequence` replaces, for watchers and snapshots.
@@ -134,7 +64,8 @@ impl ShardGuard<'_> {
                 past.note_changed(at.table, hash, inserted);
                 past.note_len(at.table, table.len());
                 if let Some(key) = inserted {
-                    past.note_inserted(at.table, key, || table.order().cloned().map(Source::Fixed));
+                    let gap = || gap_around(&Source::Fixed(table.order()?.clone()), key);
+                    past.note_inserted(at.table, key, gap);
                 }
                 if before.is_none() {
                     return;
@@ -151,7 +82,8 @@ impl ShardGuard<'_> {
                 let inserted = put.filter(|_| current.is_none() && keydir.ordered().is_some());
                 past.note_changed(table, || hash.stored, inserted);
                 if let Some(key) = inserted {
-                    past.note_inserted(table, key, || casks.get(&table).cloned().map(Source::Cask));
+                    let gap = || gap_around(&Source::Cask(casks.get(&table)?.clone()), key);
+                    past.note_inserted(table, key, gap);
                 }
                 let found = current.and_then(|at| Some((at, files.entry(at.generation())?)));
                 let since = found.as_ref().map_or(0, |(_, (_, since))| *since);
@@ -197,4 +129,24 @@ impl ShardState {
         (meta.kind == SlotKind::Live)
             .then(|| OldValue::Copied(table.row_of(at.slot)[key_len..].into(), meta.deadline_ms))
     }
+}
+
+/// Returns the range between the neighbours of `key`. `None` if the tree has the key: a cask table retains expired
+/// keys, which a snapshot may still see.
+fn gap_around(order: &Source, key: &[u8]) -> Option<KeySpan> {
+    let neighbour = |range, direction| {
+        let mut chunk = order.chunk();
+        order.read(range, direction, 1, Wanted::Keys, &mut chunk);
+        chunk.keys.iter().next().map(<[u8]>::to_vec)
+    };
+    let above = neighbour((Included(key), Unbounded), Direction::Ascending);
+    if above.as_deref() == Some(key) {
+        return None;
+    }
+    let below = neighbour((Unbounded, Excluded(key)), Direction::Descending);
+    let from = match below.as_deref() {
+        Some(below) if mutants::active("snapshot_gap_too_wide") => Included(below),
+        below => below.map_or(Unbounded, Excluded),
+    };
+    Some(KeySpan::of(from, above.as_deref().map_or(Unbounded, Excluded)))
 }

@@ -4,9 +4,8 @@
 //! The expiry lists may contain keys that have been overwritten. Only a key's current record
 //! counts: a later put without the lease detaches the key.
 
-use crate::deadlines::SlotPlace;
+use crate::deadlines::{SlotPlace, stale_from};
 use crate::error::Result;
-use crate::expiry::stale_from;
 use crate::shard::Shard;
 use crate::state::ShardState;
 use slotcask_cask::{KeyHash, Keydir, Location};

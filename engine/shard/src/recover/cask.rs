@@ -1,11 +1,11 @@
 //! Recovers cask tables: loads the keydirs from hints, then applies the log.
 
 use crate::apply::{CHECK_BYTES, follow_range_delete, follow_record, growth_for};
-use crate::context::{ShardContext, is_on_shard};
-use crate::deadlines::RecordDeadlines;
+use crate::catalogue::is_on_shard;
+use crate::context::ShardContext;
+use crate::deadlines::exact::ExactDeadlines;
+use crate::deadlines::{RecordDeadlines, stale_from};
 use crate::error::{Error, Result};
-use crate::expiry::ExactDeadlines;
-use crate::expiry::stale_from;
 use crate::file_usage::{FileUsage, FileUse};
 use slotcask_cask::{
     Cache, CaskError, Expiring, FrameReader, KeyHash, KeyPlace, Keydir, Location, TableToLoad,

@@ -1,6 +1,7 @@
 //! Completes an interrupted change of the catalogue in memory, for stores that are opened for reading.
 
-use crate::context::{ShardContext, index_hash, is_on_shard};
+use crate::catalogue::is_on_shard;
+use crate::context::{ShardContext, index_hash};
 use crate::error::{Error, Result};
 use crate::recover::ReadShard;
 use crate::state::NewTable;

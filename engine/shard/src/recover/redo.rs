@@ -1,7 +1,7 @@
 //! Applies the log to the loaded tables.
 
-use crate::catalogue::{Catalogue, CatalogueEntry, Tables};
-use crate::context::{ShardContext, index_hash, is_on_shard};
+use crate::catalogue::{Catalogue, CatalogueEntry, Tables, is_on_shard};
+use crate::context::{ShardContext, index_hash};
 use crate::error::{Error, Result};
 use crate::recover::cask::CaskRedo;
 use crate::report::ShardRecovery;

@@ -2,8 +2,7 @@
 //! the disk runs short.
 
 use crate::shard::Shard;
-use crate::versions::Cause;
-use crate::versions::Reads;
+use crate::versions::{Cause, Reads};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -6,11 +6,7 @@
 //!
 //! Gaps only save time, so writers record a sample of them, in bounded memory.
 
-use crate::scan::Source;
 use crate::versions::{KeySpan, KeySpans, Past, View};
-use slotcask_format::mutants;
-use slotcask_ordered::{Direction, Wanted};
-use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::Range;
 
 /// The inserts outside known gaps that always record their gap. Scans step over the few earlier ones quickly.
@@ -30,12 +26,12 @@ impl View {
 }
 
 impl Past {
-    /// May record the gap in which `key` is about to be inserted. `order` returns the table's sorted keys.
+    /// May record the gap in which `key` is about to be inserted. `find` returns that gap.
     pub(crate) fn note_inserted(
         &mut self,
         table: u32,
         key: &[u8],
-        order: impl FnOnce() -> Option<Source>,
+        find: impl FnOnce() -> Option<KeySpan>,
     ) {
         let Some(newest) = self.reader_of_keys(self.views.len(), table) else { return };
         let view = &mut self.views[newest];
@@ -47,28 +43,8 @@ impl Past {
         let is_sample =
             self.inserts.wrapping_mul(0x9e37_79b9_7f4a_7c15).leading_zeros() >= SAMPLE_BITS;
         let is_due = ALWAYS.contains(&self.inserts) || self.inserts >= ALWAYS.end && is_sample;
-        if is_due && let Some(gap) = order().and_then(|order| gap_around(&order, key)) {
+        if is_due && let Some(gap) = find() {
             view.add_gap(table, gap);
         }
     }
-}
-
-/// Returns the range between the neighbours of `key`. `None` if the tree has the key: a cask table retains expired
-/// keys, which a snapshot may still see.
-fn gap_around(order: &Source, key: &[u8]) -> Option<KeySpan> {
-    let neighbour = |range, direction| {
-        let mut chunk = order.chunk();
-        order.read(range, direction, 1, Wanted::Keys, &mut chunk);
-        chunk.keys.iter().next().map(<[u8]>::to_vec)
-    };
-    let above = neighbour((Included(key), Unbounded), Direction::Ascending);
-    if above.as_deref() == Some(key) {
-        return None;
-    }
-    let below = neighbour((Unbounded, Excluded(key)), Direction::Descending);
-    let from = match below.as_deref() {
-        Some(below) if mutants::active("snapshot_gap_too_wide") => Included(below),
-        below => below.map_or(Unbounded, Excluded),
-    };
-    Some(KeySpan::of(from, above.as_deref().map_or(Unbounded, Excluded)))
 }

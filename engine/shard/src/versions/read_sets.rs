@@ -1,8 +1,6 @@
 //! The reads of long transactions. Each write checks whether it changes one of them, so that a transaction learns of a
 //! conflict without comparing its reads again.
 
-use crate::apply::ShardGuard;
-use crate::state::ShardState;
 use crate::versions::{KeySpan, KeySpans, Past};
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,7 +12,7 @@ pub struct ReadSetId(u64);
 #[derive(Debug, Default)]
 pub struct ReadSet {
     tables: BTreeMap<u32, TableReads>,
-    is_outdated: bool,
+    pub(crate) is_outdated: bool,
 }
 
 #[derive(Debug, Default)]
@@ -39,12 +37,18 @@ impl ReadSet {
 
 /// The read sets of a shard.
 #[derive(Debug, Default)]
-pub(super) struct ReadSets {
+pub(crate) struct ReadSets {
     next: u64,
-    open: BTreeMap<ReadSetId, ReadSet>,
+    pub(crate) open: BTreeMap<ReadSetId, ReadSet>,
 }
 
 impl ReadSets {
+    pub(crate) fn open(&mut self) -> ReadSetId {
+        self.next += 1;
+        self.open.insert(ReadSetId(self.next), ReadSet::default());
+        ReadSetId(self.next)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
@@ -71,37 +75,5 @@ impl Past {
                     || inserted.is_some_and(|key| reads.spans.contains(key))
             });
         }
-    }
-}
-
-impl ShardState {
-    /// Returns whether no write has changed a read since the read was added to this set.
-    #[must_use]
-    pub fn reads_hold(&self, id: ReadSetId) -> bool {
-        let set = self.past.as_ref().and_then(|past| past.read_sets.open.get(&id));
-        set.is_some_and(|set| !set.is_outdated)
-    }
-
-    /// The read set `id`, unless it was closed.
-    pub fn read_set(&mut self, id: ReadSetId) -> Option<&mut ReadSet> {
-        self.past.as_mut()?.read_sets.open.get_mut(&id)
-    }
-}
-
-impl ShardGuard<'_> {
-    /// Opens an empty read set. The caller must close it.
-    pub fn open_read_set(&mut self) -> ReadSetId {
-        let sets = &mut self.state().past.get_or_insert_default().read_sets;
-        sets.next += 1;
-        sets.open.insert(ReadSetId(sets.next), ReadSet::default());
-        ReadSetId(sets.next)
-    }
-
-    /// Closes a read set. Returns it, so that the caller can free it without the lock.
-    pub fn close_read_set(&mut self, id: ReadSetId) -> Option<ReadSet> {
-        let state = self.state();
-        let set = state.past.as_mut()?.read_sets.open.remove(&id);
-        state.past.take_if(|past| past.is_idle());
-        set
     }
 }

@@ -1,7 +1,7 @@
 //! Gives the hub of the watches access to the shards.
 
-use crate::apply::{Known, Old, OldValue};
 use crate::shard::Shard;
+use crate::versions::{Known, Old, OldValue};
 use parking_lot::Mutex;
 use slotcask_format::history::{Epoch, History};
 use slotcask_format::record::{Record, RecordKind};

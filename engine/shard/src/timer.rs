@@ -1,0 +1,78 @@
+//! The clock that decides about expiry.
+
+use crate::clock_mark::{ClockMark, ClockMarks};
+use crate::error::Result;
+use slotcask_io::Env;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The clock for expiry. It starts at or after the latest recorded time, and does not change when the wall clock is
+/// set.
+#[derive(Debug)]
+pub struct Timer {
+    /// Time of the opening since 1970. It keeps sub-millisecond precision, so that the store's time
+    /// does not lag behind the wall clock from which callers compute expiry times.
+    pub base: Duration,
+    /// Time of the opening on the monotonic clock.
+    pub opened: Duration,
+    /// The current time in milliseconds since 1970, if the store's owner sets the time explicitly.
+    /// The clock is then ignored.
+    pub driven: Option<AtomicU64>,
+    /// Records how far this clock is ahead of the wall clock.
+    pub marks: ClockMarks,
+}
+
+thread_local! {
+    /// Per-thread time override for stores with a driven time. It applies if it is later than the
+    /// store's own time.
+    static AHEAD_MS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+impl Timer {
+    /// Runs `f` with the time of driven stores advanced to `time_ms`, on this thread only.
+    pub fn ahead<T>(time_ms: u64, f: impl FnOnce() -> T) -> T {
+        struct Restore(u64);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                AHEAD_MS.set(self.0);
+            }
+        }
+        let _restore = Restore(AHEAD_MS.replace(time_ms));
+        f()
+    }
+
+    /// The current time in milliseconds since 1970.
+    pub fn now_ms(&self, env: &Env) -> u64 {
+        crate::one_time::now_ms(|| self.clock_ms(env))
+    }
+
+    fn clock_ms(&self, env: &Env) -> u64 {
+        if let Some(driven) = &self.driven {
+            return driven.load(Ordering::Acquire).max(AHEAD_MS.get());
+        }
+        let elapsed = env.clock.monotonic().saturating_sub(self.opened);
+        u64::try_from(self.base.saturating_add(elapsed).as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Returns a mark for this moment, if the store needs one.
+    fn mark(&self, env: &Env) -> Option<ClockMark> {
+        // Read the wall clock last, so that a pause in between cannot look like a lead.
+        let mark = ClockMark { time_ms: self.now_ms(env), wall_ms: env.clock.wall_ms() };
+        (mark.is_needed() && self.driven.is_none()).then_some(mark)
+    }
+
+    /// Updates the mark of a store that is open for writing, if its lead has changed. A failure is only logged: without
+    /// the mark, values expire later, and the next call retries.
+    pub fn keep_mark(&self, env: &Env) {
+        self.marks.keep(env, || self.mark(env));
+    }
+
+    /// Gives the store's time to a copy in `root`, whose expiry times depend on it.
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn pass_on(&self, env: &Env, root: &Path) -> Result<()> {
+        self.mark(env).map_or(Ok(()), |mark| mark.create(env, root))
+    }
+}
