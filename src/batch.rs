@@ -7,7 +7,7 @@ mod search;
 pub use ledger::Savepoint;
 
 use crate::cask::CaskTable;
-use crate::map::{MapTable, either};
+use crate::either::{MapTable, either};
 use crate::options::WriteOptions;
 use crate::store::{Store, StoreInner};
 use crate::table::Table;

@@ -1,7 +1,11 @@
 //! Fixed tables with Rust types as keys and values.
 
+mod range;
+
+pub use range::MapRange;
+
+use crate::either::MapTable;
 use crate::expiry::Expiry;
-use crate::map::MapTable;
 use crate::options::{TableOptions, WriteOptions};
 use crate::store::Store;
 use crate::table::{Iter, Route, Table};

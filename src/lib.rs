@@ -38,6 +38,7 @@ mod conditional;
 mod copy;
 #[doc(hidden)]
 pub mod driven;
+mod either;
 mod error_fuse;
 mod expiry;
 mod fixed_map;
@@ -59,14 +60,16 @@ mod table;
 mod ticket;
 pub mod tools;
 mod transact;
+mod view;
 pub mod watch;
 mod write;
 
 pub use batch::{Batch, BatchTable};
 pub use cask::{CaskIter, CaskOptions, CaskTable, Compression, KeyPages};
 pub use copy::BackupReport;
+pub use either::MapTable;
 pub use expiry::Expiry;
-pub use fixed_map::{FixedKey, FixedMap, FixedMapIter, FixedValue};
+pub use fixed_map::{FixedKey, FixedMap, FixedMapIter, FixedValue, MapRange};
 #[cfg(feature = "replication")]
 pub use follower::{
     CopyProgress, Follower, FollowerOptions, FollowerShard, FollowerState, FollowerStatus,
@@ -79,7 +82,7 @@ pub use leader::{
 };
 pub use lease::{LeasedKey, Leases};
 pub use lock::{Held, Lock};
-pub use map::{Map, MapTable};
+pub use map::{Map, MapTableView, MapView};
 /// Leader, follower and backup without threads and connections, for simulations.
 #[cfg(feature = "replication")]
 #[doc(hidden)]
@@ -91,7 +94,7 @@ pub use options::{
     ADDRESS_SPACE_DEFAULT, Durability, LOCK_TIMEOUT_DEFAULT, Options, SCRUB_RATE_DEFAULT,
     SLOT_COUNT_MAX_DEFAULT, SNAPSHOT_SIZE_DEFAULT, TableOptions, VALUE_CACHE_DEFAULT, WriteOptions,
 };
-pub use ordered::{Keys, MapRange, OrderedTable, Page, Range};
+pub use ordered::{Keys, OrderedTable, Page, Range};
 #[doc(inline)]
 pub use slotcask_cask::{CacheLimits, Eviction};
 #[doc(inline)]
@@ -112,12 +115,13 @@ pub use slotcask_typed::Serde;
 pub use slotcask_typed::{
     AsKey, AsValue, Key, KeyPrefix, KeyRange, OwnKey, Pairs, Place, Plain, TransactTable, Value,
 };
-pub use snapshot::{MapTableView, MapView, Snapshot, TableView};
+pub use snapshot::Snapshot;
 pub use stats::Stats;
 pub use store::Store;
 pub use table::{Iter, Table};
 pub use ticket::Ticket;
 pub use transact::Transaction;
+pub use view::TableView;
 /// The crate with the traits that the types of [`FixedMap`] and [`Plain`] implement.
 pub use zerocopy;
 #[doc(hidden)]

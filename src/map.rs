@@ -7,14 +7,15 @@
 mod backend;
 mod byte_table;
 mod scan;
-mod table;
+mod view;
+mod whole;
 
-pub(crate) use byte_table::range;
-pub(crate) use scan::Scan;
-pub use table::MapTable;
-pub(crate) use table::either;
+use byte_table::range;
+use scan::Scan;
+pub use view::{MapTableView, MapView};
 
 use crate::cask::{CaskOptions, CaskTable};
+use crate::either::MapTable;
 use crate::options::{Durability, TableOptions, WriteOptions};
 use crate::store::{NamedTable, Store};
 use crate::table::Table;

@@ -1,25 +1,12 @@
 //! Snapshots: all tables of a store as they were at one moment, while writers continue.
 
-mod cask;
-mod fixed;
-mod map;
-mod record;
-mod whole;
-
-pub use map::{MapTableView, MapView};
-pub(crate) use whole::whole;
-
-use crate::cask::CaskTable;
-use crate::ordered::{OrderedTable, Pair, Range};
 use crate::store::{Store, StoreInner, refuse_in_update};
 use crate::table::Table;
-use slotcask_cask::{KeyHash, Keydir, Location};
-use slotcask_fixed::SlotReader;
+use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
 use slotcask_shard::scan::{PastOrder, Source};
 use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard};
 use std::fmt;
-use std::ops::RangeBounds;
 use std::sync::Arc;
 
 /// All tables of a store as they were at one moment; see [`Store::snapshot`]. Cheap to clone. It ends when all clones
@@ -38,97 +25,6 @@ struct SnapshotInner {
     /// File generation and offset of the end of the log, by shard.
     ends: Vec<(u64, u64)>,
     now_ms: u64,
-}
-
-/// A table as it was at the moment of a snapshot: `table.at(&snapshot)`.
-#[derive(Debug, Clone)]
-pub struct TableView<T> {
-    pub(crate) table: T,
-    pub(crate) snapshot: Snapshot,
-}
-
-macro_rules! view {
-    ($table:ty, $parts:ident, $part:ty) => {
-        impl TableView<$table> {
-            /// Number of keys, including keys that had expired but were not reclaimed yet.
-            ///
-            /// # Errors
-            /// [`Error::SnapshotOver`], [`Error::TableDropped`], [`Error::Closed`], [`Error::Reentered`].
-            pub fn len(&self) -> Result<u64> {
-                self.check()?;
-                refuse_in_update()?;
-                let parts = self.table.shared.$parts.iter().enumerate();
-                let parts = parts.filter_map(|(shard, part)| Some((shard, part.as_ref()?)));
-                let id = self.table.shared.id;
-                let len = |(shard, part): (usize, &Arc<$part>)| match self.snapshot.shard(shard) {
-                    Some((shard, open)) => shard.len_at(open, id, || part.len()),
-                    None => Ok(part.len()),
-                };
-                parts.map(len).sum()
-            }
-
-            /// Returns whether the table had no keys at the snapshot.
-            ///
-            /// # Errors
-            /// As `len`.
-            pub fn is_empty(&self) -> Result<bool> {
-                Ok(self.len()? == 0)
-            }
-
-            pub(crate) fn check(&self) -> Result<()> {
-                self.table.check_readable()?;
-                self.snapshot.check(&self.table.store, self.table.shared.id)
-            }
-        }
-    };
-}
-
-view!(Table, readers, SlotReader);
-view!(CaskTable, keydirs, Keydir);
-
-impl<T> TableView<T>
-where
-    Self: OrderedTable,
-{
-    /// Returns all pairs, sorted by key. This and the following methods require an ordered table.
-    ///
-    /// # Errors
-    /// [`Error::NotOrdered`], [`Error::SnapshotOver`], [`Error::TableDropped`], [`Error::Closed`].
-    pub fn scan(&self) -> Result<Range<Self>> {
-        self.prefix([])
-    }
-
-    /// Returns the pairs whose keys lie within `bounds`, sorted by key; [`Range::descending`] reverses the order.
-    ///
-    /// # Errors
-    /// As `scan`.
-    pub fn range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<Range<Self>> {
-        Range::new(self, bounds)
-    }
-
-    /// Returns the pairs whose keys begin with `prefix`, sorted by key.
-    ///
-    /// # Errors
-    /// As `scan`.
-    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Range<Self>> {
-        Range::of_prefix(self, prefix.as_ref())
-    }
-
-    /// Returns the pair with the lowest key.
-    ///
-    /// # Errors
-    /// As `scan`.
-    pub fn first(&self) -> Result<Option<Pair>> {
-        self.scan()?.next().transpose()
-    }
-
-    /// Returns the pair with the highest key.
-    ///
-    /// # Errors
-    /// As `scan`.
-    pub fn last(&self) -> Result<Option<Pair>> {
-        self.scan()?.descending().next().transpose()
-    }
 }
 
 impl fmt::Debug for Snapshot {
@@ -193,7 +89,7 @@ impl Snapshot {
     }
 
     /// Returns a shard together with the snapshot's shared state; `None` in read-only stores.
-    fn shard(&self, shard: usize) -> Option<(&Shard, &OpenSnapshot)> {
+    pub(crate) fn shard(&self, shard: usize) -> Option<(&Shard, &OpenSnapshot)> {
         Some((self.inner.store.shards.get(shard)?, self.inner.open.as_ref()?))
     }
 

@@ -1,7 +1,7 @@
 //! Applies records from another store's log, in order.
 
 use crate::cask::CaskTable;
-use crate::map::{MapTable, either};
+use crate::either::{MapTable, either};
 use crate::store::{NamedTable, Store, StoreInner};
 use crate::table::Table;
 use crate::write::WriteTable;

@@ -1,7 +1,8 @@
 //! Changes to a store that joins or leaves a cluster. No other thread may use the store meanwhile.
 
 use crate::cask::CaskOptions;
-use crate::map::{Map, MapTable, TYPES};
+use crate::either::MapTable;
+use crate::map::{Map, TYPES};
 use crate::options::WriteOptions;
 use crate::store::Store;
 use slotcask_format::history::{Epoch, EpochKind};

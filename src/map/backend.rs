@@ -1,6 +1,6 @@
 //! Typed maps in transactions. All calls go to the underlying table.
 
-use super::table::{MapTable, either};
+use crate::either::{MapTable, either};
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
 use crate::transact::{Read, TransactionBackend};

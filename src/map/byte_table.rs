@@ -2,13 +2,14 @@
 
 use super::FIXED_ROW_MAX;
 use super::scan::Scan;
-use super::table::{MapTable, either};
+use super::whole::whole;
 use crate::batch::{Batch, BatchTable};
 use crate::conditional;
+use crate::either::{MapTable, either};
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
 use crate::ordered::{OrderedTable, Range, pop};
-use crate::snapshot::{Snapshot, whole};
+use crate::snapshot::Snapshot;
 use crate::store::refuse_in_update;
 use crate::table::Table;
 use crate::ticket::Ticket;

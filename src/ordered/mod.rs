@@ -3,12 +3,11 @@
 mod ahead;
 mod api;
 mod delete;
-mod map;
 mod range;
 mod remove;
 mod tables;
+mod view;
 
-pub use map::MapRange;
 pub use range::{Keys, Page, Pair, Range};
 pub(crate) use remove::pop;
 pub use tables::OrderedTable;

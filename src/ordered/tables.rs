@@ -2,9 +2,9 @@
 
 use crate::cask::{CaskRoute, CaskTable};
 use crate::ordered::ahead::Ahead;
-use crate::snapshot::TableView;
 use crate::store::refuse_in_update;
 use crate::table::Table;
+use crate::view::TableView;
 use slotcask_cask::KeyHash;
 use slotcask_format::mutants;
 use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Source};

@@ -5,8 +5,8 @@ use super::{Transaction, TransactionBackend};
 use crate::batch::Savepoint;
 use crate::cask::CaskTable;
 use crate::options::WriteOptions;
-use crate::snapshot::TableView;
 use crate::store::Store;
+use crate::view::TableView;
 use slotcask_shard::Result;
 
 impl Store {

@@ -1,7 +1,7 @@
 //! Records of cask tables at a snapshot, with their expiry times.
 
 use crate::cask::CaskTable;
-use crate::snapshot::TableView;
+use crate::view::TableView;
 use slotcask_cask::CachedRecord;
 use slotcask_shard::{Error, Result};
 

@@ -1,9 +1,11 @@
 //! Typed maps at a snapshot.
 
 use crate::cask::CaskTable;
-use crate::map::{MapTable, Scan, range};
-use crate::snapshot::{Snapshot, TableView};
+use crate::either::MapTable;
+use crate::map::{Scan, range};
+use crate::snapshot::Snapshot;
 use crate::table::Table;
+use crate::view::TableView;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{Malformed, ReadRows, RowsAt, Span};
 

@@ -1,4 +1,4 @@
-//! The underlying table of a map, of either kind.
+//! A table of either kind, for maps, batches and copies.
 
 use crate::cask::CaskTable;
 use crate::table::Table;
@@ -18,8 +18,8 @@ pub enum MapTable {
 macro_rules! either {
     ($self:expr, $table:ident => $call:expr) => {
         match $self {
-            $crate::map::MapTable::Fixed($table) => $call,
-            $crate::map::MapTable::Cask($table) => $call,
+            $crate::either::MapTable::Fixed($table) => $call,
+            $crate::either::MapTable::Cask($table) => $call,
         }
     };
 }

@@ -1,7 +1,7 @@
 //! Ranges of a `FixedMap`.
 
 use crate::fixed_map::{FixedKey, FixedMap, FixedValue};
-use crate::ordered::range::Range;
+use crate::ordered::Range;
 use crate::table::Table;
 use slotcask_shard::Result;
 use std::fmt;

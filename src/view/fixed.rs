@@ -1,8 +1,9 @@
 //! Fixed tables at a snapshot.
 
-use crate::snapshot::{Snapshot, TableView};
+use crate::snapshot::Snapshot;
 use crate::store::refuse_in_update;
 use crate::table::{Iter, Route, Table};
+use crate::view::TableView;
 use slotcask_shard::Result;
 
 impl Table {
