@@ -5,74 +5,14 @@
 
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
-use crate::store::{Closure, ReentryGuard, StoreInner};
-use crate::write::WriteTable;
+use crate::reentry::{Closure, ReentryGuard};
+use crate::write::{Decided, Decision, Seen, WriteTable};
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
 use slotcask_lease::FencingToken;
 use slotcask_log::Urgency;
-use slotcask_shard::{Change, Result, Row, ShardGuard, WaitPolicy, WriteBlocked};
+use slotcask_shard::{Change, Result, ShardGuard, WaitPolicy, WriteBlocked};
 use std::time::Duration;
-
-/// Current value of a key, read under the shard lock. Expired values count as missing.
-pub(crate) struct Seen<'a> {
-    pub value: Option<&'a [u8]>,
-    pub expires_ms: Option<u64>,
-    /// Sequence that must be durable before replying: the sequence of the value's record or, for a missing key, the
-    /// shard's last sequence.
-    pub sequence: u64,
-    pub row: Row<'a>,
-}
-
-impl Seen<'_> {
-    /// Expiry time of a value that replaces this one. `new_ms` is the expiry time from the options.
-    fn expiry_after(&self, options: &WriteOptions, new_ms: Option<u64>) -> Option<u64> {
-        if options.keeps_ttl && self.value.is_some() { self.expires_ms } else { new_ms }
-    }
-}
-
-/// The result of a conditional write, and the sequence that must be durable before returning it.
-pub(crate) struct Decided<T> {
-    pub answer: T,
-    pub shard: usize,
-    pub sequence: u64,
-}
-
-impl<T> Decided<T> {
-    /// Waits for the durability that the options or the store require, then returns the result.
-    pub(crate) fn finish(
-        self,
-        store: &StoreInner,
-        options: &WriteOptions,
-        deadline: Option<Duration>,
-    ) -> Result<T> {
-        store.finish(self.shard, self.sequence, options, deadline)?;
-        Ok(self.answer)
-    }
-}
-
-/// Result of the closure that [`WriteTable::decide`] calls: an answer, and the sequence of the record if one was
-/// written. `Err` means that the write cannot proceed yet.
-pub(crate) type Decision<T> = std::result::Result<(T, Option<u64>), WriteBlocked>;
-
-/// Stores a value that keeps the expiry time of the previous value.
-#[cold]
-pub(crate) fn put_keeping<T: WriteTable>(
-    table: &T,
-    key: &[u8],
-    value: &[u8],
-    options: &WriteOptions,
-    policy: WaitPolicy,
-) -> Result<(usize, u64)> {
-    table.check_lengths(key, Some(value))?;
-    let (new_ms, packed) = (table.expires_ms(options)?, table.pack(value));
-    let decided = table.decide(key, policy, |guard, seen| {
-        let expires_ms = seen.expiry_after(options, new_ms);
-        let change = Change::put(key, value, packed.as_deref(), expires_ms);
-        Ok(((), Some(guard.write(seen.row, &change)?)))
-    })?;
-    Ok((decided.shard, decided.sequence))
-}
 
 /// Returns the epoch and sequence of the write, or `None` if the key exists.
 pub(crate) fn put_if_absent<T: WriteTable>(

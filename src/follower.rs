@@ -10,7 +10,7 @@ mod dir;
 mod loss;
 mod meter;
 mod rejoin;
-pub(crate) mod run;
+mod run;
 mod siblings;
 mod status;
 

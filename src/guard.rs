@@ -1,7 +1,6 @@
 //! Protects the store of a cluster's member: only the thread that applies entries of the Raft log may change it.
 
 use crate::options::Options;
-use crate::store::StoreInner;
 use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};
 use std::cell::Cell;
@@ -53,21 +52,10 @@ pub(crate) fn plain_table<T>(create: impl FnOnce() -> T) -> T {
     if RIGHT.get() == Right::Opening { writing(create) } else { create() }
 }
 
-impl StoreInner {
-    /// As [`StoreInner::check_writable`], for calls that change nothing yet, and so are allowed on guarded stores.
-    #[inline]
-    pub(crate) fn check_unguarded(&self, what: &'static str) -> Result<()> {
-        match self.check_writable(what) {
-            Err(Error::ClusterMember { .. }) => crate::store::refuse_in_update(),
-            checked => checked,
-        }
-    }
-
-    /// Refuses a change of a guarded store, unless this thread is its writer.
-    pub(crate) fn check_guard(&self, what: &'static str) -> Result<()> {
-        let is_refused = self.options.is_guarded
-            && RIGHT.get() != Right::All
-            && !mutants::active("member_store_takes_writes");
-        if is_refused { Err(Error::ClusterMember { what }) } else { Ok(()) }
-    }
+/// Refuses a change of a guarded store, unless this thread is its writer.
+pub(crate) fn check(options: &Options, what: &'static str) -> Result<()> {
+    let is_refused = options.is_guarded
+        && RIGHT.get() != Right::All
+        && !mutants::active("member_store_takes_writes");
+    if is_refused { Err(Error::ClusterMember { what }) } else { Ok(()) }
 }

@@ -27,6 +27,15 @@
 //!
 //! The [`guide`] explains kinds of tables, keys, time to live, transactions, async, fork and sizes.
 
+// The layers, from the bottom up. A module imports only from those that come before it.
+//
+// 1. Settings and checks: `options`, `expiry`, `stats`, `error_fuse`, `reentry`, `guard`.
+// 2. The open store: `store`, `ticket`, `snapshot`, and the writes of all tables, `write` and `conditional`.
+// 3. Tables of bytes: `table`, `cask`, `either`, `view`, `ordered`, `live`, `watch`, and their common methods, `api`.
+// 4. Atomic writes: `reads`, `batch`, `transact`.
+// 5. Typed tables and coordination: `map`, `fixed_map`, `lease`, `lock`.
+// 6. Work on whole stores: `copy`, `leader`, `follower`, `changes`, `driven`, `tools`.
+
 #![forbid(unsafe_code)]
 
 mod api;
@@ -53,6 +62,8 @@ mod lock;
 mod map;
 mod options;
 mod ordered;
+mod reads;
+mod reentry;
 mod snapshot;
 mod stats;
 mod store;

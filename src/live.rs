@@ -1,7 +1,7 @@
 //! Checks whether a table has rows that have not expired.
 
 use crate::cask::{CaskIter, CaskTable};
-use crate::store::refuse_in_update;
+use crate::reentry::refuse_in_update;
 use crate::table::Table;
 use slotcask_cask::{KeyHash, KeyPlace, Location};
 

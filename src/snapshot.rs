@@ -1,7 +1,7 @@
 //! Snapshots: all tables of a store as they were at one moment, while writers continue.
 
-use crate::store::{Store, StoreInner, refuse_in_update};
-use crate::table::Table;
+use crate::reentry::refuse_in_update;
+use crate::store::{Store, StoreInner};
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
 use slotcask_shard::scan::{PastOrder, Source};
@@ -108,13 +108,13 @@ impl Snapshot {
     /// Adds the rows that these slots had at the snapshot: keys and values to `rows`, expiry times to `deadlines`.
     pub(crate) fn read_slots(
         &self,
-        table: &Table,
+        table: u32,
         shard: usize,
         slots: &[u32],
         (rows, deadlines): (&mut Vec<u8>, &mut Vec<u64>),
     ) -> Result<()> {
         let Some((shard, open)) = self.shard(shard) else { return Ok(()) };
-        shard.slots_at(open, table.shared.id, slots, |row, deadline_ms| {
+        shard.slots_at(open, table, slots, |row, deadline_ms| {
             if self.is_live(deadline_ms) {
                 rows.extend_from_slice(row);
                 deadlines.push(deadline_ms);
@@ -188,16 +188,6 @@ impl Snapshot {
     pub(crate) fn is_live(&self, deadline_ms: u64) -> bool {
         deadline_ms == 0 || deadline_ms > self.inner.now_ms
     }
-}
-
-/// Checks an iterator that began inside an `update`, where no snapshot can be opened. It is valid only there, while the
-/// shard lock excludes writers.
-pub(crate) fn check_in_update() -> Result<()> {
-    if refuse_in_update().is_err() {
-        return Ok(());
-    }
-    let reason = "The loop began inside an update, which has ended: begin it outside of the update";
-    Err(Error::SnapshotOver { reason: reason.to_owned() })
 }
 
 impl Drop for SnapshotInner {

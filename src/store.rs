@@ -2,6 +2,8 @@
 
 mod accept;
 mod catalogue;
+#[cfg(feature = "replication")]
+mod chain;
 mod epoch;
 mod names;
 mod open;
@@ -9,9 +11,13 @@ mod replicas;
 mod restored;
 mod role;
 
+use crate::guard;
 use crate::options::{Durability, Options, WriteOptions};
+use crate::reentry::{CLOSURE, Closure, refuse_in_update};
 use crate::stats::Stats;
 use catalogue::Catalogue;
+#[cfg(feature = "replication")]
+pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
 pub(crate) use names::NamedTable;
 use names::Names;
@@ -26,7 +32,6 @@ use slotcask_shard::{
     Error, Leases, RecordReader, RecoveryReport, Result, ScrubReport, Shard, ShardStats, TableHead,
     TableInfo, Timer, Watches, Worker,
 };
-use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -93,44 +98,9 @@ pub(crate) struct StoreInner {
     pub options: Options,
 }
 
-/// The kind of user closure that runs on this thread.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Closure {
-    None,
-    /// Closure of a transaction. It may run again, so it must write only through the transaction.
-    Transaction,
-    /// Closure of an `update`, which holds a shard lock.
-    Update,
-}
-
-thread_local! {
-    static CLOSURE: Cell<Closure> = const { Cell::new(Closure::None) };
-}
-
-/// Returns an error inside an `update` closure, where taking a shard lock would deadlock.
-#[inline]
-pub(crate) fn refuse_in_update() -> Result<()> {
-    if CLOSURE.with(Cell::get) == Closure::Update { Err(Error::Reentered) } else { Ok(()) }
-}
-
 /// Returns [`Error::NoSuchTable`] if `name` is reserved for an internal table.
 pub(crate) fn visible(name: &str) -> Result<()> {
     if is_reserved(name) { Err(Error::NoSuchTable { table: name.to_owned() }) } else { Ok(()) }
-}
-
-/// Marks that this thread runs a closure, until the guard is dropped.
-pub(crate) struct ReentryGuard(Closure);
-
-impl ReentryGuard {
-    pub(crate) fn set(closure: Closure) -> Self {
-        Self(CLOSURE.replace(closure))
-    }
-}
-
-impl Drop for ReentryGuard {
-    fn drop(&mut self) {
-        CLOSURE.set(self.0);
-    }
 }
 
 impl Store {
@@ -363,7 +333,7 @@ impl Store {
     /// handle; another thread then closes the store.
     pub fn close(&self) -> Result<()> {
         refuse_in_update()?;
-        self.inner.check_guard("close it")?;
+        guard::check(&self.inner.options, "close it")?;
         self.inner.close()
     }
 }
@@ -385,15 +355,6 @@ impl StoreInner {
 
     pub(crate) fn check_open(&self) -> Result<()> {
         if self.using.is_over() { Err(self.over()) } else { Ok(()) }
-    }
-
-    #[cfg(feature = "replication")]
-    /// Checks that the store can serve followers. A follower's copy can serve followers too.
-    pub(crate) fn check_followable(&self) -> Result<()> {
-        if self.role.follows() && !self.using.is_over() && !self.read_only {
-            return Ok(());
-        }
-        self.check_writable("have it followed")
     }
 
     /// Returns an error if the table was dropped or its store was closed.
@@ -425,7 +386,7 @@ impl StoreInner {
             if self.read_only {
                 return Err(Error::ReadOnly { what });
             }
-            self.check_guard(what)?;
+            guard::check(&self.options, what)?;
         }
         if self.role.follows() {
             return Err(self.role.refusal());
@@ -442,6 +403,15 @@ impl StoreInner {
         match self.check_writable(what) {
             Err(Error::NotLeader { .. } | Error::ClusterMember { .. }) => refuse_in_update(),
             result => result,
+        }
+    }
+
+    /// As [`StoreInner::check_writable`], for calls that change nothing yet, and so are allowed on guarded stores.
+    #[inline]
+    pub(crate) fn check_unguarded(&self, what: &'static str) -> Result<()> {
+        match self.check_writable(what) {
+            Err(Error::ClusterMember { .. }) => refuse_in_update(),
+            checked => checked,
         }
     }
 

@@ -7,7 +7,8 @@ mod write;
 pub use iter::Iter;
 
 use crate::options::TableOptions;
-use crate::store::{Store, StoreInner, refuse_in_update};
+use crate::reentry::refuse_in_update;
+use crate::store::{Store, StoreInner};
 use crate::write::GROUP;
 use slotcask_fixed::{SlotMeta, SlotReader};
 use slotcask_shard::{Error, Result, TableShared, index_hash};

@@ -1,6 +1,7 @@
 //! Tickets for writes that become durable later.
 
-use crate::store::{Store, StoreInner, refuse_in_update};
+use crate::reentry::refuse_in_update;
+use crate::store::{Store, StoreInner};
 use slotcask_shard::Shard;
 use slotcask_shard::{Error, Result};
 use std::future::Future;

@@ -5,8 +5,8 @@ mod fixed;
 mod record;
 
 use crate::cask::CaskTable;
+use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
-use crate::store::refuse_in_update;
 use crate::table::Table;
 use slotcask_cask::Keydir;
 use slotcask_fixed::SlotReader;

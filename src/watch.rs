@@ -1,7 +1,7 @@
 //! Watches report the changes of a table, in order and without gaps. `docs/library/COORDINATION.md` has the guarantees.
 
 use crate::cask::CaskTable;
-use crate::store::refuse_in_update;
+use crate::reentry::refuse_in_update;
 use crate::table::Table;
 use slotcask_shard::{Result, WatchedTable, Watches};
 use slotcask_watch::Scope;

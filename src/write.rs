@@ -3,18 +3,59 @@
 //! A put checks the pair, changes the table under the shard lock ([`ShardGuard::write`]), and then waits for the
 //! requested durability.
 
-use crate::conditional::{self, Decided, Decision, Seen};
 use crate::options::WriteOptions;
 use crate::store::StoreInner;
 use slotcask_format::record::RecordKind;
 use slotcask_format::schema::{TableKind, TableSchema};
 use slotcask_shard::{
-    Change, Error, HashedKey, Result, ShardGuard, TableHead, WaitPolicy, WriteBlocked,
+    Change, Error, HashedKey, Result, Row, ShardGuard, TableHead, WaitPolicy, WriteBlocked,
 };
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Number of keys whose memory is prefetched together.
 pub(crate) const GROUP: usize = slotcask_ordered::GROUP;
+
+/// Current value of a key, read under the shard lock. Expired values count as missing.
+pub(crate) struct Seen<'a> {
+    pub value: Option<&'a [u8]>,
+    pub expires_ms: Option<u64>,
+    /// Sequence that must be durable before replying: the sequence of the value's record or, for a missing key, the
+    /// shard's last sequence.
+    pub sequence: u64,
+    pub row: Row<'a>,
+}
+
+impl Seen<'_> {
+    /// Expiry time of a value that replaces this one. `new_ms` is the expiry time from the options.
+    pub(crate) fn expiry_after(&self, options: &WriteOptions, new_ms: Option<u64>) -> Option<u64> {
+        if options.keeps_ttl && self.value.is_some() { self.expires_ms } else { new_ms }
+    }
+}
+
+/// The result of a conditional write, and the sequence that must be durable before returning it.
+pub(crate) struct Decided<T> {
+    pub answer: T,
+    pub shard: usize,
+    pub sequence: u64,
+}
+
+impl<T> Decided<T> {
+    /// Waits for the durability that the options or the store require, then returns the result.
+    pub(crate) fn finish(
+        self,
+        store: &StoreInner,
+        options: &WriteOptions,
+        deadline: Option<Duration>,
+    ) -> Result<T> {
+        store.finish(self.shard, self.sequence, options, deadline)?;
+        Ok(self.answer)
+    }
+}
+
+/// Result of the closure that [`WriteTable::decide`] calls: an answer, and the sequence of the record if one was
+/// written. `Err` means that the write cannot proceed yet.
+pub(crate) type Decision<T> = std::result::Result<(T, Option<u64>), WriteBlocked>;
 
 /// Either kind of table, for writes.
 pub(crate) trait WriteTable {
@@ -110,7 +151,7 @@ pub(crate) fn put<T: WriteTable>(
     policy: WaitPolicy,
 ) -> Result<(usize, u64)> {
     if options.keeps_ttl {
-        return conditional::put_keeping(table, key, value, options, policy);
+        return put_keeping(table, key, value, options, policy);
     }
     let store = table.store();
     table.check_lengths(key, Some(value))?;
@@ -125,6 +166,25 @@ pub(crate) fn put<T: WriteTable>(
     table.prefetch_put(shard, key);
     let touch = || table.touch(shard, key, bytes);
     Ok((shard, store.accept_put((shard, key, &change), policy, touch)?))
+}
+
+/// Stores a value that keeps the expiry time of the previous value.
+#[cold]
+fn put_keeping<T: WriteTable>(
+    table: &T,
+    key: &[u8],
+    value: &[u8],
+    options: &WriteOptions,
+    policy: WaitPolicy,
+) -> Result<(usize, u64)> {
+    table.check_lengths(key, Some(value))?;
+    let (new_ms, packed) = (table.expires_ms(options)?, table.pack(value));
+    let decided = table.decide(key, policy, |guard, seen| {
+        let expires_ms = seen.expiry_after(options, new_ms);
+        let change = Change::put(key, value, packed.as_deref(), expires_ms);
+        Ok(((), Some(guard.write(seen.row, &change)?)))
+    })?;
+    Ok((decided.shard, decided.sequence))
 }
 
 /// A pair waiting to be stored, with its shard; `None` once it is stored.

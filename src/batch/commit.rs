@@ -3,7 +3,7 @@
 use super::{Batch, Operation};
 use crate::either::either;
 use crate::options::{Expiration, WriteOptions};
-use crate::transact::Read;
+use crate::reads::Read;
 use crate::write::WriteTable;
 #[cfg(doc)]
 use crate::{CaskTable, Table};

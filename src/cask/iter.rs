@@ -91,7 +91,7 @@ impl CaskIter {
     /// iteration began.
     pub fn next_record(&mut self) -> Result<Option<CachedRecord>> {
         self.table.check_readable()?;
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         while self.shard < self.table.shared.keydirs.len() {
             if !self.loaded {
                 self.load()?;

@@ -104,7 +104,7 @@ impl KeyPages {
     /// As [`CaskTable::get`].
     pub fn page(&self, position: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64)> {
         self.table.check_readable()?;
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         let count = count.max(1);
         let (mut places, mut next) = self.table.places_from(position, count);
         let chunk = match self.chunk_at(position).filter(|chunk| chunk.serves(&places)) {

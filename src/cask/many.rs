@@ -27,7 +27,7 @@ impl CaskTable {
     /// As [`CaskTable::get`].
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Vec<u8>>>> {
         self.check_readable()?;
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         let mut routes = Vec::with_capacity(keys.len());
         for key in keys {
             self.check_key(key.as_ref())?;

@@ -34,7 +34,7 @@ impl CaskTable {
     /// As [`CaskTable::get`].
     pub fn keys_from(&self, position: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64)> {
         self.check_readable()?;
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         let (places, next) = self.places_from(position, count);
         let mut keys = Vec::with_capacity(places.len());
         for (route, _) in places {

@@ -115,7 +115,7 @@ impl CaskTable {
         let key = key.as_ref();
         self.check_key(key)?;
         self.check_readable()?;
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         let route = self.route(key);
         with_buffer(|value| {
             if let Some(is_there) = self.read_page(route, key, value) {
@@ -175,7 +175,7 @@ impl CaskTable {
         let key = key.as_ref();
         self.check_key(key)?;
         self.check_readable()?;
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         let route = self.route(key);
         let found = self.find(route, key)?;
         if let Some(shard) = self.store.shards.get(route.shard) {
@@ -276,7 +276,7 @@ impl CaskTable {
         key: &[u8],
         value: &mut Vec<u8>,
     ) -> Result<bool> {
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         if let Some(is_there) = self.read_page(route, key, value) {
             return Ok(is_there);
         }
@@ -331,7 +331,7 @@ impl CaskTable {
 
     /// Looks up the value of `key`, and returns where it is. Cheaper than [`CaskTable::find`] for cached records.
     fn lend(&self, route: CaskRoute, key: &[u8], value: &mut Vec<u8>) -> Result<Option<Lent>> {
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         if let Some(is_there) = self.read_page(route, key, value) {
             return Ok(is_there.then_some(Lent::Copied));
         }
@@ -390,7 +390,7 @@ impl CaskTable {
     /// Returns the live record of `key`. Holds no shard lock while it reads the disk, but takes the lock briefly if the
     /// record may not be written yet. The call therefore fails inside an `update`, which already holds a shard lock.
     pub(crate) fn find(&self, route: CaskRoute, key: &[u8]) -> Result<Option<Found>> {
-        crate::store::refuse_in_update()?;
+        crate::reentry::refuse_in_update()?;
         let keydir = self.keydir(route.shard);
         let reader = &self.store.shelves[route.shard];
         keydir.note_read(route.hash);

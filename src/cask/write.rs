@@ -2,9 +2,8 @@
 //! key has changed since.
 
 use crate::cask::shared::CaskTable;
-use crate::conditional::{Decided, Decision, Seen};
 use crate::store::StoreInner;
-use crate::write::WriteTable;
+use crate::write::{Decided, Decision, Seen, WriteTable};
 use slotcask_cask::CacheKey;
 use slotcask_format::record::record_size;
 use slotcask_shard::{EXTENSION_ROOM, Error, HashedKey, Result, ShardGuard, TableHead, WaitPolicy};

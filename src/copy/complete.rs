@@ -3,12 +3,7 @@
 //! Invariant: a time is reported only when all records written up to that time are durable here. A follower learns the
 //! time when it applies records, but it sends only durable records, which may be several flushes behind.
 
-/// A shard that has reached `sequence` contains all writes that the leader made up to `time_ms`.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Complete {
-    pub sequence: u64,
-    pub time_ms: u64,
-}
+use crate::store::Complete;
 
 /// Delays the report of a time until all records written up to that time are durable.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@
 mod apply;
 mod backup;
 #[cfg(feature = "replication")]
-pub(crate) mod complete;
+mod complete;
 mod epochs;
 #[cfg(feature = "replication")]
 mod extra;

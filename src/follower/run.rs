@@ -11,7 +11,7 @@ const REST_MIN: Duration = Duration::from_secs(1);
 const REST_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(super) struct Shared {
     pub(super) dir: CopyDir,
     pub(super) client: ClientOptions,
     pub(super) meter: Arc<Meter>,
@@ -71,7 +71,7 @@ impl Shared {
     fn go_on(self: &Arc<Self>) -> Result<Option<bool>> {
         let target = self.dir.target()?;
         if let Some(store) = self.dir.store() {
-            store.inner.role.set_follower(Arc::downgrade(self));
+            store.inner.role.set_follower(Arc::<Self>::downgrade(self));
         }
         if target.is_new() {
             self.meter.begin_copy();

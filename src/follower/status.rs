@@ -3,7 +3,7 @@
 use super::run::Shared;
 use super::siblings::lacks;
 use super::{CopyProgress, FollowerShard, FollowerState, FollowerStatus};
-use crate::copy::complete::Complete;
+use crate::store::{Complete, Feed};
 use slotcask_replication::client::ShardStatus;
 use slotcask_replication::end::SessionEnd;
 use slotcask_replication::store::{FollowerStore, StoreError};
@@ -13,6 +13,34 @@ use std::time::Duration;
 /// How long the last sequence of a stopped leader counts as final. The leader may restart out of this follower's reach,
 /// and failed connection attempts cannot rule that out.
 const FINAL_FOR: Duration = Duration::from_secs(10);
+
+impl Feed for Shared {
+    fn upstream(&self, shard: usize) -> Option<(Upstream, Option<Complete>)> {
+        let state = self.state.lock();
+        // While a new copy is made, followers follow the older one.
+        let store = self.dir.store()?;
+        let at = store.inner.shards.get(shard)?;
+        let held = at.lock().last_sequence();
+        let shards = state.session.as_ref().map(|(_, client)| client.status()).unwrap_or_default();
+        // Read the time before the lag, so that the copy never looks newer than it is.
+        let (time_ms, ahead) = self.meter.leader_time();
+        let status = self.shard_status(shard, shards.get(shard), Some(held));
+        let upstream = Upstream {
+            time_ms,
+            end: status.leader_end,
+            is_end_known: status.is_end_known,
+            is_end_exact: status.is_confirmed || status.is_end_final,
+            is_end_final: status.is_end_final,
+        };
+        // Add the error of the estimate: followers compare this time with later estimates, which may be more accurate.
+        let lag = status.lag.map(|lag| if lag.is_zero() { lag } else { lag + ahead });
+        let lag_ms = lag.and_then(|lag| u64::try_from(lag.as_micros().div_ceil(1000)).ok());
+        // The sequence is read after the lag, so that it includes all records that the lag counts.
+        let sequence = at.lock().last_sequence();
+        let complete = |lag| Complete { sequence, time_ms: time_ms.saturating_sub(lag) };
+        Some((upstream, lag_ms.map(complete)))
+    }
+}
 
 impl Shared {
     pub(super) fn status(&self) -> FollowerStatus {
@@ -74,34 +102,6 @@ impl Shared {
             aside,
             shards: all,
         }
-    }
-
-    /// Returns the data that this copy passes on to its own followers: the last known state of the leader and, if
-    /// known, the time up to which this copy has all records of `shard`.
-    pub(crate) fn upstream(&self, shard: usize) -> Option<(Upstream, Option<Complete>)> {
-        let state = self.state.lock();
-        // While a new copy is made, followers follow the older one.
-        let store = self.dir.store()?;
-        let at = store.inner.shards.get(shard)?;
-        let held = at.lock().last_sequence();
-        let shards = state.session.as_ref().map(|(_, client)| client.status()).unwrap_or_default();
-        // Read the time before the lag, so that the copy never looks newer than it is.
-        let (time_ms, ahead) = self.meter.leader_time();
-        let status = self.shard_status(shard, shards.get(shard), Some(held));
-        let upstream = Upstream {
-            time_ms,
-            end: status.leader_end,
-            is_end_known: status.is_end_known,
-            is_end_exact: status.is_confirmed || status.is_end_final,
-            is_end_final: status.is_end_final,
-        };
-        // Add the error of the estimate: followers compare this time with later estimates, which may be more accurate.
-        let lag = status.lag.map(|lag| if lag.is_zero() { lag } else { lag + ahead });
-        let lag_ms = lag.and_then(|lag| u64::try_from(lag.as_micros().div_ceil(1000)).ok());
-        // The sequence is read after the lag, so that it includes all records that the lag counts.
-        let sequence = at.lock().last_sequence();
-        let complete = |lag| Complete { sequence, time_ms: time_ms.saturating_sub(lag) };
-        Some((upstream, lag_ms.map(complete)))
     }
 
     /// Status of a shard. `held` is the last sequence of its copy.

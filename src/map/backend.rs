@@ -3,7 +3,8 @@
 use crate::either::{MapTable, either};
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
-use crate::transact::{Read, TransactionBackend};
+use crate::reads::Read;
+use crate::transact::TransactionBackend;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{BackendTable, Malformed, Span, Writes};
 

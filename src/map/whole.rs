@@ -3,7 +3,8 @@
 use crate::error_fuse::ErrorFuse;
 use crate::map::{Scan, range};
 use crate::ordered::{OrderedTable, Pair, Range};
-use crate::snapshot::{Snapshot, check_in_update};
+use crate::reentry::check_in_update;
+use crate::snapshot::Snapshot;
 use crate::view::TableView;
 use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};

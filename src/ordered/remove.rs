@@ -10,7 +10,7 @@ use crate::error_fuse::ErrorFuse;
 use crate::options::WriteOptions;
 use crate::ordered::range::{Pair, Range, Seen};
 use crate::ordered::tables::OrderedTable;
-use crate::store::{Closure, ReentryGuard};
+use crate::reentry::{Closure, ReentryGuard};
 use crate::table::Table;
 use crate::write::{self, WriteTable};
 use slotcask_cask::{KeyHash, Location};

@@ -2,7 +2,7 @@
 
 use crate::cask::{CaskRoute, CaskTable};
 use crate::ordered::ahead::Ahead;
-use crate::store::refuse_in_update;
+use crate::reentry::refuse_in_update;
 use crate::table::Table;
 use crate::view::TableView;
 use slotcask_cask::KeyHash;

@@ -1,6 +1,7 @@
 //! Tables by name, and the per-shard parts that all handles of a table share.
 
-use crate::store::{Store, refuse_in_update, visible};
+use crate::reentry::refuse_in_update;
+use crate::store::{Store, visible};
 use slotcask_cask::Keydir;
 use slotcask_fixed::{FixedTable, SlotBudget, SlotReader};
 use slotcask_format::schema::{TableKind, TableSchema};

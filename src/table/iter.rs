@@ -2,7 +2,8 @@
 
 use crate::error_fuse::ErrorFuse;
 use crate::expiry::Expiry;
-use crate::snapshot::{Snapshot, check_in_update};
+use crate::reentry::check_in_update;
+use crate::snapshot::Snapshot;
 use crate::table::Table;
 use slotcask_format::mutants;
 use slotcask_format::slot::SlotKind;
@@ -127,7 +128,7 @@ impl Iter {
             && let Some(snapshot) = &self.snapshot
         {
             let rows = (&mut self.rows, &mut self.deadlines);
-            snapshot.read_slots(&self.table, self.shard, &changed, rows)?;
+            snapshot.read_slots(self.table.shared.id, self.shard, &changed, rows)?;
         }
         self.slot = end;
         if let Some(snapshot) = &self.snapshot {

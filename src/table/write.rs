@@ -1,9 +1,8 @@
 //! Writes to fixed tables. Values are in memory, so conditional writes compare them under the shard lock.
 
-use crate::conditional::{Decided, Decision, Seen};
 use crate::store::StoreInner;
 use crate::table::Table;
-use crate::write::WriteTable;
+use crate::write::{Decided, Decision, Seen, WriteTable};
 use slotcask_format::record::{RecordKind, record_size};
 use slotcask_shard::{
     Change, EXTENSION_ROOM, HashedKey, Result, Row, ShardGuard, TableHead, WaitPolicy, index_hash,

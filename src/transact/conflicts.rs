@@ -4,7 +4,7 @@
 //! would do quadratic work that way. It compares each read once and adds it to a read set on the shard, where writers
 //! flag a conflict.
 
-use super::Read;
+use crate::reads::Read;
 use slotcask_log::Guard;
 use slotcask_shard::{ReadSetId, Shard, ShardState};
 use std::sync::Arc;

@@ -3,35 +3,12 @@
 //! A range steps over the keys that the transaction has deleted, and over expired keys. The transaction remembers each
 //! such run of keys, and later ranges skip it. A loop of pops therefore visits each key at most twice.
 
-use super::{Read, TransactionBackend};
-use slotcask_shard::scan::{Cursor, Source};
+use super::TransactionBackend;
+use crate::reads::{Read, Scanned};
+use slotcask_shard::scan::Source;
 use slotcask_shard::{KeySpan, Result};
 use slotcask_typed::Span;
 use std::ops::Bound::{self, Excluded, Included};
-
-/// The keys that a transaction has found in a range of a table.
-#[derive(Debug)]
-pub(super) struct Scanned {
-    pub table: u32,
-    sources: Vec<(usize, Source)>,
-    /// The parts that were read, each with all its keys in ascending order.
-    pub parts: Vec<(KeySpan, Vec<Vec<u8>>)>,
-}
-
-impl Scanned {
-    fn cursor(&self, span: &KeySpan) -> Cursor {
-        let (from, to) = span.bounds();
-        Cursor::new(self.sources.clone(), from.map(<[u8]>::to_vec), to.map(<[u8]>::to_vec))
-    }
-
-    /// Returns whether the parts still have the same keys.
-    pub(super) fn holds(&self) -> bool {
-        self.parts.iter().all(|(span, keys)| {
-            let mut cursor = self.cursor(span);
-            keys.iter().all(|key| cursor.advance() && cursor.key() == key) && !cursor.advance()
-        })
-    }
-}
 
 /// Narrows `part` to the keys between two bounds, which are given in the direction of the scan. `None` leaves an end as
 /// it is.

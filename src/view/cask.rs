@@ -1,8 +1,8 @@
 //! Cask tables at a snapshot.
 
 use crate::cask::{CaskIter, CaskRoute, CaskTable};
+use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
-use crate::store::refuse_in_update;
 use crate::view::TableView;
 use slotcask_cask::{CacheKey, CachedRecord, Location, RecordImage};
 use slotcask_io::File;

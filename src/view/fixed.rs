@@ -1,7 +1,7 @@
 //! Fixed tables at a snapshot.
 
+use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
-use crate::store::refuse_in_update;
 use crate::table::{Iter, Route, Table};
 use crate::view::TableView;
 use slotcask_shard::Result;

@@ -1,0 +1,176 @@
+//! Reads that a commit compares with the current rows. The comparison needs no disk access.
+
+use crate::cask::{CaskRoute, CaskTable};
+use crate::table::Table;
+use crate::view::TableView;
+use slotcask_cask::Location;
+use slotcask_format::mutants;
+use slotcask_log::Guard;
+use slotcask_shard::scan::{Cursor, Source};
+use slotcask_shard::{KeySpan, ReadSet, Result, ShardState};
+
+/// A read to compare at the commit.
+#[derive(Debug)]
+pub struct Read(What);
+
+#[derive(Debug)]
+enum What {
+    /// A key of a fixed table, and the sequence of its value.
+    Slot { table: Table, hash: u64, key: Vec<u8>, sequence: Option<u64> },
+    /// A key of a cask table, and the location of its record. If a merge moves the record, the transaction runs again.
+    Record { table: CaskTable, route: CaskRoute, at: Option<Location>, deadline_ms: Option<u64> },
+    /// The keys of a range.
+    Keys(Scanned),
+    /// A key that has changed since the snapshot at which it was read.
+    Past,
+}
+
+impl From<Scanned> for Read {
+    fn from(scanned: Scanned) -> Self {
+        Self(What::Keys(scanned))
+    }
+}
+
+/// The current value in the table, without the writes of the transaction.
+pub(crate) struct Seen<T> {
+    pub value: Option<T>,
+    pub expires_ms: Option<u64>,
+    pub read: Read,
+}
+
+impl Read {
+    /// Returns whether all reads would have the same result now.
+    pub(crate) fn all_hold(reads: &[Self], guard: &Guard<'_, ShardState>) -> bool {
+        mutants::active("transact_trusts_reads") || reads.iter().all(|read| read.holds(guard))
+    }
+
+    fn holds(&self, guard: &Guard<'_, ShardState>) -> bool {
+        let presence_will_do = mutants::active("transact_compares_presence");
+        match &self.0 {
+            What::Slot { table, hash, key, sequence } => {
+                let slots = guard.state_ref().table_ref(table.shared.id);
+                let found = slots.and_then(|slots| slots.find(*hash, key));
+                let live = found.filter(|(_, meta)| !table.is_over(meta));
+                let now = live.map(|(_, meta)| meta.sequence);
+                now == *sequence || presence_will_do && now.is_some() == sequence.is_some()
+            }
+            What::Record { table, route, at, deadline_ms } => {
+                let now = table.keydir(route.shard).get(route.hash);
+                let is_over = deadline_ms.is_some_and(|end| end <= table.store.now_ms());
+                now == *at && !is_over || presence_will_do && now.is_some() == at.is_some()
+            }
+            What::Keys(scanned) => scanned.holds() || mutants::active("transact_forgets_ranges"),
+            What::Past => false,
+        }
+    }
+
+    /// Number of keys that a comparison looks at.
+    pub(crate) fn key_count(&self) -> usize {
+        match &self.0 {
+            What::Keys(scanned) => {
+                1 + scanned.parts.iter().map(|(_, keys)| keys.len()).sum::<usize>()
+            }
+            _ => 1,
+        }
+    }
+
+    /// Adds this read to a read set.
+    pub(crate) fn add_to(&self, set: &mut ReadSet) {
+        match &self.0 {
+            What::Slot { table, hash, .. } => set.add_key(table.shared.id, *hash),
+            What::Record { table, route, .. } => set.add_key(table.shared.id, route.hash.stored),
+            What::Keys(_) if mutants::active("transact_read_set_forgets_ranges") => {}
+            What::Keys(Scanned { table, parts, .. }) => {
+                parts.iter().for_each(|(span, _)| set.add_span(*table, span.clone()));
+            }
+            What::Past => {}
+        }
+    }
+}
+
+/// The keys that a transaction has found in a range of a table.
+#[derive(Debug)]
+pub(crate) struct Scanned {
+    pub table: u32,
+    pub sources: Vec<(usize, Source)>,
+    /// The parts that were read, each with all its keys in ascending order.
+    pub parts: Vec<(KeySpan, Vec<Vec<u8>>)>,
+}
+
+impl Scanned {
+    pub(crate) fn cursor(&self, span: &KeySpan) -> Cursor {
+        let (from, to) = span.bounds();
+        Cursor::new(self.sources.clone(), from.map(<[u8]>::to_vec), to.map(<[u8]>::to_vec))
+    }
+
+    /// Returns whether the parts still have the same keys.
+    fn holds(&self) -> bool {
+        self.parts.iter().all(|(span, keys)| {
+            let mut cursor = self.cursor(span);
+            keys.iter().all(|key| cursor.advance() && cursor.key() == key) && !cursor.advance()
+        })
+    }
+}
+
+impl Table {
+    /// Calls `f` with the value of a key. Also returns the `Read` to check at the commit.
+    pub(crate) fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
+        self.check_readable()?;
+        let (route, mut value) = (self.route(key), vec![0; self.shared.layout.value_len]);
+        let found = self.reader(route.shard).get(route.hash, key, &mut value);
+        let meta = found.filter(|(_, meta)| !self.is_over(meta)).map(|(_, meta)| meta);
+        let (table, key) = (self.clone(), key.to_vec());
+        let sequence = meta.map(|meta| meta.sequence);
+        Ok(Seen {
+            value: meta.map(|_| f(&value)),
+            expires_ms: meta.map(|meta| meta.deadline_ms).filter(|at| *at != 0),
+            read: Read(What::Slot { table, hash: route.hash, key, sequence }),
+        })
+    }
+}
+
+impl CaskTable {
+    /// Calls `f` with the value of a key. Also returns the `Read` to check at the commit.
+    pub(crate) fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
+        self.check_readable()?;
+        let route = self.route(key);
+        // If the key has no live value, the commit checks that its keydir entry is the same as before the read.
+        let before = self.keydir(route.shard).get(route.hash);
+        let found = self.find(route, key)?;
+        let at = found.as_ref().map_or(before, |found| Some(found.at));
+        let deadline_ms = found.as_ref().and_then(|found| found.record.deadline_ms());
+        Ok(Seen {
+            value: found.map(|found| f(found.record.value())),
+            expires_ms: deadline_ms,
+            read: Read(What::Record { table: self.clone(), route, at, deadline_ms }),
+        })
+    }
+}
+
+impl TableView<CaskTable> {
+    /// Calls `f` with the value of a key. The caller has fixed the time at that of the snapshot.
+    pub(crate) fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
+        self.check()?;
+        let route = self.table.route(key);
+        let before = self.table.keydir(route.shard).get(route.hash);
+        // `at` is the keydir entry that gives the same result as the snapshot, if there is one.
+        let (record, at) = match self.table.find(route, key)? {
+            Some(found) if self.snapshot.sees(route.shard, found.record.sequence()) => {
+                (Some(found.record), Some(Some(found.at)))
+            }
+            found => {
+                let past = self.read_past(route, key)?;
+                let is_missing = found.is_none() && past.is_none();
+                (past, is_missing.then_some(before))
+            }
+        };
+        let record = record.filter(|it| self.snapshot.is_live(it.deadline_ms().unwrap_or(0)));
+        let deadline_ms = record.as_ref().and_then(|record| record.deadline_ms());
+        let current = |at| What::Record { table: self.table.clone(), route, at, deadline_ms };
+        Ok(Seen {
+            expires_ms: deadline_ms,
+            value: record.map(|record| f(record.value())),
+            read: Read(at.map_or(What::Past, current)),
+        })
+    }
+}
