@@ -14,13 +14,16 @@ pub enum MapTable {
     Cask(CaskTable),
 }
 
-/// Runs the same code for both kinds of tables.
+/// Runs the same code for both kinds of tables. `$kinds` names their enum, if that is not [`MapTable`].
 macro_rules! either {
-    ($self:expr, $table:ident => $call:expr) => {
+    ($kinds:ident: $self:expr, $table:ident => $call:expr) => {
         match $self {
-            $crate::either::MapTable::Fixed($table) => $call,
-            $crate::either::MapTable::Cask($table) => $call,
+            $kinds::Fixed($table) => $call,
+            $kinds::Cask($table) => $call,
         }
+    };
+    ($self:expr, $table:ident => $call:expr) => {
+        either!(MapTable: $self, $table => $call)
     };
 }
 pub(crate) use either;

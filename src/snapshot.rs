@@ -95,14 +95,13 @@ impl Snapshot {
 
     /// Returns the record that a key of a cask table had before its first change since the snapshot, with its file.
     /// `None` if the key has not changed.
-    pub(crate) fn replaced_record(
+    pub(crate) fn saved_record(
         &self,
         shard: usize,
         table: u32,
         hash: KeyHash,
-    ) -> Option<(Location, Arc<dyn File>)> {
-        let (shard, open) = self.shard(shard)?;
-        shard.record_at(open, table, hash).ok()?
+    ) -> Result<Option<(Location, Arc<dyn File>)>> {
+        self.shard(shard).map_or(Ok(None), |(shard, open)| shard.record_at(open, table, hash))
     }
 
     /// Adds the rows that these slots had at the snapshot: keys and values to `rows`, expiry times to `deadlines`.

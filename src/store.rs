@@ -564,9 +564,14 @@ impl StoreInner {
             tracing::error!(%error, "a store could not be closed: its directory stays locked until this process ends");
         }
     }
-}
 
-impl StoreInner {
+    /// Leaks the resources of the parent process instead of dropping them: locks, threads, and the rings and files of
+    /// the disk.
+    fn leave_to_parent(&mut self) {
+        std::mem::forget(self.let_go());
+        std::mem::forget((self.env.clone(), self.shelves.clone()));
+    }
+
     /// Takes the parts that must be closed out of the store, so that dropping the store does not close them.
     fn let_go(&mut self) -> Left {
         self.using.end();
@@ -604,15 +609,6 @@ impl Left {
             shard.log.poison(cause);
         }
         self.workers.into_iter().for_each(Worker::stop_alone);
-    }
-}
-
-impl StoreInner {
-    /// Leaks the resources of the parent process instead of dropping them: locks, threads, and the rings and files of
-    /// the disk.
-    fn leave_to_parent(&mut self) {
-        std::mem::forget(self.let_go());
-        std::mem::forget((self.env.clone(), self.shelves.clone()));
     }
 }
 

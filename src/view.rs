@@ -22,6 +22,14 @@ pub struct TableView<T> {
 
 macro_rules! view {
     ($table:ty, $parts:ident, $part:ty) => {
+        impl $table {
+            /// Returns a view of the table at a snapshot.
+            #[must_use]
+            pub fn at(&self, snapshot: &Snapshot) -> TableView<Self> {
+                TableView { table: self.clone(), snapshot: snapshot.clone() }
+            }
+        }
+
         impl TableView<$table> {
             /// Number of keys, including keys that had expired but were not reclaimed yet.
             ///

@@ -1,7 +1,7 @@
 //! Commits of batches: computes the expiry time of each value, and applies all operations under the shard lock.
 
 use super::{Batch, Operation};
-use crate::either::either;
+use crate::either::{MapTable, either};
 use crate::options::{Expiration, WriteOptions};
 use crate::reads::Read;
 use crate::write::WriteTable;

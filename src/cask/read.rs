@@ -154,11 +154,15 @@ impl CaskTable {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn version(&self, key: impl AsRef<[u8]>) -> Result<Option<u64>> {
-        let key = key.as_ref();
+        Ok(self.find_checked(key.as_ref())?.map(|found| found.record.sequence()))
+    }
+
+    /// As [`CaskTable::find`], after checking the key and the table.
+    #[inline]
+    pub(super) fn find_checked(&self, key: &[u8]) -> Result<Option<Found>> {
         self.check_key(key)?;
         self.check_readable()?;
-        let found = self.find(self.route(key), key)?;
-        Ok(found.map(|found| found.record.sequence()))
+        self.find(self.route(key), key)
     }
 
     /// Returns the value of `key` once it is durable, so that a crash cannot undo the result. For a missing key, waits

@@ -12,11 +12,7 @@ impl CaskTable {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn expiry(&self, key: impl AsRef<[u8]>) -> Result<Option<Expiry>> {
-        let key = key.as_ref();
-        self.check_key(key)?;
-        self.check_readable()?;
-        let found = self.find(self.route(key), key)?;
-        Ok(found.map(|found| self.expiry_of(&found)))
+        Ok(self.find_checked(key.as_ref())?.map(|found| self.expiry_of(&found)))
     }
 
     pub(super) fn expiry_of(&self, found: &Found) -> Expiry {

@@ -68,9 +68,7 @@ impl WriteTable for CaskTable {
         if self.shared.schema.compression.is_none() {
             return Ok(None);
         }
-        self.check_key(key)?;
-        self.check_readable()?;
-        let found = self.find(self.route(key), key)?;
+        let found = self.find_checked(key)?;
         Ok(found.map(|found| (found.record.sequence(), self.pack(found.record.value()))))
     }
 

@@ -41,10 +41,7 @@ impl Store {
     pub(crate) fn apply(&self, shard: usize, records: &[u8], sequences: Sequences) -> Result<()> {
         let inner = &self.inner;
         let seed = inner.shards[shard].log.ident().record_seed();
-        let corrupt = |reason: Reason| {
-            let dir = &inner.shards[shard].log.ident().dir;
-            Error::corrupt(dir, 0, format!("a record of another copy: {reason}"))
-        };
+        let corrupt = |reason: Reason| inner.bad_record(shard, reason);
         let (mut rest, mut batch, mut tables) = (records, Vec::new(), Tables::new());
         let keeps_sequences = !matches!(sequences, Sequences::Own | Sequences::Aside);
         while !rest.is_empty() {
@@ -87,9 +84,7 @@ impl Store {
 
     fn apply_batch(&self, shard: usize, batch: &[Record<'_>], tables: &Tables) -> Result<()> {
         let inner = &self.inner;
-        let dir = &inner.shards[shard].log.ident().dir;
-        let damaged =
-            |reason: Reason| Error::corrupt(dir, 0, format!("a record of another copy: {reason}"));
+        let damaged = |reason: Reason| inner.bad_record(shard, reason);
         let table_of = |record: &Record<'_>| {
             tables.get(&record.table).filter(|_| has_table(record)).and_then(Option::as_ref)
         };

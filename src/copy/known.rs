@@ -4,19 +4,18 @@ use crate::cask::CaskTable;
 use crate::store::{NamedTable, Store};
 use crate::table::Table;
 use slotcask_format::record::{Record, RecordKind, decode};
-use slotcask_shard::{Error, Result};
+use slotcask_shard::Result;
 
 impl Store {
     /// Returns the records whose keys this shard does not have yet. A resumed image may repeat live records, and each
     /// applied record consumes a sequence. Repeats could push the shard past the sequence at which the leader's log
     /// continues.
     pub(super) fn without_known(&self, shard: usize, records: &[u8]) -> Result<Vec<u8>> {
-        let ident = self.inner.shards[shard].log.ident();
+        let seed = self.inner.shards[shard].log.ident().record_seed();
         let (mut rest, mut new) = (records, Vec::with_capacity(records.len()));
         while !rest.is_empty() {
-            let (record, size) = decode(ident.record_seed(), rest).map_err(|reason| {
-                Error::corrupt(&ident.dir, 0, format!("a record of another copy: {reason}"))
-            })?;
+            let (record, size) =
+                decode(seed, rest).map_err(|it| self.inner.bad_record(shard, it))?;
             if !self.has(shard, &record) {
                 new.extend_from_slice(&rest[..size]);
             }
@@ -28,12 +27,11 @@ impl Store {
     /// Returns the log records in `records` that follow the shard's last sequence.
     pub(super) fn behind_end<'r>(&self, shard: usize, records: &'r [u8]) -> Result<&'r [u8]> {
         let at = &self.inner.shards[shard];
-        let (last, ident) = (at.lock().last_sequence(), at.log.ident());
+        let (last, seed) = (at.lock().last_sequence(), at.log.ident().record_seed());
         let mut rest = records;
         while !rest.is_empty() {
-            let (record, size) = decode(ident.record_seed(), rest).map_err(|reason| {
-                Error::corrupt(&ident.dir, 0, format!("a record of another copy: {reason}"))
-            })?;
+            let (record, size) =
+                decode(seed, rest).map_err(|it| self.inner.bad_record(shard, it))?;
             if record.sequence > last {
                 break;
             }

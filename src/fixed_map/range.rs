@@ -1,6 +1,6 @@
 //! Ranges of a `FixedMap`.
 
-use crate::fixed_map::{FixedKey, FixedMap, FixedValue};
+use crate::fixed_map::{FixedKey, FixedMap, FixedValue, read};
 use crate::ordered::Range;
 use crate::table::Table;
 use slotcask_shard::Result;
@@ -87,12 +87,7 @@ impl<K: FixedKey, V: FixedValue> Iterator for MapRange<K, V> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let next = self.range.next_ref();
-        let pair = |(key, value): (&[u8], &[u8])| {
-            let key = K::read_from_bytes(key).expect("keys have the length of their type");
-            let value = V::read_from_bytes(value).expect("values too");
-            (key, value)
-        };
-        let next = next.map(|next| next.map(pair));
+        let next = next.map(|pair| pair.map(|(key, value)| (read(key), read(value))));
         self.range.ended.item(next)
     }
 }

@@ -257,7 +257,7 @@ impl CopyDir {
     }
 }
 
-fn no_copy() -> Error {
+pub(super) fn no_copy() -> Error {
     let reason = "there is no complete copy yet that could be promoted".to_owned();
     Error::Replication { reason }
 }

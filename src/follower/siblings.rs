@@ -1,5 +1,6 @@
 //! Before a promotion, fetches records that other followers have and this copy lacks.
 
+use super::dir::no_copy;
 use super::{ClientOptions, CopyDir, Error, Follower, ReplicationClient, Result, Store};
 use crate::copy::{CopyOutcome, ReplicaWriter};
 use slotcask_io::Env;
@@ -34,7 +35,7 @@ impl Follower {
 
 /// Makes the copy in `dir` follow a sibling until it has all the sibling's records.
 fn take_from(dir: &CopyDir, client: ClientOptions, timeout: Duration) -> Result<()> {
-    let taken = dir.store().ok_or_else(nothing_here).and_then(|_| {
+    let taken = dir.store().ok_or_else(no_copy).and_then(|_| {
         let target = dir.target()?;
         let taken = follow(&dir.env, &target, client, timeout);
         dir.turned(&target, CopyOutcome::Stop)?;
@@ -42,10 +43,6 @@ fn take_from(dir: &CopyDir, client: ClientOptions, timeout: Duration) -> Result<
     });
     dir.close();
     taken
-}
-
-fn nothing_here() -> Error {
-    Error::Replication { reason: "there is no complete copy yet that could be promoted".to_owned() }
 }
 
 fn follow(

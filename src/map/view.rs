@@ -1,7 +1,7 @@
 //! Typed maps at a snapshot.
 
 use crate::cask::CaskTable;
-use crate::either::MapTable;
+use crate::either::{MapTable, either};
 use crate::map::{Scan, range};
 use crate::snapshot::Snapshot;
 use crate::table::Table;
@@ -23,16 +23,6 @@ pub enum MapTableView {
     Cask(TableView<CaskTable>),
 }
 
-/// Runs the same code for both kinds of tables.
-macro_rules! either {
-    ($self:expr, $table:ident => $call:expr) => {
-        match $self {
-            MapTableView::Fixed($table) => $call,
-            MapTableView::Cask($table) => $call,
-        }
-    };
-}
-
 impl RowsAt<Snapshot> for MapTable {
     type Rows = MapTableView;
 
@@ -50,20 +40,20 @@ impl ReadRows for MapTableView {
     type Count = Result<u64>;
 
     fn len(&self) -> Result<u64> {
-        either!(self, view => view.len())
+        either!(Self: self, view => view.len())
     }
 
     fn malformed(&self, error: Malformed) -> Error {
-        let table = either!(self, view => view.table.name().to_owned());
+        let table = either!(Self: self, view => view.table.name().to_owned());
         Error::Malformed { table, reason: error.to_string() }
     }
 
     fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
-        Ok(either!(self, view => view.get(key))?.map(|value| f(&value)))
+        Ok(either!(Self: self, view => view.get(key))?.map(|value| f(&value)))
     }
 
     fn get_many(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>> {
-        either!(self, view => keys.iter().map(|key| view.get(key)).collect())
+        either!(Self: self, view => keys.iter().map(|key| view.get(key)).collect())
     }
 
     #[inline]
@@ -72,6 +62,6 @@ impl ReadRows for MapTableView {
     }
 
     fn scan(&self, span: Span, descending: bool) -> Result<Scan> {
-        either!(self, view => Ok(Scan::of_range(range(view, span, descending)?)))
+        either!(Self: self, view => Ok(Scan::of_range(range(view, span, descending)?)))
     }
 }

@@ -249,7 +249,7 @@ impl Batch {
             }
             let CaskRoute { shard, hash } = table.route_of(hit);
             let reader = &store.shelves[shard];
-            let past = snapshot.and_then(|snapshot| snapshot.replaced_record(shard, id, hash));
+            let past = snapshot.and_then(|snapshot| snapshot.saved_record(shard, id, hash).ok()?);
             let is_past = past.is_some();
             let at = match past {
                 Some((at, file)) => {

@@ -5,68 +5,82 @@ use crate::options::WriteOptions;
 use crate::ordered::delete::delete_range;
 use crate::ordered::range::{Pair, Range};
 use crate::ordered::remove;
+use crate::ordered::tables::OrderedTable;
 use crate::table::Table;
+use crate::view::TableView;
 use slotcask_ordered::Direction;
 use slotcask_shard::{KeyRange, Result, TableRef};
 use std::ops::RangeBounds;
 
+/// The reading methods, which views have too.
+macro_rules! ranges {
+    () => {
+        /// Returns all pairs, sorted by key. This and the following methods require an ordered table.
+        ///
+        /// # Errors
+        /// [`crate::Error::NotOrdered`], [`crate::Error::TableDropped`], [`crate::Error::Closed`]; at a snapshot
+        /// also [`crate::Error::SnapshotOver`].
+        pub fn scan(&self) -> Result<Range<Self>> {
+            self.prefix([])
+        }
+
+        /// Returns the pairs whose keys lie within `bounds`, sorted by key. The bounds may have any length, even
+        /// for a fixed table. A range that ends before it begins is empty.
+        ///
+        /// ```
+        /// # let directory = tempfile::tempdir().unwrap();
+        /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+        /// let words = store.cask_or_create("words", slotcask::CaskOptions::new().ordered(true))?;
+        /// words.put_many(&[("ant", "1"), ("bee", "2"), ("cat", "3")])?;
+        /// for pair in words.range("b".."c")? {
+        ///     assert_eq!(pair?, (b"bee".to_vec(), b"2".to_vec()));
+        /// }
+        /// # Ok::<(), slotcask::Error>(())
+        /// ```
+        ///
+        /// # Errors
+        /// As `scan`.
+        pub fn range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<Range<Self>> {
+            Range::new(self, bounds)
+        }
+
+        /// Returns the pairs whose keys begin with `prefix`, sorted by key.
+        ///
+        /// # Errors
+        /// As `scan`.
+        pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Range<Self>> {
+            Range::of_prefix(self, prefix.as_ref())
+        }
+
+        /// Returns the pair with the lowest key.
+        ///
+        /// # Errors
+        /// As `scan`, and as `get`.
+        pub fn first(&self) -> Result<Option<Pair>> {
+            self.scan()?.expect(1).next().transpose()
+        }
+
+        /// Returns the pair with the highest key.
+        ///
+        /// # Errors
+        /// As `scan`, and as `get`.
+        pub fn last(&self) -> Result<Option<Pair>> {
+            self.scan()?.descending().expect(1).next().transpose()
+        }
+    };
+}
+
+impl<T> TableView<T>
+where
+    Self: OrderedTable,
+{
+    ranges!();
+}
+
 macro_rules! ordered {
     ($table:ty, $table_ref:path) => {
         impl $table {
-            /// Returns all pairs, sorted by key. This and the following methods require an ordered table.
-            ///
-            /// # Errors
-            /// [`crate::Error::NotOrdered`], [`crate::Error::TableDropped`], [`crate::Error::Closed`].
-            pub fn scan(&self) -> Result<Range<Self>> {
-                self.prefix([])
-            }
-
-            /// Returns the pairs whose keys lie within `bounds`, sorted by key. The bounds may have any length, even
-            /// for a fixed table. A range that ends before it begins is empty.
-            ///
-            /// ```
-            /// # let directory = tempfile::tempdir().unwrap();
-            /// # let store = slotcask::Store::open(directory.path().join("s"))?;
-            /// let words = store.cask_or_create("words", slotcask::CaskOptions::new().ordered(true))?;
-            /// words.put_many(&[("ant", "1"), ("bee", "2"), ("cat", "3")])?;
-            /// for pair in words.range("b".."c")? {
-            ///     assert_eq!(pair?, (b"bee".to_vec(), b"2".to_vec()));
-            /// }
-            /// # Ok::<(), slotcask::Error>(())
-            /// ```
-            ///
-            /// # Errors
-            /// As `scan`.
-            pub fn range<K: AsRef<[u8]>>(
-                &self,
-                bounds: impl RangeBounds<K>,
-            ) -> Result<Range<Self>> {
-                Range::new(self, bounds)
-            }
-
-            /// Returns the pairs whose keys begin with `prefix`, sorted by key.
-            ///
-            /// # Errors
-            /// As `scan`.
-            pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Range<Self>> {
-                Range::of_prefix(self, prefix.as_ref())
-            }
-
-            /// Returns the pair with the lowest key.
-            ///
-            /// # Errors
-            /// As `scan`, and as `get`.
-            pub fn first(&self) -> Result<Option<Pair>> {
-                self.scan()?.expect(1).next().transpose()
-            }
-
-            /// Returns the pair with the highest key.
-            ///
-            /// # Errors
-            /// As `scan`, and as `get`.
-            pub fn last(&self) -> Result<Option<Pair>> {
-                self.scan()?.descending().expect(1).next().transpose()
-            }
+            ranges!();
 
             /// Removes and returns the pair with the lowest key. Concurrent callers get different pairs.
             ///

@@ -6,7 +6,6 @@ mod delete;
 mod range;
 mod remove;
 mod tables;
-mod view;
 
 pub use range::{Keys, Page, Pair, Range};
 pub(crate) use remove::pop;

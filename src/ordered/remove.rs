@@ -212,7 +212,6 @@ struct Removal<T: RemoveMany, F> {
     range: Range<T>,
     take: F,
     options: WriteOptions,
-    hash_seed: u64,
     /// Keep the removed values, to return them to the caller.
     gives_values: bool,
     staged: Vec<Staged>,
@@ -224,22 +223,10 @@ struct Removal<T: RemoveMany, F> {
 
 impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
     fn new(table: &T, range: Range<T>, options: &WriteOptions, take: F) -> Result<Self> {
-        let store = table.store();
-        store.check_writable("delete")?;
-        let hash_seed = store.hash_seed;
+        table.store().check_writable("delete")?;
         let (table, options) = (table.clone(), *options);
-        let (staged, accepted) = (Vec::new(), BTreeMap::new());
-        Ok(Self {
-            table,
-            range,
-            take,
-            options,
-            hash_seed,
-            gives_values: false,
-            staged,
-            accepted,
-            failure: None,
-        })
+        let (gives_values, staged, accepted, failure) = (false, Vec::new(), BTreeMap::new(), None);
+        Ok(Self { table, range, take, options, gives_values, staged, accepted, failure })
     }
 
     /// Removes the next group, and leaves the removed pairs in `staged`. Returns false at the end of the range.
@@ -265,7 +252,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
                 };
             if (self.take)(key, value) {
                 self.table.prefetch_hit(Hit { shard, key, slot: None });
-                let value_hash = xxh3_64_with_seed(value, self.hash_seed);
+                let value_hash = xxh3_64_with_seed(value, self.table.store().hash_seed);
                 let value = if self.gives_values { value.to_vec() } else { Vec::new() };
                 bytes += key.len() + value.len();
                 let pair = (key.to_vec(), value);
@@ -333,7 +320,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
             else {
                 return Ok(());
             };
-            let value_hash = xxh3_64_with_seed(value, self.hash_seed);
+            let value_hash = xxh3_64_with_seed(value, self.table.store().hash_seed);
             if value_hash != self.staged[at].value_hash && !(self.take)(&key, value) {
                 return Ok(());
             }

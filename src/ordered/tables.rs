@@ -201,27 +201,34 @@ impl sealed::Sealed for CaskTable {
     }
 }
 
+/// The methods that are equal for the views of both kinds of tables.
+macro_rules! like_its_table {
+    () => {
+        #[inline]
+        fn scan_length(&self) -> &ScanLength {
+            &self.table.shared.scan_length
+        }
+
+        fn sources(&self) -> Result<Vec<(usize, Source)>> {
+            self.check()?;
+            Ok(self.snapshot.sources(self.table.shared.id, self.table.sources()?))
+        }
+
+        #[inline]
+        fn check_readable(&self) -> Result<()> {
+            self.check()
+        }
+
+        fn prefetch_hit(&self, hit: Hit<'_>) {
+            self.table.prefetch_hit(hit);
+        }
+    };
+}
+
 impl sealed::Sealed for TableView<Table> {
     const HAS_PAGES: bool = false;
 
-    #[inline]
-    fn scan_length(&self) -> &ScanLength {
-        &self.table.shared.scan_length
-    }
-
-    fn sources(&self) -> Result<Vec<(usize, Source)>> {
-        self.check()?;
-        Ok(self.snapshot.sources(self.table.shared.id, self.table.sources()?))
-    }
-
-    #[inline]
-    fn check_readable(&self) -> Result<()> {
-        self.check()
-    }
-
-    fn prefetch_hit(&self, hit: Hit<'_>) {
-        self.table.prefetch_hit(hit);
-    }
+    like_its_table!();
 
     fn fetch(&self, scan: &Cursor, _: &mut Ahead, value: &mut Vec<u8>) -> Result<Fetched> {
         let hit = scan.hit();
@@ -245,24 +252,7 @@ impl sealed::Sealed for TableView<Table> {
 impl sealed::Sealed for TableView<CaskTable> {
     const HAS_PAGES: bool = true;
 
-    #[inline]
-    fn scan_length(&self) -> &ScanLength {
-        &self.table.shared.scan_length
-    }
-
-    fn sources(&self) -> Result<Vec<(usize, Source)>> {
-        self.check()?;
-        Ok(self.snapshot.sources(self.table.shared.id, self.table.sources()?))
-    }
-
-    #[inline]
-    fn check_readable(&self) -> Result<()> {
-        self.check()
-    }
-
-    fn prefetch_hit(&self, hit: Hit<'_>) {
-        self.table.prefetch_hit(hit);
-    }
+    like_its_table!();
 
     #[inline]
     fn fetch(&self, scan: &Cursor, ahead: &mut Ahead, value: &mut Vec<u8>) -> Result<Fetched> {

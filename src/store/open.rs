@@ -15,7 +15,7 @@ use slotcask_directory::{
 use slotcask_format::StoreId;
 use slotcask_format::history::{Epoch, EpochKind, History};
 use slotcask_format::superblock::{FEATURE_COPY, FEATURES_NEW, Superblock};
-use slotcask_io::{Env, FileLock, OsDisk, OsEntropy, OsOptions, SystemClock, Using};
+use slotcask_io::{Env, FileLock, OsOptions, Using};
 use slotcask_shard::{
     ClockMarks, Error, Leases, OpenedShard, RecoveryReport, Result, Shard, ShardContext,
     ShardOptions, Snapshots, Timer, WatchOptions, Watches, Worker, latest, open_shards,
@@ -32,12 +32,7 @@ impl Options {
     /// [`Error`]. Nothing on disk changes if the options are invalid, or if the store is locked, foreign, newer or
     /// corrupt.
     pub fn open(self, path: impl AsRef<Path>) -> Result<Store> {
-        let disk = OsDisk::new(OsOptions { direct: self.direct_io, uring: self.io_uring });
-        let env = Env {
-            disk: Arc::new(disk),
-            clock: Arc::new(SystemClock::new()),
-            entropy: Arc::new(OsEntropy),
-        };
+        let env = Env::system(OsOptions { direct: self.direct_io, uring: self.io_uring });
         self.open_in(env, path)
     }
 

@@ -2,20 +2,9 @@
 
 use crate::cask::{CaskIter, CaskRoute, CaskTable};
 use crate::reentry::refuse_in_update;
-use crate::snapshot::Snapshot;
 use crate::view::TableView;
-use slotcask_cask::{CacheKey, CachedRecord, Location, RecordImage};
-use slotcask_io::File;
+use slotcask_cask::{CacheKey, CachedRecord, RecordImage};
 use slotcask_shard::Result;
-use std::sync::Arc;
-
-impl CaskTable {
-    /// Returns a view of the table at a snapshot.
-    #[must_use]
-    pub fn at(&self, snapshot: &Snapshot) -> TableView<Self> {
-        TableView { table: self.clone(), snapshot: snapshot.clone() }
-    }
-}
 
 impl TableView<CaskTable> {
     /// Returns the value of `key`.
@@ -88,7 +77,7 @@ impl TableView<CaskTable> {
         }
         is_replaced |= current.is_none_or(|at| self.snapshot.is_before(route.shard, at));
         // A key that was added after the snapshot needs no read.
-        if is_replaced && self.past_record(route)?.is_none() {
+        if is_replaced && self.snapshot.saved_record(route.shard, id, route.hash)?.is_none() {
             return Ok(false);
         }
         if let Some(record) = ahead()
@@ -109,15 +98,10 @@ impl TableView<CaskTable> {
         Ok(self.read_past(route, key)?.is_some_and(|record| copy(record.image())))
     }
 
-    /// If the key has changed since the snapshot, returns the location and the file of its saved record.
-    fn past_record(&self, route: CaskRoute) -> Result<Option<(Location, Arc<dyn File>)>> {
-        let Some((shard, open)) = self.snapshot.shard(route.shard) else { return Ok(None) };
-        shard.record_at(open, self.table.shared.id, route.hash)
-    }
-
     /// If the key has changed since the snapshot, reads the record that it had then. The record may have expired.
     pub(crate) fn read_past(&self, route: CaskRoute, key: &[u8]) -> Result<Option<CachedRecord>> {
-        let Some((at, file)) = self.past_record(route)? else { return Ok(None) };
+        let saved = self.snapshot.saved_record(route.shard, self.table.shared.id, route.hash)?;
+        let Some((at, file)) = saved else { return Ok(None) };
         let record = self.table.store.shelves[route.shard].read_held(at, &*file)?;
         let is_seen = self.snapshot.sees(route.shard, record.sequence());
         Ok((is_seen && self.table.is_of(route, key, at, record.image())?).then_some(record))

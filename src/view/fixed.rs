@@ -1,18 +1,9 @@
 //! Fixed tables at a snapshot.
 
 use crate::reentry::refuse_in_update;
-use crate::snapshot::Snapshot;
 use crate::table::{Iter, Route, Table};
 use crate::view::TableView;
 use slotcask_shard::Result;
-
-impl Table {
-    /// Returns a view of the table at a snapshot.
-    #[must_use]
-    pub fn at(&self, snapshot: &Snapshot) -> TableView<Self> {
-        TableView { table: self.clone(), snapshot: snapshot.clone() }
-    }
-}
 
 impl TableView<Table> {
     /// Returns the value of `key`.

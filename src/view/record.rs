@@ -31,10 +31,8 @@ impl TableView<CaskTable> {
         let (at, record) = match current.filter(|(_, record)| is_seen(record)) {
             Some(current) => current,
             None => {
-                let Some((shard, open)) = snapshot.shard(route.shard) else { return Ok(None) };
-                let Some((at, file)) = shard.record_at(open, id, route.hash)? else {
-                    return Ok(None);
-                };
+                let saved = snapshot.saved_record(route.shard, id, route.hash)?;
+                let Some((at, file)) = saved else { return Ok(None) };
                 match reader.read_log(at) {
                     Some(record) => (at, record),
                     None if may_block => (at, reader.read_held(at, &*file)?),

@@ -10,7 +10,7 @@
 
 use crate::error::{Error, Result};
 use crate::shard::{Shard, Upkeep};
-use slotcask_fixed::{Checkpoint, Finished, SmallSlots};
+use slotcask_fixed::{Checkpoint, Finished, FixedTable, SmallSlots};
 use slotcask_format::mutants;
 
 /// Number of pages to copy while holding the shard lock. This takes about a microsecond, so that waiting writers spin
@@ -116,12 +116,7 @@ impl Shard {
         if !checkpoints.is_empty() {
             // From here on, pages can be newer than the page map. The manifest records this for recovery.
             if let Err(error) = self.log.commit_state(|state| state.checkpoint_begun = number) {
-                let mut guard = self.lock();
-                for (table, checkpoint) in checkpoints {
-                    if let Some(table) = guard.state().table(table) {
-                        table.checkpoint_failed(checkpoint);
-                    }
-                }
+                self.lock().state().each_table(checkpoints, FixedTable::checkpoint_failed);
                 return Err(Error::of_log(error, self.id()));
             }
         }
@@ -146,16 +141,8 @@ impl Shard {
                 self.log.poison(error.to_string());
             }
             let mut guard = self.lock();
-            for (table, result) in finished {
-                if let Some(table) = guard.state().table(table) {
-                    table.checkpoint_failed(result);
-                }
-            }
-            for (table, checkpoint) in checkpoints {
-                if let Some(table) = guard.state().table(table) {
-                    table.checkpoint_failed(checkpoint);
-                }
-            }
+            guard.state().each_table(finished, FixedTable::checkpoint_failed);
+            guard.state().each_table(checkpoints, FixedTable::checkpoint_failed);
             return Err(error);
         }
         // Like pages, the slots of small tables may be newer than the redo point.
@@ -169,12 +156,7 @@ impl Shard {
         let leaving = match self.leave_log(redo, upkeep, between) {
             Ok(leaving) => leaving,
             Err(error) => {
-                let mut guard = self.lock();
-                for (table, result) in finished {
-                    if let Some(table) = guard.state().table(table) {
-                        table.checkpoint_failed(result);
-                    }
-                }
+                self.lock().state().each_table(finished, FixedTable::checkpoint_failed);
                 return Err(error);
             }
         };
@@ -211,23 +193,11 @@ impl Shard {
             self.leave_failed(&leaving);
         }
         let mut guard = self.lock();
-        match committed {
-            Ok(()) => {
-                for (table, result) in finished {
-                    if let Some(table) = guard.state().table(table) {
-                        table.checkpoint_done(result);
-                    }
-                }
-            }
-            Err(error) => {
-                for (table, result) in finished {
-                    if let Some(table) = guard.state().table(table) {
-                        table.checkpoint_failed(result);
-                    }
-                }
-                return Err(Error::of_log(error, self.id()));
-            }
+        if let Err(error) = committed {
+            guard.state().each_table(finished, FixedTable::checkpoint_failed);
+            return Err(Error::of_log(error, self.id()));
         }
+        guard.state().each_table(finished, FixedTable::checkpoint_done);
         guard.state().tables.iter_mut().flatten().for_each(|table| table.trim_memory());
         drop(guard);
         self.shelf.cache.trim_pages();

@@ -112,6 +112,15 @@ impl ShardState {
         self.tables.get(id as usize)?.as_deref()
     }
 
+    /// Passes each item to `f` with its fixed table, unless that table was dropped.
+    pub(crate) fn each_table<T>(&mut self, items: Vec<(u32, T)>, f: impl Fn(&mut FixedTable, T)) {
+        for (id, item) in items {
+            if let Some(table) = self.table(id) {
+                f(table, item);
+            }
+        }
+    }
+
     /// True when the cask table `id` has keys on this shard and can be written.
     #[inline]
     pub(crate) fn has_cask(&self, id: u32) -> bool {
@@ -166,14 +175,6 @@ struct Changing<'a> {
     new: NewTable,
 }
 
-impl Changing<'_> {
-    fn forget_versions(&mut self, table: u32) {
-        if let Some(past) = &mut self.state.past {
-            past.forget_table(table);
-        }
-    }
-}
-
 impl Tables for Changing<'_> {
     fn create(&mut self, table: u32, _schema: &TableSchema) -> Result<()> {
         match std::mem::replace(&mut self.new, NewTable::Nothing) {
@@ -187,7 +188,7 @@ impl Tables for Changing<'_> {
     }
 
     fn clear(&mut self, table: u32, sequence: u64) {
-        self.forget_versions(table);
+        self.state.past.iter_mut().for_each(|past| past.forget_table(table));
         if let Some(table) = self.state.table(table) {
             table.clear(sequence);
         }
@@ -198,7 +199,7 @@ impl Tables for Changing<'_> {
     }
 
     fn drop(&mut self, table: u32) {
-        self.forget_versions(table);
+        self.state.past.iter_mut().for_each(|past| past.forget_table(table));
         self.state.set_table(table, None);
         if mutants::active("merge_copies_dropped") {
             if let Some(keydir) = self.state.casks.get(&table) {

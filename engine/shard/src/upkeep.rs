@@ -291,14 +291,8 @@ impl Shard {
         if idle {
             self.count_held_files();
         }
-        let failed = match first.and(expired) {
-            Ok(some) => {
-                done |= some;
-                None
-            }
-            Err(error) => Some(error),
-        };
-        Ok(UpkeepResult { done, failed })
+        let result = first.and(expired);
+        Ok(UpkeepResult { done: done || matches!(result, Ok(true)), failed: result.err() })
     }
 
     /// Takes a checkpoint, unless the last checkpoint failed recently. A checkpoint writes all changed pages before it

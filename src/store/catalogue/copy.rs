@@ -31,14 +31,17 @@ impl StoreInner {
         (has_it && is_on_shard(&table.schema, at.number)).then_some(table)
     }
 
+    /// The error for an invalid record that another copy has sent to a shard.
+    pub(crate) fn bad_record(&self, shard: usize, reason: impl std::fmt::Display) -> Error {
+        let dir = &self.shards[shard].log.ident().dir;
+        Error::corrupt(dir, 0, format!("a record of another copy: {reason}"))
+    }
+
     /// Applies a change of the catalogue to one shard of a copy. A new table can be opened as soon as one shard has
     /// created it. Handles to a table fail as soon as one shard has dropped it.
     pub(crate) fn apply_ddl(&self, shard: usize, record: &Record<'_>) -> Result<()> {
         let at = &self.shards[shard];
-        let corrupt = |reason: String| {
-            Error::corrupt(&at.log.ident().dir, 0, format!("a record of another copy: {reason}"))
-        };
-        let ddl = Ddl::decode(record.value).map_err(|reason| corrupt(reason.to_string()))?;
+        let ddl = Ddl::decode(record.value).map_err(|reason| self.bad_record(shard, reason))?;
         let id = ddl.table;
         let mut catalogue = self.catalogue.lock();
         catalogue.ddl_last = catalogue.ddl_last.max(ddl.number);
@@ -48,7 +51,9 @@ impl StoreInner {
             DdlAction::Create(schema) => {
                 self.prepare_table(&mut catalogue, id, schema)?;
                 let part = catalogue.coming.remove(&(shard, id));
-                new = part.ok_or_else(|| corrupt(format!("table {id} is created twice")))?;
+                new = part.ok_or_else(|| {
+                    self.bad_record(shard, format!("table {id} is created twice"))
+                })?;
             }
             DdlAction::Drop => self.hide_table(id),
             DdlAction::Clear => {}

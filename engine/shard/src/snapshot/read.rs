@@ -171,14 +171,7 @@ impl Shard {
             }
         }
         if !changed.is_empty() {
-            let mut kept = begin;
-            for number in begin..places.len() {
-                if !changed.contains_key(&places[number].1) {
-                    places[kept] = places[number];
-                    kept += 1;
-                }
-            }
-            places.truncate(kept);
+            places.extract_if(begin.., |(_, stored)| changed.contains_key(stored)).for_each(drop);
         }
         for (at, _) in &places[begin..] {
             if !files.contains_key(&at.generation())
