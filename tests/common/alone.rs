@@ -1,21 +1,42 @@
-//! Runs a test in its own process, for tests that change a process-wide limit.
+//! Runs a test in its own process. The tests of a crate share one, so a test needs this if it forks, or if it changes or
+//! counts something of the whole process: limits, descriptors, memory, the working directory, planted bugs.
+
+#![allow(dead_code, reason = "each crate needs a part of it")]
 
 use std::process::Command;
 
-const CHILD: &str = "SLOTCASK_TEST_CHILD";
+/// Holds the name of the test that this process was started for.
+const ALONE: &str = "SLOTCASK_TEST_ALONE";
 
-/// Runs `test` in a child process that executes only the calling test, `name`.
-pub fn in_child(name: &str, test: impl FnOnce()) {
-    if std::env::var_os(CHILD).is_some() {
-        return test();
+/// Runs `body` in a child process that executes only the calling test. Call it on the test's own thread.
+pub fn alone(body: impl FnOnce()) {
+    alone_after("true", body);
+}
+
+/// Like [`alone`], after a shell command such as `ulimit -n 100`.
+pub fn alone_after(setup: &str, body: impl FnOnce()) {
+    let thread = std::thread::current();
+    let name = thread.name().expect("the harness names each thread after its test");
+    if std::env::var_os(ALONE).is_some_and(|alone| alone == name) {
+        return body();
     }
-    let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture"])
-        .env(CHILD, "1")
+    let child = Command::new("sh")
+        .args(["-c", &format!("{setup} && exec \"$0\" \"$@\"")])
+        .arg(std::env::current_exe().unwrap())
+        .args(["--exact", name, "--include-ignored", "--nocapture"])
+        .env(ALONE, name)
         .output()
         .unwrap();
-    let said = [child.stdout, child.stderr]
-        .map(|text| String::from_utf8_lossy(&text).into_owned())
-        .concat();
-    assert!(child.status.success() && said.contains("1 passed"), "{}: {said}", child.status);
+    let output = String::from_utf8_lossy(&[child.stdout, child.stderr].concat()).into_owned();
+    // The prefix tells these lines from those of this process's harness.
+    output.lines().for_each(|line| println!("| {line}"));
+    assert!(child.status.success(), "the test's process failed: {}", child.status);
+    // The harness also succeeds if the name selects no test.
+    assert!(output.contains(". 1 passed;"), "no test is named {name}");
+}
+
+/// Returns the harness's name for the test `function`, given the `module_path!()` of its file.
+pub fn test_name(module: &str, function: &str) -> String {
+    let (_crate, module) = module.split_once("::").unwrap();
+    format!("{module}::{function}")
 }

@@ -1,6 +1,9 @@
 //! Models of the protocol under every interleaving (with at most a few preemptions) that the memory
 //! model allows. Run with `RUSTFLAGS="--cfg loom" cargo test --release -p slotcask-index --test
 //! loom`.
+//!
+//! This is a binary of its own, because the other tests cannot run in such a build.
+
 #![cfg(loom)]
 
 use loom::thread;

@@ -2,6 +2,8 @@
 //! waiters.
 //!
 //! Run with `RUSTFLAGS="--cfg loom" cargo test -p slotcask-log --test loom --release`.
+//!
+//! This is a binary of its own, because the other tests cannot run in such a build.
 
 #![cfg(loom)]
 

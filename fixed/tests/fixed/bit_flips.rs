@@ -1,9 +1,7 @@
 //! Flips single bits in all files of a table. Each flip is either reported or harmless; a read never returns wrong
 //! data.
 
-mod common;
-
-use common::{Rig, model};
+use crate::common::{Rig, model};
 use slotcask_fixed::FixedError;
 
 #[test]
@@ -30,7 +28,7 @@ fn every_flip_is_reported_or_harmless() {
         for byte in 0..len {
             let disk = wreck.disk.fork();
             disk.flip_bit(&path, byte * 8 + byte % 8);
-            let flipped = common::Wreck {
+            let flipped = crate::common::Wreck {
                 disk,
                 schema: wreck.schema.clone(),
                 log: wreck.log.clone(),

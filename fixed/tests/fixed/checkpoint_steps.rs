@@ -1,9 +1,7 @@
 //! The steps of a checkpoint: the sequences that must be durable, the pages that are copied, and the state after a
 //! failure.
 
-mod common;
-
-use common::{Rig, options, schema};
+use crate::common::{Rig, options, schema};
 use slotcask_fixed::FixedOptions;
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, Profile};
 

@@ -1,8 +1,6 @@
 //! Clearing a table: no old key returns, whenever the power fails.
 
-mod common;
-
-use common::Rig;
+use crate::common::Rig;
 
 fn filled() -> Rig {
     let mut rig = Rig::small();
@@ -77,8 +75,8 @@ fn one_that_finished_before_it_does_not_hide_it() {
 fn slots_and_budget_come_back() {
     let mut rig = Rig::new(
         slotcask_io::sim::Profile::Sector512,
-        common::schema(16, 64, 100),
-        common::options(),
+        crate::common::schema(16, 64, 100),
+        crate::common::options(),
     );
     for number in 0..100 {
         rig.put(number, number).unwrap();

@@ -1,9 +1,7 @@
 //! Random writes and checkpoints with power failures at any call, keeping any subset of the unsynced sectors. After
 //! each recovery the table matches the surviving log and can be used.
 
-mod common;
-
-use common::{Rig, Rng, Wreck, options, schema};
+use crate::common::{Rig, Rng, Wreck, options, schema};
 use slotcask_fixed::{Checkpoint, FixedError, FixedOptions, Result};
 use slotcask_format::schema::TableSchema;
 use slotcask_io::sim::{CrashPlan, NamePlan, Profile, SizePlan, WritePlan};
@@ -104,7 +102,7 @@ fn explore(seed: u64, profile: Profile, schema: TableSchema, options: FixedOptio
             let events = wreck.disk.io_count();
             wreck.disk.stop_after(events + rng.below(6));
             let again = wreck.loading(true).map(|(_, _, loading)| {
-                loading.finish(wreck.log_end(), &|_, _| true, common::hash).map(|_| ())
+                loading.finish(wreck.log_end(), &|_, _| true, crate::common::hash).map(|_| ())
             });
             if let Ok(Err(FixedError::Corrupt(corruption))) | Err(FixedError::Corrupt(corruption)) =
                 again
@@ -114,7 +112,7 @@ fn explore(seed: u64, profile: Profile, schema: TableSchema, options: FixedOptio
             wreck.disk = wreck.disk.crash(&mut plan(&mut rng));
         }
         let read_only = wreck.loading(false).unwrap().2;
-        let (findings, _) = read_only.check(wreck.log_end(), &|_, _| true, common::hash);
+        let (findings, _) = read_only.check(wreck.log_end(), &|_, _| true, crate::common::hash);
         assert!(findings.is_empty(), "{findings:?}; {context}");
         work = Work { rig: wreck.open_and_compare(&context).0, running: None };
     }

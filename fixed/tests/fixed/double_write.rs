@@ -1,8 +1,6 @@
 //! The double-write area: destroyed pages are restored, intact ones are never replaced, and an invalid area is ignored.
 
-mod common;
-
-use common::{IDENT, Rig, options, schema};
+use crate::common::{IDENT, Rig, options, schema};
 use slotcask_fixed::{FixedOptions, restore_double_write};
 use slotcask_io::sim::Profile;
 
@@ -77,7 +75,8 @@ fn opening_for_reading_uses_the_images_and_writes_nothing() {
     let before = wreck.disk.io_count();
     let image = wreck.disk.image_hash();
     let (_, _, loading) = wreck.loading(false).unwrap();
-    let (table, report) = loading.finish(wreck.log_end(), &|_, _| true, common::hash).unwrap();
+    let (table, report) =
+        loading.finish(wreck.log_end(), &|_, _| true, crate::common::hash).unwrap();
     assert_eq!((report.pages_overlaid, report.slots_damaged, table.len()), (1, 0, 100));
     assert_eq!((wreck.disk.io_count(), wreck.disk.image_hash()), (before, image));
 }

@@ -1,8 +1,6 @@
 //! Files grow ahead of use. A full disk and a full table refuse new keys without changing anything.
 
-mod common;
-
-use common::{IDENT, Rig, TABLE, hash, options, schema};
+use crate::common::{IDENT, Rig, TABLE, hash, options, schema};
 use slotcask_fixed::{FixedError, FixedTable, SlotBudget};
 use slotcask_io::IoErrorKind;
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, Profile};

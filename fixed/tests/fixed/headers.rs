@@ -1,8 +1,6 @@
 //! Missing files, and files of other tables, shards or stores.
 
-mod common;
-
-use common::{IDENT, Rig, TABLE, options};
+use crate::common::{IDENT, Rig, TABLE, options};
 use slotcask_fixed::{FixedError, Loading, ShardIdent, SlotBudget, remove_files};
 use slotcask_format::StoreId;
 
@@ -47,7 +45,7 @@ fn files_of_another_place_are_foreign() {
     let wreck = rig.close();
     let env = slotcask_io::sim::env_of(3, &wreck.disk);
     let other_schema = slotcask_format::manifest::TableState {
-        schema: common::schema(16, 72, 100_000),
+        schema: crate::common::schema(16, 72, 100_000),
         ..wreck.state.clone()
     };
     let cases = [
@@ -75,7 +73,7 @@ fn what_a_crash_left_of_a_creation_is_made_anew() {
     let (dir, budget) = (wreck.dir(), SlotBudget::new(&wreck.schema));
     let loading =
         Loading::create_missing(&env, &dir, IDENT, TABLE, &wreck.schema, budget, options(), true);
-    let (table, report) = loading.unwrap().finish(0, &|_, _| true, common::hash).unwrap();
+    let (table, report) = loading.unwrap().finish(0, &|_, _| true, crate::common::hash).unwrap();
     assert_eq!((table.len(), report.pages_read), (0, 0));
     drop(table);
     remove_files(&env, &dir, TABLE).unwrap();

@@ -1,9 +1,7 @@
 //! A page write that was acknowledged and synced, but lost or misdirected. All slot checksums are valid, and only the
 //! page map reveals the fault.
 
-mod common;
-
-use common::Rig;
+use crate::common::Rig;
 
 fn two_pages() -> Rig {
     let mut rig = Rig::small();
@@ -47,7 +45,7 @@ fn a_write_to_the_wrong_page_is_corruption_in_both_places() {
     rig.disk.write_raw(&path, second, &bytes);
     let wreck = rig.close();
     let (_, _, loading) = wreck.loading(false).unwrap();
-    let (findings, _) = loading.check(wreck.log_end(), &|_, _| true, common::hash);
+    let (findings, _) = loading.check(wreck.log_end(), &|_, _| true, crate::common::hash);
     assert!(findings.iter().any(|finding| finding.what == "page" && finding.at == 1));
     let slots = findings.iter().filter(|finding| finding.what == "slot").count();
     assert_eq!(slots, page / 104, "every slot is out of place");

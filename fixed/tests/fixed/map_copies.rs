@@ -1,9 +1,7 @@
 //! Each page map block has two copies. Only the committed one is used, whatever a crash left in the
 //! other.
 
-mod common;
-
-use common::Rig;
+use crate::common::Rig;
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::page_map::map_block_offset;
 
@@ -70,8 +68,8 @@ fn a_committed_copy_that_is_lost_is_corruption_though_the_older_one_is_whole() {
 fn many_blocks() {
     let mut rig = Rig::new(
         slotcask_io::sim::Profile::Sector512,
-        common::schema(16, 3000, 3000),
-        common::options(),
+        crate::common::schema(16, 3000, 3000),
+        crate::common::options(),
     );
     for number in 0..1200 {
         rig.put(number, number).unwrap();

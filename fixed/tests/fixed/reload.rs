@@ -1,8 +1,6 @@
 //! A checkpoint alone restores a table without log records, and allocation continues.
 
-mod common;
-
-use common::{Rig, options, schema};
+use crate::common::{Rig, options, schema};
 use slotcask_io::sim::Profile;
 
 #[test]

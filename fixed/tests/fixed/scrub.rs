@@ -1,8 +1,6 @@
 //! Scrubbing finds a decayed page while the table is in use, and the next checkpoint repairs it.
 
-mod common;
-
-use common::Rig;
+use crate::common::Rig;
 use slotcask_fixed::Verdict;
 
 #[test]

@@ -1,8 +1,6 @@
 //! A page write torn at a sector boundary. Redo repairs the slots that it changed; any other damage is corruption.
 
-mod common;
-
-use common::{Rig, options, schema};
+use crate::common::{Rig, options, schema};
 use slotcask_io::sim::{CrashPlan, Profile};
 
 /// A checkpointed table of three pages, in which each slot has changed since, with a second checkpoint in progress.
@@ -51,7 +49,10 @@ fn a_torn_slot_without_a_record_is_corruption() {
     rig.disk.flip_bit(&rig.slots_path(), (at + 40) * 8);
     let corruption = rig.close().corruption();
     assert_eq!((corruption.what, corruption.at), ("slot", u64::from(slot)));
-    assert_eq!((corruption.table, corruption.shard), (common::TABLE, common::IDENT.shard));
+    assert_eq!(
+        (corruption.table, corruption.shard),
+        (crate::common::TABLE, crate::common::IDENT.shard)
+    );
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! Opening a table with invalid slots or records: beyond the end of the log, discarded by later
 //! epochs, with duplicate keys, or with impossible fields.
 
-mod common;
-
-use common::{Rig, TABLE, hash};
+use crate::common::{Rig, TABLE, hash};
 use slotcask_fixed::{FixedError, SlotMeta};
 use slotcask_format::record::{Record, RecordKind};
 use slotcask_format::slot::SlotKind;
@@ -67,7 +65,7 @@ fn the_same_key_in_two_slots_is_corruption() {
     let (key, value) = (rig.key(1), rig.value(2));
     let meta = SlotMeta { sequence: 2, epoch: 1, kind: SlotKind::Live, deadline_ms: 0 };
     rig.table.put(hash(&key), second, false, meta, &key, &value);
-    rig.log.push(common::Entry {
+    rig.log.push(crate::common::Entry {
         sequence: 2,
         epoch: 1,
         kind: Some(RecordKind::Put),

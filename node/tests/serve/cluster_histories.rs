@@ -3,7 +3,7 @@
 //!
 //! `SLOTCASK_TEST_FAULTS=N` sets the number of faults, and `SLOTCASK_TEST_FAULT_MS=N` the minimum duration of each.
 
-#[path = "../../../raft/tests/simulation/history.rs"]
+#[path = "../../../raft/tests/raft/simulation/history.rs"]
 mod history;
 
 use crate::clusters::{Stop, Trio};

@@ -1,6 +1,6 @@
 //! Tests of `slotcask serve` over sockets on 127.0.0.1, one scenario per file.
 
-#[path = "../../../raft/tests/clusters/addresses.rs"]
+#[path = "../../../raft/tests/raft/clusters/addresses.rs"]
 mod addresses;
 mod answer_memory;
 mod backups;
@@ -38,7 +38,7 @@ mod promotion;
 mod protocol;
 mod random_commands;
 #[expect(dead_code, reason = "the tests of the Raft library use the rest")]
-#[path = "../../../raft/tests/clusters/relays.rs"]
+#[path = "../../../raft/tests/raft/clusters/relays.rs"]
 mod relays;
 mod replicated;
 mod replies;

@@ -1,9 +1,7 @@
 //! Simulates a power loss at every disk call of a log, and compares the recovered log with a model.
 //! `SLOTCASK_RAFT_STATES` sets the number of states, `SLOTCASK_RAFT_SEED` the first seed.
 
-mod common;
-
-use common::explore::explore;
+use crate::common::explore::explore;
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |value| value.parse().expect("a number"))

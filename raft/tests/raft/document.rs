@@ -1,6 +1,6 @@
 //! Compares the layouts in `docs/internals/FORMAT.md` with the code.
 
-const PAGE: &str = include_str!("../../docs/internals/FORMAT.md");
+const PAGE: &str = include_str!("../../../docs/internals/FORMAT.md");
 
 #[test]
 fn the_page_has_every_layout() {

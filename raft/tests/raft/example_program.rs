@@ -1,7 +1,7 @@
 //! Runs the cluster example as a test.
 
 #[allow(dead_code)]
-#[path = "../examples/cluster.rs"]
+#[path = "../../examples/cluster.rs"]
 mod example;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

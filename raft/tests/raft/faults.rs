@@ -1,10 +1,8 @@
 //! Damage that other Raft logs mistake for an incomplete last write, and incomplete writes that they mistake for
 //! damage.
 
-mod common;
-
-use common::model::contents;
-use common::{Random, entry, open};
+use crate::common::model::contents;
+use crate::common::{Random, entry, open};
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind};
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::{Error, GroupId, LogId, RaftLog, Vote};
@@ -184,7 +182,7 @@ fn no_log_is_made_where_something_else_stands() {
     slotcask::Options::new()
         .background(false)
         .log_size(1 << 20)
-        .open_in(env, common::DIR)
+        .open_in(env, crate::common::DIR)
         .unwrap()
         .close()
         .unwrap();
@@ -195,6 +193,6 @@ fn no_log_is_made_where_something_else_stands() {
     );
     // The identity file was removed.
     let disk = killed();
-    disk.delete_file(&PathBuf::from(common::DIR).join("raft-log"));
+    disk.delete_file(&PathBuf::from(crate::common::DIR).join("raft-log"));
     is_refused(&disk, "no identity");
 }

@@ -1,12 +1,10 @@
 //! A replicated store: applied entries, and the transfer and installation of snapshots.
 
-mod common;
-
-use bytes::Bytes;
-use common::machine::{
+use crate::common::machine::{
     command, commands, contents, fresh, get, open, put, replay_after_power_loss, states, transfer,
     twice,
 };
+use bytes::Bytes;
 use slotcask_io::sim::CrashPlan;
 use slotcask_raft::machine::StateMachine;
 use slotcask_raft::store::{Operation, Query, Reply};

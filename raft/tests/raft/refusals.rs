@@ -5,11 +5,9 @@
     reason = "tests write files beside the log, and have deadlines in real time"
 )]
 
-mod common;
-
+use crate::common::machine::{command, fresh, get, put};
+use crate::common::{Random, entry};
 use bytes::Bytes;
-use common::machine::{command, fresh, get, put};
-use common::{Random, entry};
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
 use slotcask_raft::store::{Command, Operation, Payload, Reply};

@@ -1,10 +1,8 @@
 //! Disk space: purges free it, groups that lag behind need little, and the error of a full log names the group with the
 //! oldest entries.
 
-mod common;
-
-use common::model::contents;
-use common::{SEGMENT, config, entry, open};
+use crate::common::model::contents;
+use crate::common::{SEGMENT, config, entry, open};
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::{Error, GroupId, LogId, RaftLog, Vote};
 
@@ -99,7 +97,7 @@ fn a_log_keeps_the_segments_that_it_was_made_with() {
     log.close().unwrap();
     drop(log);
     let env = slotcask_io::sim::env_of(1, &disk);
-    let log = RaftLog::open_in(env, common::DIR, config().segment_size(32 << 10)).unwrap();
+    let log = RaftLog::open_in(env, crate::common::DIR, config().segment_size(32 << 10)).unwrap();
     assert_eq!(log.group(BUSY).read(1..2).unwrap(), [entry(1, 1, 10)]);
 }
 

@@ -1,9 +1,7 @@
 //! Bad peers: clients on a leader's port that are not followers, and servers that are not leaders. Each gets a specific
 //! error, and other sessions are not affected.
 
-mod common;
-
-use common::{
+use crate::common::{
     PATIENCE, caught_up, env, fill, follow, follow_with, follower, leader, loopback, serve,
 };
 use slotcask_format::StoreId;
@@ -156,7 +154,7 @@ fn another_store_another_history_and_a_better_copy_are_refused_for_good() {
     fill(&store, 2, 0, 10);
     let server = serve(&store, loopback());
     let other = MemoryStore::create(StoreId([5; 16]), [2; 16], 2);
-    let shards = MemoryStore::create(common::STORE, [3; 16], 3);
+    let shards = MemoryStore::create(crate::common::STORE, [3; 16], 3);
     // Each side begins its own epoch 2.
     let (forked, ahead) = (follower(4), follower(5));
     for copy in [&forked, &ahead] {

@@ -1,8 +1,6 @@
 //! A follower receives an image and then the log, and resumes from its position after every interruption.
 
-mod common;
-
-use common::{
+use crate::common::{
     PATIENCE, STORE, caught_up, epochs, fill, follow, follow_with, follower, leader, loopback,
     serve,
 };

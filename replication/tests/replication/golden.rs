@@ -2,9 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the golden files with std::fs")]
 
-mod samples;
-
-use samples::{Golden, dump, page};
+use crate::samples::{Golden, dump, page};
 use slotcask_replication::wire::{Frame, tables};
 use std::path::PathBuf;
 
@@ -16,7 +14,7 @@ fn read(golden: &Golden, ending: &str) -> Vec<u8> {
 
 #[test]
 fn this_build_writes_and_reads_the_same_frames() {
-    for golden in samples::all() {
+    for golden in crate::samples::all() {
         let file = read(&golden, "bin");
         assert!(file == golden.bytes, "{} differs from its file", golden.name);
         let (frame, size) = Frame::decode(&file).expect("golden frames are valid");
@@ -28,15 +26,16 @@ fn this_build_writes_and_reads_the_same_frames() {
 /// Compares the decoded values. A round trip alone would pass if encoder and decoder swapped the same two fields.
 #[test]
 fn the_files_say_what_the_samples_say() {
-    let decoded = |at: usize| Frame::decode(&read(&samples::all()[at], "bin")).expect("valid").0;
-    assert_eq!(decoded(0), samples::sync_request());
-    assert_eq!(decoded(1), samples::shard_info());
-    assert_eq!(decoded(3), samples::slot_batch());
+    let decoded =
+        |at: usize| Frame::decode(&read(&crate::samples::all()[at], "bin")).expect("valid").0;
+    assert_eq!(decoded(0), crate::samples::sync_request());
+    assert_eq!(decoded(1), crate::samples::shard_info());
+    assert_eq!(decoded(3), crate::samples::slot_batch());
 }
 
 #[test]
 fn dumps_stand_beside_the_files() {
-    for golden in samples::all() {
+    for golden in crate::samples::all() {
         let text = String::from_utf8(read(&golden, "txt")).expect("dumps are text");
         assert_eq!(text, dump::text(&golden), "run the example `protocol`");
     }
@@ -44,7 +43,7 @@ fn dumps_stand_beside_the_files() {
 
 #[test]
 fn every_layout_is_shown_and_has_no_gaps() {
-    let goldens = samples::all();
+    let goldens = crate::samples::all();
     for layout in tables() {
         let mut shown = goldens.iter().flat_map(|golden| &golden.parts);
         assert!(shown.any(|(_, part)| part.name == layout.name), "{} is not shown", layout.name);
@@ -61,7 +60,7 @@ fn the_page_is_rendered_from_the_code() {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/PROTOCOL.md");
     let text = std::fs::read_to_string(path).expect("docs/internals/PROTOCOL.md");
     let fresh =
-        page::render(&text, &samples::all()).expect("markers of docs/internals/PROTOCOL.md");
+        page::render(&text, &crate::samples::all()).expect("markers of docs/internals/PROTOCOL.md");
     let differs = text.lines().zip(fresh.lines()).find(|(old, new)| old != new);
     assert!(text == fresh, "run the example `protocol`; first difference: {differs:?}");
 }

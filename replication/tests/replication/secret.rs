@@ -1,8 +1,6 @@
 //! Replication with a shared secret is encrypted and authenticated, and refuses peers without the secret.
 
-mod common;
-
-use common::{PATIENCE, caught_up, fill, follow, follower, leader, loopback, serve};
+use crate::common::{PATIENCE, caught_up, fill, follow, follower, leader, loopback, serve};
 use slotcask_replication::client::ReplicationClient;
 use slotcask_replication::end::SessionEnd;
 use slotcask_replication::secret::{Secret, SecretError};
@@ -86,7 +84,7 @@ fn a_follower_with_the_secret_gets_everything_and_nothing_is_readable_on_the_way
     drop((client, server));
     let all: Vec<u8> = seen.iter().flat_map(|(_, bytes)| bytes).collect();
     assert!(all.len() > 200_000);
-    for plain in [&b"a key that is easy"[..], &b"vvvvvvvv"[..], &common::STORE.0[..]] {
+    for plain in [&b"a key that is easy"[..], &b"vvvvvvvv"[..], &crate::common::STORE.0[..]] {
         assert!(!all.windows(plain.len()).any(|bytes| bytes == plain));
     }
 }

@@ -146,17 +146,18 @@ fn writers_at_full_speed_read_their_own_puts() {
 
 #[cfg(slotcask_mutants)]
 #[test]
-#[ignore = "plants bugs for the whole process; run it alone"]
 fn every_planted_bug_of_posts_is_caught() {
-    let tests: [(&str, fn()); 3] = [
-        ("post_loses_expiry", each_put_once),
-        ("post_is_applied_twice", each_put_once),
-        ("post_ignores_clear", no_writer_applies_a_put_to_a_table_whose_clear_was_interrupted),
-    ];
-    for (bug, test) in tests {
-        slotcask_format::mutants::pick(Some(bug));
-        let caught = std::panic::catch_unwind(test);
-        slotcask_format::mutants::pick(None);
-        assert!(caught.is_err(), "{bug} was missed");
-    }
+    crate::alone::alone(|| {
+        let tests: [(&str, fn()); 3] = [
+            ("post_loses_expiry", each_put_once),
+            ("post_is_applied_twice", each_put_once),
+            ("post_ignores_clear", no_writer_applies_a_put_to_a_table_whose_clear_was_interrupted),
+        ];
+        for (bug, test) in tests {
+            slotcask_format::mutants::pick(Some(bug));
+            let caught = std::panic::catch_unwind(test);
+            slotcask_format::mutants::pick(None);
+            assert!(caught.is_err(), "{bug} was missed");
+        }
+    });
 }

@@ -1,7 +1,7 @@
 //! `docs/reference/ERRORS.md` explains every error of the library.
 
-const PAGE: &str = include_str!("../../docs/reference/ERRORS.md");
-const CODE: &str = include_str!("../../engine/shard/src/error.rs");
+const PAGE: &str = include_str!("../../../docs/reference/ERRORS.md");
+const CODE: &str = include_str!("../../../engine/shard/src/error.rs");
 
 #[test]
 fn the_page_explains_every_error() {

@@ -1,15 +1,16 @@
 //! Runs the example programs for typed maps. The process of the queue example is killed repeatedly.
 
-#[path = "../examples/limiter.rs"]
+#[path = "../../../examples/limiter.rs"]
 #[expect(dead_code, reason = "its main is not run here")]
 mod limiter;
-#[path = "../examples/queue.rs"]
+#[path = "../../../examples/queue.rs"]
 #[expect(dead_code, reason = "its main is not run here")]
 mod queue;
-#[path = "../examples/sessions.rs"]
+#[path = "../../../examples/sessions.rs"]
 #[expect(dead_code, reason = "its main is not run here")]
 mod sessions;
 
+use crate::alone::test_name;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
@@ -23,9 +24,9 @@ fn answer(run: impl FnOnce(&str) -> slotcask::Result<String>) -> String {
 
 #[test]
 fn the_first_program_of_the_readme_is_the_quickstart() {
-    let quickstart = include_str!("../examples/quickstart.rs");
+    let quickstart = include_str!("../../../examples/quickstart.rs");
     let (_, program) = quickstart.split_once("\n\n").unwrap();
-    assert!(include_str!("../README.md").contains(program));
+    assert!(include_str!("../../../README.md").contains(program));
 }
 
 #[test]
@@ -51,7 +52,12 @@ fn each_job_is_done_once_though_workers_are_killed() {
     let dir = tempfile::tempdir().unwrap();
     let start = || {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "worker_process", "--ignored", "--nocapture"]);
+        command.args([
+            "--exact",
+            &test_name(module_path!(), "worker_process"),
+            "--ignored",
+            "--nocapture",
+        ]);
         command.env(DIRECTORY, dir.path().join("store")).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);

@@ -1,9 +1,7 @@
 //! Guarantees of leases for their holders, for writers and for readers. `docs/library/LEASES.md` has the rules. Most tests
 //! describe a mistake that other implementations of time to live make.
 
-mod common;
-
-use common::{ROOT, assert_says, b, crash, files_named, tiny};
+use crate::common::{ROOT, assert_says, b, crash, files_named, tiny};
 use slotcask::changes::{Action, Next};
 use slotcask::{
     CaskOptions, CaskTable, Error, Expiry, LeaseId, Options, Store, Table, TableOptions,
@@ -469,26 +467,28 @@ fn a_deadline_that_would_name_a_lease_stays_a_deadline() {
 #[test]
 fn planted_bugs_are_caught() {
     use slotcask_format::mutants::{LEASE, pick};
-    let scenarios: &[fn()] = &[
-        a_lease_lives_as_long_as_it_is_renewed_and_takes_its_keys_with_it,
-        a_restart_gives_a_lease_its_whole_time_and_no_key_outlives_it,
-        a_key_that_is_put_again_while_its_lease_ends_stays,
-        a_clock_that_is_set_ends_no_lease_and_keeps_none_alive,
-        a_lease_whose_time_has_passed_is_over_before_anybody_looks,
-        a_lease_is_not_taken_while_a_value_is_being_attached_to_it,
-        a_value_that_had_a_time_to_live_goes_with_the_lease_that_it_has_now,
-        all_keys_of_a_shard_go_in_one_batch_and_survive_merges_and_checkpoints_until_then,
-    ];
-    let fails = |scenario: &fn()| std::panic::catch_unwind(*scenario).is_err();
-    assert!(!scenarios.iter().any(fails), "a scenario fails without a planted bug");
-    let mut missed = Vec::new();
-    for (name, breaks) in LEASE {
-        pick(Some(name));
-        if !scenarios.iter().any(fails) {
-            missed.push((name, breaks));
+    crate::alone::alone(|| {
+        let scenarios: &[fn()] = &[
+            a_lease_lives_as_long_as_it_is_renewed_and_takes_its_keys_with_it,
+            a_restart_gives_a_lease_its_whole_time_and_no_key_outlives_it,
+            a_key_that_is_put_again_while_its_lease_ends_stays,
+            a_clock_that_is_set_ends_no_lease_and_keeps_none_alive,
+            a_lease_whose_time_has_passed_is_over_before_anybody_looks,
+            a_lease_is_not_taken_while_a_value_is_being_attached_to_it,
+            a_value_that_had_a_time_to_live_goes_with_the_lease_that_it_has_now,
+            all_keys_of_a_shard_go_in_one_batch_and_survive_merges_and_checkpoints_until_then,
+        ];
+        let fails = |scenario: &fn()| std::panic::catch_unwind(*scenario).is_err();
+        assert!(!scenarios.iter().any(fails), "a scenario fails without a planted bug");
+        let mut missed = Vec::new();
+        for (name, breaks) in LEASE {
+            pick(Some(name));
+            if !scenarios.iter().any(fails) {
+                missed.push((name, breaks));
+            }
         }
-    }
-    pick(None);
-    println!("caught {} of {} planted", LEASE.len() - missed.len(), LEASE.len());
-    assert!(missed.is_empty(), "{missed:?}");
+        pick(None);
+        println!("caught {} of {} planted", LEASE.len() - missed.len(), LEASE.len());
+        assert!(missed.is_empty(), "{missed:?}");
+    });
 }

@@ -1,9 +1,7 @@
 //! Typed maps behave like a `BTreeMap` for keys of several types, also after openings. Concurrent `pop` calls return
 //! different pairs.
 
-mod common;
-
-use common::{reopen, store};
+use crate::common::{reopen, store};
 use slotcask::zerocopy::{FromBytes, Immutable, IntoBytes};
 use slotcask::{
     CaskOptions, Error, Expiry, Key, Map, MapTable, Plain, Serde, Store, TableOptions, WriteOptions,
@@ -293,7 +291,7 @@ fn many_workers_get_each_key_once() {
 
 #[test]
 fn long_tuples_have_prefixes() {
-    let (store, _disk) = common::store(1, 1);
+    let (store, _disk) = crate::common::store(1, 1);
     let map = store.map::<(u8, u8, u8, u8, u8, u8), ()>("m").unwrap();
     for key in [(1, 1, 1, 1, 1, 1), (1, 1, 1, 1, 2, 1), (2, 1, 1, 1, 1, 1)] {
         map.put(&key, &()).unwrap();
@@ -304,8 +302,8 @@ fn long_tuples_have_prefixes() {
 
 #[test]
 fn ranges_of_a_long_transaction_show_its_writes() {
-    let (store, _disk) = common::store(1, 1);
-    let (map, mut random) = (store.map::<u64, u64>("m").unwrap(), common::Random(5));
+    let (store, _disk) = crate::common::store(1, 1);
+    let (map, mut random) = (store.map::<u64, u64>("m").unwrap(), crate::common::Random(5));
     let mut model: std::collections::BTreeMap<u64, u64> = (0..50).map(|n| (2 * n, n)).collect();
     model.iter().for_each(|(key, value)| map.put(key, value).unwrap());
     let tx = store.begin(&WriteOptions::new()).unwrap();

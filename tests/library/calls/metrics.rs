@@ -1,8 +1,6 @@
 //! `docs/reference/METRICS.md` lists exactly the recorded metrics. Metrics of merges count the bytes that merges read and write.
 
-mod common;
-
-use common::{ROOT, b, tiny};
+use crate::common::{ROOT, b, tiny};
 use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
@@ -12,7 +10,7 @@ use slotcask_io::{SimOptions, sim_env};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-const PAGE: &str = include_str!("../docs/reference/METRICS.md");
+const PAGE: &str = include_str!("../../../docs/reference/METRICS.md");
 
 #[derive(Clone, Default)]
 struct Recorded(Arc<Mutex<BTreeMap<(String, &'static str), f64>>>);

@@ -1,7 +1,4 @@
-//! The calls of the library: tables, maps, batches, expiry, snapshots, watches and locks.
-
-#[path = "../common/mod.rs"]
-mod common;
+//! The calls of the library: tables, maps, batches, transactions, expiry, leases, snapshots, watches and locks.
 
 mod batches;
 mod calls_after_close;
@@ -10,21 +7,28 @@ mod catalogue_readers;
 mod conditional;
 mod crowded_shard;
 mod error_page;
+mod example_programs;
 mod expired_rows;
 mod expiry;
 mod first_slice;
+mod leases;
 mod linearizable;
 mod lock;
 mod lock_timeout;
 mod many_tables;
 mod many_threads;
+#[cfg(feature = "serde")]
+mod maps;
+mod metrics;
 mod open_or_create;
 mod put_options;
 mod read_only;
 mod snapshot_costs;
 mod snapshots;
+mod thread_end;
 mod tickets;
 mod transaction_costs;
+mod transactions;
 mod unsafe_code;
 mod watch;
 mod write_options;

@@ -1,8 +1,6 @@
 //! Calls from the destructor of a thread-local variable work, although those of the engine may already be destroyed.
 
-mod common;
-
-use common::{store, table};
+use crate::common::{store, table};
 use slotcask::{CaskOptions, CaskTable, Store, Table};
 use std::cell::RefCell;
 use std::sync::mpsc::{Sender, channel};

@@ -2,9 +2,7 @@
 //! keys and their ranges. Other tests force single conflicts, or cut the power at every disk call. A build with
 //! `--cfg slotcask_mutants` enables planted bugs one at a time, and the tests must find each.
 
-mod common;
-
-use common::{ROOT, store, tiny};
+use crate::common::{ROOT, store, tiny};
 use slotcask::{
     Batch, CaskOptions, Durability, Error, Map, Options, Store, Table, TableOptions, WriteOptions,
 };
@@ -461,7 +459,7 @@ fn a_long_transaction_notices_what_changes_its_reads() {
         // The log is large, because a merge that moves a record may also run the closure again.
         let options =
             tiny(1).segment_size(1 << 20).log_size(8 << 20).durability(Durability::Buffered);
-        let store = options.open_in(common::world(9).0, ROOT).unwrap();
+        let store = options.open_in(crate::common::world(9).0, ROOT).unwrap();
         let (map, other) = (store.map::<u64, V>("m").unwrap(), store.map::<u64, u64>("o").unwrap());
         let put = |key| map.put(&key, &V::default()).unwrap();
         let changes: [(&(dyn Fn() + Sync), usize); 8] = [
@@ -540,18 +538,20 @@ fn every_check_passes() {
 #[test]
 fn every_planted_bug_is_caught() {
     use slotcask_format::mutants::{TRANSACT, pick};
-    for (bug, breaks) in TRANSACT {
-        pick(Some(bug));
-        let caught = CHECKS.iter().find(|(_, check)| std::panic::catch_unwind(check).is_err());
+    crate::alone::alone(|| {
+        for (bug, breaks) in TRANSACT {
+            pick(Some(bug));
+            let caught = CHECKS.iter().find(|(_, check)| std::panic::catch_unwind(check).is_err());
+            pick(None);
+            println!("{bug}: {}", caught.map_or("missed", |(name, _)| name));
+            assert!(caught.is_some(), "{bug} was missed: {breaks}");
+        }
+        // The histories alone must reveal phantom reads.
+        pick(Some("transact_forgets_ranges"));
+        let caught = (0..20).any(|_| !is_serializable(&histories(false)));
         pick(None);
-        println!("{bug}: {}", caught.map_or("missed", |(name, _)| name));
-        assert!(caught.is_some(), "{bug} was missed: {breaks}");
-    }
-    // The histories alone must reveal phantom reads.
-    pick(Some("transact_forgets_ranges"));
-    let caught = (0..20).any(|_| !is_serializable(&histories(false)));
-    pick(None);
-    assert!(caught, "keys that came into a range were missed");
+        assert!(caught, "keys that came into a range were missed");
+    });
 }
 
 fn the_checker_refuses_what_it_must() {

@@ -1,8 +1,6 @@
 //! Tables with compressed values. All reads return the original values, also after openings, the tables need less
 //! space, and a build without the compression reports that it cannot open them.
 
-mod common;
-
 #[cfg(feature = "lz4")]
 mod with {
     use crate::common::{ROOT, b, crash, reopen, tiny, world};
@@ -162,11 +160,11 @@ mod with {
 #[cfg(not(feature = "lz4"))]
 #[test]
 fn without_the_feature_no_table_is_made() {
-    let (env, _disk) = common::world(1);
-    let store = common::tiny(1).open_in(env, common::ROOT).unwrap();
+    let (env, _disk) = crate::common::world(1);
+    let store = crate::common::tiny(1).open_in(env, crate::common::ROOT).unwrap();
     let options = slotcask::CaskOptions::new().compression(slotcask::Compression::Lz4);
     let error = store.create_cask("c", &options).map(drop).unwrap_err();
     assert!(matches!(&error, slotcask::Error::Compression { .. }), "{error}");
-    common::assert_says(&error, &["table c", "lz4", "feature"]);
+    crate::common::assert_says(&error, &["table c", "lz4", "feature"]);
     assert!(store.tables().unwrap().is_empty());
 }

@@ -1,11 +1,9 @@
 //! Cask tables and ordered tables: reads, scans, merges, space and caches.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod after_expiry;
+mod basics;
+#[cfg(feature = "replication")]
 mod cache_limits;
-mod cask;
 mod cask_cache;
 mod cask_calls;
 mod cask_cut_short;
@@ -19,7 +17,9 @@ mod cask_pages;
 mod cask_removals;
 mod cask_space;
 mod cask_unreadable;
+mod compression;
 mod long_files;
+mod mapped;
 mod merge_and_checkpoint;
 mod ordered;
 mod ordered_edges;

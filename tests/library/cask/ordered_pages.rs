@@ -411,21 +411,22 @@ fn readers_find_their_rows_while_pages_change() {
 
 #[cfg(slotcask_mutants)]
 #[test]
-#[ignore = "plants bugs for the whole process; run it alone"]
 fn every_planted_bug_is_caught() {
     use slotcask_format::mutants::{PAGES, pick};
-    for (bug, breaks) in PAGES {
-        pick(Some(bug));
-        let caught = std::panic::catch_unwind(|| match *bug {
-            "page_return_ignores_location" => (0..50).for_each(|round| race(12_000 + round)),
-            "page_trusts_stale_row" => evict_rows(),
-            "head_trusts_key" => open_large_values(),
-            _ => live(LIVES),
-        });
-        pick(None);
-        assert!(caught.is_err(), "{bug} was missed: {breaks}");
-        println!("caught {bug}");
-    }
+    crate::alone::alone(|| {
+        for (bug, breaks) in PAGES {
+            pick(Some(bug));
+            let caught = std::panic::catch_unwind(|| match *bug {
+                "page_return_ignores_location" => (0..50).for_each(|round| race(12_000 + round)),
+                "page_trusts_stale_row" => evict_rows(),
+                "head_trusts_key" => open_large_values(),
+                _ => live(LIVES),
+            });
+            pick(None);
+            assert!(caught.is_err(), "{bug} was missed: {breaks}");
+            println!("caught {bug}");
+        }
+    });
 }
 
 #[test]

@@ -218,29 +218,30 @@ impl World {
 
 #[cfg(slotcask_mutants)]
 #[test]
-#[ignore = "plants bugs for the whole process; run it alone"]
 fn every_planted_bug_is_caught() {
     use slotcask_format::mutants::{SORTED, pick};
-    for (bug, breaks) in SORTED {
-        let test: fn() = match *bug {
-            "believe_block" => damage::a_damaged_block_fails_only_its_own_rows,
-            "block_seed_without_offset" => damage::a_block_at_another_offset_is_refused,
-            "keys_used_before_verified" => damage::a_damaged_key_list_loses_no_row,
-            "merge_loses_sorted_file" => merges::a_merge_sorts_former_segments,
-            "load_skips_directory_sync" | "load_not_redone" => {
-                crashes::a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values
-            }
-            "load_ignores_writes" => loads::a_write_between_plan_and_commit_keeps_its_order,
-            "load_ignores_snapshots" => readers::a_snapshot_does_not_see_a_load,
-            "load_keeps_history" => readers::a_watch_cannot_resume_from_before_a_load,
-            "load_owes_no_sequences" => readers::a_backup_can_have_more_rows_than_sequences,
-            "load_is_durable_early" => crashes::a_durable_read_waits_for_the_load_record,
-            _ => loads::loaded_rows_replace_older_ones,
-        };
-        pick(Some(bug));
-        let caught = std::panic::catch_unwind(test);
-        pick(None);
-        assert!(caught.is_err(), "{bug} was missed: {breaks}");
-        println!("caught {bug}");
-    }
+    crate::alone::alone(|| {
+        for (bug, breaks) in SORTED {
+            let test: fn() = match *bug {
+                "believe_block" => damage::a_damaged_block_fails_only_its_own_rows,
+                "block_seed_without_offset" => damage::a_block_at_another_offset_is_refused,
+                "keys_used_before_verified" => damage::a_damaged_key_list_loses_no_row,
+                "merge_loses_sorted_file" => merges::a_merge_sorts_former_segments,
+                "load_skips_directory_sync" | "load_not_redone" => {
+                    crashes::a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values
+                }
+                "load_ignores_writes" => loads::a_write_between_plan_and_commit_keeps_its_order,
+                "load_ignores_snapshots" => readers::a_snapshot_does_not_see_a_load,
+                "load_keeps_history" => readers::a_watch_cannot_resume_from_before_a_load,
+                "load_owes_no_sequences" => readers::a_backup_can_have_more_rows_than_sequences,
+                "load_is_durable_early" => crashes::a_durable_read_waits_for_the_load_record,
+                _ => loads::loaded_rows_replace_older_ones,
+            };
+            pick(Some(bug));
+            let caught = std::panic::catch_unwind(test);
+            pick(None);
+            assert!(caught.is_err(), "{bug} was missed: {breaks}");
+            println!("caught {bug}");
+        }
+    });
 }

@@ -1,8 +1,5 @@
 //! Copies of a store: backups, followers, promotions, reshards.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod backup;
 mod copies_go_on;
 mod copy_takes_place;

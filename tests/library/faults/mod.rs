@@ -1,8 +1,5 @@
 //! Stores under faults: power loss, full disks, failing calls, damaged and foreign files.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod bad_directories;
 mod clock_ahead;
 mod close_race;
@@ -11,7 +8,6 @@ mod creation_race;
 mod damaged_segment_named;
 mod disk_full;
 mod killed_on_full_disk;
-mod memory_limits;
 mod older_history;
 mod one_failure;
 mod panic_in_flush;
@@ -23,8 +19,6 @@ mod salvage;
 mod salvage_lost;
 mod scrub;
 mod shared_blocks;
-#[path = "../common/skip.rs"]
-mod skip;
 mod small_disk;
 mod streams;
 mod torn_pages;

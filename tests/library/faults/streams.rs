@@ -380,19 +380,20 @@ fn removals_that_wait_for_no_merge_free_a_full_disk() {
 
 #[cfg(slotcask_mutants)]
 #[test]
-#[ignore = "plants bugs for the whole process; run it alone"]
 fn every_planted_bug_of_streams_is_caught() {
-    let tests: [(&str, fn()); 4] = [
-        ("stream_leaves_empty_flush", || rest_after_a_slow_flush(Duration::from_secs(3))),
-        ("stream_outgrows_spare", lose_power_everywhere),
-        ("stream_keeps_its_end", || end_of_stream_becomes_durable(Duration::from_secs(2))),
-        ("merge_outlives_its_end", close_during_a_merge),
-    ];
-    for (bug, test) in tests {
-        slotcask_format::mutants::pick(Some(bug));
-        // Some bugs need a race between threads, which a busy machine produces in one run of five.
-        let is_caught = (0..100).any(|_| std::panic::catch_unwind(test).is_err());
-        slotcask_format::mutants::pick(None);
-        assert!(is_caught, "{bug} was missed");
-    }
+    crate::alone::alone(|| {
+        let tests: [(&str, fn()); 4] = [
+            ("stream_leaves_empty_flush", || rest_after_a_slow_flush(Duration::from_secs(3))),
+            ("stream_outgrows_spare", lose_power_everywhere),
+            ("stream_keeps_its_end", || end_of_stream_becomes_durable(Duration::from_secs(2))),
+            ("merge_outlives_its_end", close_during_a_merge),
+        ];
+        for (bug, test) in tests {
+            slotcask_format::mutants::pick(Some(bug));
+            // Some bugs need a race between threads, which a busy machine produces in one run of five.
+            let is_caught = (0..100).any(|_| std::panic::catch_unwind(test).is_err());
+            slotcask_format::mutants::pick(None);
+            assert!(is_caught, "{bug} was missed");
+        }
+    });
 }

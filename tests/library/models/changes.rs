@@ -4,9 +4,7 @@
 //!
 //! `SLOTCASK_MODEL_RECORDS` sets the minimum number of records to read.
 
-mod common;
-
-use common::{ROOT, Random, world};
+use crate::common::{ROOT, Random, world};
 use slotcask::changes::{Action, Change, Next};
 use slotcask::{CaskOptions, Durability, Options, Store, TableOptions};
 use slotcask_format::schema::DdlAction;

@@ -7,9 +7,7 @@
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
-mod common;
-
-use common::{ROOT, Random, tiny};
+use crate::common::{ROOT, Random, tiny};
 use slotcask::changes::{Action, Next};
 use slotcask::{CaskOptions, CaskTable, Error, LeaseId, Store, Table, TableOptions, WriteOptions};
 use slotcask_io::sim::{CrashPlan, SimClock, env_of};

@@ -5,9 +5,7 @@
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
-mod common;
-
-use common::{ROOT, Random, b, seed_count, tiny, with_seeds};
+use crate::common::{ROOT, Random, b, seed_count, tiny, with_seeds};
 use slotcask::{CaskOptions, CaskTable, Compression, Durability, Options, Snapshot, Store};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -248,14 +246,16 @@ fn readers_beside_a_writer_see_no_old_value() {
 #[test]
 fn every_planted_bug_is_found() {
     use slotcask_format::mutants::{MEMORY, pick};
-    for (bug, breaks) in MEMORY {
-        pick(Some(bug));
-        let found = std::panic::catch_unwind(|| {
-            fail_a_flush();
-            keep_what_is_read();
-            live(60);
-        });
-        pick(None);
-        assert!(found.is_err(), "{bug} was missed: {breaks}");
-    }
+    crate::alone::alone(|| {
+        for (bug, breaks) in MEMORY {
+            pick(Some(bug));
+            let found = std::panic::catch_unwind(|| {
+                fail_a_flush();
+                keep_what_is_read();
+                live(60);
+            });
+            pick(None);
+            assert!(found.is_err(), "{bug} was missed: {breaks}");
+        }
+    });
 }

@@ -5,9 +5,7 @@
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
-mod common;
-
-use common::{ROOT, Random, seed_count, tiny, with_seeds};
+use crate::common::{ROOT, Random, seed_count, tiny, with_seeds};
 use slotcask::{CaskOptions, CaskTable, Durability, Options, OrderedTable, Range, Store};
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -186,12 +184,14 @@ fn scans_that_read_ahead_show_what_is_there() {
 #[test]
 fn every_planted_bug_is_caught() {
     use slotcask_format::mutants::{AHEAD, pick};
-    for (bug, breaks) in AHEAD {
-        pick(Some(bug));
-        let caught = std::panic::catch_unwind(|| live(200)).is_err();
-        pick(None);
-        assert!(caught, "{bug} was missed: {breaks}");
-    }
+    crate::alone::alone(|| {
+        for (bug, breaks) in AHEAD {
+            pick(Some(bug));
+            let caught = std::panic::catch_unwind(|| live(200)).is_err();
+            pick(None);
+            assert!(caught, "{bug} was missed: {breaks}");
+        }
+    });
 }
 
 /// Returns the number of rows of a scan, and the number of disk reads that it needed.

@@ -6,9 +6,7 @@
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
-mod common;
-
-use common::{ROOT, Random, seed_count, tiny, with_seeds};
+use crate::common::{ROOT, Random, seed_count, tiny, with_seeds};
 use slotcask::{
     CaskOptions, CaskTable, Durability, Error, Map, MapTable, Result, Snapshot, Store, Table,
     TableOptions, WriteOptions,
@@ -344,10 +342,12 @@ fn snapshots_show_one_moment() {
 #[test]
 fn every_planted_bug_is_caught() {
     use slotcask_format::mutants::{SNAPSHOT, pick};
-    for (bug, breaks) in SNAPSHOT {
-        pick(Some(bug));
-        let caught = std::panic::catch_unwind(|| live(1000)).is_err();
-        pick(None);
-        assert!(caught, "{bug} was missed: {breaks}");
-    }
+    crate::alone::alone(|| {
+        for (bug, breaks) in SNAPSHOT {
+            pick(Some(bug));
+            let caught = std::panic::catch_unwind(|| live(1000)).is_err();
+            pick(None);
+            assert!(caught, "{bug} was missed: {breaks}");
+        }
+    });
 }

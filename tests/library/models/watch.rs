@@ -4,9 +4,7 @@
 //!
 //! `SLOTCASK_WATCH_EVENTS` sets the minimum number of events.
 
-mod common;
-
-use common::{ROOT, Random, tiny};
+use crate::common::{ROOT, Random, tiny};
 use slotcask::watch::{Event, EventKind, Pairs, Position, Previous, Watch, Watcher};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
 use slotcask_io::sim::{CrashPlan, SimClock, env_of};
@@ -420,15 +418,17 @@ fn copies_that_are_kept_by_watching_are_the_tables() {
 #[cfg(slotcask_mutants)]
 fn every_planted_bug_of_the_store_is_caught() {
     use slotcask_format::mutants::{WATCH, pick};
-    let mut missed = Vec::new();
-    for (name, _) in WATCH.iter().filter(|(name, _)| name.starts_with("store_")) {
-        pick(Some(name));
-        let lives = || (0..100).find_map(|seed| Life::begin(seed).run().err());
-        match is_told_what_changes_in_the_middle().err().or_else(lives) {
-            Some(violation) => println!("{name}: {violation:.120}"),
-            None => missed.push(name),
+    crate::alone::alone(|| {
+        let mut missed = Vec::new();
+        for (name, _) in WATCH.iter().filter(|(name, _)| name.starts_with("store_")) {
+            pick(Some(name));
+            let lives = || (0..100).find_map(|seed| Life::begin(seed).run().err());
+            match is_told_what_changes_in_the_middle().err().or_else(lives) {
+                Some(violation) => println!("{name}: {violation:.120}"),
+                None => missed.push(name),
+            }
         }
-    }
-    pick(None);
-    assert!(missed.is_empty(), "missed: {missed:?}");
+        pick(None);
+        assert!(missed.is_empty(), "missed: {missed:?}");
+    });
 }

@@ -1,9 +1,10 @@
 //! A process forks while a store is open. In the child, all calls return an error, and dropping the handles does not
 //! affect the parent. The store stays open and locked in the parent, and loses no write.
+//!
+//! Each test has its own process, because a child would inherit the locks and descriptors of other tests.
 
-mod common;
-
-use common::{b, table};
+use crate::alone::alone;
+use crate::common::{b, table};
 use slotcask::{CaskOptions, CaskTable, Error, Options, Store, Table};
 use slotcask_io::ForkedChild;
 use std::io::{Read, Write};
@@ -68,79 +69,85 @@ fn all_are_refused(held: &Held) -> bool {
 
 #[test]
 fn a_forked_child_touches_nothing_of_an_open_store() {
-    for threads in [true, false] {
-        let dir = tempfile::tempdir().unwrap();
-        let held = held(dir.path(), threads);
-        let ticket = held.fixed.write(b(7), b(7)).unwrap();
-        let ours = (&held, &ticket);
-        let child = ForkedChild::run(move || {
-            let (held, ticket) = ours;
-            is_forked(ticket.clone().wait()) && is_forked(ticket.poll()) && all_are_refused(held)
-        });
-        assert!(child.unwrap().wait().unwrap(), "a call was answered in the child");
+    alone(|| {
+        for threads in [true, false] {
+            let dir = tempfile::tempdir().unwrap();
+            let held = held(dir.path(), threads);
+            let ticket = held.fixed.write(b(7), b(7)).unwrap();
+            let ours = (&held, &ticket);
+            let child = ForkedChild::run(move || {
+                let (held, ticket) = ours;
+                is_forked(ticket.clone().wait())
+                    && is_forked(ticket.poll())
+                    && all_are_refused(held)
+            });
+            assert!(child.unwrap().wait().unwrap(), "a call was answered in the child");
 
-        // Drop the child's copies of the handles.
-        let mut held = Some((held, ticket));
-        let child = ForkedChild::run(|| {
-            drop(held.take());
-            true
-        });
-        assert!(child.unwrap().wait().unwrap(), "dropping the handles failed");
-        let (held, ticket) = held.unwrap();
+            // Drop the child's copies of the handles.
+            let mut held = Some((held, ticket));
+            let child = ForkedChild::run(|| {
+                drop(held.take());
+                true
+            });
+            assert!(child.unwrap().wait().unwrap(), "dropping the handles failed");
+            let (held, ticket) = held.unwrap();
 
-        let child = ForkedChild::run(|| {
-            let again = options(false).lock_timeout(Duration::ZERO).open(dir.path());
-            matches!(again, Err(Error::Locked { .. }))
-        });
-        assert!(child.unwrap().wait().unwrap(), "another process got the store");
+            let child = ForkedChild::run(|| {
+                let again = options(false).lock_timeout(Duration::ZERO).open(dir.path());
+                matches!(again, Err(Error::Locked { .. }))
+            });
+            assert!(child.unwrap().wait().unwrap(), "another process got the store");
 
-        ticket.wait().unwrap();
-        for n in 10..500 {
-            held.fixed.put(b(n), b(n)).unwrap();
-            held.cask.put(b(n), b(n)).unwrap();
+            ticket.wait().unwrap();
+            for n in 10..500 {
+                held.fixed.put(b(n), b(n)).unwrap();
+                held.cask.put(b(n), b(n)).unwrap();
+            }
+            held.store.close().unwrap();
+            drop(held);
+            let store = options(false).open(dir.path()).unwrap();
+            assert!(store.recovery().clean);
+            assert_eq!(store.open_table("f").unwrap().len(), 492);
+            assert_eq!(store.open_cask("c").unwrap().len(), 491);
         }
-        held.store.close().unwrap();
-        drop(held);
-        let store = options(false).open(dir.path()).unwrap();
-        assert!(store.recovery().clean);
-        assert_eq!(store.open_table("f").unwrap().len(), 492);
-        assert_eq!(store.open_cask("c").unwrap().len(), 491);
-    }
+    });
 }
 
 /// A child inherits all descriptors, and a file stays locked until the last one is closed.
 #[test]
 fn a_child_that_lives_on_does_not_keep_the_lock_of_its_parent() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut told, tell) = std::io::pipe().unwrap();
-    let (mut answered, mut answer) = std::io::pipe().unwrap();
-    let mut tell = Some(tell);
-    let parent = ForkedChild::run(|| {
-        let held = held(dir.path(), true);
-        // Enough writes to start io_uring, which also refers to the lock file.
-        let pairs: Vec<_> = (0..50_000).map(|n| (b(n), b(n))).collect();
-        held.fixed.put_many(&pairs).unwrap();
-        held.store.checkpoint().unwrap();
-        let child = ForkedChild::run(|| {
-            // Keep running until the test has opened the store.
-            drop(tell.take());
-            told.read(&mut [0]).is_ok() && answer.write_all(b"!").is_ok()
+    alone(|| {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut told, tell) = std::io::pipe().unwrap();
+        let (mut answered, mut answer) = std::io::pipe().unwrap();
+        let mut tell = Some(tell);
+        let parent = ForkedChild::run(|| {
+            let held = held(dir.path(), true);
+            // Enough writes to start io_uring, which also refers to the lock file.
+            let pairs: Vec<_> = (0..50_000).map(|n| (b(n), b(n))).collect();
+            held.fixed.put_many(&pairs).unwrap();
+            held.store.checkpoint().unwrap();
+            let child = ForkedChild::run(|| {
+                // Keep running until the test has opened the store.
+                drop(tell.take());
+                told.read(&mut [0]).is_ok() && answer.write_all(b"!").is_ok()
+            });
+            // End like a killed process, without closing the store.
+            std::mem::forget(held);
+            child.is_ok()
         });
-        // End like a killed process, without closing the store.
-        std::mem::forget(held);
-        child.is_ok()
+        assert!(parent.unwrap().wait().unwrap());
+        let store = options(false).lock_timeout(Duration::from_secs(60)).open(dir.path()).unwrap();
+        assert!(!store.recovery().clean);
+        assert_eq!(store.open_cask("c").unwrap().get("a").unwrap().unwrap(), b"1");
+        drop(tell);
+        drop(answer);
+        let mut lived = [0];
+        assert_eq!(
+            answered.read(&mut lived).unwrap(),
+            1,
+            "the child ended before the store was opened"
+        );
+        assert_eq!(&lived, b"!");
     });
-    assert!(parent.unwrap().wait().unwrap());
-    let store = options(false).lock_timeout(Duration::from_secs(60)).open(dir.path()).unwrap();
-    assert!(!store.recovery().clean);
-    assert_eq!(store.open_cask("c").unwrap().get("a").unwrap().unwrap(), b"1");
-    drop(tell);
-    drop(answer);
-    let mut lived = [0];
-    assert_eq!(
-        answered.read(&mut lived).unwrap(),
-        1,
-        "the child ended before the store was opened"
-    );
-    assert_eq!(&lived, b"!");
 }

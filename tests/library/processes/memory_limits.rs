@@ -1,6 +1,7 @@
 //! Stores under `ulimit -d` and `ulimit -v`. A lack of memory is an error, and a store opens within the limit in which
 //! it ran. Limits apply to a whole process, so each step runs in a child.
 
+use crate::alone::test_name;
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
 use std::path::Path;
 use std::process::Command;
@@ -12,11 +13,10 @@ const LIMIT: u32 = 48 << 10;
 
 /// Runs a step in a child process, after `ulimit` with these arguments. Returns the numbers that the child printed.
 fn run(limit: &str, step: &str, dir: &Path) -> Vec<u64> {
-    let (_, module) = module_path!().split_once("::").unwrap();
     let output = Command::new("sh")
         .args(["-c", &format!("ulimit -c 0 && ulimit {limit} && exec \"$0\" \"$@\"")])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", &format!("{module}::child"), "--ignored", "--nocapture"])
+        .args(["--exact", &test_name(module_path!(), "child"), "--ignored", "--nocapture"])
         .env(STEP, step)
         .current_dir(dir)
         .output()

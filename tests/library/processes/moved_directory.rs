@@ -6,15 +6,11 @@
     reason = "somebody moves the real directory behind the store's back"
 )]
 
-mod common;
-
-use common::{ROOT, b, picture_of_dir, store, table};
+use crate::alone::alone;
+use crate::common::{ROOT, b, picture_of_dir, store, table};
 use slotcask::{CaskTable, Error, Options, Store, TableOptions};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
-
-const CHILD: &str = "SLOTCASK_TEST_WORKING_DIRECTORY";
 
 fn options(background: bool) -> Options {
     Options::new().shards(2).segment_size(64 << 10).log_size(1 << 20).background(background)
@@ -193,16 +189,7 @@ fn the_first_change_that_finds_out_says_so_by_name() {
 
 #[test]
 fn a_relative_name_is_kept_when_the_working_directory_changes() {
-    if std::env::var_os(CHILD).is_some() {
-        return change_the_working_directory();
-    }
-    let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "a_relative_name_is_kept_when_the_working_directory_changes"])
-        .env(CHILD, "1")
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&child.stdout).into_owned();
-    assert!(child.status.success() && said.contains("1 passed"), "{said}");
+    alone(change_the_working_directory);
 }
 
 /// Changes the working directory in a separate process, because it is shared by all threads.

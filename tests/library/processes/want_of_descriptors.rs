@@ -4,6 +4,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "descriptors of the process are held by real files")]
 
+use crate::alone::alone_after;
 use slotcask::{CaskTable, Durability, Error, Options};
 use slotcask_io::{
     DirEntry, Disk, Env, FileLock, IoError, OpenMode, OsDisk, OsOptions, Result, Stat,
@@ -11,32 +12,16 @@ use slotcask_io::{
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
-const CHILD: &str = "SLOTCASK_TEST_DESCRIPTORS";
-
-/// Runs the test `name` in a child process with a limit of 100 descriptors.
-fn limited(name: &str, test: impl FnOnce()) {
-    if std::env::var_os(CHILD).is_some() {
-        return test();
-    }
-    let child = Command::new("sh")
-        .args(["-c", "ulimit -n 100; exec \"$0\" --exact \"$1\" --nocapture"])
-        .arg(std::env::current_exe().unwrap())
-        .arg(name)
-        .env(CHILD, "1")
-        .output()
-        .unwrap();
-    let said = [child.stdout, child.stderr]
-        .map(|text| String::from_utf8_lossy(&text).into_owned())
-        .concat();
-    assert!(child.status.success() && said.contains("1 passed"), "{}: {said}", child.status);
+/// Runs the calling test in a child process with a limit of 100 descriptors.
+fn limited(test: impl FnOnce()) {
+    alone_after("ulimit -n 100", test);
 }
 
 #[test]
 fn writes_work_again_when_descriptors_come_back() {
-    limited("writes_work_again_when_descriptors_come_back", || {
+    limited(|| {
         for (free, background) in [(0, true), (0, false), (1, true), (1, false), (2, false)] {
             refused_for_a_while(free, background);
         }
@@ -78,7 +63,7 @@ fn refused_for_a_while(free: usize, background: bool) {
 
 #[test]
 fn data_files_are_more_than_descriptors() {
-    limited("data_files_are_more_than_descriptors", || {
+    limited(|| {
         for map in [false, true] {
             more_files_than_descriptors(map);
         }
@@ -178,7 +163,7 @@ impl Disk for WithoutLock {
 
 #[test]
 fn a_file_that_a_writer_removed_is_no_error_of_the_disk() {
-    limited("a_file_that_a_writer_removed_is_no_error_of_the_disk", || {
+    limited(|| {
         const KEYS: u64 = 5000;
         let dir = tempfile::tempdir().unwrap();
         let options = || {

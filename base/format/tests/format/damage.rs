@@ -1,9 +1,7 @@
 //! Damaged and truncated input: a structure with a checksum is either rejected or decodes
 //! unchanged, and nothing panics.
 
-mod samples;
-
-use samples::{Golden, decode};
+use crate::samples::{Golden, decode};
 use slotcask_format::Reason;
 use slotcask_format::superblock::Superblock;
 
@@ -35,7 +33,7 @@ fn flips(at: usize) -> impl Iterator<Item = u8> {
 
 #[test]
 fn a_changed_byte_is_refused_or_changes_nothing() {
-    for golden in samples::all().into_iter().filter(|golden| !BARE.contains(&golden.name)) {
+    for golden in crate::samples::all().into_iter().filter(|golden| !BARE.contains(&golden.name)) {
         let whole = decode::decode(golden.name, &golden.bytes).expect("samples are valid");
         let mut bytes = golden.bytes.clone();
         let mut refused = 0;
@@ -59,7 +57,7 @@ fn a_changed_byte_is_refused_or_changes_nothing() {
 
 #[test]
 fn every_covered_byte_is_covered() {
-    for golden in samples::all().into_iter().filter(|golden| !BARE.contains(&golden.name)) {
+    for golden in crate::samples::all().into_iter().filter(|golden| !BARE.contains(&golden.name)) {
         for at in covered(&golden) {
             let mut bytes = golden.bytes.clone();
             bytes[at] ^= 0x10;
@@ -82,13 +80,13 @@ fn covered(golden: &Golden) -> Vec<usize> {
 
 #[test]
 fn one_damaged_superblock_is_reported() {
-    let bytes = samples::superblock().encode_file();
+    let bytes = crate::samples::superblock().encode_file();
     for at in 0..Superblock::SIZE {
         for copy in [at, at + 4096] {
             let mut bytes = bytes.clone();
             bytes[copy] ^= 0x10;
             let (block, damage) = Superblock::decode_file(&bytes).expect("one copy is whole");
-            assert_eq!(block, samples::superblock());
+            assert_eq!(block, crate::samples::superblock());
             assert!(damage.is_some(), "damage at {copy} is not reported");
         }
         let mut both = bytes.clone();
@@ -100,7 +98,7 @@ fn one_damaged_superblock_is_reported() {
 
 #[test]
 fn missing_bytes_are_refused() {
-    for golden in samples::all() {
+    for golden in crate::samples::all() {
         for len in 0..golden.bytes.len() {
             let result = decode::decode(golden.name, &golden.bytes[..len]);
             let accepted = match golden.name {
@@ -110,13 +108,13 @@ fn missing_bytes_are_refused() {
                 "extension" => len == 0,
                 // History and slots are fields that may be absent.
                 "manifest_history" | "manifest_slots" => {
-                    len == samples::manifest_state().encode().len()
+                    len == crate::samples::manifest_state().encode().len()
                 }
                 // The LZ4 block is validated only when it is decompressed.
                 "compressed_value" => len > 4,
                 // The compression is the last item, and is optional.
                 "compressed_schema" | "ordered_schema" => {
-                    len == samples::cask_schema().encode().len()
+                    len == crate::samples::cask_schema().encode().len()
                 }
                 _ => false,
             };
@@ -127,7 +125,7 @@ fn missing_bytes_are_refused() {
 
 #[test]
 fn bare_structures_never_panic() {
-    for golden in samples::all().into_iter().filter(|golden| BARE.contains(&golden.name)) {
+    for golden in crate::samples::all().into_iter().filter(|golden| BARE.contains(&golden.name)) {
         for at in 0..golden.bytes.len() {
             for value in 0..=u8::MAX {
                 let mut bytes = golden.bytes.clone();
@@ -140,7 +138,7 @@ fn bare_structures_never_panic() {
 
 #[test]
 fn zeros_and_ones_never_decode() {
-    for golden in samples::all().into_iter().filter(|golden| golden.name != "extension") {
+    for golden in crate::samples::all().into_iter().filter(|golden| golden.name != "extension") {
         for fill in [0, 0xff] {
             let bytes = vec![fill; golden.bytes.len()];
             assert!(decode::decode(golden.name, &bytes).is_err(), "{} of {fill:#x}", golden.name);
@@ -150,7 +148,7 @@ fn zeros_and_ones_never_decode() {
 
 #[test]
 fn damage_is_named_by_its_field() {
-    for golden in samples::all() {
+    for golden in crate::samples::all() {
         let Some((0, layout)) = golden.parts.first() else { continue };
         for field in layout.fields {
             let mut bytes = golden.bytes.clone();

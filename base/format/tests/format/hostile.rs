@@ -1,9 +1,7 @@
 //! Input with valid checksums but invalid contents: newer versions, non-zero reserved bytes, and
 //! numbers that overflow.
 
-mod samples;
-
-use samples::{decode, golden};
+use crate::samples::{decode, golden};
 use slotcask_format::double_write::{self, double_write_seed};
 use slotcask_format::flush::{FlushHeader, flush_seed};
 use slotcask_format::layout::{Field, Layout};
@@ -26,7 +24,7 @@ fn with_field(name: &str, layout: &Layout, field: &Field, value: &[u8]) -> Resul
 
 /// Calls `visit` for each field of the first layout in each golden file.
 fn each_field(mut visit: impl FnMut(&str, &Layout, &Field)) {
-    for golden in samples::all() {
+    for golden in crate::samples::all() {
         if let Some((0, layout)) = golden.parts.first() {
             layout.fields.iter().for_each(|field| visit(golden.name, layout, field));
         }
@@ -97,7 +95,7 @@ fn extreme_numbers_in_every_field_never_panic() {
 #[test]
 fn data_files_that_no_store_writes_are_refused() {
     let invalid = |change: fn(&mut DataFileState)| {
-        let mut state = samples::manifest_data();
+        let mut state = crate::samples::manifest_data();
         change(&mut state.data[1]);
         state.invalid()
     };
@@ -119,19 +117,19 @@ fn data_files_that_no_store_writes_are_refused() {
 fn a_flush_end_beyond_all_numbers_is_refused() {
     let (mut header, _) =
         FlushHeader::read_from_prefix(&golden("flush").bytes).expect("a whole header");
-    let seed = flush_seed(samples::STORE, samples::SHARD, samples::GENERATION);
+    let seed = flush_seed(crate::samples::STORE, crate::samples::SHARD, crate::samples::GENERATION);
     let offset = u64::MAX - 4095;
     header.offset.set(offset);
     header.length.set(u32::MAX);
     header.seal(seed, &[]);
     assert_eq!(
-        header.invalid(seed, samples::GENERATION, offset, u64::MAX - 1),
+        header.invalid(seed, crate::samples::GENERATION, offset, u64::MAX - 1),
         Some(Reason::Range { what: "flush end", found: u64::MAX, max: u64::MAX - 1 })
     );
     header.offset.set(offset + 1);
     header.seal(seed, &[]);
     assert!(matches!(
-        header.invalid(seed, samples::GENERATION, offset + 1, u64::MAX),
+        header.invalid(seed, crate::samples::GENERATION, offset + 1, u64::MAX),
         Some(Reason::Range { what: "flush offset", .. })
     ));
 }
@@ -142,10 +140,16 @@ fn flush_numbers_are_checked_against_each_other() {
         let (mut header, body) = FlushHeader::read_from_prefix(&golden("flush").bytes)
             .map(|(h, b)| (h, b.to_vec()))
             .expect("whole");
-        let seed = flush_seed(samples::STORE, samples::SHARD, samples::GENERATION);
+        let seed =
+            flush_seed(crate::samples::STORE, crate::samples::SHARD, crate::samples::GENERATION);
         change(&mut header);
         header.seal(seed, &body);
-        header.invalid(seed, samples::GENERATION, samples::FLUSH_OFFSET, samples::SEGMENT_SIZE)
+        header.invalid(
+            seed,
+            crate::samples::GENERATION,
+            crate::samples::FLUSH_OFFSET,
+            crate::samples::SEGMENT_SIZE,
+        )
     };
     let range = |reason: Option<Reason>, field: &str| {
         assert!(
@@ -171,9 +175,9 @@ fn flush_numbers_are_checked_against_each_other() {
 
 #[test]
 fn only_a_put_without_a_slot_is_compressed() {
-    let seed = record_seed(samples::STORE, samples::SHARD);
+    let seed = record_seed(crate::samples::STORE, crate::samples::SHARD);
     let decoded = |kind, slot| {
-        let record = Record { kind, slot, flags: FLAG_LZ4, ..samples::put() };
+        let record = Record { kind, slot, flags: FLAG_LZ4, ..crate::samples::put() };
         let mut bytes = vec![0; record.size()];
         record.encode(seed, &mut bytes);
         decode(seed, &bytes).map(|(found, _)| found == record)
@@ -186,7 +190,7 @@ fn only_a_put_without_a_slot_is_compressed() {
 
 #[test]
 fn a_newer_superblock_decides_in_either_place() {
-    let bytes = samples::superblock().encode_file();
+    let bytes = crate::samples::superblock().encode_file();
     for at in [0, 4096] {
         let mut newer = bytes.clone();
         newer[at + 12..at + 14].copy_from_slice(&9_u16.to_le_bytes());
@@ -201,7 +205,7 @@ fn a_newer_superblock_decides_in_either_place() {
 
 #[test]
 fn two_superblocks_that_differ_are_refused() {
-    let mut bytes = samples::superblock().encode_file();
+    let mut bytes = crate::samples::superblock().encode_file();
     bytes[4096 + 40] ^= 1;
     decode::seal("superblock", &mut bytes);
     assert!(matches!(Superblock::decode_file(&bytes), Err(Reason::Checksum { .. })));
@@ -210,39 +214,42 @@ fn two_superblocks_that_differ_are_refused() {
 #[test]
 fn good_bytes_in_a_wrong_place_are_refused() {
     use slotcask_format::{manifest, page_map, record, slot};
-    let (store, shard, table) = (samples::STORE, samples::SHARD, samples::TABLE);
-    let slot = &samples::slots()[..samples::slot_layout().slot_size];
+    let (store, shard, table) =
+        (crate::samples::STORE, crate::samples::SHARD, crate::samples::TABLE);
+    let slot = &crate::samples::slots()[..crate::samples::slot_layout().slot_size];
     let seed = slot::slot_seed(store, shard, table);
-    assert!(slot::decode_slot(seed, samples::SLOT, slot).is_ok());
-    assert!(slot::decode_slot(seed, samples::SLOT + 1, slot).is_err());
+    assert!(slot::decode_slot(seed, crate::samples::SLOT, slot).is_ok());
+    assert!(slot::decode_slot(seed, crate::samples::SLOT + 1, slot).is_err());
     for (shard, table) in [(shard + 1, table), (shard, table + 1)] {
         let seed = slot::slot_seed(store, shard, table);
-        assert!(slot::decode_slot(seed, samples::SLOT, slot).is_err());
+        assert!(slot::decode_slot(seed, crate::samples::SLOT, slot).is_err());
     }
-    let block = samples::map_block();
+    let block = crate::samples::map_block();
     let seed = page_map::map_seed(store, shard, table);
-    assert!(page_map::decode_map_block(seed, samples::MAP_BLOCK + 1, &block).is_err());
-    let record = samples::encode(&samples::put());
+    assert!(page_map::decode_map_block(seed, crate::samples::MAP_BLOCK + 1, &block).is_err());
+    let record = crate::samples::encode(&crate::samples::put());
     assert!(record::decode(record::record_seed(store, shard + 1), &record).is_err());
-    let bytes = samples::manifest_record();
-    let seed = manifest::manifest_seed(store, shard, samples::GENERATION);
-    assert!(manifest::decode_record(seed, samples::MANIFEST_OFFSET + 4096, &bytes).is_err());
-    let seed = manifest::manifest_seed(store, shard, samples::GENERATION + 1);
-    assert!(manifest::decode_record(seed, samples::MANIFEST_OFFSET, &bytes).is_err());
+    let bytes = crate::samples::manifest_record();
+    let seed = manifest::manifest_seed(store, shard, crate::samples::GENERATION);
+    assert!(manifest::decode_record(seed, crate::samples::MANIFEST_OFFSET + 4096, &bytes).is_err());
+    let seed = manifest::manifest_seed(store, shard, crate::samples::GENERATION + 1);
+    assert!(manifest::decode_record(seed, crate::samples::MANIFEST_OFFSET, &bytes).is_err());
     let (flush, _) = FlushHeader::read_from_prefix(&golden("flush").bytes).expect("whole");
-    for (generation, offset) in [(samples::GENERATION, 4096), (4, samples::FLUSH_OFFSET)] {
+    for (generation, offset) in
+        [(crate::samples::GENERATION, 4096), (4, crate::samples::FLUSH_OFFSET)]
+    {
         let seed = flush_seed(store, shard, generation);
-        assert!(flush.invalid(seed, generation, offset, samples::SEGMENT_SIZE).is_some());
+        assert!(flush.invalid(seed, generation, offset, crate::samples::SEGMENT_SIZE).is_some());
     }
 }
 
 #[test]
 fn a_torn_double_write_holds_nothing() {
-    let seed = double_write_seed(samples::STORE, samples::SHARD);
-    let whole = samples::double_write();
+    let seed = double_write_seed(crate::samples::STORE, crate::samples::SHARD);
+    let whole = crate::samples::double_write();
     assert_eq!(
         double_write::decode(seed, &whole).map(|area| area.images.to_vec()),
-        Ok(samples::double_write_images())
+        Ok(crate::samples::double_write_images())
     );
     for sector in 0..whole.len() / 512 {
         let mut torn = whole.clone();

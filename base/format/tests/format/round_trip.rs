@@ -1,8 +1,6 @@
 //! Records, slots, map blocks and headers of many shapes decode to the encoded value.
 
-mod samples;
-
-use samples::{SHARD, STORE, TABLE};
+use crate::samples::{SHARD, STORE, TABLE};
 use slotcask_format::block::{BLOCK_SIZE, round_up, round_up_8};
 use slotcask_format::checksum::{route_hash, route_hash_prefix};
 use slotcask_format::double_write::{self, double_write_seed, index_size};
@@ -41,7 +39,7 @@ fn records_of_every_kind_and_length() {
                 extension: &bytes[..extension],
                 key: &bytes[..key],
                 value: &bytes[..value],
-                ..samples::put()
+                ..crate::samples::put()
             };
             let mut out = vec![0xff; record.size() + 5];
             let size = record.encode(seed, &mut out);
@@ -130,10 +128,10 @@ fn map_blocks_of_every_length() {
 
 #[test]
 fn unused_map_entries_are_zero() {
-    let mut block = samples::map_block();
+    let mut block = crate::samples::map_block();
     block[4095] = 1;
-    samples::decode::seal("page_map_block", &mut block);
-    let result = decode_map_block(map_seed(STORE, SHARD, TABLE), samples::MAP_BLOCK, &block);
+    crate::samples::decode::seal("page_map_block", &mut block);
+    let result = decode_map_block(map_seed(STORE, SHARD, TABLE), crate::samples::MAP_BLOCK, &block);
     assert_eq!(result, Err(slotcask_format::Reason::Reserved { what: "page map entries" }));
 }
 
@@ -175,7 +173,7 @@ fn double_writes_of_every_length() {
 
 #[test]
 fn slot_file_headers_belong_to_one_table() {
-    let layout = samples::slot_layout();
+    let layout = crate::samples::slot_layout();
     let header = SlotFileHeader::new(SLOT_FILE_MAGIC, STORE, SHARD, TABLE, &layout);
     let others = [
         SlotFileHeader::new(
@@ -225,7 +223,7 @@ fn keys_are_routed_by_their_prefix_and_nothing_else() {
 
 #[test]
 fn a_superblock_holds_no_prefix_that_routing_cannot_take() {
-    let mut block = samples::superblock();
+    let mut block = crate::samples::superblock();
     for (bits, valid) in [(SHARD_PREFIX_BITS_MAX, true), (SHARD_PREFIX_BITS_MAX + 1, false)] {
         block.shard_prefix_bits.set(bits);
         block.seal();

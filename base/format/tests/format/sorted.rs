@@ -1,9 +1,7 @@
 //! Blocks of rows and key lists decode to the encoded rows, and each broken rule of a sorted file is refused.
 
-mod samples;
-
-use samples::sorted::{self, COMPRESSED_AT, END, KEYS_AT, KEYS_END, ROWS_AT};
-use samples::{GENERATION, HINT, SHARD, STORE, TABLE, decode, golden};
+use crate::samples::sorted::{self, COMPRESSED_AT, END, KEYS_AT, KEYS_END, ROWS_AT};
+use crate::samples::{GENERATION, HINT, SHARD, STORE, TABLE, decode, golden};
 use slotcask_format::hint::{check_entries, decode_hint};
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::record::{

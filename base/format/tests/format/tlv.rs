@@ -1,7 +1,5 @@
 //! Schemas, DDL, manifest states, record extensions, histories: round trips and the rules of their items.
 
-mod samples;
-
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 use slotcask_format::history::{Epoch, EpochKind, History};
@@ -11,13 +9,13 @@ use slotcask_format::schema::{Ddl, DdlAction, Placement, TableSchema};
 
 fn schema_with(tag: u8, bytes: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
-    out.raw(&samples::schema().encode()).u8(tag).bytes(bytes);
+    out.raw(&crate::samples::schema().encode()).u8(tag).bytes(bytes);
     out.finish()
 }
 
 #[test]
 fn schemas_come_back() {
-    let mut schema = samples::schema();
+    let mut schema = crate::samples::schema();
     for placement in [Placement::Hashed, Placement::Pinned(0), Placement::Pinned(254)] {
         for deadlines in [false, true] {
             for (key_len, value_len, slots) in [(1, 0, 1), (4096, 1 << 20, u32::MAX - 1)] {
@@ -45,7 +43,7 @@ fn schemas_outside_their_limits_are_refused() {
         |schema| schema.placement = Placement::Pinned(255),
     ];
     for (number, change) in changes.iter().enumerate() {
-        let mut schema = samples::schema();
+        let mut schema = crate::samples::schema();
         change(&mut schema);
         let reason = schema.invalid();
         assert!(matches!(reason, Some(Reason::Range { .. })), "change {number}: {reason:?}");
@@ -56,9 +54,9 @@ fn schemas_outside_their_limits_are_refused() {
 #[test]
 fn the_limits_of_a_cache_belong_to_cask_tables() {
     let limited = |schema| TableSchema { rows_max: Some(1000), size_max: Some(1 << 40), ..schema };
-    let cache = limited(samples::cask_schema());
+    let cache = limited(crate::samples::cask_schema());
     assert_eq!(TableSchema::decode(&cache.encode()), Ok(cache.clone()));
-    for invalid in [limited(samples::schema()), TableSchema { rows_max: Some(0), ..cache }] {
+    for invalid in [limited(crate::samples::schema()), TableSchema { rows_max: Some(0), ..cache }] {
         assert!(matches!(invalid.invalid(), Some(Reason::Range { .. })), "{invalid:?}");
     }
 }
@@ -66,7 +64,7 @@ fn the_limits_of_a_cache_belong_to_cask_tables() {
 #[test]
 fn optional_items_are_passed_over_and_others_are_not() {
     for tag in [128, 200, 255] {
-        assert_eq!(TableSchema::decode(&schema_with(tag, b"later")), Ok(samples::schema()));
+        assert_eq!(TableSchema::decode(&schema_with(tag, b"later")), Ok(crate::samples::schema()));
     }
     for tag in [0, 10, 127] {
         assert_eq!(
@@ -94,7 +92,7 @@ fn an_item_stands_once_and_has_its_length() {
         (3, &[]),
     ] {
         let mut out = Writer::new();
-        let whole = samples::schema().encode();
+        let whole = crate::samples::schema().encode();
         let mut reader = Reader::new(&whole);
         while reader.remaining() > 0 {
             let (found, bytes) = (reader.u8().expect("tag"), reader.bytes().expect("item"));
@@ -107,7 +105,7 @@ fn an_item_stands_once_and_has_its_length() {
 
 #[test]
 fn needed_items_are_needed() {
-    let whole = samples::schema().encode();
+    let whole = crate::samples::schema().encode();
     for missing in 1..=7 {
         let mut out = Writer::new();
         let mut reader = Reader::new(&whole);
@@ -124,7 +122,7 @@ fn needed_items_are_needed() {
 
 #[test]
 fn ddl_comes_back_and_has_numbers() {
-    for action in [DdlAction::Create(samples::schema()), DdlAction::Drop, DdlAction::Clear] {
+    for action in [DdlAction::Create(crate::samples::schema()), DdlAction::Drop, DdlAction::Clear] {
         let ddl = Ddl { number: u64::MAX, table: u32::MAX, action };
         assert_eq!(Ddl::decode(&ddl.encode()), Ok(ddl.clone()));
         let mut longer = ddl.encode();
@@ -139,7 +137,7 @@ fn ddl_comes_back_and_has_numbers() {
 
 #[test]
 fn manifest_states_come_back() {
-    let full = samples::manifest_state();
+    let full = crate::samples::manifest_state();
     let mut many = full.clone();
     many.table_last = 300;
     many.tables = (1..=300)
@@ -157,7 +155,7 @@ fn manifest_states_come_back() {
 
 #[test]
 fn unknown_fields_of_a_manifest_state_are_passed_over() {
-    let state = samples::manifest_history();
+    let state = crate::samples::manifest_history();
     let known = state.encode();
     let mut bytes = known.clone();
     // Simulate a field from a later release: a tag, a length and three bytes.
@@ -176,7 +174,7 @@ fn unknown_fields_of_a_manifest_state_are_passed_over() {
 
 #[test]
 fn kept_history_leads_up_to_the_log() {
-    let state = samples::manifest_history();
+    let state = crate::samples::manifest_history();
     type Spoil = fn(&mut ManifestState);
     let spoiled: [Spoil; 5] = [
         |state| state.history.reverse(),
@@ -195,9 +193,9 @@ fn kept_history_leads_up_to_the_log() {
 
 #[test]
 fn slots_belong_to_a_fixed_table_and_are_whole() {
-    let state = samples::manifest_slots();
+    let state = crate::samples::manifest_slots();
     assert_eq!(ManifestState::decode(&state.encode()).unwrap(), state);
-    let size = samples::slot_layout().slot_size;
+    let size = crate::samples::slot_layout().slot_size;
     for len in [1, size - 1, 4096 / size * size + size] {
         let mut bad = state.clone();
         bad.tables[0].slots = Some(vec![0; len].into());
@@ -205,14 +203,14 @@ fn slots_belong_to_a_fixed_table_and_are_whole() {
         assert!(matches!(result, Err(Reason::Range { what: "bytes of slots", .. })), "{result:?}");
     }
     let mut bad = state;
-    bad.tables[0].schema = samples::cask_schema();
+    bad.tables[0].schema = crate::samples::cask_schema();
     let result = ManifestState::decode(&bad.encode());
     assert!(matches!(result, Err(Reason::Unknown { what: "table of slots", .. })), "{result:?}");
 }
 
 #[test]
 fn table_ids_ascend_and_were_given() {
-    let state = samples::manifest_state();
+    let state = crate::samples::manifest_state();
     for ids in [&[0][..], &[10], &[2, 2], &[3, 2]] {
         let mut bad = state.clone();
         bad.tables = ids
@@ -245,7 +243,7 @@ fn a_count_is_not_believed() {
 
 #[test]
 fn data_files_ascend_and_are_no_segments() {
-    let state = samples::manifest_data();
+    let state = crate::samples::manifest_data();
     assert_eq!(ManifestState::decode(&state.encode()), Ok(state.clone()));
     for generations in [[2, 1], [2, 2], [1, 3], [1, state.generation_last + 1]] {
         let mut bad = state.clone();
@@ -280,16 +278,23 @@ fn an_eviction_is_told_from_other_items() {
 
 #[test]
 fn histories_come_back_and_filter() {
-    let history = samples::history();
-    let read = |bytes: &[u8]| History::decode_file(bytes, samples::STORE, 3);
-    assert_eq!(read(&history.encode_file(samples::STORE, 3)), Ok(history.clone()));
-    assert_eq!(read(&History::default().encode_file(samples::STORE, 3)), Ok(History::default()));
+    let history = crate::samples::history();
+    let read = |bytes: &[u8]| History::decode_file(bytes, crate::samples::STORE, 3);
+    assert_eq!(read(&history.encode_file(crate::samples::STORE, 3)), Ok(history.clone()));
+    assert_eq!(
+        read(&History::default().encode_file(crate::samples::STORE, 3)),
+        Ok(History::default())
+    );
     assert!(history.holds(0, 1, 100) && !history.holds(0, 1, 101) && history.holds(0, 3, 101));
     assert!(!history.holds(0, 4, 1), "an epoch that never began");
     assert!(history.holds(2, 1, 250) && history.holds(2, 2, 250) && !history.holds(2, 2, 251));
     let other = slotcask_format::StoreId([9; 16]);
     assert_eq!(read(&history.encode_file(other, 3)), Err(Reason::Store));
-    let result = History::decode_file(&history.encode_file(samples::STORE, 3), samples::STORE, 4);
+    let result = History::decode_file(
+        &history.encode_file(crate::samples::STORE, 3),
+        crate::samples::STORE,
+        4,
+    );
     assert!(matches!(result, Err(Reason::Mismatch { what: "shards", .. })), "{result:?}");
     for numbers in [[1, 1], [2, 1], [0, 1]] {
         let epochs = numbers.map(|number| Epoch {
@@ -299,7 +304,7 @@ fn histories_come_back_and_filter() {
             time_ms: 0,
             cuts: vec![0; 3],
         });
-        let bytes = History { epochs: epochs.to_vec() }.encode_file(samples::STORE, 3);
+        let bytes = History { epochs: epochs.to_vec() }.encode_file(crate::samples::STORE, 3);
         let result = read(&bytes);
         assert!(matches!(result, Err(Reason::Range { .. })), "{numbers:?}: {result:?}");
     }

@@ -1,9 +1,7 @@
 //! A table that is loaded from another table's pages gives the same answers as the original. Two
 //! live slots with the same key are reported.
 
-mod common;
-
-use common::{gone, hash, live};
+use crate::common::{gone, hash, live};
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{SlotWriter, TableOptions, adopt_slot, slot_table};
 

@@ -1,9 +1,7 @@
 //! A table and a `HashMap` receive the same operations and must give the same answers. Covers
 //! several layouts, growth, deletion, reuse of slots and `clear`.
 
-mod common;
-
-use common::{Random, gone, hash, live};
+use crate::common::{Random, gone, hash, live};
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{SlotMeta, SlotWriter, TableOptions, slot_table};
 use std::collections::HashMap;

@@ -4,6 +4,7 @@
 
 #![cfg(all(target_os = "linux", not(loom)))]
 
+use crate::alone::alone;
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{IndexError, SlotMeta, SlotWriter, TableOptions, slot_table};
 
@@ -27,33 +28,35 @@ fn put(table: &mut SlotWriter, key: u32) {
 
 #[test]
 fn tables_take_memory_as_they_grow_where_none_is_promised_ahead() {
-    limit_data(LIMIT);
-    let layout = SlotLayout::new(4, 1000, false);
-    // The table may grow to 16 GiB of slots, far beyond the limit.
-    let options = TableOptions { slot_max: 16 << 20, huge_pages: true };
-    let mut table = slot_table(layout, options).expect("address space is no memory");
-    let refused = (0..).find_map(|key| match table.extend(key + 1) {
-        Ok(()) => {
-            put(&mut table, key);
-            None
+    alone(|| {
+        limit_data(LIMIT);
+        let layout = SlotLayout::new(4, 1000, false);
+        // The table may grow to 16 GiB of slots, far beyond the limit.
+        let options = TableOptions { slot_max: 16 << 20, huge_pages: true };
+        let mut table = slot_table(layout, options).expect("address space is no memory");
+        let refused = (0..).find_map(|key| match table.extend(key + 1) {
+            Ok(()) => {
+                put(&mut table, key);
+                None
+            }
+            Err(error) => Some((key, error)),
+        });
+        // The rest of the test needs memory of its own.
+        limit_data(2 * LIMIT);
+        let (count, error) = refused.expect("the limit is met");
+        assert!(matches!(error, IndexError::NotPromised { .. }), "{error}");
+        assert!(error.to_string().contains("vm.overcommit_memory"), "{error}");
+        assert!(u64::from(count) * 1000 > LIMIT / 2, "only {count} slots found memory");
+        let reader = table.reader().clone();
+        let mut value = [0; 1000];
+        for key in 0..count {
+            assert!(reader.get(hash(key), &key.to_le_bytes(), &mut value).is_some(), "key {key}");
         }
-        Err(error) => Some((key, error)),
+        // Loading a slot file under the limit also works, or fails with an error.
+        let mut other = slot_table(layout, options).unwrap();
+        assert!(matches!(other.prepare_load(16 << 20), Err(IndexError::NotPromised { .. })));
+        drop((table, reader));
+        other.prepare_load(1000).unwrap();
+        assert!(other.load_pages(0, 1000).iter().all(|byte| *byte == 0));
     });
-    // The rest of the test needs memory of its own.
-    limit_data(2 * LIMIT);
-    let (count, error) = refused.expect("the limit is met");
-    assert!(matches!(error, IndexError::NotPromised { .. }), "{error}");
-    assert!(error.to_string().contains("vm.overcommit_memory"), "{error}");
-    assert!(u64::from(count) * 1000 > LIMIT / 2, "only {count} slots found memory");
-    let reader = table.reader().clone();
-    let mut value = [0; 1000];
-    for key in 0..count {
-        assert!(reader.get(hash(key), &key.to_le_bytes(), &mut value).is_some(), "key {key}");
-    }
-    // Loading a slot file under the limit also works, or fails with an error.
-    let mut other = slot_table(layout, options).unwrap();
-    assert!(matches!(other.prepare_load(16 << 20), Err(IndexError::NotPromised { .. })));
-    drop((table, reader));
-    other.prepare_load(1000).unwrap();
-    assert!(other.load_pages(0, 1000).iter().all(|byte| *byte == 0));
 }

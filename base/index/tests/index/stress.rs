@@ -4,9 +4,7 @@
 //! Each value contains its key and write counter, twice. A reader checks that a value
 //! is consistent and belongs to its key, that no counter runs backwards, and that permanent keys are never missed.
 
-mod common;
-
-use common::{Random, gone, hash, live};
+use crate::common::{Random, gone, hash, live};
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{SlotReader, TableOptions, slot_table};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

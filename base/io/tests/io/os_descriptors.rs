@@ -1,18 +1,16 @@
 //! Files that are already open keep working when the process runs out of descriptors. The limit is
 //! process-wide, so each test runs in a child.
 
-mod child;
-
-use child::in_child;
+use crate::alone::alone;
 use slotcask_io::{AlignedBuf, Disk, IoErrorKind, OpenMode, OsDisk};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
 const LIMIT: u64 = 64;
 
-/// Runs the test `name` in a child with a low limit.
-fn limited(name: &str, test: impl FnOnce()) {
-    in_child(name, || {
+/// Runs the calling test in a child with a low limit.
+fn limited(test: impl FnOnce()) {
+    alone(|| {
         let limit = libc::rlimit { rlim_cur: LIMIT, rlim_max: LIMIT };
         // SAFETY: `limit` is a valid rlimit that outlives the call.
         assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) }, 0);
@@ -27,7 +25,7 @@ fn hold_all() -> Vec<File> {
 
 #[test]
 fn a_directory_that_was_synced_once_needs_no_descriptor() {
-    limited("a_directory_that_was_synced_once_needs_no_descriptor", || {
+    limited(|| {
         let root = tempfile::tempdir().unwrap();
         let shard = root.path().join("shard");
         let disk = OsDisk::default();
@@ -81,7 +79,7 @@ fn check(file: &dyn slotcask_io::File, n: usize) {
 
 #[test]
 fn there_may_be_more_files_than_descriptors() {
-    limited("there_may_be_more_files_than_descriptors", || {
+    limited(|| {
         let dir = tempfile::tempdir().unwrap();
         let paths = many(dir.path());
         for mode in [OpenMode::Pooled, OpenMode::Map] {
@@ -119,7 +117,7 @@ fn there_may_be_more_files_than_descriptors() {
 
 #[test]
 fn a_file_without_a_name_stays_readable() {
-    limited("a_file_without_a_name_stays_readable", || {
+    limited(|| {
         let dir = tempfile::tempdir().unwrap();
         let paths = many(dir.path());
         let disk = OsDisk::default();
@@ -148,7 +146,7 @@ fn a_file_without_a_name_stays_readable() {
 
 #[test]
 fn another_file_of_the_same_name_is_not_read() {
-    limited("another_file_of_the_same_name_is_not_read", || {
+    limited(|| {
         let dir = tempfile::tempdir().unwrap();
         let paths = many(dir.path());
         let disk = OsDisk::default();
@@ -166,7 +164,7 @@ fn another_file_of_the_same_name_is_not_read() {
 
 #[test]
 fn the_pool_gives_descriptors_to_who_needs_them() {
-    limited("the_pool_gives_descriptors_to_who_needs_them", || {
+    limited(|| {
         let dir = tempfile::tempdir().unwrap();
         let paths = many(dir.path());
         let disk = OsDisk::default();
@@ -186,7 +184,7 @@ fn the_pool_gives_descriptors_to_who_needs_them() {
 
 #[test]
 fn a_program_may_raise_its_limit() {
-    limited("a_program_may_raise_its_limit", || {
+    limited(|| {
         let low = libc::rlimit { rlim_cur: LIMIT / 2, rlim_max: LIMIT };
         // SAFETY: `low` is a valid rlimit that outlives the call.
         assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const low) }, 0);
@@ -198,7 +196,7 @@ fn a_program_may_raise_its_limit() {
 
 #[test]
 fn files_without_names_leave_descriptors_for_others() {
-    limited("files_without_names_leave_descriptors_for_others", || {
+    limited(|| {
         let dir = tempfile::tempdir().unwrap();
         let paths = many(dir.path());
         let disk = OsDisk::default();

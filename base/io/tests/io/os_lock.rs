@@ -1,5 +1,6 @@
 //! An exclusive file lock has one holder, both within a process and across processes.
 
+use crate::alone::alone;
 use slotcask_io::{Disk, IoErrorKind, OsDisk};
 use std::os::fd::AsRawFd;
 
@@ -18,24 +19,27 @@ fn a_second_lock_of_the_same_process_is_refused() {
     drop(OsDisk::default().lock(&path).unwrap());
 }
 
+/// Runs alone: a process that another test is starting would keep `other` open, and so locked, after its drop.
 #[test]
 fn a_lock_of_somebody_else_is_respected() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("LOCK");
-    // Simulate another process with an open file description that the library does not know.
-    let other = std::fs::File::create(&path).unwrap();
-    // SAFETY: the call takes no pointers and the descriptor is open.
-    assert_eq!(unsafe { libc::flock(other.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }, 0);
-    let error = OsDisk::default().lock(&path).unwrap_err();
-    assert_eq!(error.kind, IoErrorKind::Locked, "{error}");
-    drop(other);
-    let held = OsDisk::default().lock(&path).unwrap();
-    let other = std::fs::File::open(&path).unwrap();
-    // SAFETY: as above.
-    assert_eq!(unsafe { libc::flock(other.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }, -1);
-    drop(held);
-    // SAFETY: as above.
-    assert_eq!(unsafe { libc::flock(other.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }, 0);
+    alone(|| {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("LOCK");
+        // Simulate another process with an open file description that the library does not know.
+        let other = std::fs::File::create(&path).unwrap();
+        // SAFETY: the call takes no pointers and the descriptor is open.
+        assert_eq!(unsafe { libc::flock(other.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }, 0);
+        let error = OsDisk::default().lock(&path).unwrap_err();
+        assert_eq!(error.kind, IoErrorKind::Locked, "{error}");
+        drop(other);
+        let held = OsDisk::default().lock(&path).unwrap();
+        let other = std::fs::File::open(&path).unwrap();
+        // SAFETY: as above.
+        assert_eq!(unsafe { libc::flock(other.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }, -1);
+        drop(held);
+        // SAFETY: as above.
+        assert_eq!(unsafe { libc::flock(other.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) }, 0);
+    });
 }
 
 #[test]

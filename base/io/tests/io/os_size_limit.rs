@@ -2,16 +2,14 @@
 //! SIGXFSZ. The limit also applies to the file that receives the test's output, so the test runs in
 //! a child that writes to pipes.
 
-mod child;
-
-use child::in_child;
+use crate::alone::alone;
 use slotcask_io::{AlignedBuf, Disk, IoErrorKind, OpenMode, OsDisk, OsOptions, Write};
 
 const B: usize = 4096;
 
 #[test]
 fn a_write_past_the_limit_is_refused_and_the_process_lives() {
-    in_child("a_write_past_the_limit_is_refused_and_the_process_lives", write_past_the_limit);
+    alone(write_past_the_limit);
 }
 
 fn write_past_the_limit() {

@@ -1,8 +1,6 @@
 //! Possible effects of a power loss on content and size of files (rules R1, R2, R3, R6 of the simulated disk).
 
-mod common;
-
-use common::{B, B64, after, blocks, disk, disk_4k, durable_file, sectors};
+use crate::common::{B, B64, after, blocks, disk, disk_4k, durable_file, sectors};
 use slotcask_io::sim::{CrashPlan, NamePlan, Others, SizePlan, WritePlan};
 use slotcask_io::{Disk, OpenMode};
 use std::collections::BTreeSet;

@@ -1,8 +1,6 @@
 //! The same calls with the same seed produce the same run, and a run can be stopped at every event.
 
-mod common;
-
-use common::{B, B64, blocks, disk, durable_file};
+use crate::common::{B, B64, blocks, disk, durable_file};
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, SimOptions, is_power_loss};
 use slotcask_io::{AlignedBuf, Disk, OpenMode, Result, SimDisk, Write, sim_env};
 use std::collections::BTreeSet;

@@ -1,9 +1,7 @@
 //! Failed, interrupted and short calls: rule R5 of the simulated disk, and the retry loops of all
 //! disks.
 
-mod common;
-
-use common::{B, B64, after, blocks, disk, durable_file};
+use crate::common::{B, B64, after, blocks, disk, durable_file};
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, SimOptions};
 use slotcask_io::{AlignedBuf, Disk, IoErrorKind, OpenMode, SimDisk, Write};
 use std::collections::BTreeSet;
@@ -90,7 +88,7 @@ fn r5_a_failed_write_leaves_any_mixture() {
         file.write_at(0, &blocks(1, 2)).unwrap_err();
         file.sync().unwrap();
         let found = after(&disk, CrashPlan::keep_none(), "/file").unwrap();
-        let new = common::sectors(&found).iter().filter(|sector| **sector == 2).count();
+        let new = crate::common::sectors(&found).iter().filter(|sector| **sector == 2).count();
         seen.insert(new.clamp(0, 8));
     }
     assert!(seen.contains(&0) && seen.contains(&8) && seen.len() > 4, "{seen:?}");

@@ -1,8 +1,6 @@
 //! Faults of the medium change durable and current content alike, and nothing else.
 
-mod common;
-
-use common::{B, after, blocks, disk, durable_file};
+use crate::common::{B, after, blocks, disk, durable_file};
 use slotcask_io::Disk;
 use slotcask_io::sim::CrashPlan;
 use std::path::{Path, PathBuf};
@@ -53,7 +51,7 @@ fn sectors_are_copied_and_zeroed() {
     disk.copy_sector(Path::new("/other"), 0, Path::new(PATH), 3);
     disk.zero_sector(Path::new(PATH), 7);
     let found = after(&disk, CrashPlan::keep_none(), PATH).unwrap();
-    assert_eq!(common::sectors(&found), [1, 1, 1, 2, 1, 1, 1, 0]);
+    assert_eq!(crate::common::sectors(&found), [1, 1, 1, 2, 1, 1, 1, 0]);
 }
 
 #[test]

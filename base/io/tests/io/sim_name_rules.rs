@@ -1,8 +1,6 @@
 //! Possible effects of a power loss on names (rule R4 of the simulated disk).
 
-mod common;
-
-use common::{after, blocks, disk, durable_file};
+use crate::common::{after, blocks, disk, durable_file};
 use slotcask_io::sim::{CrashPlan, NamePlan, SizePlan, WritePlan};
 use slotcask_io::{Disk, OpenMode, SimDisk};
 use std::collections::BTreeSet;

@@ -1,8 +1,6 @@
 //! Kept history: it respects its limit, survives restarts, and makes room on a full disk.
 
-mod common;
-
-use common::{SEGMENT, append, checkpoint, config, fresh, leave, open, sequences, write};
+use crate::common::{SEGMENT, append, checkpoint, config, fresh, leave, open, sequences, write};
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_io::SimOptions;
 use slotcask_log::{Gone, LogConfig, ShardLog, Urgency};
@@ -59,7 +57,7 @@ fn a_missing_segment_ends_the_history_and_refuses_no_opening() {
     fill(&log, 4);
     let lost = generations(&log)[1];
     drop(log);
-    env.disk.remove(&common::ident().dir.join(format!("log-{lost:016}.segment"))).unwrap();
+    env.disk.remove(&crate::common::ident().dir.join(format!("log-{lost:016}.segment"))).unwrap();
     let log = open(&disk, &config(4)).unwrap();
     assert_eq!(sequences(&log, 3), [3, 4]);
     assert_eq!(log.cursor(2).unwrap_err(), Gone { oldest: 3 });
@@ -119,7 +117,7 @@ fn a_file_that_keydirs_point_to_stays_when_history_is_done_with_it() {
     // Checkpoints continue while a merge updates keydirs.
     fill(&log, 3);
     assert_eq!(log.oldest(), 4);
-    let path = common::ident().dir.join(format!("log-{sealed:016}.segment"));
+    let path = crate::common::ident().dir.join(format!("log-{sealed:016}.segment"));
     assert!(env.disk.stat(&path).unwrap().is_some());
     assert!(!log.take_back(sealed), "the merge removes it");
 }

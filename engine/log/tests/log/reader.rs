@@ -1,8 +1,8 @@
 //! Readers of the log get all durable records, in whole batches, and no others.
 
-mod common;
-
-use common::{append, checkpoint, config, fresh, leave, open, read_on, records, sequences, write};
+use crate::common::{
+    append, checkpoint, config, fresh, leave, open, read_on, records, sequences, write,
+};
 use slotcask_format::flush::FLUSH_IDLE;
 use slotcask_io::SimOptions;
 use slotcask_io::sim::{CrashPlan, OpFilter, OpKind};

@@ -2,7 +2,7 @@
 
 use slotcask_log::recovery::{Decision, ROWS};
 
-const PAGE: &str = include_str!("../../../docs/internals/RECOVERY.md");
+const PAGE: &str = include_str!("../../../../docs/internals/RECOVERY.md");
 
 fn rendered() -> String {
     let mut lines = vec![

@@ -1,9 +1,7 @@
 //! A new follower skips sequences while the shard's thread writes an idle flush. The watermark in
 //! that flush's header must stay correct.
 
-mod common;
-
-use common::{config, fresh, write};
+use crate::common::{config, fresh, write};
 use slotcask_format::flush::{FLUSH_IDLE, FLUSH_MAGIC, FlushHeader};
 use slotcask_io::{AlignedBuf, OpenMode, SimOptions};
 use std::path::Path;

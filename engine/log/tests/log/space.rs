@@ -1,8 +1,6 @@
 //! Disk usage of a log: small logs take little space, yet always enough for the next flush and the next opening.
 
-mod common;
-
-use common::{append, checkpoint, fresh, ident, open, sequences, write};
+use crate::common::{append, checkpoint, fresh, ident, open, sequences, write};
 use slotcask_format::flush::FLUSH_IDLE;
 use slotcask_io::sim::CrashPlan;
 use slotcask_io::{Env, File, OpenMode, SimOptions};

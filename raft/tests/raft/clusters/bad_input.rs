@@ -1,6 +1,6 @@
 //! Operator mistakes. Each gets a clear error and loses no data.
 
-use crate::trio::{
+use super::trio::{
     PATIENCE, RUNTIME, Trio, addresses, ask, counter, options, options_with, settled, start,
     wait_for,
 };

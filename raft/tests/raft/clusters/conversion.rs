@@ -1,6 +1,6 @@
 //! A store becomes a cluster and a store again, with its maps, leases and the order of its fencing tokens.
 
-use crate::trio::{PATIENCE, addresses, options, settled};
+use super::trio::{PATIENCE, addresses, options, settled};
 use slotcask::{Options, Store, WriteOptions};
 use slotcask_raft::Cluster;
 use slotcask_raft::cluster::{Lock, leave};

@@ -1,6 +1,6 @@
 //! Transactions, expiring keys and timeouts of a member stay within their limits.
 
-use crate::trio::{PATIENCE, SEGMENT, Trio, addresses, options, settled};
+use super::trio::{PATIENCE, SEGMENT, Trio, addresses, options, settled};
 use slotcask::Options;
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};

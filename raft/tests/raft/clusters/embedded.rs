@@ -1,6 +1,6 @@
 //! A cluster as the store of a program.
 
-use crate::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled, wait_for};
+use super::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled, wait_for};
 use slotcask::watch::Previous;
 use slotcask::{Expiry, Store, WriteOptions};
 use slotcask_raft::cluster::watch::EventKind;

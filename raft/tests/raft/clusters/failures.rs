@@ -1,6 +1,6 @@
 //! Sequences of failures in which other replicated stores have lost writes, or returned stale ones.
 
-use crate::trio::{PATIENCE, RUNTIME, SEGMENT, Trio, addresses, ask, settled, start, wait_for};
+use super::trio::{PATIENCE, RUNTIME, SEGMENT, Trio, addresses, ask, settled, start, wait_for};
 use slotcask::WriteOptions;
 use slotcask_io::sim::env_of;
 use slotcask_io::{Env, OsOptions};

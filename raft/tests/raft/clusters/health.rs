@@ -1,6 +1,6 @@
 //! A member notices that its store is damaged, or that one of its tasks has panicked.
 
-use crate::trio::{PATIENCE, Trio, addresses, options, wait_for};
+use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
 use slotcask::Options;
 use slotcask_raft::Cluster;
 use std::io::Read;

@@ -1,6 +1,6 @@
 //! Founding, and changes of the members.
 
-use crate::trio::{PATIENCE, RUNTIME, Trio, addresses, ask, settled, start, wait_for};
+use super::trio::{PATIENCE, RUNTIME, Trio, addresses, ask, settled, start, wait_for};
 use slotcask::Options;
 use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, Cluster};

@@ -9,8 +9,6 @@ mod failures;
 mod health;
 mod members;
 mod networks;
-#[path = "../common/random.rs"]
-mod random;
 mod reads;
 mod recovery;
 mod relays;

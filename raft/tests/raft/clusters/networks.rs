@@ -1,7 +1,7 @@
 //! Names that lead to the wrong member, links that work in one direction, and members that vanish during a change.
 
-use crate::relays::Link;
-use crate::trio::{PATIENCE, RUNTIME, Trio, ask, settled, wait_for};
+use super::relays::Link;
+use super::trio::{PATIENCE, RUNTIME, Trio, ask, settled, wait_for};
 use slotcask_raft::cluster::Change;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Reads on any member are linearizable, wait for no batch, and never change the member's store.
 
-use crate::relays::Link;
-use crate::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled};
+use super::relays::Link;
+use super::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled};
 use bytes::Bytes;
 use slotcask::{CacheLimits, Store, WriteOptions};
 use slotcask_raft::cluster::{Application, ClusterOptions, Evaluated, Running};
@@ -152,22 +152,23 @@ fn a_read_of_a_stopped_member_ends() {
     assert!(matches!(RUNTIME.block_on(member.read()), Err(Error::Stopped)));
 }
 
-/// Run this test alone: a planted bug is active in the whole process.
 #[cfg(slotcask_mutants)]
 #[test]
 fn every_planted_bug_is_caught() {
     use slotcask_format::mutants::{MEMBER, pick};
-    let scenarios: [fn(); 3] = [
-        the_store_of_a_member_refuses_every_change,
-        a_member_that_lacks_a_write_does_not_read_without_it,
-        a_read_hides_a_value_only_after_its_removal_is_logged,
-    ];
-    let fails = |scenario: &fn()| std::panic::catch_unwind(*scenario).is_err();
-    assert!(!scenarios.iter().any(fails), "a scenario fails without a planted bug");
-    for ((name, what), scenario) in MEMBER.iter().zip(scenarios.iter().cycle()) {
-        pick(Some(name));
-        let is_caught = fails(scenario);
-        pick(None);
-        assert!(is_caught, "{name}: {what}");
-    }
+    crate::alone::alone(|| {
+        let scenarios: [fn(); 3] = [
+            the_store_of_a_member_refuses_every_change,
+            a_member_that_lacks_a_write_does_not_read_without_it,
+            a_read_hides_a_value_only_after_its_removal_is_logged,
+        ];
+        let fails = |scenario: &fn()| std::panic::catch_unwind(*scenario).is_err();
+        assert!(!scenarios.iter().any(fails), "a scenario fails without a planted bug");
+        for ((name, what), scenario) in MEMBER.iter().zip(scenarios.iter().cycle()) {
+            pick(Some(name));
+            let is_caught = fails(scenario);
+            pick(None);
+            assert!(is_caught, "{name}: {what}");
+        }
+    });
 }

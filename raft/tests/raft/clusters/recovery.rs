@@ -3,8 +3,8 @@
 //! After each step there must be one cluster with three voters, all counted writes, and higher fencing tokens than
 //! before. `SLOTCASK_TEST_SEEDS=1..20` runs more orders.
 
-use crate::random::Random;
-use crate::trio::{PATIENCE, RUNTIME, Trio, addresses, options, settled, wait_for};
+use super::trio::{PATIENCE, RUNTIME, Trio, addresses, options, settled, wait_for};
+use crate::common::Random;
 use slotcask::FencingToken;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::cluster::{Change, Lock, reset};
@@ -244,20 +244,21 @@ fn a_reset_member_does_not_serve_beside_its_running_cluster() {
 /// Changes the planted bug of the whole process, so it must run alone.
 #[cfg(slotcask_mutants)]
 #[test]
-#[ignore = "plants bugs for the whole process; run it alone"]
 fn every_planted_bug_of_members_is_caught() {
     use slotcask_format::mutants::{FOUNDING, pick};
-    let hunt = || {
-        explore(1);
-        crate::networks::exchange_addresses();
-    };
-    hunt();
-    let is_missed = |(name, _): &&(&str, &str)| {
-        pick(Some(name));
-        let caught = std::panic::catch_unwind(hunt).is_err();
-        pick(None);
-        !caught
-    };
-    let missed: Vec<_> = FOUNDING.iter().filter(is_missed).collect();
-    assert!(missed.is_empty(), "{missed:#?}");
+    crate::alone::alone(|| {
+        let hunt = || {
+            explore(1);
+            super::networks::exchange_addresses();
+        };
+        hunt();
+        let is_missed = |(name, _): &&(&str, &str)| {
+            pick(Some(name));
+            let caught = std::panic::catch_unwind(hunt).is_err();
+            pick(None);
+            !caught
+        };
+        let missed: Vec<_> = FOUNDING.iter().filter(is_missed).collect();
+        assert!(missed.is_empty(), "{missed:#?}");
+    });
 }

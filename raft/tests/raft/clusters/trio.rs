@@ -1,6 +1,6 @@
 //! Three members with small files, and relays between them.
 
-use crate::relays::Relays;
+use super::relays::Relays;
 use bytes::Bytes;
 use slotcask::{Options, Secret, Store};
 use slotcask_io::{Clock, SystemClock};
@@ -66,7 +66,7 @@ impl Clock for Skewed {
 
 /// Addresses that were free a moment ago.
 pub fn addresses(count: usize) -> Vec<String> {
-    (0..count).map(|_| crate::addresses::free_address().to_string()).collect()
+    (0..count).map(|_| super::addresses::free_address().to_string()).collect()
 }
 
 pub fn options_with(founders: &[String], own: &str, secret: Secret) -> ClusterOptions {

@@ -1,8 +1,8 @@
 //! The leader's evaluator increments counters while members are killed, lose power and are partitioned. No increment
 //! may be lost or applied twice, and all members must have the same counters at the end.
 
-use crate::network::{Network, Port};
-use crate::random::Random;
+use super::network::{Network, Port};
+use crate::common::Random;
 use bytes::Bytes;
 use slotcask::{Options, Store};
 use slotcask_io::sim::{CrashPlan, env_of};
@@ -309,14 +309,12 @@ pub async fn stuck_leader(seed: u64) -> Result<(), String> {
 
 #[test]
 fn a_leader_that_cannot_commit_refuses_requests() {
-    let _shared = crate::PLANTING.read();
-    crate::for_seeds(1, |seed| crate::simulate(stuck_leader(seed)));
+    super::for_seeds(1, |seed| super::simulate(stuck_leader(seed)));
 }
 
 #[test]
 fn no_addition_is_lost_or_done_twice() {
-    let _shared = crate::PLANTING.read();
-    let sums = crate::for_seeds(6, |seed| crate::simulate(live(seed)));
+    let sums = super::for_seeds(6, |seed| super::simulate(live(seed)));
     let (seeds, all) = (sums.len() as u64, sums.iter().sum::<u64>());
     println!("{seeds} clusters: {all} additions");
     assert!(all > 100 * seeds, "clients got through: {all}");

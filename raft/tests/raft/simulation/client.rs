@@ -1,9 +1,9 @@
 //! A client that writes, reads and swaps values, and records the answers.
 
-use crate::history::{Action, Event, Value};
-use crate::machine::Member;
-use crate::network::Network;
-use crate::random::Random;
+use super::history::{Action, Event, Value};
+use super::machine::Member;
+use super::network::Network;
+use crate::common::Random;
 use bytes::Bytes;
 use slotcask_raft::Error;
 use slotcask_raft::store::{Command, Expected, Operation, Query, Reply};
@@ -71,7 +71,7 @@ impl Client {
     }
 
     fn look_elsewhere(&mut self, leader: Option<u64>) {
-        self.leader = leader.unwrap_or_else(|| 1 + self.random.below(crate::life::MACHINES));
+        self.leader = leader.unwrap_or_else(|| 1 + self.random.below(super::life::MACHINES));
     }
 
     fn now(&self) -> u64 {

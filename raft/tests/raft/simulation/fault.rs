@@ -1,6 +1,6 @@
 //! Faults of a simulated cluster, and actions of its operators.
 
-use crate::life::{Cluster, MACHINES};
+use super::life::{Cluster, MACHINES};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

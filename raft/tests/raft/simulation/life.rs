@@ -1,10 +1,10 @@
 //! Runs a simulated cluster, and checks it at the end.
 
-use crate::client::{Client, KEPT, KEYS, SHARED, Seen, query};
-use crate::history::is_linearizable;
-use crate::machine::{Machine, Member, Setup};
-use crate::network::Network;
-use crate::random::Random;
+use super::client::{Client, KEPT, KEYS, SHARED, Seen, query};
+use super::history::is_linearizable;
+use super::machine::{Machine, Member, Setup};
+use super::network::Network;
+use crate::common::Random;
 use slotcask_raft::consensus::Members;
 use slotcask_raft::machine::StateMachine;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ impl Cluster {
             .nodes
             .iter()
             .filter_map(|(id, node)| Some(format!(" {id} stopped: {}", node.state().stopped?)));
-        let panics = std::mem::take(&mut *crate::PANICS.lock().unwrap());
+        let panics = std::mem::take(&mut *super::PANICS.lock().unwrap());
         let stands = stands + &stopped.collect::<String>() + &panics.join("; ");
         drop(wires);
         self.story.push(format!("{:?} {what}:{stands}", self.since.elapsed()));
@@ -208,7 +208,7 @@ pub async fn finish(cluster: &mut Cluster) -> Result<(), String> {
     let events = std::mem::take(&mut *seen.events.lock().unwrap());
     for (key, events) in events.iter().enumerate() {
         let reads =
-            events.iter().filter(|event| matches!(event.action, crate::history::Action::Read(_)));
+            events.iter().filter(|event| matches!(event.action, super::history::Action::Read(_)));
         let reads = reads.count() as u64;
         tally.reads += reads;
         tally.writes += events.len() as u64 - reads;

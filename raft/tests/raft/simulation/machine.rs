@@ -1,7 +1,7 @@
 //! A simulated machine: a disk, and a node while it runs.
 
-use crate::network::{Network, Port};
-use crate::witness::{Ledger, Quirks, Witness};
+use super::network::{Network, Port};
+use super::witness::{Ledger, Quirks, Witness};
 use slotcask::Options;
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -35,7 +35,7 @@ pub struct Setup {
 
 impl Setup {
     pub const NODES: Self = Self {
-        machines: crate::life::MACHINES,
+        machines: super::life::MACHINES,
         voters: 3,
         are_members: false,
         log_size: 64 << 20,

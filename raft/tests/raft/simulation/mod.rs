@@ -16,14 +16,12 @@ mod machine;
 mod network;
 #[cfg(slotcask_mutants)]
 mod planted;
-#[path = "../common/random.rs"]
-mod random;
 mod troubles;
 mod witness;
 
 use life::{Tally, live};
 use std::ops::Range;
-use std::sync::{Mutex, RwLock};
+use std::sync::Mutex;
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
@@ -51,15 +49,11 @@ fn for_seeds<T>(count: u64, live: impl Fn(u64) -> Result<T, String>) -> Vec<T> {
     seeds(count).map(lived).collect()
 }
 
-/// Locked for writing while a bug is planted, which affects all tests of the process.
-static PLANTING: RwLock<()> = RwLock::new(());
-
-/// Messages of panics in the tasks of nodes.
+/// Messages of panics in the tasks of nodes, for the report of a failure. Other tests may add theirs.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 #[test]
 fn clusters_are_linearizable_and_heal() {
-    let _shared = PLANTING.read();
     let mut all = Tally::default();
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {

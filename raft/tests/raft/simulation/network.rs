@@ -1,7 +1,7 @@
 //! The simulated network: delayed, lost and duplicated messages, slow links, and nodes that are cut off from each other.
 
-use crate::random::Random;
-use crate::witness::Witness;
+use super::witness::Witness;
+use crate::common::Random;
 use bytes::Bytes;
 use slotcask_raft::consensus::{Call, Node, Transport};
 use slotcask_raft::machine::StateMachine;

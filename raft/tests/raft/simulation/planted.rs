@@ -1,6 +1,6 @@
 //! The simulation finds every planted bug of Raft nodes. Requires a build with `RUSTFLAGS="--cfg slotcask_mutants"`.
 
-use crate::troubles::Trouble;
+use super::troubles::Trouble;
 use slotcask_format::mutants::{CONSENSUS, pick};
 
 /// The trouble that reveals a planted bug.
@@ -27,23 +27,24 @@ fn trouble_of(name: &str) -> Trouble {
 
 fn hunt(name: &str, seed: u64) -> Result<(), String> {
     match name {
-        "stuck_leader_holds_requests" => crate::simulate(crate::batches::stuck_leader(seed)),
+        "stuck_leader_holds_requests" => super::simulate(super::batches::stuck_leader(seed)),
         _ => trouble_of(name).run(seed),
     }
 }
 
 #[test]
 fn every_planted_bug_is_caught() {
-    let _alone = crate::PLANTING.write();
-    let mut missed = Vec::new();
-    for (name, what) in CONSENSUS {
-        pick(Some(name));
-        let caught = crate::seeds(3).find_map(|seed| hunt(name, seed).err());
-        pick(None);
-        match caught {
-            Some(how) => println!("{name}: {}", how.lines().next().unwrap_or_default()),
-            None => missed.push(format!("{name}: {what}")),
+    crate::alone::alone(|| {
+        let mut missed = Vec::new();
+        for (name, what) in CONSENSUS {
+            pick(Some(name));
+            let caught = super::seeds(3).find_map(|seed| hunt(name, seed).err());
+            pick(None);
+            match caught {
+                Some(how) => println!("{name}: {}", how.lines().next().unwrap_or_default()),
+                None => missed.push(format!("{name}: {what}")),
+            }
         }
-    }
-    assert!(missed.is_empty(), "{missed:#?}");
+        assert!(missed.is_empty(), "{missed:#?}");
+    });
 }

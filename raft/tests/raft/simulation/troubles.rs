@@ -3,10 +3,10 @@
 //! The nodes have the configuration and the upkeep of real members. A seed decides the history before each trouble, its
 //! victim and its severity. After the trouble, the cluster is checked as after random faults.
 
-use crate::client::{SHARED, query};
-use crate::life::{Cluster, finish};
-use crate::machine::{Member, Setup};
-use crate::network::kind;
+use super::client::{SHARED, query};
+use super::life::{Cluster, finish};
+use super::machine::{Member, Setup};
+use super::network::kind;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use openraft::RaftLogReader;
@@ -60,7 +60,7 @@ impl Trouble {
             Self::StalledLeader => {
                 tokio::runtime::Runtime::new().unwrap().block_on(self.live(seed))
             }
-            _ => crate::simulate(self.live(seed)),
+            _ => super::simulate(self.live(seed)),
         }
     }
 
@@ -190,7 +190,7 @@ async fn purge_all(node: &Member) -> Checked {
 }
 
 impl Cluster {
-    fn machine(&mut self, id: u64) -> &mut crate::machine::Machine {
+    fn machine(&mut self, id: u64) -> &mut super::machine::Machine {
         &mut self.machines[id as usize - 1]
     }
 
@@ -450,8 +450,7 @@ macro_rules! tests {
     ($($name:ident: $trouble:ident,)*) => {$(
         #[test]
         fn $name() {
-            let _shared = crate::PLANTING.read();
-            crate::for_seeds(1, |seed| Trouble::$trouble.run(seed));
+            super::for_seeds(1, |seed| Trouble::$trouble.run(seed));
         }
     )*};
 }

@@ -1,6 +1,6 @@
 //! A state machine that compares its store with the applied entries whenever the store is opened, copied or replaced.
 
-use crate::client::{KEPT, SHARED};
+use super::client::{KEPT, SHARED};
 use bytes::Bytes;
 use slotcask::Options;
 use slotcask_io::Env;

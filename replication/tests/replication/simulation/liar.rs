@@ -1,7 +1,7 @@
 //! A faulty leader that sends well-formed frames in random order and with random numbers.
 
-use crate::link::{Link, Time};
-use crate::net::Rng;
+use super::link::{Link, Time};
+use super::net::Rng;
 use slotcask_format::history::{Epoch, EpochKind};
 use slotcask_replication::barrier::Barriers;
 use slotcask_replication::end::SessionEnd;

@@ -1,6 +1,6 @@
 //! One follower's session for one shard. Both state machines are polled one effect at a time.
 
-use crate::net::{Arrival, Pipe, Rng};
+use super::net::{Arrival, Pipe, Rng};
 use slotcask_replication::barrier::{Barriers, Passage};
 use slotcask_replication::decision::{Facts, holds};
 use slotcask_replication::durable::DurableEnd;

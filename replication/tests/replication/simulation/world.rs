@@ -1,8 +1,8 @@
 //! A simulated cluster of three nodes with two shards each. One node leads, the others follow, and faults are injected
 //! at random.
 
-use crate::link::{Bug, Link, Time};
-use crate::net::Rng;
+use super::link::{Bug, Link, Time};
+use super::net::Rng;
 use slotcask_format::StoreId;
 use slotcask_format::history::EpochKind;
 use slotcask_format::schema::DdlAction;

@@ -5,11 +5,11 @@ use slotcask_format::mutants::{CASK, CORE, REPLICATION, all};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const PAGE: &str = include_str!("../../../docs/internals/TESTING.md");
+const PAGE: &str = include_str!("../../../../docs/internals/TESTING.md");
 
 #[test]
 fn the_page_names_every_list() {
-    let code = include_str!("../../../base/format/src/mutants.rs");
+    let code = include_str!("../../../../base/format/src/mutants.rs");
     let list = |line: &'static str| Some(line.strip_prefix("pub const ")?.split_once(": &[")?.0);
     let lists: Vec<&str> = code.lines().filter_map(list).collect();
     assert!(lists.len() >= 7, "{lists:?}");

@@ -1,0 +1,12 @@
+//! The formats on disk: round trips, golden files, damaged and hostile bytes.
+
+#[path = "../samples/mod.rs"]
+mod samples;
+
+mod damage;
+mod file_names;
+mod golden;
+mod hostile;
+mod round_trip;
+mod sorted;
+mod tlv;

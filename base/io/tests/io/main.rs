@@ -1,0 +1,19 @@
+//! The real disk and the simulated one.
+
+#[path = "../../../../tests/common/alone.rs"]
+mod alone;
+
+mod common;
+mod guarded;
+mod os_descriptors;
+mod os_files;
+mod os_lock;
+mod os_read_in_pieces;
+mod os_size_limit;
+mod os_sync_dir;
+mod os_write_many;
+mod sim_content_rules;
+mod sim_determinism;
+mod sim_faults;
+mod sim_media;
+mod sim_name_rules;

@@ -1,0 +1,9 @@
+//! The log: recovery, readers, history and space.
+
+mod common;
+mod history;
+mod reader;
+mod recovery_document;
+mod recovery_rows;
+mod skipped;
+mod space;

@@ -1,0 +1,4 @@
+//! Encodings of typed keys and values.
+
+mod keys;
+mod values;

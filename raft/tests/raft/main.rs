@@ -1,0 +1,24 @@
+//! The Raft log, its state machines, and clusters.
+
+#[path = "../../../tests/common/alone.rs"]
+mod alone;
+#[path = "../common/mod.rs"]
+mod common;
+
+#[cfg(feature = "cluster")]
+mod clusters;
+mod crash;
+mod document;
+#[cfg(feature = "openraft")]
+mod example_program;
+mod faults;
+mod machine;
+#[cfg(feature = "openraft")]
+mod members;
+mod mutants;
+#[cfg(feature = "openraft")]
+mod openraft_suite;
+mod refusals;
+#[cfg(feature = "cluster")]
+mod simulation;
+mod space;

@@ -1,0 +1,12 @@
+//! The replication protocol: its frames, its sessions, and a simulated network.
+
+#[path = "../samples/mod.rs"]
+mod samples;
+
+mod bad_input;
+mod common;
+mod decisions;
+mod following;
+mod golden;
+mod secret;
+mod simulation;

@@ -1,0 +1,12 @@
+//! Short explorations, failures that explorations found, and the lists of planted bugs.
+
+mod cuts_are_replays;
+mod failing;
+mod found;
+mod interleaved;
+mod killed_again;
+mod meanwhile;
+mod planted_bugs;
+mod replication;
+mod resurrection;
+mod sealed_segments;

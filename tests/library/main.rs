@@ -1,0 +1,16 @@
+//! The library, as a program uses it.
+
+#[path = "../common/alone.rs"]
+mod alone;
+#[path = "../common/mod.rs"]
+mod common;
+#[path = "../common/skip.rs"]
+mod skip;
+
+mod calls;
+mod cask;
+#[cfg(feature = "replication")]
+mod copies;
+mod faults;
+mod models;
+mod processes;

@@ -1,0 +1,8 @@
+//! Random workloads whose results must equal those of a model.
+
+mod changes;
+mod leases;
+mod log_memory;
+mod read_ahead;
+mod snapshots;
+mod watch;

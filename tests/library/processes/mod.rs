@@ -1,0 +1,8 @@
+//! Stores and their processes: forks, kills, limits, descriptors and the working directory.
+
+mod closed_is_gone;
+mod forked_child;
+mod lock_processes;
+mod memory_limits;
+mod moved_directory;
+mod want_of_descriptors;
