@@ -50,4 +50,5 @@ pub use log::{
 /// Runs the examples of the manual as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/library/RAFT.md")]
+#[doc = include_str!("../../docs/library/EMBEDDED_CLUSTER.md")]
 struct Manual;
