@@ -63,6 +63,7 @@ mod tls_refusals;
 mod tls_roles;
 mod tls_verbs;
 mod transactions;
+mod tutorial;
 mod type_marks;
 mod unknown_lag;
 mod waiting;
