@@ -43,6 +43,8 @@ mod evaluator;
 mod founding;
 #[doc(hidden)]
 pub mod gate;
+#[cfg(test)]
+mod golden;
 mod health;
 pub(crate) mod identity;
 mod member;
