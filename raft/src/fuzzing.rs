@@ -1,9 +1,9 @@
 //! Entry points for the fuzz targets of this crate's private decoders. Each returns whether it accepted the input, and
 //! panics if an accepted input violates a property.
 
-use crate::cluster::embedded::request;
 use crate::cluster::identity::Identity;
-use crate::cluster::message::{Answer, Message};
+use crate::cluster::wire::message::{Answer, Message};
+use crate::cluster::wire::request;
 use crate::consensus::{roster, wire};
 use crate::machine::SnapshotMeta;
 use crate::store::row::Row;

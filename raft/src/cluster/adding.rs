@@ -4,7 +4,7 @@
 use crate::cluster::change::{CHANGE_TIME, in_time, moved, refused};
 use crate::cluster::health::NO_ROOM;
 use crate::cluster::member::Member;
-use crate::cluster::message::Hello;
+use crate::cluster::wire::message::Hello;
 use crate::consensus::NodeState;
 use crate::error::Result;
 use slotcask_format::mutants;

@@ -1,7 +1,7 @@
 //! Broadcasts to all other members, bypassing the log. A sender's messages arrive in order and at most once.
 
 use crate::cluster::member::Member;
-use crate::cluster::message::Message;
+use crate::cluster::wire::message::Message;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;

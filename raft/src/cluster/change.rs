@@ -2,7 +2,7 @@
 
 use crate::cluster::adding::ids_at;
 use crate::cluster::member::Member;
-use crate::cluster::message::{Answer, Message};
+use crate::cluster::wire::message::{Answer, Message};
 use crate::consensus::NodeState;
 use crate::error::{Error, Result};
 use futures_util::future::join_all;

@@ -13,8 +13,8 @@
 
 use crate::cluster::SILENCE_MAX;
 use crate::cluster::member::Member;
-use crate::cluster::message::{Answer, Claim, ClusterId, Message};
 use crate::cluster::peers::ANSWER_TIME;
+use crate::cluster::wire::message::{Answer, Claim, ClusterId, Message};
 use crate::error::{Error, Result};
 use crate::machine::files;
 use crate::store::former_members;

@@ -1,9 +1,9 @@
 //! Compares the rows of all members at one entry, while clients keep writing.
 
-use crate::cluster::embedded::request::Request;
-use crate::cluster::evaluator::{Kind, PATIENCE};
+use crate::cluster::leader::evaluator::{Kind, PATIENCE};
 use crate::cluster::member::Member;
-use crate::cluster::message::{Answer, Message};
+use crate::cluster::wire::message::{Answer, Message};
+use crate::cluster::wire::request::Request;
 use crate::consensus::NodeState;
 use crate::error::Result;
 use crate::store::Digest;

@@ -1,8 +1,8 @@
 //! Counts the members that have the writes that were answered so far.
 
 use crate::cluster::member::Member;
-use crate::cluster::message::{Answer, Message};
 use crate::cluster::peers::ANSWER_TIME;
+use crate::cluster::wire::message::{Answer, Message};
 use crate::consensus::NodeState;
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,9 +11,9 @@
 use crate::cluster::change::Change;
 use crate::cluster::identity::Identity;
 use crate::cluster::member::Member;
-use crate::cluster::message::{Answer, Hello, Message};
 use crate::cluster::peers::ANSWER_TIME;
 use crate::cluster::stores::ORIGINAL;
+use crate::cluster::wire::message::{Answer, Hello, Message};
 use crate::consensus::Members;
 use crate::error::{Error, Result};
 use futures_util::future::join_all;

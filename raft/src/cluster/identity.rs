@@ -1,6 +1,6 @@
 //! The file `member`: the id and the address of a member, and its cluster.
 
-use crate::cluster::message::{ClusterId, Hello, text};
+use crate::cluster::wire::message::{ClusterId, Hello, text};
 use crate::error::{Error, Result};
 use crate::machine::files;
 use slotcask_format::bytes::{Reader, Writer};

@@ -4,8 +4,8 @@
 //! A name may lead to the wrong member for a while, for example when members have exchanged their IP addresses. So each
 //! new connection first asks for the member's address, and is kept only if that is the one that was dialled.
 
-use crate::cluster::channel::{Channel, Secrets, in_time};
-use crate::cluster::message::{Answer, ClusterId, Hello, Message};
+use crate::cluster::wire::channel::{Channel, Secrets, in_time};
+use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message};
 use crate::consensus::{Call, Transport};
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -2,8 +2,8 @@
 //! the cluster.
 
 use crate::cluster::member::Member;
-use crate::cluster::message::{Answer, ClusterId, Message, Probed};
 use crate::cluster::options::SHARED;
+use crate::cluster::wire::message::{Answer, ClusterId, Message, Probed};
 use crate::error::Error;
 use slotcask_format::mutants;
 use std::collections::BTreeMap;

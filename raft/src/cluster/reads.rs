@@ -8,12 +8,12 @@
 //! prolong it, and the clock of the next leader may be behind. A reader that meets such a value settles its reading, which
 //! makes the leader log the removal first.
 
-use crate::cluster::embedded::request::{Request, decode_answer};
-use crate::cluster::evaluator::{Kind, PATIENCE};
+use crate::cluster::leader::evaluator::{Kind, PATIENCE};
 use crate::cluster::member::Member;
-use crate::cluster::message::Outcome;
 use crate::cluster::options::SHARED;
 use crate::cluster::router::Router;
+use crate::cluster::wire::message::Outcome;
+use crate::cluster::wire::request::{Request, decode_answer};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use slotcask::{Snapshot, Store};

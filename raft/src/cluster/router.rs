@@ -1,10 +1,10 @@
 //! Routes requests to the current leader.
 
-use crate::cluster::embedded::request::READ_INDEX;
-use crate::cluster::evaluator::{Evaluator, Kind, PATIENCE, unknown};
-use crate::cluster::message::{Answer, Message, Outcome};
+use crate::cluster::leader::evaluator::{Evaluator, Kind, PATIENCE, unknown};
 use crate::cluster::peers::{Peers, Silence};
 use crate::cluster::reads::Reads;
+use crate::cluster::wire::message::{Answer, Message, Outcome};
+use crate::cluster::wire::request::READ_INDEX;
 use crate::consensus::Node;
 use crate::error::{Error, Result};
 use crate::store::TableMachine;

@@ -7,8 +7,9 @@
 //! a term or epoch of at least the seconds since 1970, which no cluster outruns with its elections.
 
 use crate::cluster::claims::mark_unconfirmed;
-use crate::cluster::embedded::{adoption, lessor};
+use crate::cluster::embedded::adoption;
 use crate::cluster::identity::{self, Identity};
+use crate::cluster::leader::lessor;
 use crate::consensus::sole_member;
 use crate::error::{Error, Result};
 use crate::ids::{GroupId, Vote};

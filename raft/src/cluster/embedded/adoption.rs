@@ -1,6 +1,6 @@
 //! Prepares the copy of a plain store for a cluster, which has only cask tables and keeps its leases in rows.
 
-use crate::cluster::embedded::overlay::Overlay;
+use crate::cluster::leader::overlay::Overlay;
 use crate::error::{Error, Result};
 use crate::store::{Head, Write, WriteSet, Writes};
 use slotcask::{CaskOptions, Lease, LeasedKey, Store, TableKind, driven};

@@ -1,10 +1,10 @@
 //! The public API for a cluster's leases and locks.
 
 use crate::cluster::embedded::link::{Link, malformed};
-use crate::cluster::embedded::request::{Refusal, Request, lease};
 use crate::cluster::embedded::table::{ClusterTable, Map};
-use crate::cluster::message::text;
 use crate::cluster::watch::Watch;
+use crate::cluster::wire::message::text;
+use crate::cluster::wire::request::{Refusal, Request, lease};
 use crate::error::{Error, Result};
 use slotcask::{AsKey, FencingToken, Lease, LeaseId, LeasedKey};
 use slotcask_format::Reason;

@@ -1,9 +1,9 @@
 //! Sends blocking requests from an application thread to the leader.
 
-use crate::cluster::embedded::request::{Answer, Request, decode_answer};
-use crate::cluster::evaluator::{Kind, PATIENCE, unknown};
+use crate::cluster::leader::evaluator::{Kind, PATIENCE, unknown};
 use crate::cluster::member::Member;
 use crate::cluster::reads::Reading;
+use crate::cluster::wire::request::{Answer, Request, decode_answer};
 use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! The writes that a transaction has buffered for one table.
 
-use crate::cluster::embedded::request::Life;
+use crate::cluster::wire::request::Life;
 use slotcask_typed::Span;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;

@@ -1,9 +1,9 @@
 //! The methods that a [`Cluster`] shares with a plain store. They block the calling thread.
 
 use crate::cluster::Cluster;
-use crate::cluster::embedded::request::{Refusal, Request};
 use crate::cluster::embedded::{ClusterTable, Leases, Map, Transaction};
 use crate::cluster::watch::Watch;
+use crate::cluster::wire::request::{Refusal, Request};
 use crate::error::{Error, Result};
 use slotcask::{Key, Value, WriteOptions};
 use slotcask_format::schema::TABLE_NAME_LEN_MAX;

@@ -1,13 +1,13 @@
 //! Transactions on any member. The closure reads a snapshot of the member's store. Its writes go to the leader with digests
 //! of its reads, which the leader compares with its own state.
 
-use crate::cluster::embedded::leader;
 use crate::cluster::embedded::link::Link;
-use crate::cluster::embedded::overlay::WRITE_REST;
 use crate::cluster::embedded::pending::{Pending, within};
-use crate::cluster::embedded::request::{Change, End, Hasher, Life, Place, Read, Refusal, Request};
 use crate::cluster::embedded::table::ClusterTable;
+use crate::cluster::leader::batch;
+use crate::cluster::leader::overlay::WRITE_REST;
 use crate::cluster::reads::Reading;
+use crate::cluster::wire::request::{Change, End, Hasher, Life, Place, Read, Refusal, Request};
 use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
 use slotcask::driven::Wanted;
@@ -379,7 +379,7 @@ impl BackendTable<Backend> for ClusterTable {
                 life = before.map_or(Life { keeps: false, ..life }, |(_, life)| *life);
             }
         }
-        let max = leader::size_max(backend.link.member.evaluator.room());
+        let max = batch::size_max(backend.link.member.evaluator.room());
         if size > max {
             return Err(Error::TooLarge { what: "a write set", size, max });
         }

@@ -1,7 +1,7 @@
 //! Requests that wait for the evaluator of the leader.
 
-use crate::cluster::evaluator::{Kind, PATIENCE};
-use crate::cluster::message::Outcome;
+use crate::cluster::leader::evaluator::{Kind, PATIENCE};
+use crate::cluster::wire::message::Outcome;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;

@@ -7,9 +7,9 @@
 //! | `k`, lease, hash of table and key | table and key |
 //! | `h`, hash of table and key | lease |
 
-use crate::cluster::embedded::overlay::{OWN, Overlay, WRITE_REST};
-use crate::cluster::embedded::request::{Hasher, Refusal, lease};
-use crate::cluster::message::text;
+use crate::cluster::leader::overlay::{OWN, Overlay, WRITE_REST};
+use crate::cluster::wire::message::text;
+use crate::cluster::wire::request::{Hasher, Refusal, lease};
 use slotcask::{LeaseId, Store, WriteOptions};
 use slotcask_format::bytes::{Reader, Writer};
 use std::collections::{BTreeMap, BTreeSet};

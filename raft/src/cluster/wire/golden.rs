@@ -3,11 +3,11 @@
 
 use crate::cluster::change::Change;
 use crate::cluster::copies::Copies;
-use crate::cluster::embedded::leader::Batch;
-use crate::cluster::embedded::lessor::Lessor;
-use crate::cluster::embedded::request::{self as own, End, Life, Place, Read, Refusal};
-use crate::cluster::evaluator::Kind;
-use crate::cluster::message::{Answer, Claim, Hello, Message, Outcome, Probed};
+use crate::cluster::leader::batch::Batch;
+use crate::cluster::leader::evaluator::Kind;
+use crate::cluster::leader::lessor::Lessor;
+use crate::cluster::wire::message::{Answer, Claim, Hello, Message, Outcome, Probed};
+use crate::cluster::wire::request::{self as own, End, Life, Place, Read, Refusal};
 use crate::consensus::adapter::{entry_of, id_of, sole_member, vote_of};
 use crate::consensus::roster::Logs;
 use crate::consensus::wire::{Request, Response};

@@ -1,11 +1,11 @@
 //! Runs transactions, lease requests and lock requests on the leader, and revokes expired leases.
 
-use crate::cluster::embedded::lessor::Lessor;
-use crate::cluster::embedded::overlay::{OWN, Overlay};
-use crate::cluster::embedded::request::{
+use crate::cluster::leader::evaluator::Evaluated;
+use crate::cluster::leader::lessor::Lessor;
+use crate::cluster::leader::overlay::{OWN, Overlay};
+use crate::cluster::wire::request::{
     Answer, Change, End, Hasher, Life, Place, Read, Refusal, Request, encode_answer,
 };
-use crate::cluster::evaluator::Evaluated;
 use bytes::Bytes;
 use slotcask::{LeaseId, Store};
 use slotcask_format::bytes::{Reader, Writer};

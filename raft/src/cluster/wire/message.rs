@@ -2,7 +2,7 @@
 
 use crate::cluster::change::Change;
 use crate::cluster::copies::Copies;
-use crate::cluster::evaluator::Kind;
+use crate::cluster::leader::evaluator::Kind;
 use crate::store::Digest;
 use bytes::Bytes;
 use slotcask_format::Reason;

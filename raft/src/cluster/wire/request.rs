@@ -1,6 +1,6 @@
 //! Requests that the embedded API sends to the leader, and the leader's refusals.
 
-use crate::cluster::message::text;
+use crate::cluster::wire::message::text;
 use crate::error::Error;
 use slotcask::LeaseId;
 use slotcask_format::Reason;

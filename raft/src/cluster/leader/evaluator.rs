@@ -12,11 +12,11 @@
 
 use crate::cluster::Running;
 use crate::cluster::clocks::Clocks;
-use crate::cluster::embedded::leader::Batch;
-use crate::cluster::embedded::lessor::Lessor;
-use crate::cluster::embedded::request::{READ_INDEX, encode_answer};
-use crate::cluster::message::Outcome;
-use crate::cluster::queue::{Queue, Request};
+use crate::cluster::leader::batch::Batch;
+use crate::cluster::leader::lessor::Lessor;
+use crate::cluster::leader::queue::{Queue, Request};
+use crate::cluster::wire::message::Outcome;
+use crate::cluster::wire::request::{READ_INDEX, encode_answer};
 use crate::consensus::Node;
 use crate::error::{Error, Result};
 use crate::store::{Head, Stamp, TableMachine, WriteSet};
