@@ -6,18 +6,18 @@
 #![forbid(unsafe_code)]
 
 mod api;
+mod application;
+pub mod bench;
 mod client;
 pub mod copy;
 mod grpc;
+mod http;
 mod hub;
-pub mod load;
 mod metrics;
 mod options;
-mod pages;
 mod probes;
 mod readers;
 mod restored;
-mod routed;
 mod server;
 mod service;
 mod stored;
@@ -25,14 +25,16 @@ mod subscription;
 mod upkeep;
 mod writer;
 
+/// The earlier name of [`mod@bench`].
+pub use crate::bench as load;
 pub use client::Client;
 // For the fuzz targets.
+pub use application::Routed;
 #[doc(hidden)]
 pub use grpc::parse_timeout;
+pub use http::Page;
 pub use options::EtcdOptions;
-pub use pages::Page;
 pub use restored::skip_revisions;
-pub use routed::Routed;
 pub use server::Etcd;
 pub use slotcask_mvcc::{Error, wire};
 pub use tonic::{Code, Status, Streaming};

@@ -1,6 +1,6 @@
 //! The probes `/health`, `/livez` and `/readyz`, with the parameters and the names of checks that etcd has.
 
-use crate::pages::Page;
+use crate::http::Page;
 use crate::service::Service;
 use hyper::StatusCode;
 use slotcask_mvcc::wire::AlarmMember;

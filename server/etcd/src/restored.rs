@@ -6,7 +6,7 @@
 use crate::stored::Stored;
 use slotcask::{EpochKind, Store};
 use slotcask_io::{Env, OsOptions};
-use slotcask_mvcc::{Circumstances, Machine, Result, State, skip_to};
+use slotcask_mvcc::{BatchContext, Machine, Result, State, skip_to};
 use std::time::Duration;
 
 /// Revisions that are skipped if the clock is behind the restored revision, and so says nothing about later ones.
@@ -55,9 +55,9 @@ fn skip(tables: &Stored) -> Result<i64> {
     tables.commit(&skip_to(tables, revision)?)?;
     // The backup may have the first part of a large delete, which is visible now. Each batch continues it.
     let (room, mut machine) = (tables.store.batch_len_max(), Machine::default());
-    let circumstances = Circumstances { term: 1, now: Duration::ZERO, room, is_shared: false };
+    let context = BatchContext { term: 1, now: Duration::ZERO, room, is_shared: false };
     loop {
-        let (_, writes) = machine.run(tables, &[], circumstances)?;
+        let (_, writes) = machine.run(tables, &[], context)?;
         if writes.is_empty() {
             return Ok(State::read(tables)?.revision);
         }

@@ -1,10 +1,10 @@
 //! Starts the server, serves its connections, and stops it.
 
 use crate::api;
+use crate::http::{self, Page};
 use crate::hub::{Hub, Published};
 use crate::metrics;
 use crate::options::EtcdOptions;
-use crate::pages::{self, Page};
 use crate::restored::skip_if_restored;
 use crate::service::{Backend, Identity, Service};
 use crate::stored::Stored;
@@ -149,7 +149,7 @@ impl Etcd {
     /// and calls fail with `no leader`.
     pub async fn refuse(connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
         let answer = service_fn(|request: hyper::Request<_>| async move {
-            Ok::<_, Infallible>(pages::answer(None, request.into_parts().0).await)
+            Ok::<_, Infallible>(http::answer(None, request.into_parts().0).await)
         });
         let builder = Builder::new(TokioExecutor::new());
         let mut served = pin!(builder.serve_connection(TokioIo::new(connection), answer));
@@ -161,7 +161,7 @@ impl Etcd {
 
     /// Answers a probe or `/version` for another port; `None` for other paths. `etcd` is `None` until the store is open.
     pub async fn probe(etcd: Option<&Self>, path: &str, query: &str) -> Option<Page> {
-        pages::probe(etcd.map(|etcd| &*etcd.service), path, query).await
+        http::probe(etcd.map(|etcd| &*etcd.service), path, query).await
     }
 
     /// Returns the metrics in the text format of Prometheus, for another port. `etcd` is `None` until the store is open.

@@ -1,10 +1,10 @@
 //! State shared by all requests. Commands go to the evaluator; reads run on this member.
 
+use crate::application;
 use crate::hub::{Hub, Published};
 use crate::metrics::Metrics;
 use crate::options::EtcdOptions;
 use crate::readers::Readers;
-use crate::routed;
 use crate::stored::Stored;
 use crate::writer::Job;
 use parking_lot::RwLock;
@@ -210,7 +210,7 @@ impl Service {
             command,
             Command::Barrier(_) | Command::Renew(_) | Command::TimeToLive(_) | Command::Announce(_)
         );
-        let (request, start) = (routed::encode(command.clone()), Instant::now());
+        let (request, start) = (application::encode(command.clone()), Instant::now());
         let answer = loop {
             let running = match command {
                 Command::Renew(_) => cluster.run_quick(request.clone()),

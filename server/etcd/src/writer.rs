@@ -5,7 +5,7 @@ use crate::metrics::Metrics;
 use crate::stored::Stored;
 use slotcask_io::Clock;
 use slotcask_mvcc::wire::{Command, Outcome};
-use slotcask_mvcc::{Circumstances, Error, Machine, Result, State};
+use slotcask_mvcc::{BatchContext, Error, Machine, Result, State};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
@@ -51,8 +51,8 @@ impl Writer {
 
     fn run(&mut self, commands: &[Command]) -> Result<Vec<Outcome>> {
         let (now, room) = (self.clock.monotonic(), self.tables.store.batch_len_max());
-        let circumstances = Circumstances { term: 1, now, room, is_shared: false };
-        let (outcomes, writes) = self.machine.run(&self.tables, commands, circumstances)?;
+        let context = BatchContext { term: 1, now, room, is_shared: false };
+        let (outcomes, writes) = self.machine.run(&self.tables, commands, context)?;
         if !writes.is_empty() {
             let began = self.clock.monotonic();
             self.tables.commit(&writes)?;

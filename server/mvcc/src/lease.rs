@@ -1,4 +1,4 @@
-//! Leases as stored in the tables. Their deadlines exist only in the leader's memory: see `clocks`.
+//! Leases as stored in the tables. Their deadlines exist only in the leader's memory: see `lease_deadlines`.
 
 use crate::error::{Error, Result};
 use crate::rows::{ATTACHED, LEASE, META_KEY_LEN, Removal, meta_key};

@@ -7,10 +7,10 @@
 #![forbid(unsafe_code)]
 
 mod check;
-mod clocks;
 mod compact;
 mod error;
 mod lease;
+mod lease_deadlines;
 mod links;
 mod load;
 mod machine;
@@ -26,10 +26,12 @@ pub mod wire;
 mod write;
 
 pub use check::{KEY_LEN_MAX, check_delete, check_put, check_range, check_txn};
-pub use clocks::{Renewal, Renewals};
 pub use error::{Error, Result};
+pub use lease_deadlines::{Renewal, Renewals};
 pub use load::{Loader, skip_to};
-pub use machine::{Circumstances, Machine};
+/// The earlier name of [`BatchContext`].
+pub use machine::BatchContext as Circumstances;
+pub use machine::{BatchContext, Machine};
 pub use rows::State;
 pub use span::Span;
 pub use tables::{RevisionKey, Table, Tables, Visit, Writes};

@@ -1,7 +1,7 @@
 //! Evaluates batches of commands, on a single server and on the leader of a cluster.
 
-use crate::clocks::{Clocks, Renewals};
 use crate::error::{Error, Result};
+use crate::lease_deadlines::{LeaseDeadlines, Renewals};
 use crate::rows::{MEMBER, STATE, State, meta_key};
 use crate::tables::{Table, Tables, Writes};
 use crate::view::View;
@@ -25,7 +25,7 @@ const DONE: Reply = Reply::Done(Empty {});
 
 /// The term, time and size limit of a batch.
 #[derive(Debug, Clone, Copy)]
-pub struct Circumstances {
+pub struct BatchContext {
     /// Changes whenever another leader may have evaluated batches.
     pub term: u64,
     /// Monotonic time.
@@ -39,14 +39,14 @@ pub struct Circumstances {
 /// Evaluates commands. Its only in-memory state is the lease deadlines.
 #[derive(Debug, Default)]
 pub struct Machine {
-    clocks: Clocks,
+    deadlines: LeaseDeadlines,
 }
 
 impl Machine {
     /// Returns a handle that renews leases without waiting for a batch.
     #[must_use]
     pub fn renewals(&self) -> Renewals {
-        self.clocks.renewals.clone()
+        self.deadlines.renewals.clone()
     }
 
     /// Evaluates commands in order, and returns an outcome for each. `tables` must not change during the call. The
@@ -58,14 +58,14 @@ impl Machine {
         &mut self,
         tables: &dyn Tables,
         commands: &[Command],
-        circumstances: Circumstances,
+        context: BatchContext,
     ) -> Result<(Vec<Outcome>, Writes)> {
-        let Circumstances { term, now, room, is_shared } = circumstances;
+        let BatchContext { term, now, room, is_shared } = context;
         let before = State::read(tables)?;
         let mut view = View::new(tables, before.clone());
         view.room = room.saturating_sub(STATE_ROOM);
-        self.clocks.begin(&view, term, now)?;
-        let mut batch = Batch { view, clocks: &mut self.clocks, now, has_ticked: false };
+        self.deadlines.begin(&view, term, now)?;
+        let mut batch = Batch { view, deadlines: &mut self.deadlines, now, has_ticked: false };
         let has_room = !is_shared || room >= 8 * STATE_ROOM;
         if has_room && let Some(removal) = batch.view.state.removal.take() {
             batch.view.state.removal = batch.view.remove_some(removal)?;
@@ -108,7 +108,7 @@ impl Machine {
 
 struct Batch<'a> {
     view: View<'a>,
-    clocks: &'a mut Clocks,
+    deadlines: &'a mut LeaseDeadlines,
     now: Duration,
     has_ticked: bool,
 }
@@ -136,16 +136,16 @@ impl Batch<'_> {
             Command::Compact(compact) => self.view.compact(compact.revision).map(|()| DONE)?,
             Command::Grant(grant) => {
                 let ttl = self.view.grant(grant)?;
-                self.clocks.start(grant.id, ttl, self.now);
+                self.deadlines.start(grant.id, ttl, self.now);
                 Reply::Lease(LeaseResponse { header: None, id: grant.id, ttl })
             }
             Command::Revoke(lease) => {
-                self.clocks.doubt(lease.id);
+                self.deadlines.doubt(lease.id);
                 self.view.revoke(lease.id).map(|()| DONE)?
             }
             Command::Renew(lease) => {
                 let ttl = self.view.living_lease(lease.id)?;
-                let ttl = ttl.filter(|ttl| self.clocks.renew(lease.id, *ttl, self.now));
+                let ttl = ttl.filter(|ttl| self.deadlines.renew(lease.id, *ttl, self.now));
                 Reply::Lease(LeaseResponse { header: None, id: lease.id, ttl: ttl.unwrap_or(0) })
             }
             Command::TimeToLive(request) => Reply::TimeToLive(self.time_to_live(request)?),
@@ -185,11 +185,11 @@ impl Batch<'_> {
             return Ok(());
         }
         self.view.sweep()?;
-        for id in self.clocks.expired(self.now, EXPIRIES_MAX) {
+        for id in self.deadlines.expired(self.now, EXPIRIES_MAX) {
             if !self.has_room() {
                 break;
             }
-            self.clocks.doubt(id);
+            self.deadlines.doubt(id);
             if self.view.lease(id)?.is_some() {
                 self.view.revoke(id)?;
                 if self.view.state.removal.is_none() {
@@ -205,7 +205,7 @@ impl Batch<'_> {
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() };
         let Some(granted) = self.view.lease(id)? else { return Ok(response) };
         // Report less than the full time to live, even if the lease was granted in this batch.
-        let remaining = self.clocks.remaining(id, self.now + Duration::from_nanos(1));
+        let remaining = self.deadlines.remaining(id, self.now + Duration::from_nanos(1));
         response.ttl = remaining.map_or(granted, |time| time.as_secs().cast_signed());
         response.granted_ttl = granted;
         if request.keys {

@@ -5,7 +5,7 @@ mod leases;
 
 use crate::wire::*;
 use crate::{
-    Circumstances, Error, Machine, Result, Span, State, Table, Tables, View, Visit, Writes,
+    BatchContext, Error, Machine, Result, Span, State, Table, Tables, View, Visit, Writes,
 };
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -43,9 +43,8 @@ struct Server {
 impl Server {
     /// Evaluates a batch without applying it.
     fn evaluate(&mut self, commands: &[Command]) -> (Vec<Outcome>, Writes) {
-        let circumstances =
-            Circumstances { term: self.term, now: self.now, room: ROOM, is_shared: false };
-        self.machine.run(&self.tables, commands, circumstances).unwrap()
+        let context = BatchContext { term: self.term, now: self.now, room: ROOM, is_shared: false };
+        self.machine.run(&self.tables, commands, context).unwrap()
     }
 
     fn batch(&mut self, commands: &[Command]) -> Vec<Outcome> {

@@ -9,7 +9,7 @@ mod members;
 mod watch;
 
 use crate::grpc::{Boxed, Call, Encoded};
-use crate::pages;
+use crate::http;
 use crate::service::Service;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
@@ -22,7 +22,7 @@ pub(crate) fn route(service: Arc<Service>, request: Request<Incoming>) -> Boxed<
     let kind = request.headers().get(hyper::header::CONTENT_TYPE);
     let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
     if request.method() != Method::POST || !is_grpc {
-        return Box::pin(pages::answer(Some(service), request.into_parts().0));
+        return Box::pin(http::answer(Some(service), request.into_parts().0));
     }
     let uri = request.uri().clone();
     let call = Call { service, request };

@@ -129,7 +129,7 @@ impl Renewal {
 
 /// The deadlines, as batches use them.
 #[derive(Debug, Default)]
-pub(crate) struct Clocks {
+pub(crate) struct LeaseDeadlines {
     /// Term and time of the last batch.
     last: Option<(u64, Duration)>,
     pub renewals: Renewals,
@@ -137,7 +137,7 @@ pub(crate) struct Clocks {
     doubtful: Vec<i64>,
 }
 
-impl Clocks {
+impl LeaseDeadlines {
     /// Begins a batch. A new leader resets every lease to its full time to live. A stall extends leases.
     pub fn begin(&mut self, view: &View<'_>, term: u64, now: Duration) -> Result<()> {
         if let Some((_, at)) = self.last.filter(|(last, _)| *last == term) {

@@ -7,7 +7,7 @@ use prost::Message;
 use slotcask::Store;
 use slotcask_io::{Clock, Env, OsOptions};
 use slotcask_mvcc::wire::{Command, Empty, Outcome, Reply, Request};
-use slotcask_mvcc::{Circumstances, Error, Machine, Renewal, Renewals, Result, State, View};
+use slotcask_mvcc::{BatchContext, Error, Machine, Renewal, Renewals, Result, State, View};
 use slotcask_raft::cluster::{Application, Cluster, Evaluated, Running};
 use slotcask_raft::store::WriteSet;
 use std::fmt;
@@ -128,7 +128,7 @@ impl Routed {
         let (outcomes, writes) = self.machine.lock().run(
             &Stored::open(store)?,
             &commands,
-            Circumstances { term, now, room, is_shared },
+            BatchContext { term, now, room, is_shared },
         )?;
         let mut last = None;
         for (table, key, value) in writes.iter() {
