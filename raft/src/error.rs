@@ -273,6 +273,12 @@ impl From<LogError> for Error {
     }
 }
 
+/// The error for an action of a node that has failed.
+#[cfg(feature = "openraft")]
+pub(crate) fn failed(action: &'static str, reason: impl std::fmt::Display) -> Error {
+    Error::Consensus { action, reason: reason.to_string() }
+}
+
 impl Error {
     /// An error of a state machine.
     #[must_use]

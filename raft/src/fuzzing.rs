@@ -4,6 +4,7 @@
 use crate::cluster::identity::Identity;
 use crate::cluster::wire::message::{Answer, Message};
 use crate::cluster::wire::request;
+use crate::consensus::field::Field;
 use crate::consensus::{roster, wire};
 use crate::machine::SnapshotMeta;
 use crate::store::row::Row;
@@ -32,7 +33,7 @@ pub fn member_message(data: &[u8]) -> bool {
         [2, rest @ ..] => is_stable(rest, Message::decode, Message::encode),
         [3, rest @ ..] => is_stable(rest, Answer::decode, Answer::encode),
         [4, rest @ ..] => is_stable(rest, request::Request::decode, request::Request::encode),
-        [5, rest @ ..] => is_stable(rest, request::decode_answer, request::encode_answer),
+        [5, rest @ ..] => is_stable(rest, request::decode_answer, request::Answer::encode),
         _ => false,
     }
 }

@@ -5,6 +5,7 @@ use crate::cluster::member::Member;
 use crate::cluster::wire::message::{Answer, Message};
 use crate::cluster::wire::request::Request;
 use crate::consensus::NodeState;
+use crate::consensus::field::Field;
 use crate::error::Result;
 use crate::store::Digest;
 use futures_util::future::join_all;

@@ -1,9 +1,10 @@
 //! The file `member`: the id and the address of a member, and its cluster.
 
-use crate::cluster::wire::message::{ClusterId, Hello, text};
+use crate::cluster::wire::message::{ClusterId, Hello};
+use crate::consensus::field::{Field, fields};
 use crate::error::{Error, Result};
 use crate::machine::files;
-use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::bytes::Reader;
 use slotcask_format::{Reason, Seed, StoreId};
 use slotcask_io::Env;
 use std::path::Path;
@@ -28,6 +29,8 @@ pub(crate) struct Identity {
     /// only voter.
     pub has_store: bool,
 }
+
+fields! { Identity { has_store, id, address, cluster, founded } }
 
 impl Identity {
     /// Reads the file in `dir`. `None` in a new directory.
@@ -74,18 +77,8 @@ impl Identity {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::new();
-        out.u32(MAGIC)
-            .u8(FORMAT)
-            .u8(u8::from(self.has_store))
-            .u64(self.id)
-            .bytes(self.address.as_bytes());
-        out.u8(u8::from(self.cluster.is_some())).raw(&self.cluster.unwrap_or_default());
-        out.u32(self.founded.len() as u32);
-        for (id, address) in &self.founded {
-            out.u64(*id).bytes(address.as_bytes());
-        }
-        let mut bytes = out.finish();
+        let mut bytes = (MAGIC, [FORMAT]).encode();
+        self.write(&mut bytes);
         bytes.extend_from_slice(&seed().checksum(&bytes).to_le_bytes());
         bytes
     }
@@ -100,22 +93,10 @@ impl Identity {
         if format != FORMAT {
             return Err(Reason::Version { supported: FORMAT.into(), found: format.into() });
         }
-        let has_store = reader.u8()? != 0;
-        let (id, address) = (reader.u64()?, text(&mut reader)?);
-        let cluster = (reader.u8()? != 0, reader.array()?);
-        let count = reader.count("members", 12)?;
-        let founded = (0..count)
-            .map(|_| Ok((reader.u64()?, text(&mut reader)?)))
-            .collect::<Result<_, Reason>>()?;
+        let identity = Field::read(&mut reader)?;
         let end = bytes.len() - reader.remaining();
         match reader.u64()? == seed().checksum(&bytes[..end]) {
-            true => Ok(Self {
-                id,
-                address,
-                cluster: cluster.0.then_some(cluster.1),
-                founded,
-                has_store,
-            }),
+            true => Ok(identity),
             false => Err(Reason::Checksum { what: "identity of a member" }),
         }
     }

@@ -14,6 +14,7 @@ use crate::cluster::router::Router;
 use crate::cluster::wire::channel::Channel;
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message, Outcome};
 use crate::consensus::Node;
+use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use crate::log::RaftLog;
 use crate::store::TableMachine;

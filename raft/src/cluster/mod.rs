@@ -69,8 +69,8 @@ pub use stores::{is_store_of_member, leave, reset, reset_with};
 
 use crate::cluster::embedded::link::Link;
 use crate::cluster::leader::evaluator::Kind;
-use crate::cluster::start::{Threads, failed};
-use crate::error::{Error, Result};
+use crate::cluster::start::Threads;
+use crate::error::{Error, Result, failed};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask::Store;

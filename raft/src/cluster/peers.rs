@@ -6,6 +6,7 @@
 
 use crate::cluster::wire::channel::{Channel, Secrets, in_time};
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message};
+use crate::consensus::field::Field;
 use crate::consensus::{Call, Transport};
 use bytes::Bytes;
 use parking_lot::Mutex;

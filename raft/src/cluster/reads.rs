@@ -14,6 +14,7 @@ use crate::cluster::options::SHARED;
 use crate::cluster::router::Router;
 use crate::cluster::wire::message::Outcome;
 use crate::cluster::wire::request::{Request, decode_answer};
+use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use slotcask::{Snapshot, Store};

@@ -15,7 +15,7 @@ use crate::cluster::router::Router;
 use crate::cluster::upkeep::lost_log;
 use crate::cluster::{address, stores};
 use crate::consensus::Node;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, failed};
 use crate::ids::GroupId;
 use crate::log::RaftLog;
 use crate::log::directory::create_dir;
@@ -23,7 +23,6 @@ use crate::machine::{Handler, SnapshotPolicy};
 use crate::store::TableMachine;
 use parking_lot::Mutex;
 use slotcask_io::{Env, OsOptions};
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -39,10 +38,6 @@ pub(crate) struct Threads {
     pub evaluator: JoinHandle<()>,
     /// Ends the evaluator when it is dropped.
     pub ends: oneshot::Sender<()>,
-}
-
-pub(crate) fn failed(action: &'static str, reason: impl fmt::Display) -> Error {
-    Error::Consensus { action, reason: reason.to_string() }
 }
 
 /// Locks the directory, and listens at the address of its member. A plain store in the directory becomes the state of a

@@ -2,6 +2,7 @@
 //! openraft's test suite and for programs that use openraft directly.
 
 pub mod adapter;
+pub(crate) mod field;
 mod network;
 mod node;
 mod pulse;

@@ -1,9 +1,10 @@
 //! Requests between nodes, over the application's transport.
 
 use crate::consensus::adapter::{SnapshotBody, TypeConfig};
+use crate::consensus::field::Field;
 use crate::consensus::roster::{Logs, Roster};
 use crate::consensus::vitals::{PanicGuard, Vitals};
-use crate::consensus::wire::{Request, Response, introduced};
+use crate::consensus::wire::{Request, Response, introduced, unreadable};
 use crate::machine::Images;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
@@ -91,7 +92,7 @@ impl<T: Transport> Peer<T> {
     ) -> Result<Response, RPCError<TypeConfig>> {
         let syncs = matches!(request, Request::Append(append) if !append.entries.is_empty());
         let timeout = option.hard_ttl() + if syncs { self.sync_time } else { Duration::ZERO };
-        let (known, request) = (self.roster.known(), request.encode());
+        let (known, request) = (self.roster.known(), Bytes::from(request.encode()));
         let answer = match self.told.as_ref() == Some(&known) {
             true => self.send(request, timeout).await,
             false => self.introduce(known, request, timeout).await,
@@ -117,7 +118,7 @@ impl<T: Transport> Peer<T> {
             Ok(answer) => answer.map_err(|error| Unreachable::new(&error))?,
             Err(_) => return Err(Unreachable::from_string("no answer in time").into()),
         };
-        Ok(Response::decode(&answer).map_err(|error| NetworkError::new(&error))?)
+        Ok(Response::decode(&answer).map_err(|reason| NetworkError::new(&unreadable(&reason)))?)
     }
 
     /// Sends a request together with the roster `known`. With two round trips, the vote of a distant node would come too
@@ -136,7 +137,7 @@ impl<T: Transport> Peer<T> {
             return Ok(*response);
         }
         // An older build takes the roster in a request of its own, or not at all.
-        let told = match self.send(Request::Logs(known.clone()).encode(), timeout).await? {
+        let told = match self.send(Request::Logs(known.clone()).encode().into(), timeout).await? {
             Response::Logs(told) => told,
             _ => Logs::new(),
         };

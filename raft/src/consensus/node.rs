@@ -3,13 +3,14 @@
 use crate::consensus::adapter::{
     Answer, LogStore, Machine, Proposal, TypeConfig, id_from, off_thread,
 };
+use crate::consensus::field::Field;
 use crate::consensus::network::{Network, Transport};
 use crate::consensus::pulse::{self, Pulse};
 use crate::consensus::receiving::Receiver;
 use crate::consensus::roster::Roster;
 use crate::consensus::vitals::Vitals;
-use crate::consensus::wire::{Request, Response};
-use crate::error::{Error, Result};
+use crate::consensus::wire::{Request, Response, unreadable};
+use crate::error::{Error, Result, failed};
 use crate::ids::LogId;
 use crate::log::Group;
 use crate::machine::{Handler, Images, StateMachine};
@@ -155,10 +156,6 @@ pub struct Node<M: StateMachine> {
     _pulse: OneshotSenderOf<TypeConfig, ()>,
 }
 
-fn failed(action: &'static str, reason: impl fmt::Display) -> Error {
-    Error::Consensus { action, reason: reason.to_string() }
-}
-
 fn not_leader(forward: &ForwardToLeader<TypeConfig>) -> Error {
     Error::NotLeader { leader: forward.leader_id }
 }
@@ -267,9 +264,9 @@ impl<M: StateMachine> Node<M> {
                 Response::Introduced(self.roster.known(), answer.unwrap_or_else(refusal).into())
             }
             Ok(decoded) => self.answer(decoded, request.len()).await.unwrap_or_else(refusal),
-            Err(error) => refusal(error),
+            Err(reason) => refusal(unreadable(&reason)),
         };
-        response.encode()
+        response.encode().into()
     }
 
     /// Answers a request of `len` bytes.

@@ -4,10 +4,11 @@
 //! leader that lacks acknowledged writes. Members exchange rosters before every vote, so such a member learns of its
 //! loss from the first candidate. From then on it refuses all requests.
 
+use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use crate::machine::files;
 use parking_lot::Mutex;
-use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::bytes::Reader;
 use slotcask_format::mutants;
 use slotcask_format::{Reason, Seed, StoreId};
 use slotcask_io::Env;
@@ -78,10 +79,8 @@ impl Roster {
     }
 
     fn save(&self, known: &Logs) -> Result<()> {
-        let mut out = Writer::new();
-        out.u32(MAGIC);
-        write(&mut out, known);
-        let mut bytes = out.finish();
+        let mut bytes = MAGIC.encode();
+        known.write(&mut bytes);
         bytes.extend_from_slice(&seed().checksum(&bytes).to_le_bytes());
         files::replace_small(&self.env, &self.dir, FILE, &bytes)
     }
@@ -91,25 +90,13 @@ fn seed() -> Seed {
     Seed::store(StoreId([0; 16])).narrow(MAGIC, 0)
 }
 
-pub(crate) fn write(out: &mut Writer, logs: &Logs) {
-    out.u32(logs.len() as u32);
-    for (id, log) in logs {
-        out.u64(*id).raw(log);
-    }
-}
-
-pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Logs, Reason> {
-    let count = reader.count("members", 24)?;
-    (0..count).map(|_| Ok((reader.u64()?, reader.array()?))).collect()
-}
-
 pub(crate) fn decode_file(bytes: &[u8]) -> Result<Logs, Reason> {
     let mut reader = Reader::new(bytes);
     let found = reader.u32()?;
     if found != MAGIC {
         return Err(Reason::Magic { expected: MAGIC, found });
     }
-    let logs = read(&mut reader)?;
+    let logs = Logs::read(&mut reader)?;
     let end = bytes.len() - reader.remaining();
     match reader.u64()? == seed().checksum(&bytes[..end]) {
         true => Ok(logs),

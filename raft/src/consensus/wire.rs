@@ -1,19 +1,22 @@
 //! Encoding of requests and responses between nodes: a kind, then fields. The transport adds lengths and checksums.
 
 use crate::consensus::adapter::{
-    TypeConfig, entry_from, entry_of, id_from, id_of, vote_from, vote_of,
+    Proposal, TypeConfig, entry_from, entry_of, id_from, id_of, vote_from, vote_of,
 };
-use crate::consensus::roster::{self, Logs};
-use crate::error::{Error, Result};
+use crate::consensus::field::{Field, Sink, field, fields, kinds, write_len};
+use crate::consensus::roster::Logs;
+use crate::error::{Error, failed};
 use crate::ids::{Entry, LogId, Vote};
 use crate::machine::{Ack, Chunk, SnapshotMeta};
+use crate::store::Payload;
 use bytes::Bytes;
+use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
-use openraft::type_config::alias::{LogIdOf, VoteOf};
+use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use slotcask_format::Reason;
-use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::bytes::Reader;
 
 /// A request to another node.
 #[derive(Debug)]
@@ -57,10 +60,7 @@ pub(crate) fn probe(
 
 /// Encodes a [`Request::Introduced`] from an encoded request.
 pub(crate) fn introduced(logs: &Logs, request: &[u8]) -> Bytes {
-    let mut out = Writer::new();
-    roster::write(out.u8(INTRODUCED_REQUEST), logs);
-    out.raw(request);
-    out.finish().into()
+    [&[INTRODUCED_REQUEST][..], &logs.encode(), request].concat().into()
 }
 
 /// The response to a [`Request`].
@@ -78,201 +78,109 @@ pub(crate) enum Response {
     Introduced(Logs, Box<Self>),
 }
 
-fn put_id(out: &mut Writer, id: Option<&LogIdOf<TypeConfig>>) {
-    let LogId { term, index } = id.map(id_from).unwrap_or_default();
-    out.u8(u8::from(id.is_some())).u64(term).u64(index);
+kinds! { Request, "request":
+    1 => Vote { request; pre: false },
+    2 => Vote { request; pre: true },
+    3 => Append(request),
+    4 => Offer { vote, meta },
+    5 => Chunk(chunk),
+    6 => Install { vote },
+    7 => Logs(logs),
+    8 => Transfer(request),
+    9 => Introduced(logs, request),
 }
 
-fn get_id(reader: &mut Reader<'_>) -> Result<Option<LogIdOf<TypeConfig>>, Reason> {
-    let is_there = reader.u8()? != 0;
-    let id = LogId::new(reader.u64()?, reader.u64()?);
-    Ok(is_there.then(|| id_of(id)))
+kinds! { Response, "answer":
+    1 => Vote(response),
+    6 => Ack(ack),
+    7 => Installed(vote),
+    8 => Failed(reason),
+    9 => Logs(logs),
+    10 => Transferred,
+    11 => Introduced(logs, response),
+    else Append
 }
 
-fn put_vote(out: &mut Writer, vote: &VoteOf<TypeConfig>) {
-    let Vote { term, node, committed } = vote_from(vote);
-    out.u64(term).u64(node.unwrap_or(0)).u8(u8::from(committed));
+kinds! { AppendEntriesResponse<TypeConfig>, "answer":
+    2 => Success,
+    3 => PartialSuccess(id),
+    4 => Conflict,
+    5 => HigherVote(vote),
 }
 
-fn get_vote(reader: &mut Reader<'_>) -> Result<VoteOf<TypeConfig>, Reason> {
-    let vote = Vote::new(reader.u64()?, reader.u64()?);
-    let vote = Vote { committed: reader.u8()? != 0, ..vote };
-    Ok(vote_of(vote).expect("it names a node"))
+fields! {
+    VoteRequest<TypeConfig> { vote, last_log_id, leadership_transfer }
+    VoteResponse<TypeConfig> { vote_granted, vote, last_log_id }
+    AppendEntriesRequest<TypeConfig> { vote, prev_log_id, leader_commit, entries }
+    Ack { next, complete }
+    LogId { term, index }
 }
 
-fn bad(reason: &Reason) -> Error {
-    Error::Consensus { action: "decode the message of another node", reason: reason.to_string() }
-}
+field!([Chunk], |it, out| it.encode().write(out), |reader| Self::decode(reader.bytes()?));
+field!([SnapshotMeta], |it, out| it.encode().write(out), |reader| Self::decode(reader.bytes()?));
+field!([Box<Request>], |it, out| (**it).write(out), |reader| inner(reader, INTRODUCED_REQUEST));
+field!([Box<Response>], |it, out| (**it).write(out), |reader| inner(reader, INTRODUCED_RESPONSE));
 
-impl Request {
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Writer::new();
-        match self {
-            Self::Vote { pre, request } => {
-                out.u8(if *pre { 2 } else { 1 });
-                put_vote(&mut out, &request.vote);
-                put_id(&mut out, request.last_log_id.as_ref());
-                out.u8(u8::from(request.leadership_transfer));
-            }
-            Self::Append(request) => {
-                out.u8(3);
-                put_vote(&mut out, &request.vote);
-                put_id(&mut out, request.prev_log_id.as_ref());
-                put_id(&mut out, request.leader_commit.as_ref());
-                out.u32(request.entries.len() as u32);
-                for entry in request.entries.iter().map(entry_from) {
-                    out.u64(entry.id.term).u64(entry.id.index).bytes(&entry.payload);
-                }
-            }
-            Self::Offer { vote, meta } => {
-                out.u8(4);
-                put_vote(&mut out, vote);
-                out.bytes(&meta.encode());
-            }
-            Self::Chunk(chunk) => {
-                out.u8(5).bytes(&chunk.encode());
-            }
-            Self::Install { vote } => {
-                out.u8(6);
-                put_vote(&mut out, vote);
-            }
-            Self::Logs(logs) => roster::write(out.u8(7), logs),
-            Self::Transfer(request) => {
-                out.u8(8);
-                put_vote(&mut out, request.from_leader());
-                out.u64(*request.to_node_id());
-                put_id(&mut out, request.last_log_id());
-            }
-            Self::Introduced(logs, request) => return introduced(logs, &request.encode()),
-        }
-        out.finish().into()
+/// Reads the message inside an introduction, which must not be another introduction.
+fn inner<T: Field>(reader: &mut Reader<'_>, introduced: u8) -> Result<Box<T>, Reason> {
+    if reader.clone().u8()? == introduced {
+        return Err(Reason::Unknown { what: "introduced message", found: introduced.into() });
     }
+    T::read(reader).map(Box::new)
+}
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
-        let mut reader = Reader::new(bytes);
-        let request = if bytes.first() == Some(&INTRODUCED_REQUEST) {
-            let logs = reader.u8().and_then(|_| roster::read(&mut reader));
-            Self::Introduced(logs.map_err(|reason| bad(&reason))?, Self::read(&mut reader)?.into())
-        } else {
-            Self::read(&mut reader)?
+field!(
+    [Option<LogIdOf<TypeConfig>>],
+    |id, out| (id.is_some(), id.as_ref().map(id_from).unwrap_or_default()).write(out),
+    |reader| Field::read(reader).map(|(is_there, id)| bool::then(is_there, || id_of(id)))
+);
+
+field!(
+    [VoteOf<TypeConfig>],
+    |vote, out| {
+        let Vote { term, node, committed } = vote_from(vote);
+        ((term, node.unwrap_or(0)), committed).write(out)
+    },
+    |reader| {
+        let ((term, node), committed) = Field::read(reader)?;
+        Ok(vote_of(Vote { committed, ..Vote::new(term, node) }).expect("it names a node"))
+    }
+);
+
+field!(
+    [TransferLeaderRequest<TypeConfig>],
+    |it, out| ((*it.from_leader(), *it.to_node_id()), it.last_log_id().copied()).write(out),
+    |reader| Field::read(reader).map(|((from, to), last)| Self::new(from, to, last))
+);
+
+impl Field for EntryOf<TypeConfig> {
+    fn write(&self, out: &mut impl Sink) {
+        id_from(&self.log_id).write(out);
+        let EntryPayload::Normal(Proposal(command)) = &self.payload else {
+            return entry_from(self).payload.write(out);
         };
-        reader.finish().map_err(|reason| bad(&reason))?;
-        Ok(request)
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self> {
-        let bad = |reason: Reason| bad(&reason);
-        Ok(match reader.u8().map_err(bad)? {
-            kind @ (1 | 2) => {
-                let vote = get_vote(reader).map_err(bad)?;
-                let mut request = VoteRequest::new(vote, get_id(reader).map_err(bad)?);
-                request.leadership_transfer = reader.u8().map_err(bad)? != 0;
-                Self::Vote { pre: kind == 2, request }
-            }
-            3 => {
-                let vote = get_vote(reader).map_err(bad)?;
-                let (prev_log_id, leader_commit) =
-                    (get_id(reader).map_err(bad)?, get_id(reader).map_err(bad)?);
-                let count = reader.count("entries", 20).map_err(bad)?;
-                let mut entries = Vec::with_capacity(count);
-                for _ in 0..count {
-                    let id = LogId::new(reader.u64().map_err(bad)?, reader.u64().map_err(bad)?);
-                    let payload = Bytes::copy_from_slice(reader.bytes().map_err(bad)?);
-                    entries.push(entry_of(&Entry { id, payload })?);
-                }
-                Self::Append(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
-            }
-            4 => {
-                let vote = get_vote(reader).map_err(bad)?;
-                let meta = SnapshotMeta::decode(reader.bytes().map_err(bad)?).map_err(bad)?;
-                Self::Offer { vote, meta }
-            }
-            5 => Self::Chunk(Chunk::decode(reader.bytes().map_err(bad)?).map_err(bad)?),
-            6 => Self::Install { vote: get_vote(reader).map_err(bad)? },
-            7 => Self::Logs(roster::read(reader).map_err(bad)?),
-            8 => {
-                let (from, to) = (get_vote(reader).map_err(bad)?, reader.u64().map_err(bad)?);
-                let last = get_id(reader).map_err(bad)?;
-                Self::Transfer(TransferLeaderRequest::new(from, to, last))
-            }
-            found => return Err(bad(Reason::Unknown { what: "request", found: u64::from(found) })),
-        })
-    }
-}
-
-impl Response {
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Writer::new();
-        match self {
-            Self::Vote(response) => {
-                out.u8(1).u8(u8::from(response.vote_granted));
-                put_vote(&mut out, &response.vote);
-                put_id(&mut out, response.last_log_id.as_ref());
-            }
-            Self::Append(AppendEntriesResponse::Success) => drop(out.u8(2)),
-            Self::Append(AppendEntriesResponse::PartialSuccess(id)) => {
-                out.u8(3);
-                put_id(&mut out, id.as_ref());
-            }
-            Self::Append(AppendEntriesResponse::Conflict) => drop(out.u8(4)),
-            Self::Append(AppendEntriesResponse::HigherVote(vote)) => {
-                out.u8(5);
-                put_vote(&mut out, vote);
-            }
-            Self::Ack(ack) => drop(out.u8(6).u64(ack.next).u8(u8::from(ack.complete))),
-            Self::Installed(vote) => {
-                out.u8(7);
-                put_vote(&mut out, vote);
-            }
-            Self::Failed(reason) => drop(out.u8(8).bytes(reason.as_bytes())),
-            Self::Logs(logs) => roster::write(out.u8(9), logs),
-            Self::Transferred => drop(out.u8(10)),
-            Self::Introduced(logs, response) => {
-                roster::write(out.u8(INTRODUCED_RESPONSE), logs);
-                out.raw(&response.encode());
-            }
-        }
-        out.finish().into()
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
-        let mut reader = Reader::new(bytes);
-        let response = if bytes.first() == Some(&INTRODUCED_RESPONSE) {
-            let logs = reader.u8().and_then(|_| roster::read(&mut reader));
-            logs.and_then(|logs| Ok(Self::Introduced(logs, Self::read(&mut reader)?.into())))
-        } else {
-            Self::read(&mut reader)
-        };
-        let response = response.map_err(|reason| bad(&reason))?;
-        reader.finish().map_err(|reason| bad(&reason))?;
-        Ok(response)
+        // A command may be long, so it is not copied into a payload first.
+        write_len(1 + command.len(), out);
+        out.put(&[Payload::COMMAND]);
+        out.put(command);
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        Ok(match reader.u8()? {
-            1 => {
-                let granted = reader.u8()? != 0;
-                let vote = get_vote(reader)?;
-                Self::Vote(VoteResponse::new(vote, get_id(reader)?, granted))
-            }
-            2 => Self::Append(AppendEntriesResponse::Success),
-            3 => Self::Append(AppendEntriesResponse::PartialSuccess(get_id(reader)?)),
-            4 => Self::Append(AppendEntriesResponse::Conflict),
-            5 => Self::Append(AppendEntriesResponse::HigherVote(get_vote(reader)?)),
-            6 => Self::Ack(Ack { next: reader.u64()?, complete: reader.u8()? != 0 }),
-            7 => Self::Installed(get_vote(reader)?),
-            8 => Self::Failed(String::from_utf8_lossy(reader.bytes()?).into_owned()),
-            9 => Self::Logs(roster::read(reader)?),
-            10 => Self::Transferred,
-            found => return Err(Reason::Unknown { what: "answer", found: u64::from(found) }),
-        })
+        let entry = Entry { id: Field::read(reader)?, payload: Field::read(reader)? };
+        let found = entry.payload.first().map_or(0, |kind| u64::from(*kind));
+        let what = "entry (a newer build wrote it, update this node) of kind";
+        entry_of(&entry).map_err(|_| Reason::Unknown { what, found })
     }
+}
+
+/// The error for a message that cannot be read.
+pub(crate) fn unreadable(reason: &Reason) -> Error {
+    failed("decode the message of another node", reason)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Payload;
 
     #[test]
     fn what_is_said_is_understood() {

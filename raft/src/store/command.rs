@@ -24,12 +24,15 @@ pub enum Payload {
 }
 
 impl Payload {
+    /// First byte of an encoded [`Payload::Command`].
+    pub(crate) const COMMAND: u8 = 2;
+
     /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let (kind, body): (u8, &[u8]) = match self {
             Self::Nothing => (1, &[]),
-            Self::Command(body) => (2, body),
+            Self::Command(body) => (Self::COMMAND, body),
             Self::Members(body) => (3, body),
         };
         let mut bytes = Vec::with_capacity(1 + body.len());
@@ -45,7 +48,7 @@ impl Payload {
     pub fn decode(bytes: &Bytes) -> Result<Self> {
         Ok(match bytes.first() {
             Some(1) if bytes.len() == 1 => Self::Nothing,
-            Some(2) => Self::Command(bytes.slice(1..)),
+            Some(&Self::COMMAND) => Self::Command(bytes.slice(1..)),
             Some(3) => Self::Members(bytes.slice(1..)),
             kind => {
                 return Err(Error::machine(format!(

@@ -3,11 +3,10 @@
 use crate::cluster::embedded::link::{Link, malformed};
 use crate::cluster::embedded::table::{ClusterTable, Map};
 use crate::cluster::watch::Watch;
-use crate::cluster::wire::message::text;
-use crate::cluster::wire::request::{Refusal, Request, lease};
+use crate::cluster::wire::request::{Refusal, Request};
+use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use slotcask::{AsKey, FencingToken, Lease, LeaseId, LeasedKey};
-use slotcask_format::Reason;
 use slotcask_format::bytes::Reader;
 use slotcask_typed::ReadRows;
 use std::sync::Arc;
@@ -52,23 +51,14 @@ impl Link {
     }
 
     /// Runs a request whose answer is a list.
-    fn list<T>(
-        &self,
-        request: &Request,
-        item: impl Fn(&mut Reader<'_>) -> Result<T, Reason>,
-    ) -> Result<Vec<T>> {
+    fn list<T: Field>(&self, request: &Request) -> Result<Vec<T>> {
         let body = self.body(request)?;
         let (mut reader, mut items) = (Reader::new(&body), Vec::new());
         while reader.remaining() > 0 {
-            items.push(item(&mut reader).map_err(malformed)?);
+            items.push(T::read(&mut reader).map_err(malformed)?);
         }
         Ok(items)
     }
-}
-
-fn read_lease(reader: &mut Reader<'_>) -> Result<Lease, Reason> {
-    let (id, ttl_ms, left_ms) = (lease(reader)?, reader.u64()?, reader.u64()?);
-    Ok(Lease { id, ttl: Duration::from_millis(ttl_ms), left: Duration::from_millis(left_ms) })
 }
 
 impl Leases {
@@ -112,7 +102,7 @@ impl Leases {
     /// [`slotcask::Error::NoSuchLease`] once the lease has ended.
     pub fn keep_alive(&self, id: LeaseId) -> Result<Duration> {
         let body = self.call().body(&Request::Renew(id))?;
-        Reader::new(&body).u64().map(Duration::from_millis).map_err(malformed)
+        Duration::decode(&body).map_err(malformed)
     }
 
     /// Ends a lease, and removes the attached values.
@@ -128,7 +118,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn get(&self, id: LeaseId) -> Result<Option<Lease>> {
-        Ok(self.call().list(&Request::Leases(Some(id)), read_lease)?.pop())
+        Ok(self.call().list(&Request::Leases(Some(id)))?.pop())
     }
 
     /// Lists all leases by id.
@@ -136,7 +126,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn list(&self) -> Result<Vec<Lease>> {
-        self.call().list(&Request::Leases(None), read_lease)
+        self.call().list(&Request::Leases(None))
     }
 
     /// Lists the keys that are attached to a lease, sorted.
@@ -144,9 +134,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn keys(&self, id: LeaseId) -> Result<Vec<LeasedKey>> {
-        self.call().list(&Request::Keys(id), |reader| {
-            Ok(LeasedKey { table: text(reader)?, key: reader.bytes()?.to_vec() })
-        })
+        self.call().list(&Request::Keys(id))
     }
 }
 
@@ -204,8 +192,7 @@ impl Lock {
             Err(Refusal::Conflict) => return Ok(None),
             answer => answer?,
         };
-        let mut reader = Reader::new(&body);
-        let (term, sequence) = (reader.u64().map_err(malformed)?, reader.u64().map_err(malformed)?);
+        let (term, sequence) = <(u64, u64)>::decode(&body).map_err(malformed)?;
         let token = FencingToken { epoch: u32::try_from(term).unwrap_or(u32::MAX), sequence };
         let leases = Leases::new(link.clone()).timeout(self.timeout);
         Ok(Some(Held { leases, lease, token, is_released: false }))

@@ -4,7 +4,8 @@ use crate::cluster::leader::evaluator::{Kind, PATIENCE, unknown};
 use crate::cluster::member::Member;
 use crate::cluster::reads::Reading;
 use crate::cluster::wire::request::{Answer, Request, decode_answer};
-use crate::error::{Error, Result};
+use crate::consensus::field::Field;
+use crate::error::{Error, Result, failed};
 use crate::log::ENTRY_LEN_MAX;
 use bytes::Bytes;
 use std::fmt;
@@ -132,7 +133,7 @@ impl Link {
 
 /// The error for an answer that cannot be read.
 pub(crate) fn malformed(reason: slotcask_format::Reason) -> Error {
-    Error::Consensus { action: "read the answer of the leader", reason: reason.to_string() }
+    failed("read the answer of the leader", reason)
 }
 
 impl fmt::Debug for Link {

@@ -7,7 +7,10 @@ use crate::cluster::embedded::table::ClusterTable;
 use crate::cluster::leader::batch;
 use crate::cluster::leader::overlay::WRITE_REST;
 use crate::cluster::reads::Reading;
-use crate::cluster::wire::request::{Change, End, Hasher, Life, Place, Read, Refusal, Request};
+use crate::cluster::wire::request::{
+    Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
+};
+use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
 use slotcask::driven::Wanted;
@@ -137,7 +140,9 @@ impl Backend {
     fn commit(self) -> Result<bool> {
         drop(self.reading);
         let writes = self.writes.into_iter().flat_map(|(table, Pending { puts, deletes, .. })| {
-            let puts = puts.into_iter().map(|(key, value)| (key, Some(value)));
+            let puts = puts
+                .into_iter()
+                .map(|(key, (bytes, expiry))| (key, Some(Put { bytes: bytes.into(), expiry })));
             let mut all: Vec<_> = puts.chain(deletes.into_iter().map(|key| (key, None))).collect();
             // Watchers get the changes of a table in the order of the keys.
             all.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -197,7 +202,7 @@ impl Backend {
 
     fn seen(&mut self, table: &ClusterTable, place: Place, digest: u128) -> Result<()> {
         let read = Read { table: table.name().to_owned(), place, digest };
-        let len = read.len();
+        let len = read.encoded_len();
         if self.reads.insert(read) {
             self.reads_len += len;
         }

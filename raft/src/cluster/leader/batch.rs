@@ -4,11 +4,11 @@ use crate::cluster::leader::evaluator::Evaluated;
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::overlay::{OWN, Overlay};
 use crate::cluster::wire::request::{
-    Answer, Change, End, Hasher, Life, Place, Read, Refusal, Request, encode_answer,
+    Answer, Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
 };
+use crate::consensus::field::Field;
 use bytes::Bytes;
 use slotcask::{LeaseId, Store};
-use slotcask_format::bytes::{Reader, Writer};
 use std::time::Duration;
 
 /// Key of the row that stores the last fencing token.
@@ -64,7 +64,7 @@ impl<'a> Batch<'a> {
             if mark > 0 && matches!(answer, Err(Refusal::TooLarge { .. })) {
                 break;
             }
-            answers.push(encode_answer(&answer).into());
+            answers.push(answer.encode().into());
             if self.rows.created.len() >= CREATED_MAX {
                 break;
             }
@@ -92,7 +92,7 @@ impl<'a> Batch<'a> {
 
     /// Runs a request. State other than the rows changes only in the last step.
     fn answer(&mut self, request: Request) -> Answer {
-        let mut body = Writer::new();
+        let mut body = Vec::new();
         match request {
             Request::Barrier => {}
             Request::Digest => self.wants_digest = true,
@@ -107,21 +107,14 @@ impl<'a> Batch<'a> {
                 self.lessor.start(lease, Duration::from_millis(ttl_ms));
             }
             Request::Renew(id) => {
-                let (_, ttl, _) =
-                    self.lessor.list(Some(id)).pop().ok_or(Refusal::NoSuchLease(id))?;
+                let ttl = self.lessor.list(Some(id)).next().ok_or(Refusal::NoSuchLease(id))?.ttl;
                 self.lessor.start(id, ttl);
-                body.u64(ttl.as_millis() as u64);
+                ttl.write(&mut body);
             }
             Request::Revoke(id) => self.revoke(id)?,
-            Request::Leases(id) => {
-                for (id, ttl, left) in self.lessor.list(id) {
-                    body.u64(id.get()).u64(ttl.as_millis() as u64).u64(left.as_millis() as u64);
-                }
-            }
+            Request::Leases(id) => self.lessor.list(id).for_each(|lease| lease.write(&mut body)),
             Request::Keys(id) => {
-                for (table, key) in self.rows.attached(id)? {
-                    body.bytes(table.as_bytes()).bytes(&key);
-                }
+                self.rows.attached(id)?.iter().for_each(|key| key.write(&mut body))
             }
             Request::Lock { table, key, holder, lease, ttl_ms } => {
                 if self.rows.expiry(&table, &key)?.is_some() {
@@ -129,15 +122,19 @@ impl<'a> Batch<'a> {
                 }
                 self.rows.grant(lease, ttl_ms)?;
                 let last = self.rows.get(OWN, TOKEN)?;
-                let token = last.map_or(Ok(0), |last| Reader::new(&last).u64())? + 1;
-                self.rows.set(OWN, TOKEN.into(), Some((token.to_le_bytes().into(), None)));
+                let token = last.map_or(Ok(0), |last| u64::decode(&last))? + 1;
+                self.rows.set(OWN, TOKEN.into(), Some((token.encode(), None)));
                 let life = Life { keeps: false, end: End::With(lease) };
-                self.write(Change { table, key, value: Some((holder, life)) })?;
+                self.write(Change {
+                    table,
+                    key,
+                    value: Some(Put { bytes: holder.into(), expiry: life }),
+                })?;
                 self.lessor.start(lease, Duration::from_millis(ttl_ms));
-                body.u64(self.term).u64(token);
+                (self.term, token).write(&mut body);
             }
         }
-        Ok(body.finish())
+        Ok(body)
     }
 
     const fn check_room(&self) -> Result<(), Refusal> {
@@ -202,9 +199,9 @@ impl<'a> Batch<'a> {
 
     fn write(&mut self, Change { table, key, value }: Change) -> Result<(), Refusal> {
         // A pair that the table refuses would stop all members.
-        let bytes = value.as_ref().map_or(&[][..], |(value, _)| value);
+        let bytes = value.as_ref().map_or(&[][..], |put| &put.bytes);
         self.rows.store.open_cask(&table)?.check_pair(&key, bytes)?;
-        let Some((value, life)) = value else {
+        let Some(Put { bytes, expiry: life }) = value else {
             if self.rows.expiry(&table, &key)?.is_some() {
                 self.rows.attach(&table, &key, None)?;
                 self.rows.set(&table, key, None);
@@ -229,7 +226,7 @@ impl<'a> Batch<'a> {
                 expires_ms
             }
         };
-        self.rows.set(&table, key, Some((value, expires_ms)));
+        self.rows.set(&table, key, Some((bytes.into(), expires_ms)));
         self.check_room()
     }
 }

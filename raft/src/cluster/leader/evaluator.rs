@@ -16,8 +16,9 @@ use crate::cluster::leader::batch::Batch;
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::queue::{Queue, Request};
 use crate::cluster::wire::message::Outcome;
-use crate::cluster::wire::request::{READ_INDEX, encode_answer};
+use crate::cluster::wire::request::{Answer, READ_INDEX};
 use crate::consensus::Node;
+use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use crate::store::{Head, Stamp, TableMachine, WriteSet};
 use bytes::Bytes;
@@ -190,7 +191,7 @@ impl Evaluator {
         else {
             return Outcome::NotDone;
         };
-        let answer = encode_answer(&Ok(time_ms.to_le_bytes().into()));
+        let answer = Answer::Ok(time_ms.encode()).encode();
         Outcome::Done(answer.into(), self.node.handler().machine().last_batch())
     }
 

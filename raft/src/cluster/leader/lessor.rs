@@ -8,10 +8,9 @@
 //! | `h`, hash of table and key | lease |
 
 use crate::cluster::leader::overlay::{OWN, Overlay, WRITE_REST};
-use crate::cluster::wire::message::text;
-use crate::cluster::wire::request::{Hasher, Refusal, lease};
-use slotcask::{LeaseId, Store, WriteOptions};
-use slotcask_format::bytes::{Reader, Writer};
+use crate::cluster::wire::request::{Hasher, Refusal};
+use crate::consensus::field::Field;
+use slotcask::{Lease, LeaseId, Store, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
@@ -56,11 +55,11 @@ impl Lessor {
         }
     }
 
-    /// Returns time to live and remaining time of the lease `id`, or of all leases if `id` is `None`.
-    pub(crate) fn list(&self, id: Option<LeaseId>) -> Vec<(LeaseId, Duration, Duration)> {
+    /// Returns the lease `id`, or all leases if `id` is `None`.
+    pub(crate) fn list(&self, id: Option<LeaseId>) -> impl Iterator<Item = Lease> {
         let (now, bound) = (self.began.elapsed(), id.map_or(Bound::Unbounded, Bound::Included));
         let leases = self.leases.range((bound, bound));
-        leases.map(|(id, (ttl, end))| (*id, *ttl, end.saturating_sub(now))).collect()
+        leases.map(move |(&id, &(ttl, end))| Lease { id, ttl, left: end.saturating_sub(now) })
     }
 
     /// The expired lease with the earliest deadline.
@@ -99,8 +98,8 @@ impl Overlay<'_> {
 
     fn leases(&self) -> Result<Vec<(LeaseId, Duration)>> {
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
-            let ttl_ms = Reader::new(&value).u64()?;
-            Ok((lease(&mut Reader::new(&key[1..]))?, Duration::from_millis(ttl_ms)))
+            let (ttl_ms, _) = <(u64, u64)>::decode(&value)?;
+            Ok((LeaseId::decode(&key[1..])?, Duration::from_millis(ttl_ms)))
         };
         self.own_rows(row_key(b'l', None, &[]))?.into_iter().map(read).collect()
     }
@@ -108,13 +107,11 @@ impl Overlay<'_> {
     /// Time to live of a lease, and the size of the writes that remove its keys.
     fn lease(&self, id: LeaseId) -> Result<(u64, u64)> {
         let row = self.get(OWN, &row_key(b'l', Some(id), &[]))?.ok_or(Refusal::NoSuchLease(id))?;
-        let mut reader = Reader::new(&row);
-        Ok((reader.u64()?, reader.u64()?))
+        Ok(Field::decode(&row)?)
     }
 
     fn put_lease(&mut self, id: LeaseId, ttl_ms: u64, size: u64) {
-        let value = [ttl_ms.to_le_bytes(), size.to_le_bytes()].concat();
-        self.set(OWN, row_key(b'l', Some(id), &[]), Some((value, None)));
+        self.set(OWN, row_key(b'l', Some(id), &[]), Some(((ttl_ms, size).encode(), None)));
     }
 
     pub(crate) fn grant(&mut self, id: LeaseId, ttl_ms: u64) -> Result<()> {
@@ -128,7 +125,7 @@ impl Overlay<'_> {
     /// The lease to which a key is attached.
     pub(crate) fn lease_of(&self, table: &str, key: &[u8]) -> Result<Option<LeaseId>> {
         let row = self.get(OWN, &row_key(b'h', None, &hash_of(table, key)))?;
-        Ok(row.map(|row| lease(&mut Reader::new(&row))).transpose()?)
+        Ok(row.map(|row| LeaseId::decode(&row)).transpose()?)
     }
 
     /// Attaches a key to the lease `to`, or detaches the key if `to` is `None`.
@@ -150,9 +147,8 @@ impl Overlay<'_> {
                 return Err(Refusal::TooLarge { size, max: ATTACHED_SIZE_MAX });
             }
             self.put_lease(id, ttl_ms, size);
-            let mut name = Writer::new();
-            name.bytes(table.as_bytes()).bytes(key);
-            self.set(OWN, row_key(b'k', Some(id), &hash), Some((name.finish(), None)));
+            let name = (table.to_owned(), key.to_vec()).encode();
+            self.set(OWN, row_key(b'k', Some(id), &hash), Some((name, None)));
         }
         self.set(OWN, row_key(b'h', None, &hash), to.map(|id| (id.row_key().into(), None)));
         Ok(())
@@ -160,11 +156,8 @@ impl Overlay<'_> {
 
     /// Tables and keys that are attached to a lease, sorted.
     pub(crate) fn attached(&self, id: LeaseId) -> Result<BTreeSet<(String, Vec<u8>)>> {
-        let read = |(_, name): (Vec<u8>, Vec<u8>)| {
-            let mut reader = Reader::new(&name);
-            Ok((text(&mut reader)?, reader.bytes()?.to_vec()))
-        };
-        self.own_rows(row_key(b'k', Some(id), &[]))?.into_iter().map(read).collect()
+        let rows = self.own_rows(row_key(b'k', Some(id), &[]))?;
+        rows.iter().map(|(_, name)| Ok(Field::decode(name)?)).collect()
     }
 
     /// Ends a lease, and removes its keys.

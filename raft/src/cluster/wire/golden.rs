@@ -7,8 +7,9 @@ use crate::cluster::leader::batch::Batch;
 use crate::cluster::leader::evaluator::Kind;
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::wire::message::{Answer, Claim, Hello, Message, Outcome, Probed};
-use crate::cluster::wire::request::{self as own, End, Life, Place, Read, Refusal};
+use crate::cluster::wire::request::{self as own, End, Life, Place, Put, Read, Refusal};
 use crate::consensus::adapter::{entry_of, id_of, sole_member, vote_of};
+use crate::consensus::field::Field;
 use crate::consensus::roster::Logs;
 use crate::consensus::wire::{Request, Response};
 use crate::ids::{Entry, LogId, Vote};
@@ -60,7 +61,7 @@ fn lease(id: u64) -> LeaseId {
 }
 
 fn change(key: &'static str, life: Option<(bool, End)>) -> own::Change {
-    let value = life.map(|(keeps, end)| ("value".into(), Life { keeps, end }));
+    let value = life.map(|(keeps, end)| Put { bytes: "value".into(), expiry: Life { keeps, end } });
     own::Change { table: "t".into(), key: key.into(), value }
 }
 
@@ -205,7 +206,7 @@ fn embedded_requests_and_answers() {
         Err(Refusal::Types("u8 to u8".into())),
         Err(Refusal::Failed("no".into())),
     ];
-    pin("embedded-answer", &answers, own::encode_answer, own::decode_answer);
+    pin("embedded-answer", &answers, own::Answer::encode, own::decode_answer);
 }
 
 #[test]

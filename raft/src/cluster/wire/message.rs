@@ -3,10 +3,9 @@
 use crate::cluster::change::Change;
 use crate::cluster::copies::Copies;
 use crate::cluster::leader::evaluator::Kind;
+use crate::consensus::field::{Field, field, fields, kinds};
 use crate::store::Digest;
 use bytes::Bytes;
-use slotcask_format::Reason;
-use slotcask_format::bytes::{Reader, Writer};
 use std::collections::BTreeMap;
 
 /// Id of a cluster, chosen when it is founded.
@@ -103,221 +102,64 @@ pub(crate) enum Outcome {
     Unknown,
 }
 
-impl Hello {
-    fn write(&self, out: &mut Writer) {
-        out.u64(self.id).bytes(self.address.as_bytes());
-        out.u8(u8::from(self.cluster.is_some())).raw(&self.cluster.unwrap_or_default());
-        out.u8(u8::from(self.has_store)).u32(self.founders.len() as u32);
-        for address in &self.founders {
-            out.bytes(address.as_bytes());
-        }
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        let (id, address) = (reader.u64()?, text(reader)?);
-        let cluster = (reader.u8()? != 0, reader.array()?);
-        let has_store = reader.u8()? != 0;
-        let count = reader.count("members", 4)?;
-        let founders = (0..count).map(|_| text(reader)).collect::<Result<_, _>>()?;
-        Ok(Self { id, address, founders, cluster: cluster.0.then_some(cluster.1), has_store })
-    }
+kinds! { Message, "message":
+    1 => Raft { cluster, target, request },
+    2 => Hello(hello),
+    3 => Run { cluster, requests },
+    4 => Join(hello),
+    5 => Change { cluster, change },
+    6 => Probe { cluster, from },
+    7 => Tell { cluster, messages },
+    8 => Digest { cluster, index },
+    32 => Claim(claim),
+    33 => Copies { cluster, index, wanted, within_ms },
 }
 
-pub(crate) fn text(reader: &mut Reader<'_>) -> Result<String, Reason> {
-    Ok(String::from_utf8_lossy(reader.bytes()?).into_owned())
+kinds! { Answer, "answer":
+    1 => Raft(answer),
+    2 => Hello(hello),
+    3 => Ran(outcomes),
+    4 => Joins(cluster),
+    5 => Refused(why),
+    6 => Done,
+    7 => Probed(probed),
+    8 => Digest(digest),
+    9 => Later(why),
+    32 => Replaced,
+    33 => Copies(copies),
 }
 
-fn bytes(reader: &mut Reader<'_>) -> Result<Bytes, Reason> {
-    Ok(Bytes::copy_from_slice(reader.bytes()?))
+kinds! { Change, "change":
+    1 => Add { address; votes: true },
+    2 => Add { address; votes: false },
+    3 => Remove { address },
+    4 => Lead { address },
 }
 
-impl Message {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::new();
-        match self {
-            Self::Raft { cluster, target, request } => {
-                out.u8(1).raw(cluster).u64(*target).bytes(request);
-            }
-            Self::Hello(hello) => hello.write(out.u8(2)),
-            Self::Run { cluster, requests } => {
-                out.u8(3).raw(cluster).u32(requests.len() as u32);
-                for (kind, request) in requests {
-                    out.u8(u8::from(*kind == Kind::Own)).bytes(request);
-                }
-            }
-            Self::Join(hello) => hello.write(out.u8(4)),
-            Self::Claim(Claim { cluster, from, address, leads }) => {
-                out.u8(32).raw(cluster).u64(*from).bytes(address.as_bytes()).u8(u8::from(*leads));
-            }
-            Self::Copies { cluster, index, wanted, within_ms } => {
-                out.u8(33).raw(cluster).u64(*index).u32(*wanted).u32(*within_ms);
-            }
-            Self::Change { cluster, change } => {
-                let (kind, address) = match change {
-                    Change::Add { address, votes: true } => (1, address),
-                    Change::Add { address, votes: false } => (2, address),
-                    Change::Remove { address } => (3, address),
-                    Change::Lead { address } => (4, address),
-                };
-                out.u8(5).raw(cluster).u8(kind).bytes(address.as_bytes());
-            }
-            Self::Probe { cluster, from } => drop(out.u8(6).raw(cluster).u64(*from)),
-            Self::Tell { cluster, messages } => {
-                out.u8(7).raw(cluster).u32(messages.len() as u32);
-                for message in messages {
-                    out.bytes(message);
-                }
-            }
-            Self::Digest { cluster, index } => drop(out.u8(8).raw(cluster).u64(*index)),
-        }
-        out.finish()
-    }
-
-    pub(crate) fn decode(frame: &[u8]) -> Result<Self, Reason> {
-        let mut reader = Reader::new(frame);
-        let message = match reader.u8()? {
-            1 => Self::Raft {
-                cluster: reader.array()?,
-                target: reader.u64()?,
-                request: bytes(&mut reader)?,
-            },
-            2 => Self::Hello(Hello::read(&mut reader)?),
-            3 => {
-                let cluster = reader.array()?;
-                let count = reader.count("requests", 4)?;
-                let request = |_| {
-                    let kind = if reader.u8()? == 0 { Kind::Application } else { Kind::Own };
-                    Ok((kind, bytes(&mut reader)?))
-                };
-                let requests = (0..count).map(request).collect::<Result<_, Reason>>()?;
-                Self::Run { cluster, requests }
-            }
-            4 => Self::Join(Hello::read(&mut reader)?),
-            32 => Self::Claim(Claim {
-                cluster: reader.array()?,
-                from: reader.u64()?,
-                address: text(&mut reader)?,
-                leads: reader.u8()? != 0,
-            }),
-            33 => Self::Copies {
-                cluster: reader.array()?,
-                index: reader.u64()?,
-                wanted: reader.u32()?,
-                within_ms: reader.u32()?,
-            },
-            5 => {
-                let (cluster, kind, address) = (reader.array()?, reader.u8()?, text(&mut reader)?);
-                let change = match kind {
-                    1 | 2 => Change::Add { address, votes: kind == 1 },
-                    3 => Change::Remove { address },
-                    4 => Change::Lead { address },
-                    found => return Err(Reason::Unknown { what: "change", found: found.into() }),
-                };
-                Self::Change { cluster, change }
-            }
-            6 => Self::Probe { cluster: reader.array()?, from: reader.u64()? },
-            7 => {
-                let (cluster, count) = (reader.array()?, reader.count("messages", 4)?);
-                let messages = (0..count).map(|_| bytes(&mut reader)).collect::<Result<_, _>>()?;
-                Self::Tell { cluster, messages }
-            }
-            8 => Self::Digest { cluster: reader.array()?, index: reader.u64()? },
-            found => return Err(Reason::Unknown { what: "message", found: found.into() }),
-        };
-        reader.finish()?;
-        Ok(message)
-    }
+kinds! { Outcome, "outcome":
+    1 => Done(answer, index),
+    2 => NotDone,
+    3 => Unknown,
+    4 => DiskLow,
 }
 
-impl Answer {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::new();
-        match self {
-            Self::Raft(answer) => drop(out.u8(1).bytes(answer)),
-            Self::Hello(hello) => hello.write(out.u8(2)),
-            Self::Ran(outcomes) => {
-                out.u8(3).u32(outcomes.len() as u32);
-                for outcome in outcomes {
-                    match outcome {
-                        Outcome::Done(answer, index) => drop(out.u8(1).bytes(answer).u64(*index)),
-                        Outcome::DiskLow => drop(out.u8(4)),
-                        Outcome::NotDone => drop(out.u8(2)),
-                        Outcome::Unknown => drop(out.u8(3)),
-                    }
-                }
-            }
-            Self::Joins(cluster) => drop(out.u8(4).raw(cluster)),
-            Self::Replaced => drop(out.u8(32)),
-            Self::Copies(Copies { index, count, coming }) => {
-                out.u8(33).u64(*index).u32(*count).u32(*coming);
-            }
-            Self::Refused(why) => drop(out.u8(5).bytes(why.as_bytes())),
-            Self::Later(why) => drop(out.u8(9).bytes(why.as_bytes())),
-            Self::Done => drop(out.u8(6)),
-            Self::Probed(Probed { id, wall_ms, labels, is_stranger }) => {
-                out.u8(7)
-                    .u64(*id)
-                    .u64(*wall_ms)
-                    .u8(u8::from(*is_stranger))
-                    .u32(labels.len() as u32);
-                for (name, value) in labels {
-                    out.bytes(name.as_bytes()).bytes(value.as_bytes());
-                }
-            }
-            Self::Digest(Digest { rows, hash }) => {
-                out.u8(8).u64(*rows).raw(&hash.to_le_bytes());
-            }
-        }
-        out.finish()
-    }
-
-    pub(crate) fn decode(frame: &[u8]) -> Result<Self, Reason> {
-        let mut reader = Reader::new(frame);
-        let answer = match reader.u8()? {
-            1 => Self::Raft(bytes(&mut reader)?),
-            2 => Self::Hello(Hello::read(&mut reader)?),
-            3 => {
-                let count = reader.count("outcomes", 1)?;
-                let outcome = |_| -> Result<Outcome, Reason> {
-                    Ok(match reader.u8()? {
-                        1 => Outcome::Done(bytes(&mut reader)?, reader.u64()?),
-                        2 => Outcome::NotDone,
-                        3 => Outcome::Unknown,
-                        4 => Outcome::DiskLow,
-                        found => {
-                            return Err(Reason::Unknown { what: "outcome", found: found.into() });
-                        }
-                    })
-                };
-                Self::Ran((0..count).map(outcome).collect::<Result<_, _>>()?)
-            }
-            4 => Self::Joins(reader.array()?),
-            32 => Self::Replaced,
-            33 => Self::Copies(Copies {
-                index: reader.u64()?,
-                count: reader.u32()?,
-                coming: reader.u32()?,
-            }),
-            5 => Self::Refused(text(&mut reader)?),
-            9 => Self::Later(text(&mut reader)?),
-            6 => Self::Done,
-            7 => {
-                let (id, wall_ms, is_stranger) = (reader.u64()?, reader.u64()?, reader.u8()? != 0);
-                let count = reader.count("labels", 8)?;
-                let label = |_| Ok((text(&mut reader)?, text(&mut reader)?));
-                let labels = (0..count).map(label).collect::<Result<_, Reason>>()?;
-                Self::Probed(Probed { id, wall_ms, labels, is_stranger })
-            }
-            8 => Self::Digest(Digest {
-                rows: reader.u64()?,
-                hash: u128::from_le_bytes(reader.array()?),
-            }),
-            found => return Err(Reason::Unknown { what: "answer", found: found.into() }),
-        };
-        reader.finish()?;
-        Ok(answer)
-    }
+fields! {
+    Hello { id, address, cluster, has_store, founders }
+    Claim { cluster, from, address, leads }
+    Probed { id, wall_ms, is_stranger, labels }
+    Copies { index, count, coming }
+    Digest { rows, hash }
 }
+
+field!([Kind], |kind, out| (*kind == Self::Own).write(out), |reader| {
+    Ok(if bool::read(reader)? { Self::Own } else { Self::Application })
+});
+
+field!(
+    [Option<ClusterId>],
+    |id, out| (id.is_some(), id.unwrap_or_default()).write(out),
+    |reader| { Field::read(reader).map(|(is_there, id)| bool::then_some(is_there, id)) }
+);
 
 #[cfg(test)]
 mod tests {

@@ -1,12 +1,14 @@
 //! Requests that the embedded API sends to the leader, and the leader's refusals.
 
-use crate::cluster::wire::message::text;
+use crate::consensus::field::{Field, field, fields, kinds};
 use crate::error::Error;
-use slotcask::LeaseId;
+use bytes::Bytes;
+use slotcask::{Lease, LeaseId, LeasedKey};
 use slotcask_format::Reason;
-use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::bytes::Reader;
 use slotcask_typed::Span;
 use std::ops::Bound;
+use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
 /// The only byte of a request for a read index, which no batch runs. It differs from the first byte of each [`Request`].
@@ -74,7 +76,20 @@ pub(crate) enum Place {
 pub(crate) struct Change {
     pub table: String,
     pub key: Vec<u8>,
-    pub value: Option<(Vec<u8>, Life)>,
+    pub value: Option<Put<Life>>,
+}
+
+/// A new value with its expiry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Put<E> {
+    pub bytes: Bytes,
+    pub expiry: E,
+}
+
+impl<E> AsRef<[u8]> for Put<E> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// Expiry of a new value.
@@ -143,97 +158,6 @@ impl Hasher {
     }
 }
 
-fn unknown(what: &'static str, found: impl Into<u64>) -> Reason {
-    Reason::Unknown { what, found: found.into() }
-}
-
-pub(crate) fn lease(reader: &mut Reader<'_>) -> Result<LeaseId, Reason> {
-    let found = reader.u64()?;
-    LeaseId::new(found).ok_or(unknown("id of a lease", found))
-}
-
-fn bytes(reader: &mut Reader<'_>) -> Result<Vec<u8>, Reason> {
-    reader.bytes().map(<[u8]>::to_vec)
-}
-
-impl Read {
-    /// Length of the encoding in bytes.
-    pub(crate) fn len(&self) -> usize {
-        let mut out = Writer::new();
-        self.write(&mut out);
-        out.finish().len()
-    }
-
-    fn write(&self, out: &mut Writer) {
-        out.bytes(self.table.as_bytes()).raw(&self.digest.to_le_bytes());
-        match &self.place {
-            Place::Value(key) => drop(out.u8(1).bytes(key)),
-            Place::Expiry(key) => drop(out.u8(2).bytes(key)),
-            Place::Range { span, descending, limit } => {
-                out.u8(3).u8(u8::from(*descending)).u64(*limit);
-                for bound in [&span.0, &span.1] {
-                    match bound {
-                        Bound::Unbounded => out.u8(1),
-                        Bound::Included(key) => out.u8(2).bytes(key),
-                        Bound::Excluded(key) => out.u8(3).bytes(key),
-                    };
-                }
-            }
-        }
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        let (table, digest) = (text(reader)?, u128::from_le_bytes(reader.array()?));
-        let place = match reader.u8()? {
-            1 => Place::Value(bytes(reader)?),
-            2 => Place::Expiry(bytes(reader)?),
-            3 => {
-                let (descending, limit) = (reader.u8()? != 0, reader.u64()?);
-                let mut bound = || match reader.u8()? {
-                    1 => Ok(Bound::Unbounded),
-                    2 => bytes(reader).map(Bound::Included),
-                    3 => bytes(reader).map(Bound::Excluded),
-                    found => Err(unknown("bound", found)),
-                };
-                Place::Range { span: (bound()?, bound()?), descending, limit }
-            }
-            found => return Err(unknown("read", found)),
-        };
-        Ok(Self { table, place, digest })
-    }
-}
-
-impl Change {
-    fn write(&self, out: &mut Writer) {
-        out.bytes(self.table.as_bytes()).bytes(&self.key);
-        let Some((value, life)) = &self.value else {
-            out.u8(1);
-            return;
-        };
-        match life.end {
-            End::Never => out.u8(2),
-            End::After(ms) => out.u8(3).u64(ms),
-            End::At(ms) => out.u8(4).u64(ms),
-            End::With(lease) => out.u8(5).u64(lease.get()),
-        };
-        out.u8(u8::from(life.keeps)).bytes(value);
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        let (table, key) = (text(reader)?, bytes(reader)?);
-        let end = match reader.u8()? {
-            1 => return Ok(Self { table, key, value: None }),
-            2 => End::Never,
-            3 => End::After(reader.u64()?),
-            4 => End::At(reader.u64()?),
-            5 => End::With(lease(reader)?),
-            found => return Err(unknown("write", found)),
-        };
-        let life = Life { keeps: reader.u8()? != 0, end };
-        Ok(Self { table, key, value: Some((bytes(reader)?, life)) })
-    }
-}
-
 impl Request {
     /// Returns whether the request may be sent again after an unknown outcome.
     pub(crate) fn is_repeatable(&self) -> bool {
@@ -243,99 +167,66 @@ impl Request {
             _ => true,
         }
     }
-
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::new();
-        match self {
-            Self::Barrier => out.u8(1),
-            Self::Digest => out.u8(2),
-            Self::Open { table, types } => {
-                out.u8(3).bytes(table.as_bytes()).bytes(types.as_bytes())
-            }
-            Self::Commit { reads, writes } => {
-                out.u8(4).u32(reads.len() as u32);
-                reads.iter().for_each(|read| read.write(&mut out));
-                out.u32(writes.len() as u32);
-                writes.iter().for_each(|change| change.write(&mut out));
-                &mut out
-            }
-            Self::Grant { lease, ttl_ms } => out.u8(5).u64(lease.get()).u64(*ttl_ms),
-            Self::Renew(lease) => out.u8(6).u64(lease.get()),
-            Self::Revoke(lease) => out.u8(7).u64(lease.get()),
-            Self::Leases(lease) => out.u8(8).u64(lease.map_or(0, LeaseId::get)),
-            Self::Keys(lease) => out.u8(9).u64(lease.get()),
-            Self::Lock { table, key, holder, lease, ttl_ms } => {
-                out.u8(10).bytes(table.as_bytes()).bytes(key).bytes(holder);
-                out.u64(lease.get()).u64(*ttl_ms)
-            }
-        };
-        out.finish()
-    }
-
-    pub(crate) fn decode(frame: &[u8]) -> Result<Self, Reason> {
-        let mut whole = Reader::new(frame);
-        let reader = &mut whole;
-        let request = match reader.u8()? {
-            1 => Self::Barrier,
-            2 => Self::Digest,
-            3 => Self::Open { table: text(reader)?, types: text(reader)? },
-            4 => {
-                let reads = (0..reader.count("reads", 21)?).map(|_| Read::decode(reader));
-                let reads = reads.collect::<Result<_, _>>()?;
-                let writes = (0..reader.count("writes", 9)?).map(|_| Change::decode(reader));
-                Self::Commit { reads, writes: writes.collect::<Result<_, _>>()? }
-            }
-            5 => Self::Grant { lease: lease(reader)?, ttl_ms: reader.u64()? },
-            6 => Self::Renew(lease(reader)?),
-            7 => Self::Revoke(lease(reader)?),
-            8 => Self::Leases(LeaseId::new(reader.u64()?)),
-            9 => Self::Keys(lease(reader)?),
-            10 => Self::Lock {
-                table: text(reader)?,
-                key: bytes(reader)?,
-                holder: bytes(reader)?,
-                lease: lease(reader)?,
-                ttl_ms: reader.u64()?,
-            },
-            found => return Err(unknown("request", found)),
-        };
-        whole.finish()?;
-        Ok(request)
-    }
 }
 
 /// The body of an answer, or the reason why there is none.
 pub(crate) type Answer = Result<Vec<u8>, Refusal>;
 
-pub(crate) fn encode_answer(answer: &Answer) -> Vec<u8> {
-    let mut out = Writer::new();
-    match answer {
-        Ok(body) => out.u8(1).bytes(body),
-        Err(Refusal::Conflict) => out.u8(2),
-        Err(Refusal::NoSuchLease(lease)) => out.u8(3).u64(lease.get()),
-        Err(Refusal::LeaseExists(lease)) => out.u8(4).u64(lease.get()),
-        Err(Refusal::Deadline { deadline_ms, now_ms }) => out.u8(5).u64(*deadline_ms).u64(*now_ms),
-        Err(Refusal::TooLarge { size, max }) => out.u8(6).u64(*size).u64(*max),
-        Err(Refusal::Types(found)) => out.u8(7).bytes(found.as_bytes()),
-        Err(Refusal::Failed(why)) => out.u8(8).bytes(why.as_bytes()),
-    };
-    out.finish()
+/// Reads an answer, and ignores any bytes after it.
+pub(crate) fn decode_answer(frame: &[u8]) -> Result<Answer, Reason> {
+    Answer::read(&mut Reader::new(frame))
 }
 
-pub(crate) fn decode_answer(frame: &[u8]) -> Result<Answer, Reason> {
-    let reader = &mut Reader::new(frame);
-    Ok(Err(match reader.u8()? {
-        1 => return bytes(reader).map(Ok),
-        2 => Refusal::Conflict,
-        3 => Refusal::NoSuchLease(lease(reader)?),
-        4 => Refusal::LeaseExists(lease(reader)?),
-        5 => Refusal::Deadline { deadline_ms: reader.u64()?, now_ms: reader.u64()? },
-        6 => Refusal::TooLarge { size: reader.u64()?, max: reader.u64()? },
-        7 => Refusal::Types(text(reader)?),
-        8 => Refusal::Failed(text(reader)?),
-        found => return Err(unknown("answer", found)),
-    }))
+kinds! { Request, "request":
+    1 => Barrier,
+    2 => Digest,
+    3 => Open { table, types },
+    4 => Commit { reads, writes },
+    5 => Grant { lease, ttl_ms },
+    6 => Renew(lease),
+    7 => Revoke(lease),
+    8 => Leases(lease),
+    9 => Keys(lease),
+    10 => Lock { table, key, holder, lease, ttl_ms },
 }
+
+kinds! { Refusal, "answer":
+    2 => Conflict,
+    3 => NoSuchLease(lease),
+    4 => LeaseExists(lease),
+    5 => Deadline { deadline_ms, now_ms },
+    6 => TooLarge { size, max },
+    7 => Types(found),
+    8 => Failed(why),
+}
+
+kinds! { Answer, "answer": 1 => Ok(body), else Err }
+kinds! { Place, "read": 1 => Value(key), 2 => Expiry(key), 3 => Range { descending, limit, span }, }
+kinds! { Bound<Vec<u8>>, "bound": 1 => Unbounded, 2 => Included(key), 3 => Excluded(key), }
+kinds! { Option<Put<Life>>, "write": 1 => None, else Some }
+kinds! { End, "write": 2 => Never, 3 => After(ms), 4 => At(ms), 5 => With(lease), }
+
+fields! {
+    Read { table, digest, place }
+    Change { table, key, value }
+    Put<Life> { expiry, bytes }
+    Life { end, keeps }
+    Lease { id, ttl, left }
+    LeasedKey { table, key }
+}
+
+field!([Duration], |it, out| (it.as_millis() as u64).write(out), |reader| {
+    reader.u64().map(Self::from_millis)
+});
+
+field!([LeaseId], |id, out| id.get().write(out), |reader| {
+    let found = reader.u64()?;
+    Self::new(found).ok_or(Reason::Unknown { what: "id of a lease", found })
+});
+
+field!([Option<LeaseId>], |id, out| id.map_or(0, LeaseId::get).write(out), |reader| {
+    reader.u64().map(LeaseId::new)
+});
 
 impl From<slotcask::Error> for Refusal {
     fn from(error: slotcask::Error) -> Self {
@@ -379,7 +270,8 @@ mod tests {
         let reads = [Place::Value(key.clone()), Place::Expiry(Vec::new()), range];
         let reads = reads.map(|place| Read { table: table.clone(), place, digest: 9 }).into();
         let ends = [End::Never, End::After(1), End::At(2), End::With(lease)];
-        let values = ends.map(|end| Some((key.clone(), Life { keeps: true, end })));
+        let values =
+            ends.map(|end| Some(Put { bytes: "v".into(), expiry: Life { keeps: true, end } }));
         let change = |value| Change { table: table.clone(), key: key.clone(), value };
         let writes = values.into_iter().chain([None]).map(change).collect();
         for request in [

@@ -1,30 +1,22 @@
 //! Encoding of a group's membership.
 
+use crate::consensus::field::{Field, fields};
 use crate::error::{Error, Result};
 use bytes::Bytes;
 use openraft::{BasicNode, Membership};
-use slotcask_format::Reason;
-use slotcask_format::bytes::{Reader, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Members = Membership<u64, BasicNode>;
 
+/// The voters of each configuration, and the addresses of all members.
+type Parts = (Vec<Vec<u64>>, BTreeMap<u64, BasicNode>);
+
+fields! { BasicNode { addr } }
+
 pub(crate) fn encode_members(members: &Members) -> Bytes {
-    let mut out = Writer::new();
-    let configs = members.get_joint_config();
-    out.u32(configs.len() as u32);
-    for voters in configs {
-        out.u32(voters.len() as u32);
-        for voter in voters {
-            out.u64(*voter);
-        }
-    }
-    let nodes: Vec<_> = members.nodes().collect();
-    out.u32(nodes.len() as u32);
-    for (id, node) in nodes {
-        out.u64(*id).bytes(node.addr.as_bytes());
-    }
-    out.finish().into()
+    let configs = members.get_joint_config().iter().map(|voters| voters.iter().copied().collect());
+    let nodes = members.nodes().map(|(id, node)| (*id, node.clone()));
+    Parts::encode(&(configs.collect(), nodes.collect())).into()
 }
 
 /// Encodes the membership of a group with a single voter.
@@ -37,27 +29,10 @@ pub(crate) fn sole_member(id: u64, address: &str) -> Result<Bytes> {
 
 pub(crate) fn decode_members(bytes: &[u8]) -> Result<Members> {
     let bad = |reason: String| Error::machine(format!("the members of a group: {reason}"));
-    let (configs, nodes) = read(bytes).map_err(|reason| bad(reason.to_string()))?;
+    let (configs, nodes) = Parts::decode(bytes).map_err(|reason| bad(reason.to_string()))?;
+    let configs = configs.into_iter().map(BTreeSet::from_iter).collect();
     // openraft checks that every voter has an address.
     Membership::new(configs, nodes).map_err(|error| bad(error.to_string()))
-}
-
-type Parts = (Vec<BTreeSet<u64>>, BTreeMap<u64, BasicNode>);
-
-fn read(bytes: &[u8]) -> Result<Parts, Reason> {
-    let mut reader = Reader::new(bytes);
-    let mut configs = Vec::new();
-    for _ in 0..reader.count("configurations", 4)? {
-        let count = reader.count("voters", 8)?;
-        configs.push((0..count).map(|_| reader.u64()).collect::<Result<_, _>>()?);
-    }
-    let mut nodes = BTreeMap::new();
-    for _ in 0..reader.count("nodes", 12)? {
-        let id = reader.u64()?;
-        nodes.insert(id, BasicNode::new(String::from_utf8_lossy(reader.bytes()?)));
-    }
-    reader.finish()?;
-    Ok((configs, nodes))
 }
 
 #[cfg(test)]
