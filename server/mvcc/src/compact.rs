@@ -62,7 +62,7 @@ impl View<'_> {
             }
             Ok(true)
         })?;
-        removed.into_iter().for_each(|(table, key)| self.writes.set(table, key, None));
+        removed.into_iter().for_each(|(table, key)| self.writes.push(table, key, None));
         self.state.sweep = next;
         Ok(())
     }

@@ -84,7 +84,7 @@ impl View<'_> {
         }
         let (ttl, mut row) = (request.ttl.max(TTL_MIN), Vec::new());
         row.put_i64(ttl);
-        self.writes.set(Table::Meta, meta_key(LEASE, request.id, &[]), Some(row.into()));
+        self.writes.push(Table::Meta, meta_key(LEASE, request.id, &[]), Some(row.into()));
         self.state.leases += 1;
         Ok(ttl)
     }

@@ -65,15 +65,15 @@ impl<'a> Loader<'a> {
 
     /// Takes the writes collected so far.
     pub fn take(&mut self) -> Writes {
-        std::mem::take(&mut self.view.writes)
+        Writes(std::mem::replace(&mut self.view.writes, Writes::default().0))
     }
 
     /// Returns the last writes, which make the copy complete.
     #[must_use]
     pub fn finish(mut self) -> Writes {
         let state = self.view.state.encode_to_vec();
-        self.view.writes.set(Table::Meta, Bytes::from_static(STATE), Some(state.into()));
-        self.view.writes
+        self.view.writes.push(Table::Meta, Bytes::from_static(STATE), Some(state.into()));
+        Writes(self.view.writes)
     }
 }
 
@@ -88,6 +88,6 @@ pub fn skip_to(tables: &dyn Tables, revision: i64) -> Result<Writes> {
     let revision = revision.max(state.revision.saturating_add(1));
     (state.revision, state.compacted, state.imported) = (revision, revision, revision);
     state.sequence += 1;
-    writes.set(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
+    writes.0.push(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
     Ok(writes)
 }

@@ -74,8 +74,8 @@ impl Machine {
         let (mut outcomes, mut replies_len) = (Vec::with_capacity(commands.len()), 0);
         for command in commands {
             let is_open = has_room && batch.has_room() && replies_len < REPLIES_LEN;
-            let (is_first, state) = (!is_shared && batch.view.writes.is_empty(), &batch.view.state);
-            let before = state.clone();
+            let (count, before) = (batch.view.writes.count(), batch.view.state.clone());
+            let is_first = !is_shared && count == 0;
             let result = match command {
                 Command::Barrier(_) | Command::Renew(_) => batch.run(command),
                 _ if is_open => batch.run(command),
@@ -85,7 +85,7 @@ impl Machine {
             let is_unfinished =
                 result.is_ok() && before.removal.is_none() && batch.view.state.removal.is_some();
             let reply = result.unwrap_or_else(|error| {
-                batch.view.writes.undo();
+                batch.view.writes.undo(count);
                 (batch.view.state, batch.view.changes) = (before, 0);
                 match error {
                     Error::TooManyWrites { .. } if !is_first => Reply::Again(Empty {}),
@@ -97,12 +97,12 @@ impl Machine {
             outcomes.push(Outcome { reply: Some(reply), revision, sequence: 0, is_unfinished });
         }
         let View { mut writes, mut state, .. } = batch.view;
-        if !writes.is_empty() || state != before {
+        if writes.count() > 0 || state != before {
             state.sequence += 1;
-            writes.set(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
+            writes.push(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
         }
         outcomes.iter_mut().for_each(|outcome| outcome.sequence = state.sequence);
-        Ok((outcomes, writes))
+        Ok((outcomes, Writes(writes)))
     }
 }
 
@@ -120,7 +120,6 @@ impl Batch<'_> {
     }
 
     fn end_command(&mut self) {
-        self.view.writes.keep();
         match self.view.state.removal {
             Some(_) => self.view.changes = 0,
             None => self.view.end_revision(),
@@ -155,7 +154,7 @@ impl Batch<'_> {
             Command::Announce(member) => {
                 if self.view.member(member.id)?.as_ref() != Some(member) {
                     let key = meta_key(MEMBER, member.id.cast_signed(), &[]);
-                    self.view.writes.set(Table::Meta, key, Some(member.encode_to_vec().into()));
+                    self.view.writes.push(Table::Meta, key, Some(member.encode_to_vec().into()));
                 }
                 DONE
             }

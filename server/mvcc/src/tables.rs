@@ -2,14 +2,13 @@
 
 use crate::error::Result;
 use bytes::Bytes;
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use slotcask_typed::Overlay;
 
 /// Maximum overhead of a store record in bytes, excluding key and value.
 const RECORD_REST: usize = 72;
 
 /// One of the tables.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
     /// All changes, in the order of their revisions.
     Revisions,
@@ -73,108 +72,34 @@ pub trait Tables {
     fn scan(&self, table: Table, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()>;
 }
 
-/// A new value, or `None` for a delete.
-type Row = Option<Bytes>;
+/// The writes of a running batch.
+pub(crate) type Pending = Overlay<Table, Bytes, Bytes>;
 
 /// Writes that have to be applied atomically.
-#[derive(Debug, Default)]
-pub struct Writes {
-    rows: [BTreeMap<Bytes, Row>; 3],
-    /// Undo log of the current command: each written key with its previous pending write.
-    journal: Vec<(Table, Bytes, Option<Row>)>,
-    size: usize,
-    /// Size before the current command.
-    size_kept: usize,
+#[derive(Debug)]
+pub struct Writes(pub(crate) Pending);
+
+impl Default for Writes {
+    fn default() -> Self {
+        Self(Overlay::new(|_| RECORD_REST))
+    }
 }
 
 impl Writes {
     /// All writes as table, key and value (`None` for a delete). A row comes before any row that refers to it.
     pub fn iter(&self) -> impl Iterator<Item = (Table, &[u8], Option<&[u8]>)> {
-        let tables = Table::ALL.into_iter().zip(&self.rows);
-        tables.flat_map(|(table, rows)| {
-            rows.iter().map(move |(key, value)| (table, &**key, value.as_deref()))
-        })
+        self.0.sorted().map(|(table, key, value)| (*table, &**key, value.map(|value| &**value)))
     }
 
     /// Returns whether there are no writes.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.size == 0
+        self.0.count() == 0
     }
 
     /// Upper bound on the size of the writes in bytes, as records of a store.
     #[must_use]
     pub const fn size(&self) -> usize {
-        self.size
-    }
-
-    pub(crate) fn set(&mut self, table: Table, key: Bytes, value: Row) {
-        self.size += RECORD_REST + key.len() + value.as_ref().map_or(0, Bytes::len);
-        let replaced = self.rows[table as usize].insert(key.clone(), value);
-        self.journal.push((table, key, replaced));
-    }
-
-    /// Ends the current command, and keeps its writes.
-    pub(crate) fn keep(&mut self) {
-        self.journal.clear();
-        self.size_kept = self.size;
-    }
-
-    /// Ends the current command, and rolls back its writes.
-    pub(crate) fn undo(&mut self) {
-        for (table, key, replaced) in self.journal.drain(..).rev() {
-            match replaced {
-                Some(row) => self.rows[table as usize].insert(key, row),
-                None => self.rows[table as usize].remove(&key),
-            };
-        }
-        self.size = self.size_kept;
-    }
-
-    /// As [`Tables::get`], with these writes overlaid on `base`.
-    pub(crate) fn get(&self, base: &dyn Tables, table: Table, key: &[u8]) -> Result<Row> {
-        match self.rows[table as usize].get(key) {
-            Some(row) => Ok(row.clone()),
-            None => base.get(table, key),
-        }
-    }
-
-    /// Returns whether these writes change a row.
-    pub(crate) fn has(&self, table: Table, key: &[u8]) -> bool {
-        self.rows[table as usize].contains_key(key)
-    }
-
-    /// As [`Tables::scan`], with these writes overlaid on `base`.
-    pub(crate) fn scan(
-        &self,
-        base: &dyn Tables,
-        table: Table,
-        (from, to): (&[u8], Option<&[u8]>),
-        visit: Visit<'_>,
-    ) -> Result<()> {
-        if to.is_some_and(|to| to <= from) {
-            return Ok(());
-        }
-        let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let mut written = self.rows[table as usize].range::<[u8], _>(bounds).peekable();
-        let mut goes_on = true;
-        base.scan(table, from, to, &mut |key, value| {
-            while let Some((written, row)) = written.next_if(|(written, _)| ***written <= *key) {
-                if let Some(value) = row {
-                    goes_on = visit(written, value)?;
-                }
-                if !goes_on || written == key {
-                    return Ok(goes_on);
-                }
-            }
-            goes_on = visit(key, value)?;
-            Ok(goes_on)
-        })?;
-        while goes_on && let Some((key, row)) = written.next() {
-            if let Some(value) = row {
-                goes_on = visit(key, value)?;
-            }
-        }
-        Ok(())
+        self.0.size()
     }
 }

@@ -7,11 +7,12 @@
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
 use crate::rows::{Entry, MEMBER, Position, Record, State, meta_key};
-use crate::tables::{Table, Tables, Visit, Writes};
+use crate::tables::{Pending, Table, Tables, Visit, Writes};
 use crate::wire::{KeyValue, Member};
 use bytes::Bytes;
 use prost::Message;
 use std::cell::Cell;
+use std::ops::Bound;
 
 /// Maximum bytes of keys and values that one request collects.
 const RESPONSE_MAX: usize = 1 << 30;
@@ -24,7 +25,7 @@ const FETCH_SIZE: usize = 8 << 20;
 /// The tables as of a [`State`], with the writes of a batch.
 pub struct View<'a> {
     pub(crate) base: &'a dyn Tables,
-    pub(crate) writes: Writes,
+    pub(crate) writes: Pending,
     pub(crate) state: State,
     /// Number of changes so far in the revision being written, `state.revision + 1`.
     pub(crate) changes: u32,
@@ -41,7 +42,7 @@ impl<'a> View<'a> {
     /// the view is in use.
     #[must_use]
     pub fn new(tables: &'a dyn Tables, state: State) -> Self {
-        let (oldest, writes) = (Cell::new(state.revision), Writes::default());
+        let (oldest, writes) = (Cell::new(state.revision), Writes::default().0);
         Self { base: tables, writes, state, changes: 0, room: 0, collected: Cell::new(0), oldest }
     }
 
@@ -74,7 +75,9 @@ impl<'a> View<'a> {
     }
 
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>> {
-        self.writes.get(self.base, table, key)
+        self.writes
+            .get(&table, key)
+            .map_or_else(|| self.base.get(table, key), |row| Ok(row.cloned()))
     }
 
     pub(crate) fn scan(
@@ -84,7 +87,11 @@ impl<'a> View<'a> {
         to: Option<&[u8]>,
         visit: Visit<'_>,
     ) -> Result<()> {
-        self.writes.scan(self.base, table, (from, to), visit)
+        if to.is_some_and(|to| to <= from) {
+            return Ok(());
+        }
+        let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
+        self.writes.scan(&table, (bounds, false), |it| self.base.scan(table, from, to, it), visit)
     }
 
     /// Counts a key or value of `len` bytes for the response.
@@ -115,7 +122,7 @@ impl<'a> View<'a> {
         size: usize,
     ) -> Result<Vec<Record>> {
         let mut keys: Vec<_> = positions.take(FETCH_COUNT).map(Position::encode).collect();
-        let pending = keys.iter().position(|key| self.writes.has(Table::Revisions, key));
+        let pending = keys.iter().position(|key| self.writes.get(&Table::Revisions, key).is_some());
         let rows = if keys.len() == 1 || pending == Some(0) {
             vec![self.get(Table::Revisions, &keys[0])?]
         } else {

@@ -28,12 +28,12 @@ impl View<'_> {
         if lease != kv.lease {
             for (lease, row) in [(lease, None), (kv.lease, Some(Bytes::new()))] {
                 if lease != 0 {
-                    self.writes.set(Table::Meta, meta_key(ATTACHED, lease, &kv.key), row);
+                    self.writes.push(Table::Meta, meta_key(ATTACHED, lease, &kv.key), row);
                 }
             }
         }
-        self.writes.set(Table::Latest, kv.key.clone(), Some(Entry::of(position, &kv).encode()));
-        self.writes.set(Table::Revisions, position.key(), Some(Record { previous, kv }.encode()));
+        self.writes.push(Table::Latest, kv.key.clone(), Some(Entry::of(position, &kv).encode()));
+        self.writes.push(Table::Revisions, position.key(), Some(Record { previous, kv }.encode()));
     }
 
     /// Adds a change to the next revision.
@@ -41,7 +41,7 @@ impl View<'_> {
         let position = Position { revision: self.state.revision + 1, number: self.changes };
         self.changes += 1;
         if let Some(link) = link_of(position, &kv) {
-            self.writes.set(Table::Meta, link, Some(before.unwrap_or_default().encode()));
+            self.writes.push(Table::Meta, link, Some(before.unwrap_or_default().encode()));
         }
         self.record_change(position, KeyValue { mod_revision: position.revision, ..kv }, before);
         if self.writes.size() > self.room {
@@ -133,7 +133,7 @@ impl View<'_> {
             self.change(KeyValue { key, ..KeyValue::default() }, before)?;
         }
         if next.is_none() && removal.lease != 0 {
-            self.writes.set(Table::Meta, meta_key(LEASE, removal.lease, &[]), None);
+            self.writes.push(Table::Meta, meta_key(LEASE, removal.lease, &[]), None);
             self.state.leases = self.state.leases.saturating_sub(1);
         }
         Ok(next.map(|key| Removal { key, count: self.changes, ..removal }))

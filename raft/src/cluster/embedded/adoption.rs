@@ -1,6 +1,6 @@
 //! Prepares the copy of a plain store for a cluster, which has only cask tables and keeps its leases in rows.
 
-use crate::cluster::leader::overlay::Overlay;
+use crate::cluster::leader::overlay::Rows;
 use crate::error::{Error, Result};
 use crate::store::{Head, Write, WriteSet, Writes};
 use slotcask::{CaskOptions, Lease, LeasedKey, Store, TableKind, driven};
@@ -25,7 +25,7 @@ pub(crate) fn adopt(store: &Store) -> Result<()> {
 }
 
 fn move_lease(store: &Store, lease: &Lease, keys: &[LeasedKey]) -> Result<()> {
-    let mut rows = Overlay::new(store);
+    let mut rows = Rows::new(store);
     rows.grant(lease.id, lease.ttl.as_millis() as u64)?;
     for LeasedKey { table: name, key } in keys {
         let table = match store.open_cask(name) {

@@ -3,7 +3,6 @@
 pub(crate) mod adoption;
 mod leases;
 pub(crate) mod link;
-pub(crate) mod pending;
 mod store;
 mod table;
 mod transaction;

@@ -2,10 +2,9 @@
 //! of its reads, which the leader compares with its own state.
 
 use crate::cluster::embedded::link::Link;
-use crate::cluster::embedded::pending::{Pending, within};
 use crate::cluster::embedded::table::ClusterTable;
 use crate::cluster::leader::batch;
-use crate::cluster::leader::overlay::WRITE_REST;
+use crate::cluster::leader::overlay::{Pending, WRITE_REST, bounds, no_writes};
 use crate::cluster::reads::Reading;
 use crate::cluster::wire::request::{
     Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
@@ -13,12 +12,14 @@ use crate::cluster::wire::request::{
 use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
+use bytes::Bytes;
 use slotcask::driven::Wanted;
 use slotcask::{CaskTable, Expiry, Snapshot, WriteOptions};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, TransactionBackend, Writes};
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Default timeout for retrying a transaction after conflicts.
@@ -32,6 +33,9 @@ const CHANGE_REST: usize = 9;
 /// The handle for the reads and writes of a transaction; see [`Cluster::transact`](crate::Cluster::transact).
 pub type Transaction = slotcask_typed::Transaction<Backend>;
 
+/// The table, the first bound and the direction of a range.
+type Origin = (Arc<str>, Bound<Vec<u8>>, bool);
+
 /// State of a running transaction.
 #[derive(Debug)]
 pub struct Backend {
@@ -41,11 +45,11 @@ pub struct Backend {
     /// The distinct reads, and the length of their encoding.
     reads: HashSet<Read>,
     reads_len: usize,
-    /// Buffered writes, by table.
-    writes: BTreeMap<String, Pending>,
-    /// Size of the writes, and their number.
-    size: usize,
-    count: usize,
+    /// The last write to each key.
+    writes: Pending<Life>,
+    /// For the start of a range, the key up to which the transaction has deleted all rows of its snapshot. The next
+    /// range from that start begins there, so a loop of pops takes linear time.
+    emptied: HashMap<Origin, Vec<u8>>,
     /// Expiry of values without options of their own.
     life: Life,
     /// Value at the current position of a range iterator. The digest of the range covers it.
@@ -127,9 +131,8 @@ impl Backend {
             reading: None,
             reads: HashSet::new(),
             reads_len: 0,
-            writes: BTreeMap::new(),
-            size: 0,
-            count: 0,
+            writes: no_writes(),
+            emptied: HashMap::new(),
             life,
             current: None,
             is_outdated: false,
@@ -139,16 +142,14 @@ impl Backend {
     /// Returns false if a read is outdated.
     fn commit(self) -> Result<bool> {
         drop(self.reading);
-        let writes = self.writes.into_iter().flat_map(|(table, Pending { puts, deletes, .. })| {
-            let puts = puts
-                .into_iter()
-                .map(|(key, (bytes, expiry))| (key, Some(Put { bytes: bytes.into(), expiry })));
-            let mut all: Vec<_> = puts.chain(deletes.into_iter().map(|key| (key, None))).collect();
-            // Watchers get the changes of a table in the order of the keys.
-            all.sort_by(|(one, _), (other, _)| one.cmp(other));
-            all.into_iter().map(move |(key, value)| Change { table: table.clone(), key, value })
+        // Watchers get the changes of a table in the order of the keys.
+        let writes = self.writes.sorted().map(|(table, key, put)| Change {
+            table: table.clone(),
+            key: key.clone(),
+            value: put.cloned(),
         });
         let writes: Vec<_> = writes.collect();
+        drop(self.writes);
         if writes.is_empty() {
             return Ok(true);
         }
@@ -196,17 +197,13 @@ impl Backend {
         Ok(read?)
     }
 
-    fn staged(&self, table: &ClusterTable, key: &[u8]) -> Option<Option<&(Vec<u8>, Life)>> {
-        self.writes.get(table.name())?.get(key)
-    }
-
     fn seen(&mut self, table: &ClusterTable, place: Place, digest: u128) -> Result<()> {
         let read = Read { table: table.name().to_owned(), place, digest };
         let len = read.encoded_len();
         if self.reads.insert(read) {
             self.reads_len += len;
         }
-        self.check_len(self.size, self.count)
+        self.check_len(self.writes.size(), self.writes.count())
     }
 
     /// Refuses a transaction whose reads do not fit into one request with `count` writes of this size. A transaction
@@ -233,7 +230,7 @@ impl TransactionBackend for Backend {
     }
 
     fn rollback(&mut self) {
-        (self.writes, self.size, self.count) = Default::default();
+        (self.writes, self.emptied) = (no_writes(), HashMap::new());
     }
 }
 
@@ -254,15 +251,12 @@ impl BackendTable<Backend> for ClusterTable {
     }
 
     fn staged(&self, backend: &Backend, key: &[u8]) -> Option<Option<Vec<u8>>> {
-        Some(backend.staged(self, key)?.map(|(value, _)| value.clone()))
+        Some(backend.writes.get(self.name(), key)?.map(|put| put.bytes.to_vec()))
     }
 
     fn writes(&self, backend: &Backend) -> Writes {
-        let Some(Pending { puts, deletes, .. }) = backend.writes.get(self.name()) else {
-            return Writes::new();
-        };
-        let puts = puts.iter().map(|(key, (value, _))| (key.clone(), Some(value.clone())));
-        puts.chain(deletes.iter().map(|key| (key.clone(), None))).collect()
+        let own = backend.writes.history().filter(|(table, ..)| *table == self.name());
+        own.map(|(_, key, put)| (key.clone(), put.map(|put| put.bytes.to_vec()))).collect()
     }
 
     /// Returns only puts, because `keys` omits the deleted keys.
@@ -273,9 +267,8 @@ impl BackendTable<Backend> for ClusterTable {
         descending: bool,
         limit: usize,
     ) -> Writes {
-        let Some(pending) = backend.writes.get(self.name()) else { return Writes::new() };
-        let puts = within(&pending.puts, span, descending).take(limit);
-        puts.map(|(key, (value, _))| (key.clone(), Some(value.clone()))).collect()
+        let puts = backend.writes.puts(self.name(), bounds(span), descending).take(limit);
+        puts.map(|(key, put)| (key.to_vec(), Some(put.bytes.to_vec()))).collect()
     }
 
     fn look(&self, backend: &mut Backend, key: &[u8]) -> Result<(Option<Vec<u8>>, ())> {
@@ -288,9 +281,9 @@ impl BackendTable<Backend> for ClusterTable {
     }
 
     fn expiry(&self, backend: &mut Backend, key: &[u8]) -> Result<(Option<Expiry>, Option<()>)> {
-        let staged = match backend.staged(self, key) {
+        let staged = match backend.writes.get(self.name(), key) {
             Some(None) => return Ok((None, None)),
-            Some(Some((_, life))) => Some(*life),
+            Some(Some(put)) => Some(put.expiry),
             None => None,
         };
         let mut found = None;
@@ -321,17 +314,14 @@ impl BackendTable<Backend> for ClusterTable {
         descending: bool,
         f: &mut dyn FnMut(&mut Backend, &[u8]) -> Result<bool>,
     ) -> Result<()> {
-        let (mut span, mut origin) = (span.clone(), None);
-        if let Some(pending) = backend.writes.get(self.name()) {
-            let start = if descending { &span.1 } else { &span.0 };
-            let origin = origin.insert((start.clone(), descending));
-            // Earlier reads cover the rows that are skipped here.
-            match pending.emptied.get(origin).cloned() {
-                Some(last) if !span.contains(&last) => return Ok(()),
-                Some(last) if descending => span.1 = Bound::Excluded(last),
-                Some(last) => span.0 = Bound::Excluded(last),
-                None => {}
-            }
+        let (mut span, start) = (span.clone(), if descending { &span.1 } else { &span.0 });
+        let origin = (Arc::clone(&self.name), start.clone(), descending);
+        // Earlier reads cover the rows that are skipped here.
+        match backend.emptied.get(&origin).cloned() {
+            Some(last) if !span.contains(&last) => return Ok(()),
+            Some(last) if descending => span.1 = Bound::Excluded(last),
+            Some(last) => span.0 = Bound::Excluded(last),
+            None => {}
         }
         let pairs = backend.read(self, |table, snapshot| table.at(snapshot).range(span.clone()))?;
         let (mut hasher, mut count, mut limit) = (Hasher::default(), 0, u64::MAX);
@@ -341,7 +331,7 @@ impl BackendTable<Backend> for ClusterTable {
             hasher.add(&key);
             hasher.add(&value);
             count += 1;
-            if backend.staged(self, &key) == Some(None) {
+            if backend.writes.get(self.name(), &key) == Some(None) {
                 if !has_rows {
                     emptied = Some(key);
                 }
@@ -355,9 +345,7 @@ impl BackendTable<Backend> for ClusterTable {
                 break;
             }
         }
-        if let Some(pending) = backend.writes.get_mut(self.name()) {
-            pending.emptied.extend(origin.zip(emptied));
-        }
+        backend.emptied.extend(emptied.map(|last| (origin, last)));
         backend.seen(self, Place::Range { span, descending, limit }, hasher.finish())
     }
 
@@ -375,13 +363,13 @@ impl BackendTable<Backend> for ClusterTable {
         }
         let size_of = |len: usize| WRITE_REST + self.name().len() + key.len() + len;
         let mut life = options.map_or(backend.life, Life::from);
-        let mut size = backend.size + size_of(value.map_or(0, <[u8]>::len));
-        let mut count = backend.count + 1;
-        if let Some(before) = backend.staged(self, key) {
-            size -= size_of(before.map_or(0, |(value, _)| value.len()));
+        let mut size = backend.writes.size() + size_of(value.map_or(0, <[u8]>::len));
+        let mut count = backend.writes.count() + 1;
+        if let Some(before) = backend.writes.get(self.name(), key) {
+            size -= size_of(before.map_or(0, |put| put.bytes.len()));
             count -= 1;
             if life.keeps {
-                life = before.map_or(Life { keeps: false, ..life }, |(_, life)| *life);
+                life = before.map_or(Life { keeps: false, ..life }, |put| put.expiry);
             }
         }
         let max = batch::size_max(backend.link.member.evaluator.room());
@@ -389,9 +377,8 @@ impl BackendTable<Backend> for ClusterTable {
             return Err(Error::TooLarge { what: "a write set", size, max });
         }
         backend.check_len(size, count)?;
-        (backend.size, backend.count) = (size, count);
-        let pending = backend.writes.entry(self.name().to_owned()).or_default();
-        pending.set(key, value.map(|value| (value.into(), life)));
+        let put = value.map(|value| Put { bytes: Bytes::copy_from_slice(value), expiry: life });
+        backend.writes.replace(self.name().to_owned(), key.into(), put);
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::leader::evaluator::Evaluated;
 use crate::cluster::leader::lessor::Lessor;
-use crate::cluster::leader::overlay::{OWN, Overlay};
+use crate::cluster::leader::overlay::{OWN, Rows};
 use crate::cluster::wire::request::{
     Answer, Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
 };
@@ -29,7 +29,7 @@ pub(crate) const fn size_max(room: usize) -> usize {
 
 /// A batch of requests that the leader is running.
 pub(crate) struct Batch<'a> {
-    rows: Overlay<'a>,
+    rows: Rows<'a>,
     lessor: &'a mut Lessor,
     term: u64,
     time_ms: u64,
@@ -45,7 +45,7 @@ impl<'a> Batch<'a> {
         (term, time_ms): (u64, u64),
         room: usize,
     ) -> Self {
-        let (rows, room) = (Overlay::new(store), size_max(room));
+        let (rows, room) = (Rows::new(store), size_max(room));
         Self { rows, lessor, term, time_ms, room, wants_digest: false }
     }
 
@@ -54,11 +54,11 @@ impl<'a> Batch<'a> {
     pub(crate) fn run(mut self, requests: &[Bytes], keeps_leases: bool) -> Evaluated {
         let mut answers = Vec::new();
         for request in requests {
-            let mark = self.rows.mark();
+            let mark = self.rows.writes.count();
             let request = Request::decode(request).map_err(Refusal::from);
             let answer = request.and_then(|request| self.answer(request));
             if answer.is_err() {
-                self.rows.undo(mark);
+                self.rows.writes.undo(mark);
             }
             // Retry the request in the next batch, where it may fit.
             if mark > 0 && matches!(answer, Err(Refusal::TooLarge { .. })) {
@@ -70,11 +70,11 @@ impl<'a> Batch<'a> {
             }
         }
         while let Some(id) =
-            self.lessor.due().filter(|_| !keeps_leases && self.rows.size < ENDED_SIZE)
+            self.lessor.due().filter(|_| !keeps_leases && self.rows.writes.size() < ENDED_SIZE)
         {
-            let mark = self.rows.mark();
+            let mark = self.rows.writes.count();
             if let Err(refusal) = self.revoke(id) {
-                self.rows.undo(mark);
+                self.rows.writes.undo(mark);
                 if mark == 0 {
                     // The leader of the next term retries the revocation.
                     tracing::error!(lease = id.get(), ?refusal, "a lease could not be ended");
@@ -123,7 +123,7 @@ impl<'a> Batch<'a> {
                 self.rows.grant(lease, ttl_ms)?;
                 let last = self.rows.get(OWN, TOKEN)?;
                 let token = last.map_or(Ok(0), |last| u64::decode(&last))? + 1;
-                self.rows.set(OWN, TOKEN.into(), Some((token.encode(), None)));
+                self.rows.set_own(TOKEN.into(), Some(token.encode()));
                 let life = Life { keeps: false, end: End::With(lease) };
                 self.write(Change {
                     table,
@@ -138,10 +138,10 @@ impl<'a> Batch<'a> {
     }
 
     const fn check_room(&self) -> Result<(), Refusal> {
-        if self.rows.size <= self.room {
+        if self.rows.writes.size() <= self.room {
             return Ok(());
         }
-        Err(Refusal::TooLarge { size: self.rows.size as u64, max: self.room as u64 })
+        Err(Refusal::TooLarge { size: self.rows.writes.size() as u64, max: self.room as u64 })
     }
 
     fn revoke(&mut self, id: LeaseId) -> Result<(), Refusal> {
@@ -171,7 +171,7 @@ impl<'a> Batch<'a> {
             match known {
                 Some(known) if known != types => return Err(Refusal::Types(known)),
                 Some(_) => {}
-                None => self.rows.set(OWN, key, Some((types.into(), None))),
+                None => self.rows.set_own(key, Some(types.into())),
             }
             self.check_room()?;
         }
@@ -204,7 +204,7 @@ impl<'a> Batch<'a> {
         let Some(Put { bytes, expiry: life }) = value else {
             if self.rows.expiry(&table, &key)?.is_some() {
                 self.rows.attach(&table, &key, None)?;
-                self.rows.set(&table, key, None);
+                self.rows.writes.push(table, key, None);
             }
             return self.check_room();
         };
@@ -226,7 +226,7 @@ impl<'a> Batch<'a> {
                 expires_ms
             }
         };
-        self.rows.set(&table, key, Some((bytes.into(), expires_ms)));
+        self.rows.writes.push(table, key, Some(Put { bytes, expiry: expires_ms }));
         self.check_room()
     }
 }

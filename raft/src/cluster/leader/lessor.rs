@@ -7,7 +7,7 @@
 //! | `k`, lease, hash of table and key | table and key |
 //! | `h`, hash of table and key | lease |
 
-use crate::cluster::leader::overlay::{OWN, Overlay, WRITE_REST};
+use crate::cluster::leader::overlay::{OWN, Rows, WRITE_REST};
 use crate::cluster::wire::request::{Hasher, Refusal};
 use crate::consensus::field::Field;
 use slotcask::{Lease, LeaseId, Store, WriteOptions};
@@ -35,7 +35,7 @@ impl Lessor {
     pub(crate) fn of(store: &Store) -> Result<Self> {
         let (leases, ends) = Default::default();
         let mut lessor = Self { began: Instant::now(), leases, ends };
-        for (id, ttl) in Overlay::new(store).leases()? {
+        for (id, ttl) in Rows::new(store).leases()? {
             lessor.start(id, ttl);
         }
         Ok(lessor)
@@ -85,7 +85,7 @@ fn size_of_removal(table: &str, key: &[u8]) -> u64 {
     (3 * WRITE_REST + 64 + table.len() + key.len()) as u64
 }
 
-impl Overlay<'_> {
+impl Rows<'_> {
     /// Returns the rows of the cluster's internal table whose keys begin with `prefix`.
     fn own_rows(&self, prefix: Vec<u8>) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let last = [&prefix[..], &[u8::MAX; 24]].concat();
@@ -111,7 +111,7 @@ impl Overlay<'_> {
     }
 
     fn put_lease(&mut self, id: LeaseId, ttl_ms: u64, size: u64) {
-        self.set(OWN, row_key(b'l', Some(id), &[]), Some(((ttl_ms, size).encode(), None)));
+        self.set_own(row_key(b'l', Some(id), &[]), Some((ttl_ms, size).encode()));
     }
 
     pub(crate) fn grant(&mut self, id: LeaseId, ttl_ms: u64) -> Result<()> {
@@ -138,7 +138,7 @@ impl Overlay<'_> {
         if let Some(id) = from {
             let (ttl_ms, size) = self.lease(id)?;
             self.put_lease(id, ttl_ms, size.saturating_sub(removal));
-            self.set(OWN, row_key(b'k', Some(id), &hash), None);
+            self.set_own(row_key(b'k', Some(id), &hash), None);
         }
         if let Some(id) = to {
             let (ttl_ms, size) = self.lease(id)?;
@@ -148,9 +148,9 @@ impl Overlay<'_> {
             }
             self.put_lease(id, ttl_ms, size);
             let name = (table.to_owned(), key.to_vec()).encode();
-            self.set(OWN, row_key(b'k', Some(id), &hash), Some((name, None)));
+            self.set_own(row_key(b'k', Some(id), &hash), Some(name));
         }
-        self.set(OWN, row_key(b'h', None, &hash), to.map(|id| (id.row_key().into(), None)));
+        self.set_own(row_key(b'h', None, &hash), to.map(|id| id.row_key().into()));
         Ok(())
     }
 
@@ -166,18 +166,18 @@ impl Overlay<'_> {
         let attached = self.attached(id)?;
         for (table, key) in &attached {
             let hash = hash_of(table, key);
-            self.set(OWN, row_key(b'k', Some(id), &hash), None);
-            self.set(OWN, row_key(b'h', None, &hash), None);
+            self.set_own(row_key(b'k', Some(id), &hash), None);
+            self.set_own(row_key(b'h', None, &hash), None);
         }
-        attached.into_iter().for_each(|(table, key)| self.set(&table, key, None));
-        self.set(OWN, row_key(b'l', Some(id), &[]), None);
+        attached.into_iter().for_each(|(table, key)| self.writes.push(table, key, None));
+        self.set_own(row_key(b'l', Some(id), &[]), None);
         Ok(())
     }
 }
 
 /// Turns the leases of a cluster into those of a plain store, and removes the cluster's own rows.
 pub(crate) fn leave(store: &Store) -> Result<()> {
-    let rows = Overlay::new(store);
+    let rows = Rows::new(store);
     for (id, ttl) in rows.leases()? {
         store.leases().grant_as(id, ttl)?;
         for (table, key) in rows.attached(id)? {
