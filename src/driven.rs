@@ -1,8 +1,10 @@
 //! Stores whose time comes from the entries of a replicated log, and not from a clock. For `slotcask-raft`.
 
+mod commit;
 mod conversion;
 
 pub use crate::guard::{guarded, opening, writing};
+pub use commit::{RowWrite, commit};
 pub use conversion::{begin_epoch_above, is_restored, move_maps_to_casks};
 
 use crate::cask::CaskTable;
