@@ -413,6 +413,12 @@ impl<M: StateMachine> Node<M> {
     pub async fn propose(&self, command: Bytes) -> Result<Bytes> {
         self.check_len("a command", command.len())?;
         self.handler.machine().validate(&command)?;
+        self.propose_valid(command).await
+    }
+
+    /// As [`Node::propose`], for a command that this crate has encoded, and that needs no [`StateMachine::validate`].
+    pub(crate) async fn propose_valid(&self, command: Bytes) -> Result<Bytes> {
+        self.check_len("a command", command.len())?;
         self.roster.check()?;
         if self.fill() > FILL_LAST
             && self.raft.is_leader()

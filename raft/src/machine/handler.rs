@@ -159,14 +159,9 @@ impl<M: StateMachine> Handler<M> {
         self.apply(entries, true)
     }
 
-    /// As [`Handler::apply_chunk`], without the check for gaps. openraft guarantees the order, and its test suite skips
-    /// indexes.
-    #[cfg(feature = "openraft")]
-    pub(crate) fn apply_vouched(&self, entries: &[Entry]) -> Result<Vec<Option<Bytes>>> {
-        self.apply(entries, false)
-    }
-
-    fn apply(&self, entries: &[Entry], strict: bool) -> Result<Vec<Option<Bytes>>> {
+    /// As [`Handler::apply_chunk`], but checks for gaps only if `strict` is set. openraft guarantees the order, and its
+    /// test suite skips indexes.
+    pub(crate) fn apply(&self, entries: &[Entry], strict: bool) -> Result<Vec<Option<Bytes>>> {
         let size = entries.iter().map(|entry| entry.payload.len()).max().unwrap_or(0);
         if size > ENTRY_LEN_MAX {
             return Err(Error::TooLarge { what: "an entry", size, max: ENTRY_LEN_MAX });

@@ -4,6 +4,7 @@ use crate::error::{Error, Result};
 use crate::ids::LogId;
 use crate::machine::Applied;
 use bytes::Bytes;
+use slotcask::driven::RowWrite;
 use slotcask::{Batch, CaskOptions, CaskTable, Store};
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
@@ -11,7 +12,7 @@ use slotcask_format::bytes::{Reader, Writer};
 /// Table of the state row. The table also has an empty row for each entry that had no effect, keyed by the entry's
 /// index.
 pub(crate) const TABLE: &str = "raft-state";
-const KEY: &[u8] = b"applied";
+pub(crate) const KEY: &[u8] = b"applied";
 
 /// Removes the state row, so that the store belongs to no group.
 #[cfg(feature = "cluster")]
@@ -58,10 +59,10 @@ impl RowTable {
         batch.put(table, KEY, row.encode()).map(drop).map_err(Error::machine)
     }
 
-    /// Adds a row to the batch that marks the entry at `index` as having had no effect.
-    pub(crate) fn put_void(&self, batch: &mut Batch, index: u64) -> Result<()> {
-        let table = self.0.as_ref().expect("a store that is written to has the table");
-        batch.put(table, index.to_le_bytes(), []).map(drop).map_err(Error::machine)
+    /// The put of the state row, or of the mark of an entry without effect.
+    pub(crate) fn write<'a>(&self, key: &'a [u8], value: &'a [u8]) -> RowWrite<'a> {
+        let table = self.0.clone().expect("a store that is written to has the table");
+        RowWrite { table, key, value: Some((value, None)) }
     }
 
     /// Returns whether an applied entry had no effect.

@@ -13,12 +13,11 @@ use crate::store::row::{self, RowTable};
 use crate::store::writes::{Stamp, Write, WriteSet, Writes};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use slotcask::driven::{self, RowWrite};
 use slotcask::watch::Previous;
-use slotcask::{
-    Batch, CaskOptions, CaskTable, Options, Snapshot, Store, TableKind, WriteOptions, driven,
-};
+use slotcask::{CaskOptions, CaskTable, Options, Snapshot, Store, TableKind};
 use slotcask_io::Env;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -313,8 +312,8 @@ impl Tables {
         let mut current = self.row.lock();
         let mut row = current.clone();
         row.applied.last = Some(entry.id);
-        let (mut batch, mut effects, mut done) =
-            (self.store.batch(), Effects::default(), Vec::new());
+        let (mut effects, mut has_digest) = (Effects::default(), false);
+        let (mut batch, index) = (Vec::new(), entry.id.index.to_le_bytes());
         match &payload {
             Payload::Nothing => {}
             Payload::Members(members) => row.applied.members = Some((entry.id, members.clone())),
@@ -328,33 +327,30 @@ impl Tables {
                 let [run, number, time_ms] = row.numbers;
                 effects.is_void = head.after != Stamp { run, number } || head.term != entry.id.term;
                 if effects.is_void {
-                    self.state.put_void(&mut batch, entry.id.index)?;
+                    batch.push(self.state.write(&index, &[]));
                 } else {
                     row.numbers = [head.stamp.run, head.stamp.number, time_ms.max(head.time_ms)];
-                    self.stage(
-                        &mut batch,
-                        &writes,
-                        keeps_previous.then_some(&mut effects.previous),
-                    )?;
-                    (done, effects.is_batch) = (writes, true);
+                    batch = self.stage(&writes, keeps_previous.then_some(&mut effects.previous))?;
+                    let is_expiry = |write: &&Write<'_>| matches!(write, Write::Expire { .. });
+                    effects.expired = writes.iter().filter(is_expiry).count() as u64;
+                    (has_digest, effects.is_batch) = (writes.contains(&Write::Digest), true);
                 }
             }
         }
-        self.state.put(&mut batch, &row)?;
-        batch.commit()?;
+        let encoded = row.encode();
+        batch.push(self.state.write(row::KEY, &encoded));
+        driven::commit(&batch)?;
         let time_ms = row.numbers[2];
         // Advance the time only after the commit, so that no reader sees the new time with the old rows.
         driven::advance(&self.store, time_ms);
         self.time_ms.store(time_ms, Ordering::Release);
         *current = row;
         self.frozen.lock().retain(|(_, since, _)| time_ms < since.saturating_add(FROZEN_MS));
-        let is_expiry = |write: &&Write<'_>| matches!(write, Write::Expire { .. });
-        effects.expired = done.iter().filter(is_expiry).count() as u64;
         if effects.expired > 0 {
             // This also drops the removed values from the store's list of expiry times.
             let _ = driven::next_expiry_ms(&self.store);
         }
-        if done.contains(&Write::Digest) {
+        if has_digest {
             match Frozen::of(&self.store) {
                 Ok(frozen) => self.frozen.lock().push((entry.id.index, time_ms, frozen)),
                 Err(error) => {
@@ -365,50 +361,52 @@ impl Tables {
         Ok(effects)
     }
 
-    /// Adds writes to a batch, and the value before each change to `previous`.
-    fn stage(
+    /// Returns the changes of rows among `writes`, after it has created and cleared their tables. Adds the value before
+    /// each change to `previous`.
+    fn stage<'a>(
         &self,
-        batch: &mut Batch,
-        writes: &[Write<'_>],
+        writes: &[Write<'a>],
         mut previous: Option<&mut Vec<Previous>>,
-    ) -> Result<()> {
-        let mut current = None;
+    ) -> Result<Vec<RowWrite<'a>>> {
+        // One more for the state row.
+        let (mut batch, mut current) = (Vec::with_capacity(writes.len() + 1), None);
+        let (lives, mut staged) =
+            (self.time_ms.load(Ordering::Acquire).saturating_add(1)..u64::MAX, HashMap::new());
         for write in writes {
             let (key, value) = match *write {
                 Write::Digest => continue,
                 Write::Table(name) | Write::Ordered(name) => {
-                    current = Some(self.table(name, matches!(write, Write::Ordered(_)))?);
+                    current = Some((name, self.table(name, matches!(write, Write::Ordered(_)))?));
                     continue;
+                }
+                // The value had already expired at the time of the previous entry.
+                Write::Put { key, expires_ms: Some(at), .. } if !lives.contains(&at) => {
+                    (Some(key), None)
                 }
                 Write::Put { key, value, expires_ms } => (Some(key), Some((value, expires_ms))),
                 Write::Delete { key } | Write::Expire { key } => (Some(key), None),
                 Write::Clear => (None, None),
             };
-            let table = current.as_ref().expect("the first write names a table");
+            let (name, table) = current.as_ref().expect("the first write names a table");
             if let Some(previous) = &mut previous {
-                previous.push(match key.map(|key| batch.get(table, key)) {
+                let replace = |key| match staged.insert((*name, key), value) {
+                    Some(before) => Ok(before.map(|(value, _)| value.to_vec())),
+                    None => table.get(key),
+                };
+                previous.push(match key.map(replace) {
                     Some(Ok(Some(value))) => Previous::Value(value.into()),
                     Some(Ok(None)) if !matches!(write, Write::Expire { .. }) => Previous::Absent,
                     _ => Previous::Unavailable,
                 });
             }
-            match (key, value) {
+            match key {
+                Some(key) => batch.push(RowWrite { table: table.clone(), key, value }),
                 // The clear becomes durable before the state row. After a crash the entry is applied again, and clears
                 // the table again.
-                (None, _) => self.store.clear_table(table.name()),
-                (Some(key), None) => batch.delete(table, key).map(drop),
-                (Some(key), Some((value, None))) => batch.put(table, key, value).map(drop),
-                (Some(key), Some((value, Some(at)))) => {
-                    let until = WriteOptions::new().deadline_ms(at);
-                    match batch.put_with(table, key, value, &until).map(drop) {
-                        // The value had already expired at the time of the previous entry.
-                        Err(slotcask::Error::Deadline { .. }) => batch.delete(table, key).map(drop),
-                        staged => staged,
-                    }
-                }
-            }?;
+                None => self.store.clear_table(name)?,
+            }
         }
-        Ok(())
+        Ok(batch)
     }
 
     /// Returns the value of a key as of the last applied entry.

@@ -9,6 +9,8 @@ use slotcask_format::bytes::{Reader, Writer};
 
 /// Version of the encoding.
 const VERSION: u8 = 2;
+/// Bytes before the first write: version, [`Head`] and the number of writes.
+const HEAD_LEN: usize = 53;
 /// Maximum bytes of a store's record in addition to its key and value, with an expiry time.
 const RECORD_REST: usize = 72;
 
@@ -79,10 +81,11 @@ pub enum Write<'a> {
 /// Collects the writes of a batch, in order.
 #[derive(Debug, Default)]
 pub struct WriteSet {
+    /// The command. Unless it is empty, it begins with room for its head, so that encoding it moves no write.
     writes: Writer,
     count: u32,
     table: Option<String>,
-    /// Bytes of [`WriteSet::writes`].
+    /// Bytes of [`WriteSet::writes`] after the head.
     len: usize,
     /// Bytes of the store's records.
     records: usize,
@@ -97,17 +100,28 @@ impl WriteSet {
         Self::default()
     }
 
-    fn begin(&mut self, table: &str, kind: u8, len: usize) -> &mut Writer {
-        if self.table.as_deref() != Some(table) {
-            self.writes.u8(TABLE).bytes(table.as_bytes());
-            self.len += 5 + table.len();
-            self.count += 1;
-            self.table = Some(table.to_owned());
+    /// Begins a write with `len` bytes at most.
+    fn add(&mut self, kind: u8, len: usize) -> &mut Writer {
+        if self.is_empty() {
+            self.writes.raw(&[0; HEAD_LEN]);
         }
-        self.len += 17 + len;
-        self.records += RECORD_REST + len;
+        self.len += len;
         self.count += 1;
         self.writes.u8(kind)
+    }
+
+    /// Directs the following writes to a table.
+    fn select(&mut self, kind: u8, table: &str) {
+        self.add(kind, 5 + table.len()).bytes(table.as_bytes());
+        self.table = Some(table.to_owned());
+    }
+
+    fn begin(&mut self, table: &str, kind: u8, len: usize) -> &mut Writer {
+        if self.table.as_deref() != Some(table) {
+            self.select(TABLE, table);
+        }
+        self.records += RECORD_REST + len;
+        self.add(kind, 17 + len)
     }
 
     /// Adds a put to a cask table. Without an expiry time, the value does not expire.
@@ -127,10 +141,7 @@ impl WriteSet {
 
     /// Adds the creation of a cask table with ordered keys. No-op if the table exists.
     pub fn create_ordered(&mut self, table: &str) {
-        self.writes.u8(ORDERED).bytes(table.as_bytes());
-        self.len += 5 + table.len();
-        self.count += 1;
-        self.table = Some(table.to_owned());
+        self.select(ORDERED, table);
     }
 
     /// Adds the removal of an expired value.
@@ -141,9 +152,7 @@ impl WriteSet {
     /// Adds [`Write::Digest`].
     #[cfg(feature = "cluster")]
     pub(crate) fn digest(&mut self) {
-        self.writes.u8(DIGEST);
-        self.len += 1;
-        self.count += 1;
+        self.add(DIGEST, 1);
     }
 
     /// Adds all writes of another set.
@@ -152,7 +161,7 @@ impl WriteSet {
             *self = other;
             return;
         }
-        self.writes.raw(&other.writes.finish());
+        self.writes.raw(other.writes.finish().get(HEAD_LEN..).unwrap_or_default());
         self.count += other.count;
         self.len += other.len;
         self.records += other.records;
@@ -194,8 +203,11 @@ impl WriteSet {
         let Head { after, stamp, term, time_ms } = head;
         let mut out = Writer::new();
         out.u8(VERSION).u64(after.run).u64(after.number).u64(stamp.run).u64(stamp.number);
-        out.u64(term).u64(time_ms).u32(self.count).raw(&self.writes.finish());
-        out.finish().into()
+        out.u64(term).u64(time_ms).u32(self.count);
+        let mut command = self.writes.finish();
+        command.resize(command.len().max(HEAD_LEN), 0);
+        command[..HEAD_LEN].copy_from_slice(&out.finish());
+        command.into()
     }
 }
 

@@ -419,7 +419,7 @@ impl Evaluator {
 
     /// Proposes the writes of a batch. Without a majority this may take long, and the clients get errors meanwhile.
     async fn propose(&self, batch: &mut [Request], command: Bytes) -> Fate {
-        let mut proposed = pin!(self.node.propose(command));
+        let mut proposed = pin!(self.node.propose_valid(command));
         let reply = loop {
             if let Ok(reply) = timeout(LOOK_EVERY, &mut proposed).await {
                 break reply;

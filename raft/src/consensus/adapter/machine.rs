@@ -113,7 +113,7 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
                 let has_room = entries.len() < APPLIED_AT_ONCE && len < READ_LEN;
                 next = if has_room { stream.next().now_or_never().flatten() } else { None };
             }
-            let results = self.0.apply_vouched(&entries).map_err(to_io)?;
+            let results = self.0.apply(&entries, false).map_err(to_io)?;
             for (responder, result) in responders.into_iter().zip(results) {
                 if let Some(responder) = responder {
                     responder.send(Answer(result.unwrap_or_default()));
