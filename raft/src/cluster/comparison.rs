@@ -1,11 +1,12 @@
 //! Compares the rows of all members at one entry, while clients keep writing.
 
-use crate::cluster::leader::evaluator::{Kind, PATIENCE};
+use crate::cluster::leader::evaluator::PATIENCE;
+use crate::cluster::leader::job::Job;
 use crate::cluster::member::Member;
+use crate::cluster::router::Trip;
 use crate::cluster::wire::message::{Answer, Message};
 use crate::cluster::wire::request::Request;
 use crate::consensus::NodeState;
-use crate::consensus::field::Field;
 use crate::error::Result;
 use crate::store::Digest;
 use futures_util::future::join_all;
@@ -31,7 +32,7 @@ impl Comparison {
 
 impl Member {
     pub(crate) async fn compare_members(self: Arc<Self>) -> Result<Comparison> {
-        let (_, index) = self.router.run(Kind::Own, Request::Digest.encode().into()).await?;
+        let (_, index) = self.router.run(Trip::Once, Job::Own(Request::Digest.into())).await?;
         // A member that lags may not know all others yet.
         let has_it = |state: &NodeState| state.applied.is_some_and(|last| last.index >= index);
         let (state, member) = (self.node.wait_until(PATIENCE, has_it).await?, &self);

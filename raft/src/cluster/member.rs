@@ -8,6 +8,7 @@ use crate::cluster::clocks::Clocks;
 use crate::cluster::gate::{Gate, Place, Standing};
 use crate::cluster::identity::Identity;
 use crate::cluster::leader::evaluator::Evaluator;
+use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::peers::{ANSWER_TIME, Peers};
 use crate::cluster::probes::Heard;
 use crate::cluster::router::Router;
@@ -267,7 +268,11 @@ impl Member {
                 // All are queued before the first is awaited, so that they share a batch.
                 let asked: Vec<_> = requests
                     .into_iter()
-                    .map(|(kind, request)| self.evaluator.submit(kind, request))
+                    .map(|(kind, request)| match kind {
+                        Kind::Application => Job::Application(request),
+                        Kind::Own => Job::Encoded(request),
+                    })
+                    .map(|job| self.evaluator.submit(job))
                     .collect();
                 let mut outcomes = Vec::with_capacity(asked.len());
                 for outcome in asked {

@@ -68,7 +68,8 @@ pub use status::{ClusterStatus, MemberStatus};
 pub use stores::{is_store_of_member, leave, reset, reset_with};
 
 use crate::cluster::embedded::link::Link;
-use crate::cluster::leader::evaluator::Kind;
+use crate::cluster::leader::job::Job;
+use crate::cluster::router::Trip;
 use crate::cluster::start::Threads;
 use crate::error::{Error, Result, failed};
 use bytes::Bytes;
@@ -169,11 +170,9 @@ impl Cluster {
     /// holds after [`Error::DiskLow`] and [`Error::LogFull`]. After [`Error::Consensus`], it may have been applied, or may
     /// still be.
     pub fn run(&self, request: impl Into<Bytes>) -> Running {
-        let (router, request) = (Arc::clone(&self.link.member.router), request.into());
-        self.spawn(
-            "run a request",
-            async move { Ok(router.run(Kind::Application, request).await?.0) },
-        )
+        let (router, job) =
+            (Arc::clone(&self.link.member.router), Job::Application(request.into()));
+        self.spawn("run a request", async move { Ok(router.run(Trip::Once, job).await?.0) })
     }
 
     /// As [`Cluster::run`], for a request that changes nothing. The request travels alone, so it delays no other request if
@@ -182,8 +181,9 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::run`].
     pub fn run_read(&self, request: impl Into<Bytes>) -> Running {
-        let (router, request) = (Arc::clone(&self.link.member.router), request.into());
-        self.spawn("run a request", async move { router.run_alone(request).await })
+        let (router, job) =
+            (Arc::clone(&self.link.member.router), Job::Application(request.into()));
+        self.spawn("run a request", async move { Ok(router.run(Trip::Alone, job).await?.0) })
     }
 
     /// As [`Cluster::run_read`], for requests that the leader answers at once. They share their messages with each other,
@@ -192,8 +192,9 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::run`].
     pub fn run_quick(&self, request: impl Into<Bytes>) -> Running {
-        let (router, request) = (Arc::clone(&self.link.member.router), request.into());
-        self.spawn("run a request", async move { router.run_quick(request).await })
+        let (router, job) =
+            (Arc::clone(&self.link.member.router), Job::Application(request.into()));
+        self.spawn("run a request", async move { Ok(router.run(Trip::Quick, job).await?.0) })
     }
 
     /// Returns the current term if this member believes that it leads. [`Cluster::read`] confirms that.

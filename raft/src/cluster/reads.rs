@@ -8,13 +8,13 @@
 //! prolong it, and the clock of the next leader may be behind. A reader that meets such a value settles its reading, which
 //! makes the leader log the removal first.
 
-use crate::cluster::leader::evaluator::{Kind, PATIENCE};
+use crate::cluster::leader::evaluator::PATIENCE;
+use crate::cluster::leader::job::Job;
 use crate::cluster::member::Member;
 use crate::cluster::options::SHARED;
-use crate::cluster::router::Router;
+use crate::cluster::router::{Router, Trip};
 use crate::cluster::wire::message::Outcome;
 use crate::cluster::wire::request::{Request, decode_answer};
-use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use slotcask::{Snapshot, Store};
@@ -133,7 +133,7 @@ impl Router {
 
     /// Makes the leader log the removal of all expired values, and returns a reading after that entry.
     pub(crate) async fn settle(self: Arc<Self>, is_patient: bool) -> Result<Reading> {
-        let (_, index) = self.run_again(Kind::Own, Request::Barrier.encode().into()).await?;
+        let (_, index) = self.run(Trip::Repeated, Job::Own(Request::Barrier.into())).await?;
         let (answer, reading) = oneshot::channel();
         let waiters = vec![Waiter { answer, until: Instant::now(), is_patient }];
         self.finish(ReadIndex { index, time_ms: None }, waiters).await;

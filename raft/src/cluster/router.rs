@@ -1,6 +1,7 @@
 //! Routes requests to the current leader.
 
-use crate::cluster::leader::evaluator::{Evaluator, Kind, PATIENCE, unknown};
+use crate::cluster::leader::evaluator::{Evaluator, PATIENCE, unknown};
+use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::peers::{Peers, Silence};
 use crate::cluster::reads::Reads;
 use crate::cluster::wire::message::{Answer, Message, Outcome};
@@ -33,7 +34,7 @@ const PROVE_EVERY: Duration = Duration::from_secs(1);
 
 /// How a request travels to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Trip {
+pub(crate) enum Trip {
     /// In a message with other requests, and at most once.
     Once,
     /// In a message with other requests, and again if the answer is lost.
@@ -89,64 +90,40 @@ impl Router {
 
     /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
     /// that includes its effects.
-    pub(crate) async fn run(&self, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
-        self.travel(Trip::Once, kind, request).await
-    }
-
-    /// As [`Router::run`], for a request that may run twice.
-    pub(crate) async fn run_again(&self, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
-        self.travel(Trip::Repeated, kind, request).await
-    }
-
-    /// Runs a request of the application that changes nothing, and may take long.
-    pub(crate) async fn run_alone(&self, request: Bytes) -> Result<Bytes> {
-        Ok(self.travel(Trip::Alone, Kind::Application, request).await?.0)
-    }
-
-    /// Runs a request of the application that changes nothing, and needs no batch.
-    pub(crate) async fn run_quick(&self, request: Bytes) -> Result<Bytes> {
-        Ok(self.travel(Trip::Quick, Kind::Application, request).await?.0)
-    }
-
-    async fn travel(&self, trip: Trip, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
-        let retried = timeout(self.limit, self.retry(trip, kind, request));
-        retried.await.unwrap_or_else(|_| Err(unknown()))
-    }
-
-    async fn retry(&self, trip: Trip, kind: Kind, request: Bytes) -> Result<(Bytes, u64)> {
+    pub(crate) async fn run(&self, trip: Trip, job: Job) -> Result<(Bytes, u64)> {
         let until = Instant::now() + PATIENCE;
-        loop {
-            let outcome = match self.node.leader() {
-                None => Some(Outcome::NotDone),
-                Some((id, _)) if id == self.node.id() => {
-                    self.evaluator.submit(kind, request.clone()).await.ok()
+        let retried = async {
+            loop {
+                let outcome = match self.node.leader() {
+                    None => Some(Outcome::NotDone),
+                    Some((id, _)) if id == self.node.id() => {
+                        self.evaluator.submit(job.clone()).await.ok()
+                    }
+                    Some(_) => self.forward(trip, (job.kind(), job.bytes())).await,
+                };
+                match outcome.unwrap_or(Outcome::Unknown) {
+                    Outcome::Done(answer, index) => return Ok((answer, index)),
+                    Outcome::DiskLow => return Err(Error::DiskLow),
+                    Outcome::Unknown if trip == Trip::Once => return Err(unknown()),
+                    _ if Instant::now() >= until => return Err(self.node.refusal()),
+                    Outcome::NotDone | Outcome::Unknown => sleep(PAUSE).await,
                 }
-                Some(_) if trip == Trip::Alone => {
-                    let _permit = self.alone.acquire().await;
-                    self.ask(vec![(kind, request.clone())]).await.pop()
-                }
-                Some(_) => {
-                    let (answer, outcome) = oneshot::channel();
-                    let lane = &self.lanes[usize::from(trip == Trip::Quick)];
-                    lane.waiting.lock().push_back(((kind, request.clone()), answer));
-                    lane.bell.notify_one();
-                    outcome.await.ok()
-                }
-            };
-            let outcome = match outcome.unwrap_or(Outcome::Unknown) {
-                Outcome::Unknown if trip != Trip::Once => Outcome::NotDone,
-                outcome => outcome,
-            };
-            match outcome {
-                Outcome::Done(answer, index) => return Ok((answer, index)),
-                Outcome::DiskLow => return Err(Error::DiskLow),
-                Outcome::Unknown => return Err(unknown()),
-                Outcome::NotDone if Instant::now() >= until => {
-                    return Err(self.node.refusal());
-                }
-                Outcome::NotDone => sleep(PAUSE).await,
             }
+        };
+        timeout(self.limit, retried).await.unwrap_or_else(|_| Err(unknown()))
+    }
+
+    /// Passes a request to another member, which leads. `None` if the outcome is unknown.
+    async fn forward(&self, trip: Trip, request: (Kind, Bytes)) -> Option<Outcome> {
+        if trip == Trip::Alone {
+            let _permit = self.alone.acquire().await;
+            return self.ask(vec![request]).await.pop();
         }
+        let (answer, outcome) = oneshot::channel();
+        let lane = &self.lanes[usize::from(trip == Trip::Quick)];
+        lane.waiting.lock().push_back((request, answer));
+        lane.bell.notify_one();
+        outcome.await.ok()
     }
 
     /// Sends waiting requests to the leader, in one message after another.

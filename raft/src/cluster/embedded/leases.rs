@@ -51,7 +51,7 @@ impl Link {
     }
 
     /// Runs a request whose answer is a list.
-    fn list<T: Field>(&self, request: &Request) -> Result<Vec<T>> {
+    fn list<T: Field>(&self, request: Request) -> Result<Vec<T>> {
         let body = self.body(request)?;
         let (mut reader, mut items) = (Reader::new(&body), Vec::new());
         while reader.remaining() > 0 {
@@ -92,7 +92,7 @@ impl Leases {
     /// # Errors
     /// As [`Leases::grant`], and [`slotcask::Error::LeaseExists`].
     pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> Result<()> {
-        self.call().body(&Request::Grant { lease: id, ttl_ms: self.link.ttl_ms(ttl)? }).map(drop)
+        self.call().body(Request::Grant { lease: id, ttl_ms: self.link.ttl_ms(ttl)? }).map(drop)
     }
 
     /// Renews a lease for its whole time to live, and returns that time. Measure the time from the start of the call. A
@@ -101,7 +101,7 @@ impl Leases {
     /// # Errors
     /// [`slotcask::Error::NoSuchLease`] once the lease has ended.
     pub fn keep_alive(&self, id: LeaseId) -> Result<Duration> {
-        let body = self.call().body(&Request::Renew(id))?;
+        let body = self.call().body(Request::Renew(id))?;
         Duration::decode(&body).map_err(malformed)
     }
 
@@ -110,7 +110,7 @@ impl Leases {
     /// # Errors
     /// [`slotcask::Error::NoSuchLease`].
     pub fn revoke(&self, id: LeaseId) -> Result<()> {
-        self.call().body(&Request::Revoke(id)).map(drop)
+        self.call().body(Request::Revoke(id)).map(drop)
     }
 
     /// Returns a lease with its remaining time, or `None` if it has ended or was never granted.
@@ -118,7 +118,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn get(&self, id: LeaseId) -> Result<Option<Lease>> {
-        Ok(self.call().list(&Request::Leases(Some(id)))?.pop())
+        Ok(self.call().list(Request::Leases(Some(id)))?.pop())
     }
 
     /// Lists all leases by id.
@@ -126,7 +126,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn list(&self) -> Result<Vec<Lease>> {
-        self.call().list(&Request::Leases(None))
+        self.call().list(Request::Leases(None))
     }
 
     /// Lists the keys that are attached to a lease, sorted.
@@ -134,7 +134,7 @@ impl Leases {
     /// # Errors
     /// If there is no leader.
     pub fn keys(&self, id: LeaseId) -> Result<Vec<LeasedKey>> {
-        self.call().list(&Request::Keys(id))
+        self.call().list(Request::Keys(id))
     }
 }
 
@@ -182,11 +182,11 @@ impl Lock {
         let (lease, ttl_ms) = (link.new_lease(), link.ttl_ms(self.ttl)?);
         let (table, key) = (self.table.name().to_owned(), self.key.clone());
         let request = Request::Lock { table, key, holder: holder.into(), lease, ttl_ms };
-        let asked = link.within(timeout).ask(&request);
+        let asked = link.within(timeout).ask(request);
         if let Err(Error::Consensus { .. } | Error::Store(slotcask::Error::TimedOut { .. })) = asked
         {
             // Nobody would renew or release the lock.
-            drop(link.within(Duration::ZERO).tell(&Request::Revoke(lease)));
+            drop(link.within(Duration::ZERO).tell(Request::Revoke(lease)));
         }
         let body = match asked?.0 {
             Err(Refusal::Conflict) => return Ok(None),
@@ -282,7 +282,7 @@ impl Drop for Held {
             return;
         }
         let link = self.leases.link.within(self.leases.timeout.min(ATTEMPT_TIME));
-        match link.tell(&Request::Revoke(self.lease)) {
+        match link.tell(Request::Revoke(self.lease)) {
             Ok(_) | Err(Error::Stopped | Error::Store(slotcask::Error::NoSuchLease { .. })) => {}
             Err(error) => {
                 tracing::warn!(%error, "a lock is not released yet; at the latest it ends with its lease")

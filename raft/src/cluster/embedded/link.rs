@@ -1,13 +1,13 @@
 //! Sends blocking requests from an application thread to the leader.
 
-use crate::cluster::leader::evaluator::{Kind, PATIENCE, unknown};
+use crate::cluster::leader::evaluator::{PATIENCE, unknown};
+use crate::cluster::leader::job::Job;
 use crate::cluster::member::Member;
 use crate::cluster::reads::Reading;
+use crate::cluster::router::Trip;
 use crate::cluster::wire::request::{Answer, Request, decode_answer};
-use crate::consensus::field::Field;
 use crate::error::{Error, Result, failed};
 use crate::log::ENTRY_LEN_MAX;
-use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,19 +29,17 @@ pub(crate) struct Link {
 
 impl Link {
     /// Runs a request on the leader. Returns its answer, and the index of an entry that includes the request's effects.
-    pub(crate) fn ask(&self, request: &Request) -> Result<(Answer, u64)> {
-        let frame = Bytes::from(request.encode());
-        if frame.len() > ENTRY_LEN_MAX {
-            let what = "a transaction with its reads";
-            return Err(Error::TooLarge { what, size: frame.len(), max: ENTRY_LEN_MAX });
+    pub(crate) fn ask(&self, request: Request) -> Result<(Answer, u64)> {
+        let (is_repeatable, job) = (request.is_repeatable(), Job::Own(request.into()));
+        let (what, size) = ("a transaction with its reads", job.len());
+        if size > ENTRY_LEN_MAX {
+            return Err(Error::TooLarge { what, size, max: ENTRY_LEN_MAX });
         }
-        let mut attempts = if request.is_repeatable() { ATTEMPTS } else { 1 };
+        let mut attempts = if is_repeatable { ATTEMPTS } else { 1 };
         loop {
-            let (router, frame) = (Arc::clone(&self.member.router), frame.clone());
+            let (router, job) = (Arc::clone(&self.member.router), job.clone());
             attempts -= 1;
-            let asked = async move { router.run(Kind::Own, frame).await };
-            let answer = self.block_on(asked, !request.is_repeatable());
-            match answer {
+            match self.block_on(async move { router.run(Trip::Once, job).await }, !is_repeatable) {
                 Ok((answer, index)) => {
                     return Ok((decode_answer(&answer).map_err(malformed)?, index));
                 }
@@ -87,16 +85,16 @@ impl Link {
     }
 
     /// Sends a request that continues after the deadline. Returns its answer if that arrives earlier.
-    pub(crate) fn tell(&self, request: &Request) -> Result<Vec<u8>> {
-        let (router, frame) = (Arc::clone(&self.member.router), request.encode().into());
-        let told = async move { router.run_again(Kind::Own, frame).await };
+    pub(crate) fn tell(&self, request: Request) -> Result<Vec<u8>> {
+        let (router, job) = (Arc::clone(&self.member.router), Job::Own(request.into()));
+        let told = async move { router.run(Trip::Repeated, job).await };
         let task = self.runtime.spawn(self.member.node.guarded(told));
         let (answer, _) = self.block_on(async { task.await.map_err(|_| Error::Stopped)? }, true)?;
         Ok(decode_answer(&answer).map_err(malformed)??)
     }
 
     /// Calls [`Link::ask`], and converts a refusal into an error.
-    pub(crate) fn body(&self, request: &Request) -> Result<Vec<u8>> {
+    pub(crate) fn body(&self, request: Request) -> Result<Vec<u8>> {
         Ok(self.ask(request)?.0?)
     }
 

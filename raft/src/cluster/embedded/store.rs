@@ -37,7 +37,7 @@ impl Cluster {
             return Err(slotcask::Error::Schema { table: name.to_owned(), reason }.into());
         }
         let (table, expected) = (name.to_owned(), types.clone());
-        match self.link.ask(&Request::Open { table: table.clone(), types })? {
+        match self.link.ask(Request::Open { table: table.clone(), types })? {
             (Ok(_), index) => self.link.wait_for(index)?,
             (Err(Refusal::Types(found)), _) => {
                 let what = "a map from";

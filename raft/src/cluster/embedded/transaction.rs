@@ -158,7 +158,7 @@ impl Backend {
             return Err(slotcask::Error::InTransaction.into());
         }
         let reads = self.reads.into_iter().collect();
-        match self.link.ask(&Request::Commit { reads, writes })?.0 {
+        match self.link.ask(Request::Commit { reads, writes })?.0 {
             Ok(_) => Ok(true),
             Err(Refusal::Conflict) => Ok(false),
             Err(refusal) => Err(refusal.into()),

@@ -1,13 +1,13 @@
 //! Runs transactions, lease requests and lock requests on the leader, and revokes expired leases.
 
 use crate::cluster::leader::evaluator::Evaluated;
+use crate::cluster::leader::job::Job;
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::overlay::{OWN, Rows};
 use crate::cluster::wire::request::{
     Answer, Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
 };
 use crate::consensus::field::Field;
-use bytes::Bytes;
 use slotcask::{LeaseId, Store};
 use std::time::Duration;
 
@@ -51,12 +51,20 @@ impl<'a> Batch<'a> {
 
     /// Runs requests until the batch is full, then revokes expired leases unless `keeps_leases` is set. This order lets
     /// a queued renewal save its lease.
-    pub(crate) fn run(mut self, requests: &[Bytes], keeps_leases: bool) -> Evaluated {
+    pub(crate) fn run<'j>(
+        mut self,
+        jobs: impl IntoIterator<Item = &'j Job>,
+        keeps_leases: bool,
+    ) -> Evaluated {
         let mut answers = Vec::new();
-        for request in requests {
+        for job in jobs {
             let mark = self.rows.writes.count();
-            let request = Request::decode(request).map_err(Refusal::from);
-            let answer = request.and_then(|request| self.answer(request));
+            let answer = match job {
+                Job::Own(request) => self.answer(request),
+                _ => Request::decode(&job.bytes())
+                    .map_err(Refusal::from)
+                    .and_then(|it| self.answer(&it)),
+            };
             if answer.is_err() {
                 self.rows.writes.undo(mark);
             }
@@ -91,15 +99,15 @@ impl<'a> Batch<'a> {
     }
 
     /// Runs a request. State other than the rows changes only in the last step.
-    fn answer(&mut self, request: Request) -> Answer {
+    fn answer(&mut self, request: &Request) -> Answer {
         let mut body = Vec::new();
-        match request {
+        match *request {
             Request::Barrier => {}
             Request::Digest => self.wants_digest = true,
-            Request::Open { table, types } => self.open(table, types)?,
-            Request::Commit { reads, writes } => {
+            Request::Open { ref table, ref types } => self.open(table, types)?,
+            Request::Commit { ref reads, ref writes } => {
                 reads.iter().try_for_each(|read| self.compare(read))?;
-                writes.into_iter().try_for_each(|change| self.write(change))?;
+                writes.iter().try_for_each(|change| self.write(change))?;
             }
             Request::Grant { lease, ttl_ms } => {
                 self.rows.grant(lease, ttl_ms)?;
@@ -116,8 +124,8 @@ impl<'a> Batch<'a> {
             Request::Keys(id) => {
                 self.rows.attached(id)?.iter().for_each(|key| key.write(&mut body))
             }
-            Request::Lock { table, key, holder, lease, ttl_ms } => {
-                if self.rows.expiry(&table, &key)?.is_some() {
+            Request::Lock { ref table, ref key, ref holder, lease, ttl_ms } => {
+                if self.rows.expiry(table, key)?.is_some() {
                     return Err(Refusal::Conflict);
                 }
                 self.rows.grant(lease, ttl_ms)?;
@@ -125,11 +133,8 @@ impl<'a> Batch<'a> {
                 let token = last.map_or(Ok(0), |last| u64::decode(&last))? + 1;
                 self.rows.set_own(TOKEN.into(), Some(token.encode()));
                 let life = Life { keeps: false, end: End::With(lease) };
-                self.write(Change {
-                    table,
-                    key,
-                    value: Some(Put { bytes: holder.into(), expiry: life }),
-                })?;
+                let value = Some(Put { bytes: holder.clone().into(), expiry: life });
+                self.write(&Change { table: table.clone(), key: key.clone(), value })?;
                 self.lessor.start(lease, Duration::from_millis(ttl_ms));
                 (self.term, token).write(&mut body);
             }
@@ -151,22 +156,20 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    fn open(&mut self, name: String, types: String) -> Result<(), Refusal> {
-        let table = self.rows.table(&name)?;
+    fn open(&mut self, name: &str, types: &str) -> Result<(), Refusal> {
+        let table = self.rows.table(name)?;
         if !types.is_empty() {
             if table.as_ref().is_some_and(|table| !table.info().ordered) {
-                return Err(slotcask::Error::NotOrdered { table: name }.into());
+                return Err(slotcask::Error::NotOrdered { table: name.into() }.into());
             }
             let key = [b"t", name.as_bytes()].concat();
             let known = match self.rows.get(OWN, &key)? {
                 Some(known) => Some(String::from_utf8_lossy(&known).into_owned()),
                 None if table.is_none() => None,
                 // The map may be older than the cluster.
-                None => self
-                    .rows
-                    .store
-                    .map_types(&name)?
-                    .map(|(key, value)| format!("{key} to {value}")),
+                None => {
+                    self.rows.store.map_types(name)?.map(|(key, value)| format!("{key} to {value}"))
+                }
             };
             match known {
                 Some(known) if known != types => return Err(Refusal::Types(known)),
@@ -176,7 +179,7 @@ impl<'a> Batch<'a> {
             self.check_room()?;
         }
         if table.is_none() {
-            self.rows.created.insert(name);
+            self.rows.created.insert(name.into());
         }
         Ok(())
     }
@@ -197,18 +200,18 @@ impl<'a> Batch<'a> {
         if digest == read.digest { Ok(()) } else { Err(Refusal::Conflict) }
     }
 
-    fn write(&mut self, Change { table, key, value }: Change) -> Result<(), Refusal> {
+    fn write(&mut self, Change { table, key, value }: &Change) -> Result<(), Refusal> {
         // A pair that the table refuses would stop all members.
         let bytes = value.as_ref().map_or(&[][..], |put| &put.bytes);
-        self.rows.store.open_cask(&table)?.check_pair(&key, bytes)?;
+        self.rows.store.open_cask(table)?.check_pair(key, bytes)?;
         let Some(Put { bytes, expiry: life }) = value else {
-            if self.rows.expiry(&table, &key)?.is_some() {
-                self.rows.attach(&table, &key, None)?;
-                self.rows.writes.push(table, key, None);
+            if self.rows.expiry(table, key)?.is_some() {
+                self.rows.attach(table, key, None)?;
+                self.rows.writes.push(table.clone(), key.clone(), None);
             }
             return self.check_room();
         };
-        let kept = if life.keeps { self.rows.expiry(&table, &key)? } else { None };
+        let kept = if life.keeps { self.rows.expiry(table, key)? } else { None };
         let expires_ms = match kept {
             Some(kept) => kept,
             None => {
@@ -222,11 +225,12 @@ impl<'a> Batch<'a> {
                 if let Some(deadline_ms) = expires_ms.filter(|at| !is_valid(at)) {
                     return Err(Refusal::Deadline { deadline_ms, now_ms: self.time_ms });
                 }
-                self.rows.attach(&table, &key, lease)?;
+                self.rows.attach(table, key, lease)?;
                 expires_ms
             }
         };
-        self.rows.writes.push(table, key, Some(Put { bytes, expiry: expires_ms }));
+        let put = Put { bytes: bytes.clone(), expiry: expires_ms };
+        self.rows.writes.push(table.clone(), key.clone(), Some(put));
         self.check_room()
     }
 }

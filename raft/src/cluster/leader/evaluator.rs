@@ -13,6 +13,7 @@
 use crate::cluster::Running;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::leader::batch::Batch;
+use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::queue::{Queue, Request};
 use crate::cluster::wire::message::Outcome;
@@ -74,14 +75,6 @@ pub struct Evaluated {
     pub answers: Vec<Bytes>,
     /// Writes of these requests.
     pub writes: WriteSet,
-}
-
-/// Selects the code that runs a request. All requests of a batch have the same kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Application,
-    /// Transactions, leases and locks of [`crate::Cluster`] itself.
-    Own,
 }
 
 /// Outcome of a batch.
@@ -153,7 +146,7 @@ impl Evaluator {
     /// # Errors
     /// [`Error::NotLeader`]: the request had no effect. [`Error::Consensus`]: it may have been applied, or may still be.
     pub async fn ask(&self, request: Bytes) -> Result<Bytes> {
-        match self.queue.submit(Kind::Application, request).await.unwrap_or(Outcome::Unknown) {
+        match self.queue.submit(Job::Application(request)).await.unwrap_or(Outcome::Unknown) {
             Outcome::Done(answer, _) => Ok(answer),
             Outcome::NotDone => Err(Error::NotLeader { leader: self.node.state().leader }),
             Outcome::DiskLow => Err(Error::DiskLow),
@@ -162,14 +155,17 @@ impl Evaluator {
     }
 
     /// Starts a request of any member. Dropping the receiver cancels a request that has not run yet.
-    pub(crate) fn submit(self: &Arc<Self>, kind: Kind, bytes: Bytes) -> oneshot::Receiver<Outcome> {
+    pub(crate) fn submit(self: &Arc<Self>, job: Job) -> oneshot::Receiver<Outcome> {
         let evaluator = Arc::clone(self);
-        if kind == Kind::Own && bytes[..] == [READ_INDEX] {
-            return beside(self.node.guarded(async move { evaluator.read_index().await }));
-        }
-        let read = if kind == Kind::Application { self.application.read(&bytes) } else { None };
+        let read = match &job {
+            Job::Encoded(bytes) if bytes[..] == [READ_INDEX] => {
+                return beside(self.node.guarded(async move { evaluator.read_index().await }));
+            }
+            Job::Application(bytes) => self.application.read(bytes),
+            _ => None,
+        };
         let Some((read, term)) = read.and_then(|read| Some((read, self.node.leads_in()?))) else {
-            return self.queue.submit(kind, bytes);
+            return self.queue.submit(job);
         };
         // As in a batch, a panic of the application fails only the request. A client could otherwise stop each leader in turn.
         beside(async move {
@@ -313,12 +309,14 @@ impl Evaluator {
         let mut writes = machine.removals(time_ms, if may_write { REMOVALS_SIZE } else { 0 });
         // The room is constant, so that the size limit of a write set does not depend on how many values expire.
         let room = self.room();
-        let requests: Vec<Bytes> = batch.iter().map(|request| request.bytes.clone()).collect();
+        let jobs = batch.iter().map(|request| &request.job);
         let run = || match kind {
-            Kind::Application if requests.is_empty() => Evaluated::default(),
-            Kind::Application => self.application.run(&store, &requests, room),
+            Kind::Application if batch.is_empty() => Evaluated::default(),
+            Kind::Application => {
+                self.application.run(&store, &jobs.map(Job::bytes).collect::<Vec<_>>(), room)
+            }
             Kind::Own => Batch::new(&store, &mut leading.lessor, (head.term, time_ms), room)
-                .run(&requests, !may_write),
+                .run(jobs, !may_write),
         };
         let began = Instant::now();
         let run = || driven::ahead(time_ms, || driven::opening(run));

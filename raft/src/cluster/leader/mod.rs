@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod evaluator;
+pub(crate) mod job;
 pub(crate) mod lessor;
 pub(crate) mod overlay;
 mod queue;

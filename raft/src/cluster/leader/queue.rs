@@ -1,8 +1,8 @@
 //! Requests that wait for the evaluator of the leader.
 
-use crate::cluster::leader::evaluator::{Kind, PATIENCE};
+use crate::cluster::leader::evaluator::PATIENCE;
+use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::wire::message::Outcome;
-use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const REQUESTS_LEN: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Request {
-    pub bytes: Bytes,
+    pub job: Job,
     pub until: Instant,
     answer: Option<oneshot::Sender<Outcome>>,
 }
@@ -54,9 +54,9 @@ impl Drop for Refusing<'_> {
 }
 
 impl Queue {
-    pub(crate) fn submit(&self, kind: Kind, bytes: Bytes) -> oneshot::Receiver<Outcome> {
-        let (answer, receiver) = oneshot::channel();
-        let mut request = Request { bytes, until: Instant::now() + PATIENCE, answer: Some(answer) };
+    pub(crate) fn submit(&self, job: Job) -> oneshot::Receiver<Outcome> {
+        let ((answer, receiver), kind) = (oneshot::channel(), job.kind());
+        let mut request = Request { job, until: Instant::now() + PATIENCE, answer: Some(answer) };
         let mut waiting = self.waiting.lock();
         if waiting.refusals > 0 {
             request.answer(Outcome::NotDone);
@@ -116,7 +116,7 @@ impl Queue {
         while batch.len() < count_max && len < REQUESTS_LEN {
             let Some(request) = waiting.requests[kind as usize].pop_front() else { break };
             if request.answer.as_ref().is_some_and(|answer| !answer.is_closed()) {
-                len += request.bytes.len();
+                len += request.job.len();
                 batch.push(request);
             }
         }

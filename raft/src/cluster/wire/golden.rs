@@ -4,7 +4,7 @@
 use crate::cluster::change::Change;
 use crate::cluster::copies::Copies;
 use crate::cluster::leader::batch::Batch;
-use crate::cluster::leader::evaluator::Kind;
+use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::wire::message::{Answer, Claim, Hello, Message, Outcome, Probed};
 use crate::cluster::wire::request::{self as own, End, Life, Place, Put, Read, Refusal};
@@ -269,9 +269,11 @@ fn entry_and_answers_of_an_embedded_batch() {
         own::Request::Renew(lease(7)),
         own::Request::Revoke(lease(7)),
     ];
-    let requests = requests.map(|request| request.encode().into());
-    let mut lessor = Lessor::of(&store).unwrap();
-    let batch = Batch::new(&store, &mut lessor, (HEAD.term, HEAD.time_ms), 1 << 20);
-    let evaluated = batch.run(&requests, false);
-    compare("batch", evaluated.answers.into_iter().chain([evaluated.writes.encode(HEAD)]));
+    let forwarded = requests.clone().map(|it| Job::Encoded(it.encode().into()));
+    for jobs in [forwarded, requests.map(|it| Job::Own(it.into()))] {
+        let mut lessor = Lessor::of(&store).unwrap();
+        let batch = Batch::new(&store, &mut lessor, (HEAD.term, HEAD.time_ms), 1 << 20);
+        let evaluated = batch.run(&jobs, false);
+        compare("batch", evaluated.answers.into_iter().chain([evaluated.writes.encode(HEAD)]));
+    }
 }

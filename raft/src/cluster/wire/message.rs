@@ -2,7 +2,7 @@
 
 use crate::cluster::change::Change;
 use crate::cluster::copies::Copies;
-use crate::cluster::leader::evaluator::Kind;
+use crate::cluster::leader::job::Kind;
 use crate::consensus::field::{Field, field, fields, kinds};
 use crate::store::Digest;
 use bytes::Bytes;
