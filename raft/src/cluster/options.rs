@@ -1,6 +1,7 @@
 //! Options of a member.
 
 use crate::cluster::broadcast::Listener;
+use crate::cluster::leader::application::Route;
 use crate::cluster::stores::OnRestore;
 use crate::consensus::NodeConfig;
 use crate::error::Result;
@@ -53,6 +54,7 @@ pub struct ClusterOptions {
     pub(crate) founding_delay: Duration,
     pub(crate) connections_max: usize,
     pub(crate) on_restore: OnRestore,
+    pub(crate) route: Option<Route>,
 }
 
 impl ClusterOptions {
@@ -74,6 +76,7 @@ impl ClusterOptions {
             // Room for two entries of the maximum size, both in the log and in the store.
             disk_reserve: 128 << 20,
             clock: None,
+            route: None,
             founding_delay: FOUNDING_DELAY,
             connections_max: 256,
             on_restore: |_| Ok(()),
@@ -138,6 +141,14 @@ impl ClusterOptions {
     #[must_use]
     pub fn on_broadcast(mut self, hear: impl Fn(&[u8]) + Send + Sync + 'static) -> Self {
         self.listener = Listener(Arc::new(hear));
+        self
+    }
+
+    /// Sends the requests of [`Cluster::run`](crate::Cluster::run) that have the route's tag to its extension, instead of
+    /// the application. All members need the same route. Replaces an earlier one.
+    #[must_use]
+    pub fn route(mut self, route: Route) -> Self {
+        self.route = Some(route);
         self
     }
 

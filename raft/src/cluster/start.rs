@@ -7,7 +7,8 @@ use crate::cluster::copies::COUNTS_MAX;
 use crate::cluster::embedded::link::Link;
 use crate::cluster::gate::Gate;
 use crate::cluster::identity::Identity;
-use crate::cluster::leader::evaluator::{Application, Evaluator};
+use crate::cluster::leader::application::Application;
+use crate::cluster::leader::evaluator::Evaluator;
 use crate::cluster::member::Member;
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::peers::{Peers, Wires};
@@ -141,6 +142,7 @@ pub(crate) fn start(
     env.entropy.fill(&mut run);
     let clocks = Arc::new(Clocks::new(identity.id, Arc::clone(&env.clock)));
     let (run, agreed) = (u64::from_le_bytes(run), Some(Arc::clone(&clocks)));
+    let application = (application, options.route.clone());
     let evaluator =
         Evaluator::of_member(Arc::clone(&node), application, run, agreed, options.disk_reserve);
     let inside = runtime.enter();

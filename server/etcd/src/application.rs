@@ -8,7 +8,7 @@ use slotcask::Store;
 use slotcask_io::{Clock, Env, OsOptions};
 use slotcask_mvcc::wire::{Command, Empty, Outcome, Reply, Request};
 use slotcask_mvcc::{BatchContext, Error, Machine, Renewal, Renewals, Result, State, View};
-use slotcask_raft::cluster::{Application, Cluster, Evaluated, Running};
+use slotcask_raft::cluster::{Application, Cluster, Evaluated, Extension, Route, Running};
 use slotcask_raft::store::WriteSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -38,10 +38,6 @@ const fn is_cleanup(command: &Command) -> bool {
     matches!(command, Alarm(_) | Barrier(_) | Compact(_) | Delete(_) | Revoke(_) | Tick(_))
 }
 
-fn is_command(request: &Bytes) -> bool {
-    request.starts_with(TAG)
-}
-
 fn decode(request: &Bytes) -> Option<Command> {
     Request::decode(request.slice(TAG.len()..)).ok()?.command
 }
@@ -64,10 +60,9 @@ fn outcome_of(error: Error) -> Outcome {
     Outcome { reply: Some(reply), ..Outcome::default() }
 }
 
-/// The cluster application that serves etcd's API. Every member must run it, even without a port for that API. Requests
-/// that do not begin with the bytes `\xe7etcd` go to the wrapped application, and share batches with the etcd commands.
-pub struct Routed {
-    other: Arc<dyn Application>,
+/// Runs etcd's commands on the leader of a cluster. Every member must have its [route](EtcdExtension::route), even
+/// without a port for etcd's API.
+pub struct EtcdExtension {
     machine: Mutex<Machine>,
     renewals: Renewals,
     readers: Arc<Semaphore>,
@@ -75,25 +70,34 @@ pub struct Routed {
     clock: Arc<dyn Clock>,
 }
 
-impl Routed {
-    /// Creates the application. It evaluates no command before [`Routed::attach`].
-    pub fn new(other: Arc<dyn Application>) -> Arc<Self> {
+impl EtcdExtension {
+    /// Creates the extension.
+    #[must_use]
+    pub fn new() -> Arc<Self> {
         let clock = Env::system(OsOptions::default()).clock;
         let machine = Machine::default();
         let (renewals, machine) = (machine.renewals(), Mutex::new(machine));
         let readers = Arc::new(Semaphore::new(READERS));
-        Arc::new(Self { other, machine, renewals, readers, cluster: OnceLock::new(), clock })
+        Arc::new(Self { machine, renewals, readers, cluster: OnceLock::new(), clock })
     }
 
-    /// Connects this application to the member that was started with it. Stop the member before its last reference is
+    /// The route for [`ClusterOptions::route`](slotcask_raft::ClusterOptions::route). Its tag is `\xe7etcd`.
+    #[must_use]
+    pub fn route(self: &Arc<Self>) -> Route {
+        Route::new(TAG, self.clone())
+    }
+
+    /// Connects this extension to the member that was started with it. Stop the member before its last reference is
     /// dropped.
     pub fn attach(&self, cluster: &Arc<Cluster>) {
         self.cluster.get_or_init(|| Arc::downgrade(cluster));
     }
+}
 
+impl Extension for EtcdExtension {
     /// Renews a lease beside the batches, which a long script may hold up for more than the lease's time to live. Returns
     /// `None` for other requests.
-    fn renew(&self, request: &Bytes) -> Option<Running> {
+    fn read(&self, request: &Bytes) -> Option<Running> {
         let short = Some(request).filter(|it| it.len() <= RENEWAL_LEN_MAX);
         let Command::Renew(lease) = decode(short?)? else { return None };
         let cluster = self.cluster.get()?.upgrade()?;
@@ -111,25 +115,25 @@ impl Routed {
         }))
     }
 
-    /// Evaluates commands, and adds their writes to those of the other application.
-    fn evaluate(
+    fn run(
         &self,
         (store, term): (&Store, u64),
         requests: &[Bytes],
         set: &mut WriteSet,
         room: usize,
-    ) -> Result<Vec<Outcome>> {
-        let commands: Option<Vec<_>> =
-            requests.iter().filter(|it| is_command(it)).map(decode).collect();
-        let unknown = || Error::Store("a member of another release sent a command".to_owned());
+    ) -> Vec<Bytes> {
+        let refuse = |error| vec![outcome_of(error).encode_to_vec().into(); requests.len()];
+        let Some(commands) = requests.iter().map(decode).collect::<Option<Vec<_>>>() else {
+            return refuse(Error::Store("a member of another release sent a command".to_owned()));
+        };
         let room = room.saturating_sub(set.size() + NAMES_LEN);
         let (now, is_shared) = (self.clock.monotonic(), !set.is_empty());
-        let commands = commands.ok_or_else(unknown)?;
-        let (outcomes, writes) = self.machine.lock().run(
-            &Stored::open(store)?,
-            &commands,
-            BatchContext { term, now, room, is_shared },
-        )?;
+        let context = BatchContext { term, now, room, is_shared };
+        let run = |tables| self.machine.lock().run(&tables, &commands, context);
+        let (outcomes, writes) = match Stored::open(store).and_then(run) {
+            Ok(evaluated) => evaluated,
+            Err(error) => return refuse(error),
+        };
         let mut last = None;
         for (table, key, value) in writes.iter() {
             if last.replace(table) != Some(table) {
@@ -143,47 +147,49 @@ impl Routed {
         if !is_shared && commands.iter().all(is_cleanup) {
             set.mark_as_cleanup();
         }
-        Ok(outcomes)
+        outcomes.iter().map(|outcome| outcome.encode_to_vec().into()).collect()
+    }
+}
+
+/// An application with an [`EtcdExtension`] around it. Requests that do not begin with the bytes `\xe7etcd` go to the
+/// wrapped application, and share batches with the etcd commands.
+pub struct Routed {
+    other: Arc<dyn Application>,
+    etcd: Arc<EtcdExtension>,
+    route: Route,
+}
+
+impl Routed {
+    /// Creates the application. It evaluates no command before [`Routed::attach`].
+    pub fn new(other: Arc<dyn Application>) -> Arc<Self> {
+        let etcd = EtcdExtension::new();
+        Arc::new(Self { other, route: etcd.route(), etcd })
+    }
+
+    /// As [`EtcdExtension::attach`].
+    pub fn attach(&self, cluster: &Arc<Cluster>) {
+        self.etcd.attach(cluster);
     }
 }
 
 impl Application for Routed {
     fn read(&self, request: &Bytes) -> Option<Running> {
-        if is_command(request) { self.renew(request) } else { self.other.read(request) }
+        if self.route.takes(request) { self.etcd.read(request) } else { self.other.read(request) }
     }
 
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {
-        if !requests.iter().any(is_command) {
+        if !requests.iter().any(|request| self.route.takes(request)) {
             return self.other.run(store, requests, room);
         }
-        let Some(term) = self.cluster.get().and_then(Weak::upgrade).map(|it| it.status().term)
-        else {
-            return Evaluated::default();
-        };
-        let others: Vec<Bytes> = requests.iter().filter(|it| !is_command(it)).cloned().collect();
-        let mut evaluated = match others.is_empty() {
-            true => Evaluated::default(),
-            false => self.other.run(store, &others, room),
-        };
-        // The batch ends before the first request that the other application did not answer.
-        let mut places = requests.iter().enumerate().filter(|(_, it)| !is_command(it));
-        let end = places.nth(evaluated.answers.len()).map_or(requests.len(), |(at, _)| at);
-        let requests = &requests[..end];
-        if !requests.iter().any(is_command) {
-            return evaluated;
-        }
-        let (outcomes, instead) =
-            match self.evaluate((store, term), requests, &mut evaluated.writes, room) {
-                Ok(outcomes) => (outcomes, outcome_of(Error::Changed)),
-                Err(error) => (Vec::new(), outcome_of(error)),
-            };
-        let instead = std::iter::repeat(instead);
-        let mut ours =
-            outcomes.into_iter().chain(instead).map(|it| Bytes::from(it.encode_to_vec()));
-        let mut theirs = std::mem::take(&mut evaluated.answers).into_iter();
-        let answer = |request| if is_command(request) { ours.next() } else { theirs.next() };
-        evaluated.answers = requests.iter().map_while(answer).collect();
-        evaluated
+        let term = self.etcd.cluster.get().and_then(Weak::upgrade).map(|it| it.status().term);
+        let run = |term| self.route.run(&*self.other, (store, term), requests, room);
+        term.map(run).unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for EtcdExtension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EtcdExtension").finish_non_exhaustive()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The gRPC API of etcd 3.5 on a store or on a cluster.
 //!
 //! [`Etcd`] serves connections. Writes go to one evaluator: the `writer` of a single server, or the leader of a cluster through
-//! [`Routed`]. The `hub` publishes each durable state to readers and watchers, which run on the client's own member.
+//! [`EtcdExtension`]. The `hub` publishes each durable state to readers and watchers, which run on the client's own member.
 
 #![forbid(unsafe_code)]
 
@@ -29,7 +29,7 @@ mod writer;
 pub use crate::bench as load;
 pub use client::Client;
 // For the fuzz targets.
-pub use application::Routed;
+pub use application::{EtcdExtension, Routed};
 #[doc(hidden)]
 pub use grpc::parse_timeout;
 pub use http::Page;

@@ -76,7 +76,8 @@ impl Etcd {
         Self::start(Arc::new(service), move || writer.serve(jobs))
     }
 
-    /// Serves a member of a cluster whose application is [`crate::Routed`]. Must be called within a runtime of tokio.
+    /// Serves a member of a cluster that has an [`crate::EtcdExtension`], or runs [`crate::Routed`]. Must be
+    /// called within a runtime of tokio.
     ///
     /// # Errors
     /// As [`Etcd::single`].

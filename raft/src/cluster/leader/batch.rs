@@ -1,6 +1,6 @@
 //! Runs transactions, lease requests and lock requests on the leader, and revokes expired leases.
 
-use crate::cluster::leader::evaluator::Evaluated;
+use crate::cluster::leader::application::Evaluated;
 use crate::cluster::leader::job::Job;
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::overlay::{OWN, Rows};

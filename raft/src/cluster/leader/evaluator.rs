@@ -10,8 +10,8 @@
 //!
 //! Read indexes, and requests that the application answers with [`Application::read`], bypass the batches.
 
-use crate::cluster::Running;
 use crate::cluster::clocks::Clocks;
+use crate::cluster::leader::application::{Application, Evaluated, Route};
 use crate::cluster::leader::batch::Batch;
 use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::leader::lessor::Lessor;
@@ -24,7 +24,7 @@ use crate::error::{Error, Result};
 use crate::store::{Head, Stamp, TableMachine, WriteSet};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use slotcask::{Store, driven};
+use slotcask::driven;
 use slotcask_format::mutants;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -47,36 +47,6 @@ const REMOVALS_SIZE: usize = 512 << 10;
 /// Bytes reserved for the header of an entry.
 const ROOM_FOR_HEAD: usize = 64;
 
-/// Runs the requests of a cluster's clients. Every member has an application, but only the leader calls it.
-pub trait Application: Send + Sync + 'static {
-    /// Runs requests in order. Each request sees the writes of the earlier ones. `store` refuses writes: put all
-    /// changes into [`Evaluated::writes`], whose size must not exceed `room`. On the calling thread, the store's clock
-    /// shows the time of the batch.
-    ///
-    /// The method may answer only the first requests; the rest are passed again once the writes are applied. If the
-    /// method answers no request, all requests are retried after a short pause. The same requests may also be passed
-    /// again if the result could not be used.
-    fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated;
-
-    /// Offers a request that has reached the leader, before it is queued for [`Application::run`]. If the request changes
-    /// nothing, the application may return a future for its answer, which reads with [`Cluster::read`](crate::Cluster::read).
-    /// The request then neither waits for batches nor delays them. After an error, it is offered again.
-    ///
-    /// The method and the future run on the member's tokio runtime, and must not block it. Default: `None`.
-    fn read(&self, _request: &Bytes) -> Option<Running> {
-        None
-    }
-}
-
-/// Result of [`Application::run`].
-#[derive(Debug, Default)]
-pub struct Evaluated {
-    /// Answers to the first requests, in order.
-    pub answers: Vec<Bytes>,
-    /// Writes of these requests.
-    pub writes: WriteSet,
-}
-
 /// Outcome of a batch.
 #[derive(Debug, PartialEq, Eq)]
 enum Fate {
@@ -92,6 +62,7 @@ enum Fate {
 pub struct Evaluator {
     node: Arc<Node<TableMachine>>,
     application: Arc<dyn Application>,
+    route: Option<Route>,
     pub(crate) queue: Queue,
     /// Held while a batch runs, and during a leadership transfer.
     pub(crate) turn: tokio::sync::Mutex<()>,
@@ -127,18 +98,18 @@ impl Evaluator {
         application: Arc<dyn Application>,
         run: u64,
     ) -> Arc<Self> {
-        Self::of_member(node, application, run, None, 0)
+        Self::of_member(node, (application, None), run, None, 0)
     }
 
     pub(crate) fn of_member(
         node: Arc<Node<TableMachine>>,
-        application: Arc<dyn Application>,
+        (application, route): (Arc<dyn Application>, Option<Route>),
         run: u64,
         clocks: Option<Arc<Clocks>>,
         disk_reserve: u64,
     ) -> Arc<Self> {
         let (queue, turn, space) = Default::default();
-        Arc::new(Self { node, application, queue, turn, run, clocks, disk_reserve, space })
+        Arc::new(Self { node, application, route, queue, turn, run, clocks, disk_reserve, space })
     }
 
     /// Runs a request if this member leads.
@@ -161,7 +132,10 @@ impl Evaluator {
             Job::Encoded(bytes) if bytes[..] == [READ_INDEX] => {
                 return beside(self.node.guarded(async move { evaluator.read_index().await }));
             }
-            Job::Application(bytes) => self.application.read(bytes),
+            Job::Application(bytes) => match &self.route {
+                Some(route) if route.takes(bytes) => route.extension.read(bytes),
+                _ => self.application.read(bytes),
+            },
             _ => None,
         };
         let Some((read, term)) = read.and_then(|read| Some((read, self.node.leads_in()?))) else {
@@ -313,7 +287,19 @@ impl Evaluator {
         let run = || match kind {
             Kind::Application if batch.is_empty() => Evaluated::default(),
             Kind::Application => {
-                self.application.run(&store, &jobs.map(Job::bytes).collect::<Vec<_>>(), room)
+                let requests: Vec<_> = jobs.map(Job::bytes).collect();
+                let context = (&store, head.term);
+                match &self.route {
+                    Some(route) if requests.iter().all(|request| route.takes(request)) => {
+                        let mut writes = WriteSet::new();
+                        let answers = route.extension.run(context, &requests, &mut writes, room);
+                        Evaluated { answers, writes }
+                    }
+                    Some(route) if requests.iter().any(|request| route.takes(request)) => {
+                        route.run(&*self.application, context, &requests, room)
+                    }
+                    _ => self.application.run(&store, &requests, room),
+                }
             }
             Kind::Own => Batch::new(&store, &mut leading.lessor, (head.term, time_ms), room)
                 .run(jobs, !may_write),
