@@ -7,7 +7,7 @@ use crate::serve::descriptors::{self, Port};
 use crate::serve::restored::advance_counters;
 use crate::serve::role::Role;
 use slotcask::{Options, Store};
-use slotcask_etcd::Routed;
+use slotcask_etcd::EtcdExtension;
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
 use slotcask_raft::{Error, RaftLogConfig};
@@ -169,13 +169,14 @@ impl Member {
             options = options.label(cluster_info::SENTINEL, address.to_string());
         }
         let start = Instant::now();
-        let routed = Routed::new(self.commands.clone());
+        let etcd = EtcdExtension::new();
+        let options = options.route(etcd.route());
         loop {
-            match Cluster::start(&args.dir, &options, routed.clone()) {
+            match Cluster::start(&args.dir, &options, self.commands.clone()) {
                 Err(Error::Locked { .. }) if start.elapsed() < wait => {
                     std::thread::sleep(AGAIN_AFTER);
                 }
-                started => return started.map(Arc::new).inspect(|it| routed.attach(it)),
+                started => return started.map(Arc::new).inspect(|it| etcd.attach(it)),
             }
         }
     }
