@@ -4,6 +4,7 @@ mod commit;
 mod conversion;
 
 pub use crate::guard::{guarded, opening, writing};
+pub use crate::lock::LockLeases;
 pub use commit::{RowWrite, commit};
 pub use conversion::{begin_epoch_above, is_restored, move_maps_to_casks};
 

@@ -64,7 +64,7 @@ impl Lock {
         match put {
             Ok(Some(write)) => {
                 let token = self.table.store.token_of(write);
-                Ok(Some(Held { leases, lease, token, is_released: false }))
+                Ok(Some(Held::new(leases, lease, token)))
             }
             // Another caller was faster, or the write failed. Revoke the lease in both cases: a failed write may still
             // have created the key.
@@ -111,17 +111,38 @@ impl Lock {
     }
 }
 
+/// The leases behind a [`Held`]: those of a store, or those of a cluster.
+pub trait LockLeases {
+    /// Error of a renewal or a release.
+    type Error;
+
+    /// Renews a lease, and returns its time to live.
+    fn renew(&self, lease: LeaseId) -> std::result::Result<Duration, Self::Error>;
+
+    /// Ends a lease.
+    fn release(&self, lease: LeaseId) -> std::result::Result<(), Self::Error>;
+
+    /// Ends the lease of a dropped lock without a long wait, and logs a failure.
+    fn abandon(&self, lease: LeaseId);
+}
+
 /// An acquired lock. Dropping it releases the lock.
 #[derive(Debug)]
 #[must_use = "the lock is released when this is dropped"]
-pub struct Held {
-    leases: Leases,
+pub struct Held<L: LockLeases = Leases> {
+    leases: L,
     lease: LeaseId,
     token: FencingToken,
     is_released: bool,
 }
 
-impl Held {
+impl<L: LockLeases> Held<L> {
+    /// Guards the lock whose key is attached to `lease`.
+    #[doc(hidden)]
+    pub const fn new(leases: L, lease: LeaseId, token: FencingToken) -> Self {
+        Self { leases, lease, token, is_released: false }
+    }
+
     /// The token to send with each access to the protected resource.
     #[must_use]
     pub const fn token(&self) -> FencingToken {
@@ -138,27 +159,42 @@ impl Held {
     ///
     /// # Errors
     /// [`Error::NoSuchLease`]: the lock is lost, and another holder may have it.
-    pub fn keep_alive(&self) -> Result<Duration> {
-        self.leases.keep_alive(self.lease)
+    pub fn keep_alive(&self) -> std::result::Result<Duration, L::Error> {
+        self.leases.renew(self.lease)
     }
 
     /// Releases the lock. The lock is free when this returns.
     ///
     /// # Errors
     /// The errors of [`Leases::revoke`]. [`Error::NoSuchLease`] means that the lock was already lost.
-    pub fn release(mut self) -> Result<()> {
+    pub fn release(mut self) -> std::result::Result<(), L::Error> {
         self.is_released = true;
-        self.leases.revoke(self.lease)
+        self.leases.release(self.lease)
     }
 }
 
-impl Drop for Held {
+impl<L: LockLeases> Drop for Held<L> {
     fn drop(&mut self) {
-        if self.is_released {
-            return;
+        if !self.is_released {
+            self.leases.abandon(self.lease);
         }
+    }
+}
+
+impl LockLeases for Leases {
+    type Error = Error;
+
+    fn renew(&self, lease: LeaseId) -> Result<Duration> {
+        self.keep_alive(lease)
+    }
+
+    fn release(&self, lease: LeaseId) -> Result<()> {
+        self.revoke(lease)
+    }
+
+    fn abandon(&self, lease: LeaseId) {
         // No caller learns the result, so waiting for followers would only delay the drop.
-        match self.leases.revoke_here(self.lease) {
+        match self.revoke_here(lease) {
             Ok(()) | Err(Error::NoSuchLease { .. } | Error::Closed | Error::Forked) => {}
             Err(error) => {
                 tracing::warn!(%error, "could not release a lock; its lease has ended, and the store removes the key later")
