@@ -4,86 +4,35 @@ use crate::position::Position;
 use crate::scope::{KeyRange, Routing};
 use std::sync::Arc;
 
-/// An event and its position.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Event {
-    /// Position after this event. A watch that starts from this position continues with the next event.
-    pub position: Position,
-    /// Time at which the change became durable, in milliseconds since 1970 by the clock of the watched node; 0 for
-    /// events that are not changes.
-    pub time_ms: u64,
-    /// More events of the same atomic batch follow.
-    pub more: bool,
-    /// Kind of event.
-    pub kind: EventKind,
-    /// Placement of keys on shards, for [`Event::removes`].
-    pub(crate) routing: Option<(Routing, u8)>,
-}
-
-/// Kind of event.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum EventKind {
-    /// The watch has begun and reports all later writes. This is the first event of every watch.
-    Created,
-    /// A key has a new value.
-    Put {
-        /// The key that was written.
-        key: Arc<[u8]>,
-        /// The new value.
-        value: Arc<[u8]>,
-        /// Expiry time, in milliseconds since 1970.
-        deadline_ms: Option<u64>,
-        /// The previous value.
-        previous: Previous,
-    },
-    /// A key was deleted.
-    Delete {
-        /// The deleted key.
-        key: Arc<[u8]>,
-        /// The previous value.
-        previous: Previous,
-    },
-    /// The value of a key expired and was removed.
-    Expire {
-        /// The expired key.
-        key: Arc<[u8]>,
-        /// The value that expired.
-        previous: Previous,
-    },
-    /// A row was evicted from a table that serves as a cache.
-    Evict {
-        /// The evicted key.
-        key: Arc<[u8]>,
-        /// The evicted value.
-        previous: Previous,
-    },
-    /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among
-    /// them.
-    ExpireUnnamed {
-        /// Number of these values.
-        count: usize,
-    },
-    /// A range of keys was deleted. Each affected shard reports its own part; see [`Event::removes`].
-    DeleteRange {
-        /// Range given to the delete.
-        range: KeyRange,
-    },
-    /// The table was cleared. Each shard reports its own part; see [`Event::removes`].
-    Clear,
-    /// All changes up to this position have been reported.
-    Progress,
-    /// The watch has ended because it fell behind: its next changes are no longer in the log or its kept history.
-    Compacted {
-        /// Oldest position from which a watch can start. Earlier changes are lost to this watch.
-        oldest: Position,
-    },
-    /// The watch has ended.
-    Canceled {
-        /// Why the watch has ended.
-        reason: CancelReason,
-    },
+crate::event_types! {
+    Position, CancelReason,
+    fields {
+        /// Placement of keys on shards, for [`Event::removes`].
+        pub(crate) routing: Option<(Routing, u8)>,
+    }
+    kinds {
+        /// A row was evicted from a table that serves as a cache.
+        Evict {
+            /// The evicted key.
+            key: Arc<[u8]>,
+            /// The evicted value.
+            previous: Previous,
+        },
+        /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among
+        /// them.
+        ExpireUnnamed {
+            /// Number of these values.
+            count: usize,
+        },
+        /// A range of keys was deleted. Each affected shard reports its own part; see [`Event::removes`].
+        DeleteRange {
+            /// Range given to the delete.
+            range: KeyRange,
+        },
+        /// All changes up to this position have been reported.
+        Progress,
+    }
+    keyed { Evict }
 }
 
 /// Reason for the end of a watch.
@@ -123,18 +72,6 @@ pub enum Previous {
 }
 
 impl Event {
-    /// Key of the event, if it concerns a single key.
-    #[must_use]
-    pub fn key(&self) -> Option<&[u8]> {
-        match &self.kind {
-            EventKind::Put { key, .. }
-            | EventKind::Delete { key, .. }
-            | EventKind::Expire { key, .. }
-            | EventKind::Evict { key, .. } => Some(key),
-            _ => None,
-        }
-    }
-
     /// True if the event removes `key`. A range delete or a clear removes only the keys of the reporting shard; a key
     /// of another shard may have been written since.
     #[must_use]
@@ -149,12 +86,6 @@ impl Event {
             EventKind::Clear => is_there(),
             _ => false,
         }
-    }
-
-    /// True for the last event of a watch.
-    #[must_use]
-    pub const fn is_last(&self) -> bool {
-        matches!(self.kind, EventKind::Compacted { .. } | EventKind::Canceled { .. })
     }
 }
 

@@ -11,6 +11,7 @@ mod catch_up;
 mod change;
 mod error;
 mod event;
+mod event_types;
 mod hub;
 mod intervals;
 mod position;
