@@ -6,6 +6,7 @@ use crate::cluster::watch::Watch;
 use crate::cluster::wire::request::{Refusal, Request};
 use crate::consensus::field::Field;
 use crate::error::{Error, Result};
+use slotcask::driven::LockLeases;
 use slotcask::{AsKey, FencingToken, Lease, LeaseId, LeasedKey};
 use slotcask_format::bytes::Reader;
 use slotcask_typed::ReadRows;
@@ -160,8 +161,8 @@ impl Lock {
         Self { table: map.table().clone(), key: key.to_bytes(), ttl, timeout: TIMEOUT }
     }
 
-    /// Limits the time of [`Lock::try_acquire`], [`Lock::holder`], [`Held::keep_alive`] and [`Held::release`]. Default: 10
-    /// seconds.
+    /// Limits the time of [`Lock::try_acquire`], [`Lock::holder`], and of the renewal and release of a [`Held`]. Default:
+    /// 10 seconds.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -195,7 +196,7 @@ impl Lock {
         let (term, sequence) = <(u64, u64)>::decode(&body).map_err(malformed)?;
         let token = FencingToken { epoch: u32::try_from(term).unwrap_or(u32::MAX), sequence };
         let leases = Leases::new(link.clone()).timeout(self.timeout);
-        Ok(Some(Held { leases, lease, token, is_released: false }))
+        Ok(Some(Held::new(leases, lease, token)))
     }
 
     /// Acquires the lock, waiting up to `timeout` for it to be free and for the cluster to have a leader. Waiting
@@ -236,53 +237,21 @@ impl Lock {
 }
 
 /// An acquired lock. Dropping it releases the lock; after half a second, the release continues in the background.
-#[derive(Debug)]
-#[must_use = "the lock is released when this is dropped"]
-pub struct Held {
-    leases: Leases,
-    lease: LeaseId,
-    token: FencingToken,
-    is_released: bool,
-}
+pub type Held = slotcask::Held<Leases>;
 
-impl Held {
-    /// The token to send with each access to the protected resource.
-    #[must_use]
-    pub const fn token(&self) -> FencingToken {
-        self.token
+impl LockLeases for Leases {
+    type Error = Error;
+
+    fn renew(&self, lease: LeaseId) -> Result<Duration> {
+        self.keep_alive(lease)
     }
 
-    /// The lease of the lock. Other keys that are attached to it are removed when the lock is released or lost.
-    #[must_use]
-    pub const fn lease(&self) -> LeaseId {
-        self.lease
+    fn release(&self, lease: LeaseId) -> Result<()> {
+        self.revoke(lease)
     }
 
-    /// Renews the lock for its whole time to live, and returns that time.
-    ///
-    /// # Errors
-    /// [`slotcask::Error::NoSuchLease`]: the lock is lost, and another holder may have it.
-    pub fn keep_alive(&self) -> Result<Duration> {
-        self.leases.keep_alive(self.lease)
-    }
-
-    /// Releases the lock. It is free when this returns.
-    ///
-    /// # Errors
-    /// As [`Leases::revoke`]. [`slotcask::Error::NoSuchLease`]: the lock was lost before.
-    pub fn release(mut self) -> Result<()> {
-        self.is_released = true;
-        self.leases.revoke(self.lease)
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        if self.is_released {
-            return;
-        }
-        let link = self.leases.link.within(self.leases.timeout.min(ATTEMPT_TIME));
-        match link.tell(Request::Revoke(self.lease)) {
+    fn abandon(&self, lease: LeaseId) {
+        match self.link.within(self.timeout.min(ATTEMPT_TIME)).tell(Request::Revoke(lease)) {
             Ok(_) | Err(Error::Stopped | Error::Store(slotcask::Error::NoSuchLease { .. })) => {}
             Err(error) => {
                 tracing::warn!(%error, "a lock is not released yet; at the latest it ends with its lease")
