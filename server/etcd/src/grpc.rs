@@ -35,12 +35,6 @@ pub(crate) struct Flow<T, E> {
     later: Option<mpsc::Receiver<Result<Vec<T>, E>>>,
 }
 
-impl<T, E> Flow<T, E> {
-    fn of(group: Vec<T>) -> Self {
-        Self { group: group.into_iter(), later: None }
-    }
-}
-
 impl<T, E> Unpin for Flow<T, E> {}
 
 impl<T, E> Stream for Flow<T, E> {
@@ -75,6 +69,33 @@ impl Encoded {
         bytes.put_u32(len as u32);
         response.encode_raw(&mut bytes);
         Self(bytes.into())
+    }
+}
+
+/// The response to a call with one request: a message, or an [`Encoded`] one.
+pub(crate) trait Single: 'static {
+    /// The message that tonic encodes.
+    type Message: Wire;
+
+    fn respond(self) -> tonic::Response<Flow<Self::Message, Status>>;
+}
+
+impl<B: Wire> Single for B {
+    type Message = B;
+
+    fn respond(self) -> tonic::Response<Flow<B, Status>> {
+        tonic::Response::new(Flow { group: vec![self].into_iter(), later: None })
+    }
+}
+
+impl Single for Encoded {
+    type Message = ();
+
+    fn respond(self) -> tonic::Response<Flow<(), Status>> {
+        let mut response =
+            tonic::Response::new(Flow { group: Vec::new().into_iter(), later: None });
+        response.extensions_mut().insert(self);
+        response
     }
 }
 
@@ -257,44 +278,21 @@ impl Call {
         })
     }
 
-    /// Serves a call with one request. Its future is dropped when the client cancels it, or its deadline passes.
-    fn once<A: Wire, B: Wire, T: 'static, R>(
-        self,
-        handler: fn(Arc<Service>, A) -> R,
-        respond: fn(T) -> tonic::Response<Flow<B, Status>>,
-    ) -> Boxed<Response<Body>>
-    where
-        R: Future<Output = Result<T, Status>> + Send + 'static,
-    {
-        self.serve("unary", move |call: Accepted<A>| async move {
-            let Accepted { service, requests, deadline, tally } = call;
-            let work = async { handler(service, requests.only().await?).await };
-            let result = before(deadline, work).await;
-            tally.end(code_of(&result));
-            result.map(respond)
-        })
-    }
-
-    /// Serves a call with one request and one response.
-    pub fn unary<A: Wire, B: Wire, R>(
+    /// Serves a call with one request and one response. Its future is dropped when the client cancels it, or its deadline
+    /// passes.
+    pub fn unary<A: Wire, B: Single, R>(
         self,
         handler: fn(Arc<Service>, A) -> R,
     ) -> Boxed<Response<Body>>
     where
         R: Future<Output = Result<B, Status>> + Send + 'static,
     {
-        self.once(handler, |response| tonic::Response::new(Flow::of(vec![response])))
-    }
-
-    /// As [`Call::unary`], for a handler that encodes its response.
-    pub fn encoded<A: Wire, R>(self, handler: fn(Arc<Service>, A) -> R) -> Boxed<Response<Body>>
-    where
-        R: Future<Output = Result<Encoded, Status>> + Send + 'static,
-    {
-        self.once(handler, |encoded| {
-            let mut response = tonic::Response::new(Flow::of(Vec::<()>::new()));
-            response.extensions_mut().insert(encoded);
-            response
+        self.serve("unary", move |call: Accepted<A>| async move {
+            let Accepted { service, requests, deadline, tally } = call;
+            let work = async { handler(service, requests.only().await?).await };
+            let result = before(deadline, work).await;
+            tally.end(code_of(&result));
+            result.map(B::respond)
         })
     }
 
@@ -329,7 +327,7 @@ impl Call {
                     drop(sender.send(Err(error)).await);
                 }
             });
-            Ok(tonic::Response::new(Flow { later: Some(later), ..Flow::of(Vec::new()) }))
+            Ok(tonic::Response::new(Flow { group: Vec::new().into_iter(), later: Some(later) }))
         })
     }
 }

@@ -29,11 +29,11 @@ pub(crate) fn route(service: Arc<Service>, request: Request<Incoming>) -> Boxed<
     let refuse = |status: Status| Box::pin(std::future::ready(status.into_http()));
     match uri.path() {
         "/etcdserverpb.KV/Range" => {
-            call.encoded(|service, it| kv::range_as(service, it, Encoded::of))
+            call.unary(|service, it| kv::range_as(service, it, Encoded::of))
         }
         "/etcdserverpb.KV/Put" => call.unary(kv::put),
         "/etcdserverpb.KV/DeleteRange" => call.unary(kv::delete),
-        "/etcdserverpb.KV/Txn" => call.encoded(|service, it| kv::txn_as(service, it, Encoded::of)),
+        "/etcdserverpb.KV/Txn" => call.unary(|service, it| kv::txn_as(service, it, Encoded::of)),
         "/etcdserverpb.KV/Compact" => call.unary(kv::compact),
         "/etcdserverpb.Watch/Watch" => call.stream(watch::watch),
         "/etcdserverpb.Lease/LeaseGrant" => call.unary(lease::grant),
