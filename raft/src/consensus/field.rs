@@ -84,7 +84,7 @@ macro_rules! kinds {
     )+ $(else $other:ident)?) => {
         $crate::consensus::field::field!([$type], |it, out| match it {
             $(Self::$variant $(($($item),+))? $({ $($field),+ $(, $flag: $set)? })? => {
-                [$kind].write(out);
+                <[u8; 1]>::write(&[$kind], out);
                 $($($item.write(out);)+)? $($($field.write(out);)+)?
             })+
             $(Self::$other(other) => other.write(out),)?
