@@ -158,7 +158,7 @@ field!([Kind], |kind, out| (*kind == Self::Own).write(out), |reader| {
 field!(
     [Option<ClusterId>],
     |id, out| (id.is_some(), id.unwrap_or_default()).write(out),
-    |reader| { Field::read(reader).map(|(is_there, id)| bool::then_some(is_there, id)) }
+    |reader| Field::read(reader).map(|(is_there, id)| bool::then_some(is_there, id))
 );
 
 #[cfg(test)]

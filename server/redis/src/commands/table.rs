@@ -99,6 +99,24 @@ mod tests {
         }
     }
 
+    /// The expected names are those of `ACL CAT` in Redis 7.0.
+    #[test]
+    fn categories_are_those_of_redis() {
+        use crate::commands::command::Categories;
+        let of = |category| {
+            let all = COMMANDS.iter().filter(|command| command.categories.contains(category));
+            all.map(|command| command.name).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(
+            of(Categories::KEYSPACE | Categories::DANGEROUS),
+            "keys restore flushdb flushall"
+        );
+        assert_eq!(of(Categories::TRANSACTION), "multi exec discard watch unwatch");
+        let connection =
+            "wait ping echo hello auth quit select reset client readonly readwrite command";
+        assert_eq!(of(Categories::CONNECTION), connection);
+    }
+
     #[test]
     fn names_are_small_and_stand_once() {
         for (at, command) in COMMANDS.iter().enumerate() {
