@@ -1,12 +1,10 @@
 //! Entry point: parses arguments, sets up logging and signals, runs the command, and reports failures.
 
 use crate::args::{self, Command};
-use crate::commands;
 use crate::errors::{Exit, Failure};
 use crate::logging::{self, LogFormat, complain, one_line};
 use crate::output::{Global, Output};
-use crate::signals;
-use crate::{bench, load};
+use crate::{bench, commands, load, signals};
 use clap::error::ErrorKind;
 use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,15 +1,14 @@
 //! `backup`: copies a store into a new directory, which can be opened at once.
 
-use crate::backup;
 use crate::commands::cluster;
 use crate::commands::status::{held, of_server};
 use crate::errors::{Exit, Failure};
-use crate::opening;
 use crate::output::Output;
 use crate::progress::Bytes;
 use crate::remote::{Place, Remote, SecretArgs};
 use crate::status::{Role, State, Status, lag};
 use crate::text::{display_size, printable, shell_word};
+use crate::{backup, opening};
 use serde_json::json;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -3,16 +3,15 @@
 use super::array::{self, Array};
 use super::columns::Columns;
 use super::delimiter::{self, Other};
-use super::header;
 use super::input::Input;
 use super::key::KeyFrom;
 use super::lines::{self, LineEnds, Lines};
 use super::names::Names;
 use super::notes::Note;
-use super::object;
 use super::quotes::Misplaced;
 use super::records::{self, Records};
 use super::row::{Encoding, Row, RowParser};
+use super::{header, object};
 use crate::errors::Failure;
 use crate::formats::Format;
 use crate::logging::complain;

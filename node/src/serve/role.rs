@@ -3,10 +3,9 @@
 
 use crate::errors::Failure;
 use crate::serve::args::ServeArgs;
-use crate::serve::descriptors;
 use crate::serve::hand_over::await_leader;
-use crate::serve::leader_address;
 use crate::serve::status::clients_of_leader;
+use crate::serve::{descriptors, leader_address};
 use crate::status::{NOT_PROMOTED, Replica};
 use parking_lot::Mutex;
 use slotcask::{

@@ -6,8 +6,7 @@ use crate::commands::dump;
 use crate::types::value::{self, Value};
 use bytes::BytesMut;
 use slotcask_lua::{Guard, Library};
-use slotcask_resp::Replies;
-use slotcask_resp::{Next, ProtocolError, Reader, RequestLimits};
+use slotcask_resp::{Next, ProtocolError, Reader, Replies, RequestLimits};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 

@@ -31,7 +31,7 @@ pub use backend::replicas::{Count, Replicas};
 pub use commands::options::{integer, is, text};
 pub use commands::session::selects_resp3;
 pub use commands::table::names;
-pub use commands::{Context, Session};
+pub use commands::{Context, Done, Session};
 pub use connection::client::Patience;
 pub use connection::clients::{Clients, LOOK_EVERY, Transfer};
 pub use connection::handshake::TLS_ONLY;

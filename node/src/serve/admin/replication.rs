@@ -6,11 +6,9 @@ use crate::serve::serving::Serving;
 use crate::status::{ACCEPT_LOSS, LOSS};
 use serde_json::json;
 use slotcask::{FollowerState, PromotionLoss};
-use slotcask_redis::{CommandError, Context, Count, integer, is, text};
+use slotcask_redis::{CommandError, Context, Count, Done, integer, is, text};
 use slotcask_resp::Arguments;
 use std::time::Duration;
-
-type Done = Result<(), CommandError>;
 
 /// Maximum duration of `WAIT` without a timeout.
 const WAIT_MAX: Duration = Duration::from_secs(86_400);

@@ -14,8 +14,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use slotcask::Store;
 use slotcask_raft::cluster::{self, Application, Evaluated};
-use slotcask_resp::Arguments;
-use slotcask_resp::Replies;
+use slotcask_resp::{Arguments, Replies};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 

@@ -18,8 +18,7 @@ use bytes::BytesMut;
 use slotcask_lua::{Script, Sha};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::Reading;
-use slotcask_resp::Arguments;
-use slotcask_resp::Replies;
+use slotcask_resp::{Arguments, Replies};
 use std::rc::Rc;
 use std::sync::Arc;
 

@@ -2,10 +2,8 @@
 
 use crate::commands::bits::{offset, reach};
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
 
 /// An integer within a value.
 #[derive(Debug, Clone, Copy)]

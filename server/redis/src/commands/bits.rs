@@ -1,9 +1,8 @@
 //! Commands for the bits of a value. Bit 0 is the most significant bit of the first byte.
 
-use crate::commands::bitfield;
 use crate::commands::command::{Command, commands};
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done, bitfield};
 use crate::keyspace::Until;
 use slotcask_resp::Arguments;
 
@@ -17,8 +16,6 @@ pub static COMMANDS: &[Command] = commands! { BITMAP:
     "bitfield" -2 PUT ONE bitfield::bitfield, "Reads and changes integers of any width within a value";
     "bitfield_ro" -2 READ ONE bitfield::bitfield_ro, "Reads integers of any width within a value";
 };
-
-type Done = Result<(), CommandError>;
 
 /// Maximum length of a value in Redis. It limits the offsets that commands accept.
 const REDIS_VALUE_MAX: i64 = 512 << 20;

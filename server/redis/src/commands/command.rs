@@ -169,19 +169,20 @@ pub struct Command {
     pub stats: &'static CommandStats,
 }
 
-/// The table of a group. A row has name, arity, flags, keys, function and summary, and then the fields that differ from
-/// the defaults of [`Command::new`].
+/// The table of a group. A row has name, arity, flags, keys, function with any further arguments in brackets, and
+/// summary. Then follow the fields that differ from the defaults of [`Command::new`].
 macro_rules! commands {
-    ($group:ident: $($name:literal $arity:literal $flags:ident $keys:ident $run:path, $summary:literal
+    ($group:ident: $($name:literal $arity:literal $flags:ident $keys:ident $run:path $([$($more:expr),*])?, $summary:literal
         $(, $field:ident: $value:expr)*;)*) => {{
         use crate::commands::command::columns;
         use crate::stats::calls::CommandStats;
         &[$(Command {
             $($field: $value,)*
-            ..Command::new(($name, $summary), $arity, (columns::$flags, columns::$keys), columns::$group, $run, {
+            ..{
                 static STATS: CommandStats = CommandStats::new();
-                &STATS
-            })
+                let run: crate::commands::Run = |context, arguments| $run(context, arguments $($(, $more)*)?);
+                Command::new(($name, $summary), $arity, (columns::$flags, columns::$keys), columns::$group, run, &STATS)
+            }
         }),*]
     }};
 }

@@ -2,14 +2,12 @@
 
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use crate::glob::Pattern;
 use crate::keyspace::maxmemory::parse_redis_size;
 use crate::pubsub::notifications::Notifications;
 use crate::stats::slow_log::{self, SlowLog};
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
 
 /// Subcommands of `CONFIG`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {

@@ -2,10 +2,8 @@
 
 use crate::commands::long_double::LongDouble;
 use crate::commands::options::integer;
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
 
 /// `INCR key`.
 pub fn incr(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {

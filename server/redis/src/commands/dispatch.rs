@@ -2,10 +2,8 @@
 //! [`call`] later runs them in one transaction, just like the commands of a script.
 
 use crate::commands::command::{Categories, Flags, Special};
-use crate::commands::gate;
 use crate::commands::modes::Muted;
-use crate::commands::{Command, table};
-use crate::commands::{CommandError, Context, subcommands, transaction};
+use crate::commands::{Command, CommandError, Context, gate, subcommands, table, transaction};
 use crate::connection::answer_memory;
 use crate::keyspace::Touched;
 use crate::keyspace::view::Scope;

@@ -10,12 +10,10 @@
 #![expect(clippy::big_endian_bytes, reason = "lengths have this order in the format of Redis")]
 
 use crate::commands::options::{Clock, integer, is};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use crate::keyspace::Until;
 use crc::{CRC_64_REDIS, Crc, Table};
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
 
 /// The CRC-64 of Redis, with tables that process 16 bytes at a time.
 static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);

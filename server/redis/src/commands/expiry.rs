@@ -1,32 +1,10 @@
 //! Commands that read or change expiry times.
 
 use crate::commands::options::{Clock, integer, is, text};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use crate::keyspace::Until;
 use slotcask::Expiry;
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
-
-/// `EXPIRE key seconds [NX | XX | GT | LT]`.
-pub fn expire(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    set(context, arguments, Clock::Seconds, "expire")
-}
-
-/// `PEXPIRE key milliseconds [NX | XX | GT | LT]`.
-pub fn pexpire(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    set(context, arguments, Clock::Millis, "pexpire")
-}
-
-/// `EXPIREAT key seconds [NX | XX | GT | LT]`.
-pub fn expireat(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    set(context, arguments, Clock::UnixSeconds, "expireat")
-}
-
-/// `PEXPIREAT key milliseconds [NX | XX | GT | LT]`.
-pub fn pexpireat(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    set(context, arguments, Clock::UnixMillis, "pexpireat")
-}
 
 /// Conditions for replacing an expiry time.
 #[derive(Debug, Default)]
@@ -77,7 +55,8 @@ impl Conditions {
     }
 }
 
-fn set(
+/// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT key time [NX | XX | GT | LT]`.
+pub fn set(
     context: &mut Context<'_>,
     arguments: Arguments<'_>,
     clock: Clock,

@@ -1,14 +1,13 @@
 //! Decides who may run a command. Every command passes here: alone, in a transaction, in a script, before it is
 //! forwarded to a cluster's leader, and while there is no store.
 
+use crate::commands::Done;
 use crate::commands::command::{Command, Flags};
 use crate::connection::client::Client;
 use crate::error::{self, CommandError};
 use slotcask_net::Secret;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
-
-type Done = Result<(), CommandError>;
 
 /// Refuses a client that has not authenticated, unless the command is open to all.
 pub fn authorize(client: &Client, command: Option<&Command>) -> Done {

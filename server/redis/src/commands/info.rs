@@ -2,12 +2,10 @@
 //! omitted.
 
 use crate::commands::options::is;
-use crate::commands::table;
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, table};
 use crate::host::Section;
 use crate::server::Server;
-use slotcask_resp::Arguments;
-use slotcask_resp::REDIS_VERSION;
+use slotcask_resp::{Arguments, REDIS_VERSION};
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 

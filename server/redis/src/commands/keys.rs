@@ -1,9 +1,8 @@
 //! Commands that list or delete keys.
 
 use crate::commands::command::{Categories, Command, Route, Special, commands};
-use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context};
-use crate::commands::{dump, expiry, object, rename, server};
+use crate::commands::options::{Clock, integer, is};
+use crate::commands::{CommandError, Context, Done, dump, expiry, object, rename, server};
 use crate::glob::Pattern;
 use crate::host::Admin;
 use crate::types::value::Value;
@@ -13,12 +12,12 @@ use slotcask_resp::Arguments;
 pub static COMMANDS: &[Command] = commands! { GENERIC:
     "del" -2 TAKE ALL del, "Removes keys";
     "exists" -2 READ ALL exists, "Counts how many of the given keys exist";
-    "expire" -3 TAKE_FAST ONE expiry::expire, "Sets a time to live in seconds";
+    "expire" -3 TAKE_FAST ONE expiry::set[Clock::Seconds, "expire"], "Sets a time to live in seconds";
     "ttl" 2 READ ONE expiry::ttl, "Returns the time to live in seconds";
     "unlink" -2 TAKE_FAST ALL del, "Removes keys";
-    "pexpire" -3 TAKE_FAST ONE expiry::pexpire, "Sets a time to live in milliseconds";
-    "expireat" -3 TAKE_FAST ONE expiry::expireat, "Sets an expiry time in seconds since 1970";
-    "pexpireat" -3 TAKE_FAST ONE expiry::pexpireat, "Sets an expiry time in milliseconds since 1970";
+    "pexpire" -3 TAKE_FAST ONE expiry::set[Clock::Millis, "pexpire"], "Sets a time to live in milliseconds";
+    "expireat" -3 TAKE_FAST ONE expiry::set[Clock::UnixSeconds, "expireat"], "Sets an expiry time in seconds since 1970";
+    "pexpireat" -3 TAKE_FAST ONE expiry::set[Clock::UnixMillis, "pexpireat"], "Sets an expiry time in milliseconds since 1970";
     "pttl" 2 READ ONE expiry::pttl, "Returns the time to live in milliseconds";
     "persist" 2 TAKE_FAST ONE expiry::persist, "Removes the expiry time of a key";
     "expiretime" 2 READ ONE expiry::expiretime, "Returns the expiry time in seconds since 1970";
@@ -41,8 +40,6 @@ pub static COMMANDS: &[Command] = commands! { GENERIC:
     "wait" 3 PLAIN NONE server::by_host, "Waits until replicas have all earlier writes, and counts them",
         special: Special::Host(Admin::Wait), categories: Categories::CONNECTION;
 };
-
-type Done = Result<(), CommandError>;
 
 /// Maximum number of keys that a `SCAN` reads, regardless of its `COUNT`.
 const SCAN_MAX: usize = 100_000;

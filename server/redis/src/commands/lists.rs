@@ -2,7 +2,7 @@
 
 use crate::commands::command::{Command, Flags, commands};
 use crate::commands::options::integer;
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use crate::pubsub::blocked::{Blocked, Waiters};
 use crate::types::lists::{End, items, store, take};
 use crate::types::value::ListWrite;
@@ -13,14 +13,14 @@ use std::time::Duration;
 
 /// The group `list`.
 pub static COMMANDS: &[Command] = commands! { LIST:
-    "lpush" -3 PUT_FAST ONE lpush, "Adds items at the head of a list";
-    "rpush" -3 PUT_FAST ONE rpush, "Adds items at the tail of a list";
-    "lpushx" -3 PUT_FAST ONE lpush, "Adds items at the head of an existing list";
-    "rpushx" -3 PUT_FAST ONE rpush, "Adds items at the tail of an existing list";
-    "lpop" -2 TAKE_FAST ONE lpop, "Removes and returns the first items of a list";
-    "rpop" -2 TAKE_FAST ONE rpop, "Removes and returns the last items of a list";
-    "blpop" -3 BLOCKS BUT_LAST blpop, "Waits for an item, and pops it from the head of a list";
-    "brpop" -3 BLOCKS BUT_LAST brpop, "Waits for an item, and pops it from the tail of a list";
+    "lpush" -3 PUT_FAST ONE push[End::Head], "Adds items at the head of a list";
+    "rpush" -3 PUT_FAST ONE push[End::Tail], "Adds items at the tail of a list";
+    "lpushx" -3 PUT_FAST ONE push[End::Head], "Adds items at the head of an existing list";
+    "rpushx" -3 PUT_FAST ONE push[End::Tail], "Adds items at the tail of an existing list";
+    "lpop" -2 TAKE_FAST ONE pop[End::Head], "Removes and returns the first items of a list";
+    "rpop" -2 TAKE_FAST ONE pop[End::Tail], "Removes and returns the last items of a list";
+    "blpop" -3 BLOCKS BUT_LAST pop_first[End::Head], "Waits for an item, and pops it from the head of a list";
+    "brpop" -3 BLOCKS BUT_LAST pop_first[End::Tail], "Waits for an item, and pops it from the tail of a list";
     "llen" 2 READ ONE llen, "Returns the length of a list";
     "lindex" 3 READ_PART ONE lindex, "Returns the list item at an index";
     "lrange" 4 READ_PART ONE lrange, "Returns the list items between two indexes";
@@ -29,18 +29,7 @@ pub static COMMANDS: &[Command] = commands! { LIST:
     "lrem" 4 TAKE ONE lrem, "Removes items that equal the argument";
 };
 
-type Done = Result<(), CommandError>;
-
-/// `LPUSH key item ...`, and `LPUSHX`, which creates no list.
-pub fn lpush(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    push(context, arguments, End::Head)
-}
-
-/// `RPUSH key item ...`, and `RPUSHX`, which creates no list.
-pub fn rpush(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    push(context, arguments, End::Tail)
-}
-
+/// `LPUSH` and `RPUSH key item ...`. `LPUSHX` and `RPUSHX` create no list.
 fn push(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
     let (key, creates) = (arguments.get(1), arguments.get(0).len() == "lpush".len());
     let stored = context.view.stored(key)?;
@@ -60,16 +49,7 @@ fn push(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
     Ok(())
 }
 
-/// `LPOP key [count]`.
-pub fn lpop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    pop(context, arguments, End::Head)
-}
-
-/// `RPOP key [count]`.
-pub fn rpop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    pop(context, arguments, End::Tail)
-}
-
+/// `LPOP` and `RPOP key [count]`.
 fn pop(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
     if arguments.len() > 3 {
         let command = if end == End::Head { "lpop" } else { "rpop" };
@@ -93,16 +73,7 @@ fn pop(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
     Ok(())
 }
 
-/// `BLPOP key ... timeout`.
-pub fn blpop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    pop_first(context, arguments, End::Head)
-}
-
-/// `BRPOP key ... timeout`.
-pub fn brpop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    pop_first(context, arguments, End::Tail)
-}
-
+/// `BLPOP` and `BRPOP key ... timeout`.
 /// One attempt of a blocking pop. The connection does the waiting.
 fn pop_first(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
     timeout(arguments)?;

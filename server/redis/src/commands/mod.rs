@@ -53,8 +53,7 @@ use crate::pubsub::feed::Feed;
 use crate::server::Server;
 use crate::stats::calls::InnerCalls;
 use crate::stats::counters::Tally;
-use slotcask_resp::Arguments;
-use slotcask_resp::Replies;
+use slotcask_resp::{Arguments, Replies};
 use std::sync::Arc;
 
 /// State of a connection between commands.
@@ -126,9 +125,12 @@ impl Context<'_> {
     }
 }
 
+/// The result of a command, whose answer is in the replies.
+pub type Done = Result<(), CommandError>;
+
 /// The implementation of a command. It writes exactly one answer; if it fails, its output is discarded. It may be
 /// retried until its writes are committed, so any other side effect must be idempotent.
-pub type Run = fn(&mut Context<'_>, Arguments<'_>) -> Result<(), CommandError>;
+pub type Run = fn(&mut Context<'_>, Arguments<'_>) -> Done;
 
 /// Resets the counters of all commands.
 pub fn reset_stats() {

@@ -1,13 +1,11 @@
 //! Subcommands of `CLIENT` that change how connections are served.
 
 use crate::commands::options::{integer, is, text};
-use crate::commands::{CommandError, Context, Session, subcommands};
+use crate::commands::{CommandError, Context, Done, Session, subcommands};
 use slotcask_resp::Arguments;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
-
-type Done = Result<(), CommandError>;
 
 /// The answers that a client has turned off with `CLIENT REPLY`.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

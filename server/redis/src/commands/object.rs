@@ -2,11 +2,9 @@
 
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use crate::types::value::Value;
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
 
 /// Longest value for which Redis reports the encoding `embstr`.
 const EMBEDDED_MAX: usize = 44;

@@ -1,23 +1,12 @@
 //! Commands that publish messages, and `PUBSUB`.
 
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Pattern};
+use crate::commands::{CommandError, Context, Done, Pattern};
 use crate::effects::Kind;
 use slotcask_resp::Arguments;
 
-type Done = Result<(), CommandError>;
-
-/// `PUBLISH channel message`.
-pub fn publish(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    send(context, arguments, Kind::Channel)
-}
-
-/// `SPUBLISH shardchannel message`.
-pub fn spublish(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    send(context, arguments, Kind::Shard)
-}
-
-fn send(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind) -> Done {
+/// `PUBLISH` and `SPUBLISH channel message`.
+pub fn send(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind) -> Done {
     let (channel, text) = (arguments.get(1), arguments.get(2));
     if !context.view.is_in_transaction() {
         context.replies.count(context.server.publish(kind, channel, text));

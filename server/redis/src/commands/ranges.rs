@@ -1,10 +1,8 @@
 //! Commands for parts of values.
 
 use crate::commands::options::integer;
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
 
 /// `GETRANGE key start end` and `SUBSTR key start end`. Both ends are inclusive, and negative ones count from the end
 /// of the value.

@@ -1,13 +1,11 @@
 //! Commands that move and copy keys, with their expiry times.
 
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done};
 use crate::keyspace::Until;
 use crate::types::value::ListWrite;
 use slotcask::Expiry;
 use slotcask_resp::Arguments;
-
-type Done = Result<(), CommandError>;
 
 /// Copies the value and the expiry time of `from` to `to`. Returns false if `from` does not exist.
 fn duplicate(

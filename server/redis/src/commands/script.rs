@@ -2,28 +2,25 @@
 
 use crate::commands::command::{Command, Flags, Route, Special, commands};
 use crate::commands::options::{integer, is};
-use crate::commands::server;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{self, CommandError, Context, dispatch};
-use crate::lanes::Lane;
-use crate::lanes::may_block;
+use crate::commands::{self, CommandError, Context, Done, dispatch, server};
+use crate::lanes::{Lane, may_block};
 use bytes::BytesMut;
 use slotcask::Error;
 use slotcask_lua::{Guard, Library, Script, Sha, Stop};
-use slotcask_resp::Arguments;
-use slotcask_resp::Replies;
+use slotcask_resp::{Arguments, Replies};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The group `scripting`.
 pub static COMMANDS: &[Command] = commands! { SCRIPTING:
-    "eval" -3 SCRIPT NONE eval, "Runs a script",
+    "eval" -3 SCRIPT NONE evaluate[false], "Runs a script",
         special: Special::Eval, lane: Some(Lane::Writes);
-    "evalsha" -3 SCRIPT NONE evalsha, "Runs a script by its SHA-1 digest",
+    "evalsha" -3 SCRIPT NONE evaluate_sha[false], "Runs a script by its SHA-1 digest",
         special: Special::Eval, lane: Some(Lane::Writes);
-    "eval_ro" -3 SCRIPT NONE eval_ro, "Runs a read-only script",
+    "eval_ro" -3 SCRIPT NONE evaluate[true], "Runs a read-only script",
         special: Special::Eval, route: Route::Leader;
-    "evalsha_ro" -3 SCRIPT NONE evalsha_ro, "Runs a read-only script by its SHA-1 digest",
+    "evalsha_ro" -3 SCRIPT NONE evaluate_sha[true], "Runs a read-only script by its SHA-1 digest",
         special: Special::Eval, route: Route::Leader;
     "script" -2 NEVER NONE script, "Manages the script cache",
         special: Special::Script;
@@ -31,31 +28,10 @@ pub static COMMANDS: &[Command] = commands! { SCRIPTING:
         subcommands: server::FUNCTION;
 };
 
-type Done = Result<(), CommandError>;
-
 /// Time limit for the first run of a script. A slower script is restarted on a blocking thread.
 const MOMENT: Duration = Duration::from_millis(1);
 
-/// `EVAL script numkeys key .. argument ..`.
-pub fn eval(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    evaluate(context, arguments, false)
-}
-
-/// `EVAL_RO`.
-pub fn eval_ro(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    evaluate(context, arguments, true)
-}
-
-/// `EVALSHA sha1 numkeys key .. argument ..`.
-pub fn evalsha(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    evaluate_sha(context, arguments, false)
-}
-
-/// `EVALSHA_RO`.
-pub fn evalsha_ro(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    evaluate_sha(context, arguments, true)
-}
-
+/// `EVAL` and `EVAL_RO script numkeys key .. argument ..`.
 fn evaluate(context: &mut Context<'_>, arguments: Arguments<'_>, is_read_only: bool) -> Done {
     let keys = key_count(arguments)?;
     let script = add(&context.server.clients.scripts, arguments.get(1), true)?;
@@ -70,6 +46,7 @@ fn add(scripts: &Library, text: &[u8], is_evaluated: bool) -> Result<Arc<Script>
     scripts.add(text, is_evaluated).map_err(CommandError::Text)
 }
 
+/// `EVALSHA` and `EVALSHA_RO sha1 numkeys key .. argument ..`.
 fn evaluate_sha(context: &mut Context<'_>, arguments: Arguments<'_>, is_read_only: bool) -> Done {
     let script =
         Sha::parse(arguments.get(1)).and_then(|sha| context.server.clients.scripts.find(sha));

@@ -3,13 +3,12 @@
 use crate::commands::command::{Categories, Special, commands};
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{Command, table};
-use crate::commands::{CommandError, Context};
-use crate::commands::{config, info, keys, object, slowlog};
+use crate::commands::{
+    Command, CommandError, Context, Done, config, info, keys, object, slowlog, table,
+};
 use crate::host::Admin;
 use crate::lanes::Lane;
-use slotcask_resp::Arguments;
-use slotcask_resp::Replies;
+use slotcask_resp::{Arguments, Replies};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The group `server`.
@@ -46,8 +45,6 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
     "shutdown" -1 ALONE NONE by_host, "Stops the server; all acknowledged writes are kept",
         special: Special::Host(Admin::Shutdown);
 };
-
-type Done = Result<(), CommandError>;
 
 /// Subcommands of `COMMAND`.
 pub const COMMAND: &[Subcommand] = subcommands! {

@@ -1,18 +1,14 @@
 //! Commands for the connection itself.
 
-use crate::commands::command::Route;
-use crate::commands::command::{Command, Special, commands};
-use crate::commands::gate;
+use crate::commands::command::{Command, Route, Special, commands};
 use crate::commands::kill::{client_type, has_type, kill};
 use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done, gate};
 use crate::connection::client::Client;
 use slotcask_net::Secret;
-use slotcask_resp::Arguments;
-use slotcask_resp::REDIS_VERSION;
-use slotcask_resp::Replies;
+use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -43,8 +39,6 @@ pub static CLUSTER: &[Command] = commands! { CLUSTER:
     "readwrite" 1 OWN NONE readonly, "Runs later reads on the cluster's leader again",
         special: Special::ReadWrite;
 };
-
-type Done = Result<(), CommandError>;
 
 /// `PING [message]`.
 pub fn ping(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {

@@ -2,8 +2,7 @@
 
 use crate::commands::command::{Command, Route, commands};
 use crate::commands::options::{Clock, is};
-use crate::commands::{CommandError, Context, expiry};
-use crate::commands::{counters, lcs, ranges};
+use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges};
 use crate::keyspace::Until;
 use crate::lanes::Lane;
 use slotcask_resp::Arguments;
@@ -15,8 +14,8 @@ pub static COMMANDS: &[Command] = commands! { STRING:
     "incr" 2 PUT_FAST ONE counters::incr, "Increments an integer by one";
     "mget" -2 READ ALL mget, "Returns the values of several keys";
     "mset" -3 PUT PAIRS mset, "Sets the values of several keys";
-    "setex" 4 PUT ONE setex, "Sets a value with a time to live in seconds";
-    "psetex" 4 PUT ONE psetex, "Sets a value with a time to live in milliseconds";
+    "setex" 4 PUT ONE set_until[Clock::Seconds, "setex"], "Sets a value with a time to live in seconds";
+    "psetex" 4 PUT ONE set_until[Clock::Millis, "psetex"], "Sets a value with a time to live in milliseconds";
     "setnx" 3 PUT_FAST ONE setnx, "Sets a value if the key does not exist";
     "getset" 3 PUT_FAST ONE getset, "Sets a new value and returns the old value";
     "msetnx" -3 PUT PAIRS msetnx, "Sets several values if none of the keys exists";
@@ -34,8 +33,6 @@ pub static COMMANDS: &[Command] = commands! { STRING:
     "decrby" 3 PUT_FAST ONE counters::decrby, "Decrements an integer by the given amount";
     "incrbyfloat" 3 PUT_FAST ONE counters::incrbyfloat, "Increments a floating-point number";
 };
-
-type Done = Result<(), CommandError>;
 
 /// `GET key`.
 pub fn get(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
@@ -187,16 +184,7 @@ pub fn setnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// `SETEX key seconds value`.
-pub fn setex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    set_until(context, arguments, Clock::Seconds, "setex")
-}
-
-/// `PSETEX key milliseconds value`.
-pub fn psetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    set_until(context, arguments, Clock::Millis, "psetex")
-}
-
+/// `SETEX key seconds value`, and `PSETEX` with milliseconds.
 fn set_until(
     context: &mut Context<'_>,
     arguments: Arguments<'_>,

@@ -2,68 +2,35 @@
 
 use crate::commands::command::{Command, Special, commands};
 use crate::commands::options::is;
-use crate::commands::publish;
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, Done, publish};
 use crate::effects::Kind;
 use crate::pubsub::changes::{Changes, Wanted};
 use crate::pubsub::feed::{Feed, Subscriptions};
-use slotcask_resp::Arguments;
-use slotcask_resp::Replies;
+use slotcask_resp::{Arguments, Replies};
 use std::sync::atomic::Ordering;
 
 /// The group `pubsub`.
 pub static COMMANDS: &[Command] = commands! { PUBSUB:
-    "subscribe" -2 EVENTS NONE subscribe, "Subscribes to channels",
+    "subscribe" -2 EVENTS NONE add[Kind::Channel, "subscribe"], "Subscribes to channels",
         special: Special::Subscription;
-    "psubscribe" -2 EVENTS NONE psubscribe, "Subscribes to all channels that match patterns",
+    "psubscribe" -2 EVENTS NONE add[Kind::Pattern, "psubscribe"], "Subscribes to all channels that match patterns",
         special: Special::Subscription;
-    "unsubscribe" -1 EVENTS NONE unsubscribe, "Unsubscribes from channels",
+    "unsubscribe" -1 EVENTS NONE remove[Kind::Channel, "unsubscribe"], "Unsubscribes from channels",
         special: Special::Subscription;
-    "punsubscribe" -1 EVENTS NONE punsubscribe, "Unsubscribes from patterns",
+    "punsubscribe" -1 EVENTS NONE remove[Kind::Pattern, "punsubscribe"], "Unsubscribes from patterns",
         special: Special::Subscription;
-    "ssubscribe" -2 EVENTS NONE ssubscribe, "Subscribes to shard channels",
+    "ssubscribe" -2 EVENTS NONE add[Kind::Shard, "ssubscribe"], "Subscribes to shard channels",
         special: Special::Subscription;
-    "sunsubscribe" -1 EVENTS NONE sunsubscribe, "Unsubscribes from shard channels",
+    "sunsubscribe" -1 EVENTS NONE remove[Kind::Shard, "sunsubscribe"], "Unsubscribes from shard channels",
         special: Special::Subscription;
-    "publish" 3 SEND NONE publish::publish, "Sends a message to the subscribers of a channel";
-    "spublish" 3 SEND NONE publish::spublish, "Sends a message to the subscribers of a shard channel";
+    "publish" 3 SEND NONE publish::send[Kind::Channel], "Sends a message to the subscribers of a channel";
+    "spublish" 3 SEND NONE publish::send[Kind::Shard], "Sends a message to the subscribers of a shard channel";
     "pubsub" -2 SLOW NONE publish::pubsub, "Lists active channels and counts their subscribers";
     "slotcask.watch" -2 EVENTS NONE watch, "Streams the events of a table from a given position",
         special: Special::Events;
 };
 
-type Done = Result<(), CommandError>;
-
-/// `SUBSCRIBE channel ..`.
-pub fn subscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    add(context, arguments, Kind::Channel, "subscribe")
-}
-
-/// `PSUBSCRIBE pattern ..`.
-pub fn psubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    add(context, arguments, Kind::Pattern, "psubscribe")
-}
-
-/// `SSUBSCRIBE shardchannel ..`.
-pub fn ssubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    add(context, arguments, Kind::Shard, "ssubscribe")
-}
-
-/// `UNSUBSCRIBE [channel ..]`.
-pub fn unsubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    remove(context, arguments, Kind::Channel, "unsubscribe")
-}
-
-/// `PUNSUBSCRIBE [pattern ..]`.
-pub fn punsubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    remove(context, arguments, Kind::Pattern, "punsubscribe")
-}
-
-/// `SUNSUBSCRIBE [shardchannel ..]`.
-pub fn sunsubscribe(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    remove(context, arguments, Kind::Shard, "sunsubscribe")
-}
-
+/// `SUBSCRIBE`, `PSUBSCRIBE` and `SSUBSCRIBE name ..`. `word` begins each confirmation.
 fn add(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind, word: &str) -> Done {
     let (server, client) = (context.server, context.client);
     let new = || Feed::Channels(Subscriptions::new(&server.clients.channels, client));
@@ -76,6 +43,7 @@ fn add(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind, word: &s
     Ok(())
 }
 
+/// `UNSUBSCRIBE`, `PUNSUBSCRIBE` and `SUNSUBSCRIBE [name ..]`.
 fn remove(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind, word: &str) -> Done {
     let given: Vec<&[u8]> = arguments.from(1).collect();
     let subscriptions = match &mut context.session.feed {

@@ -3,8 +3,7 @@
 
 use crate::commands::command::{Special, commands};
 use crate::commands::queue::Queue;
-use crate::commands::{Command, table};
-use crate::commands::{CommandError, Context, Session, dispatch};
+use crate::commands::{Command, CommandError, Context, Done, Session, dispatch, table};
 use crate::keyspace::Keyspace;
 use crate::keyspace::absent::AbsentKey;
 use crate::lanes::Lane;
@@ -26,8 +25,6 @@ pub static COMMANDS: &[Command] = commands! { TRANSACTIONS:
     "unwatch" 1 OWN NONE unwatch, "Stops watching all keys",
         special: Special::Unwatch;
 };
-
-type Done = Result<(), CommandError>;
 
 /// While the buffers of all clients are full, a client may not queue commands or watch keys beyond this size in bytes.
 const KEPT: usize = 64 << 10;

@@ -3,8 +3,7 @@
 use crate::commands::{Command, CommandError, Context};
 use crate::lanes::may_block;
 use crate::stats::counters::Class;
-use slotcask_resp::Arguments;
-use slotcask_resp::Buffers;
+use slotcask_resp::{Arguments, Buffers};
 
 /// Memory reserved for a value while it is read from disk. Dropping the guard releases it.
 #[derive(Debug)]

@@ -25,100 +25,61 @@ pub struct WatchEvent {
 /// Number of fields of an event in the protocol.
 pub const WORDS: usize = 7;
 
+/// Converts an event of a store or a cluster. `$more` are the arms for kinds that only one of them has, and may change `$new`.
+macro_rules! convert {
+    ($event:ident, $new:ident, $($more:tt)*) => {{
+        let (position, key) = ($event.position.to_string(), $event.key().map(<[u8]>::to_vec));
+        let mut $new = WatchEvent { time_ms: $event.time_ms, position, key, ..WatchEvent::default() };
+        $new.what = match &$event.kind {
+            EventKind::Put { value, previous, .. } => {
+                $new.value = Some(value.to_vec());
+                $new.after(previous, "put")
+            }
+            EventKind::Delete { previous, .. } => $new.after(previous, "delete"),
+            EventKind::Expire { previous, .. } => $new.after(previous, "expire"),
+            EventKind::Compacted { oldest } => {
+                $new.position = oldest.to_string();
+                "compacted".into()
+            }
+            EventKind::Canceled { reason } => format!("canceled: {reason}"),
+            EventKind::Created => "created".into(),
+            EventKind::Clear => "clear".into(),
+            $($more)*
+            _ => "other".into(),
+        };
+        $new
+    }};
+}
+
 impl WatchEvent {
     /// Converts an event of the library.
     pub fn of(event: &Event) -> Self {
-        let mut new = Self {
-            time_ms: event.time_ms,
-            position: event.position.to_string(),
-            ..Self::default()
-        };
-        new.key = event.key().map(<[u8]>::to_vec);
-        let before = match &event.kind {
-            EventKind::Put { value, previous, .. } => {
-                new.value = Some(value.to_vec());
-                new.what = "put".into();
-                Some(previous)
-            }
-            EventKind::Delete { previous, .. } => {
-                new.what = "delete".into();
-                Some(previous)
-            }
-            EventKind::Expire { previous, .. } => {
-                new.what = "expire".into();
-                Some(previous)
-            }
-            EventKind::Evict { previous, .. } => {
-                new.what = "evict".into();
-                Some(previous)
-            }
+        convert! { event, new,
+            EventKind::Evict { previous, .. } => new.after(previous, "evict"),
             EventKind::DeleteRange { range } => {
-                new.what = "delete-range".into();
-                new.key = Some(range.start.to_vec());
-                new.value = range.end.as_ref().map(|end| end.to_vec());
-                None
+                (new.key, new.value) = (Some(range.start.to_vec()), range.end.as_ref().map(|end| end.to_vec()));
+                "delete-range".into()
             }
-            EventKind::Compacted { oldest } => {
-                new.what = "compacted".into();
-                new.position = oldest.to_string();
-                None
-            }
-            EventKind::Canceled { reason } => {
-                new.what = format!("canceled: {reason}");
-                None
-            }
-            kind => {
-                new.what = match kind {
-                    EventKind::Created => "created",
-                    EventKind::Progress => "progress",
-                    EventKind::Clear => "clear",
-                    EventKind::ExpireUnnamed { .. } => "expire-unnamed",
-                    _ => "other",
-                }
-                .into();
-                None
-            }
-        };
-        new.after(before)
+            EventKind::Progress => "progress".into(),
+            EventKind::ExpireUnnamed { .. } => "expire-unnamed".into(),
+        }
     }
 
     /// Converts an event of a cluster.
     pub fn of_cluster(event: &cluster::Event) -> Self {
         use cluster::EventKind;
-        let (position, key) = (event.position.to_string(), event.key().map(<[u8]>::to_vec));
-        let mut new = Self { time_ms: event.time_ms, position, key, ..Self::default() };
-        let (what, before) = match &event.kind {
-            EventKind::Put { value, previous, .. } => {
-                new.value = Some(value.to_vec());
-                ("put".into(), Some(previous))
-            }
-            EventKind::Delete { previous, .. } => ("delete".into(), Some(previous)),
-            EventKind::Expire { previous, .. } => ("expire".into(), Some(previous)),
-            EventKind::Compacted { oldest } => {
-                new.position = oldest.to_string();
-                ("compacted".into(), None)
-            }
-            EventKind::Canceled { reason } => (format!("canceled: {reason}"), None),
-            EventKind::Created => ("created".into(), None),
-            EventKind::Clear => ("clear".into(), None),
-            _ => ("other".into(), None),
-        };
-        Self { what, ..new }.after(before)
+        convert! { event, new, }
     }
 
-    /// Adds the previous value.
-    fn after(self, before: Option<&Previous>) -> Self {
-        let mut new = self;
-        match before {
-            Some(Previous::Absent) => new.before = "absent".into(),
-            Some(Previous::Unavailable) => new.before = "unavailable".into(),
-            Some(Previous::Value(value)) => {
-                new.before = "value".into();
-                new.previous = Some(value.to_vec());
-            }
-            _ => {}
-        }
-        new
+    /// Sets the previous value, and returns the name of the change.
+    fn after(&mut self, previous: &Previous, what: &str) -> String {
+        (self.before, self.previous) = match previous {
+            Previous::Absent => ("absent".into(), None),
+            Previous::Unavailable => ("unavailable".into(), None),
+            Previous::Value(value) => ("value".into(), Some(value.to_vec())),
+            _ => (String::new(), None),
+        };
+        what.to_owned()
     }
 
     /// Fields in the order of the protocol; `None` for missing ones.

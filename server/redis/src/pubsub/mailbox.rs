@@ -3,8 +3,7 @@
 use crate::connection::client::{Client, Ended};
 use crate::effects::Kind;
 use parking_lot::Mutex;
-use slotcask_resp::KEPT;
-use slotcask_resp::Replies;
+use slotcask_resp::{KEPT, Replies};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
