@@ -24,6 +24,9 @@ pub(crate) fn bounds((start, end): &Span) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (start.as_ref().map(Vec::as_slice), end.as_ref().map(Vec::as_slice))
 }
 
+/// Receives a pair, and returns whether the scan continues.
+type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool>;
+
 pub(crate) struct Rows<'a> {
     pub store: &'a Store,
     /// Values have their expiry time in milliseconds since 1970.
@@ -69,7 +72,7 @@ impl<'a> Rows<'a> {
         (descending, mut limit): (bool, u64),
         mut f: impl FnMut(&[u8], &[u8]),
     ) -> Result<()> {
-        let stored = |visit: &mut dyn FnMut(&[u8], &[u8]) -> Result<bool>| {
+        let stored = |visit: Visit<'_>| {
             let Some(table) = self.table(table)? else { return Ok(()) };
             let range = table.range(span.clone())?;
             let mut range = if descending { range.descending() } else { range };
