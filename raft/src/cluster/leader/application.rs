@@ -41,7 +41,7 @@ pub struct Evaluated {
 pub trait Extension: Debug + Send + Sync + 'static {
     /// Runs requests on the store of the leader of a term, and returns an answer for each. Adds its changes to `writes`, which may
     /// already hold those of the application, and must stay within `room` bytes. It does not see these earlier writes,
-    /// so it needs tables of its own. Otherwise as [`Application::run`].
+    /// so it needs tables of its own. If an answer is missing, the whole batch is discarded. Otherwise as [`Application::run`].
     fn run(
         &self,
         leader: (&Store, u64),
@@ -92,10 +92,15 @@ impl Route {
         // The batch ends before the first request that the application did not answer.
         let mut places = requests.iter().enumerate().filter(|(_, it)| !self.takes(it));
         let requests = &requests[..places.nth(answers.len()).map_or(requests.len(), |(at, _)| at)];
-        let own = match &select(requests, true)[..] {
-            [] => Vec::new(),
-            own => self.extension.run((store, term), own, &mut writes, room),
+        let asked = select(requests, true);
+        let own = match asked.is_empty() {
+            true => Vec::new(),
+            false => self.extension.run((store, term), &asked, &mut writes, room),
         };
+        if own.len() < asked.len() {
+            // Unanswered requests run again, so the writes that the application made for them must not be kept.
+            return Evaluated::default();
+        }
         let (mut own, mut others) = (own.into_iter(), answers.into_iter());
         let answer = |it: &Bytes| if self.takes(it) { own.next() } else { others.next() };
         Evaluated { answers: requests.iter().map_while(answer).collect(), writes }
@@ -110,7 +115,7 @@ mod tests {
     use slotcask_io::sim::env_of;
     use slotcask_io::{SimDisk, SimOptions};
 
-    /// Writes each request as a key, and answers with it. As an application, it runs at most two requests.
+    /// Writes each request as a key, and answers with it, up to `#skip`. As an application, it runs at most two requests.
     #[derive(Debug)]
     struct Echo;
 
@@ -123,7 +128,7 @@ mod tests {
             _: usize,
         ) -> Vec<Bytes> {
             requests.iter().for_each(|request| writes.delete("t", request));
-            requests.to_vec()
+            requests.iter().take_while(|it| *it != "#skip").cloned().collect()
         }
 
         fn read(&self, _: &Bytes) -> Option<Running> {
@@ -151,5 +156,9 @@ mod tests {
         assert_eq!(answers, requests[..4]);
         let deletes = ["a", "b", "#1", "#2"].map(|key| Write::Delete { key: key.as_bytes() });
         assert_eq!(Writes::decode(&writes.encode(Head::default())).unwrap().writes[1..], deletes);
+
+        let requests = ["a", "#skip", "b"].map(Bytes::from);
+        let Evaluated { answers, writes } = route.run(&Echo, (&store, 1), &requests, 1 << 20);
+        assert!(answers.is_empty() && writes.is_empty(), "`b` would be applied twice");
     }
 }
