@@ -91,7 +91,7 @@ impl Router {
     /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
     /// that includes its effects.
     pub(crate) async fn run(&self, trip: Trip, job: Job) -> Result<(Bytes, u64)> {
-        let until = Instant::now() + PATIENCE;
+        let (until, mut encoded) = (Instant::now() + PATIENCE, None);
         let retried = async {
             loop {
                 let outcome = match self.node.leader() {
@@ -99,7 +99,10 @@ impl Router {
                     Some((id, _)) if id == self.node.id() => {
                         self.evaluator.submit(job.clone()).await.ok()
                     }
-                    Some(_) => self.forward(trip, (job.kind(), job.bytes())).await,
+                    Some(_) => {
+                        let bytes = encoded.get_or_insert_with(|| job.bytes()).clone();
+                        self.forward(trip, (job.kind(), bytes)).await
+                    }
                 };
                 match outcome.unwrap_or(Outcome::Unknown) {
                     Outcome::Done(answer, index) => return Ok((answer, index)),

@@ -168,7 +168,10 @@ impl Field for EntryOf<TypeConfig> {
     fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
         let entry = Entry { id: Field::read(reader)?, payload: Field::read(reader)? };
         let found = entry.payload.first().map_or(0, |kind| u64::from(*kind));
-        let what = "entry (a newer build wrote it, update this node) of kind";
+        let what = match Payload::decode(&entry.payload) {
+            Ok(_) => "form of the members of a group, in an entry of kind",
+            Err(_) => "entry (a newer build wrote it, update this node) of kind",
+        };
         entry_of(&entry).map_err(|_| Reason::Unknown { what, found })
     }
 }

@@ -35,6 +35,10 @@ impl Link {
         if size > ENTRY_LEN_MAX {
             return Err(Error::TooLarge { what, size, max: ENTRY_LEN_MAX });
         }
+        // Encode for another leader on this thread, because a large transaction would hold up a thread of Raft.
+        let node = &self.member.node;
+        let leads = node.leader().is_some_and(|(id, _)| id == node.id());
+        let job = if leads { job } else { Job::Encoded(job.bytes()) };
         let mut attempts = if is_repeatable { ATTEMPTS } else { 1 };
         loop {
             let (router, job) = (Arc::clone(&self.member.router), job.clone());

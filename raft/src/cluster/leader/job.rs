@@ -17,7 +17,7 @@ pub(crate) enum Kind {
 #[derive(Debug, Clone)]
 pub(crate) enum Job {
     Application(Bytes),
-    /// A request of the embedded API from another member.
+    /// A request of the embedded API from a member that did not lead.
     Encoded(Bytes),
     /// A request of this member, which is encoded only if another member leads.
     Own(Arc<Request>),
