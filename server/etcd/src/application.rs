@@ -198,3 +198,36 @@ impl fmt::Debug for Routed {
         f.debug_struct("Routed").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use slotcask_mvcc::wire::PutRequest;
+    use slotcask_raft::ClusterOptions;
+    use std::time::Duration;
+
+    #[derive(Debug)]
+    struct Echo;
+
+    impl Application for Echo {
+        fn run(&self, _: &Store, requests: &[Bytes], _: usize) -> Evaluated {
+            Evaluated { answers: requests.to_vec(), ..Evaluated::default() }
+        }
+    }
+
+    #[test]
+    fn routed_runs_etcd_commands_beside_the_wrapped_application() {
+        let (dir, routed) = (tempfile::tempdir().unwrap(), Routed::new(Arc::new(Echo)));
+        let secret = slotcask::Secret::new(b"a secret that the members share").unwrap();
+        let options = ClusterOptions::new(["127.0.0.1:0"], secret);
+        let cluster = Arc::new(Cluster::start(dir.path(), &options, routed.clone()).unwrap());
+        routed.attach(&cluster);
+        cluster.wait_ready(Duration::from_secs(60)).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let ask = |request: Bytes| runtime.block_on(cluster.run(request)).unwrap();
+        let put = encode(Command::Put(PutRequest { key: "k".into(), ..PutRequest::default() }));
+        let revisions = [put.clone(), put].map(|put| Outcome::decode(ask(put)).unwrap().revision);
+        assert_eq!((revisions, ask("plain".into())), ([2, 3], "plain".into()));
+        cluster.stop().unwrap();
+    }
+}
