@@ -1,5 +1,5 @@
-//! Effects of commands on other clients. A command only records them, because it may run again. The backend delivers
-//! them after the commit.
+//! Effects of commands on other clients. A command that may run again only records them, and the backend delivers them
+//! after the commit. `PUBLISH` outside of a transaction never runs again, and sends its message at once.
 
 use crate::error::CommandError;
 use slotcask_format::bytes::{Reader, Writer};
@@ -7,6 +7,9 @@ use tokio::time::Instant;
 
 /// Maximum bytes of the messages that travel between members of a cluster.
 const SENT_MAX: usize = 20 << 20;
+
+/// Bytes that a message counts towards the size of a transaction, in addition to its channel and text.
+const MESSAGE_REST: usize = 72;
 
 /// Type of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +29,8 @@ pub struct Effects {
     pub messages: Vec<u8>,
     /// The messages are sent to other members, which limits their size.
     pub is_sent: bool,
+    /// Bytes that count towards the size of the transaction. Wake-ups and sent messages do not.
+    pub size: usize,
     /// Each `CLIENT PAUSE` with its end and whether it is for writes only, and `None` for each `CLIENT UNPAUSE`.
     pub pauses: Vec<Option<(Instant, bool)>>,
 }
@@ -47,6 +52,9 @@ impl Effects {
             return Err(CommandError::text(
                 "ERR a script or transaction of a cluster publishes at most 20 MiB",
             ));
+        }
+        if kind.is_some() && !self.is_sent {
+            self.size += MESSAGE_REST + channel.len() + text.len();
         }
         add_message(&mut self.messages, kind, channel, text);
         Ok(())

@@ -1,4 +1,4 @@
-//! The description of a command. The rest of the server decides by its fields, never by its name.
+//! The description of a command. Connections, transactions and backends decide by its fields how to run it.
 
 use crate::commands::Run;
 use crate::commands::subcommands::Subcommand;

@@ -1,5 +1,5 @@
-//! Decides who may run a command. Every command passes here: alone, in a transaction, in a script, before it is
-//! forwarded to a cluster's leader, and while there is no store.
+//! Decides who may run a command. Commands pass here alone, in a transaction, in a script, and before they are
+//! forwarded to a cluster's leader. While there is no store, all but `AUTH`, `HELLO` and `QUIT` do.
 
 use crate::commands::Done;
 use crate::commands::command::{Command, Flags};

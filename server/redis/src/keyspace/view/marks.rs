@@ -92,7 +92,7 @@ impl View<'_> {
     /// [`Error::BatchTooLarge`].
     pub fn check_memory(&self) -> Result<(), Error> {
         let Evaluation { cleared_size, effects, refused_size, .. } = &*self.evaluation;
-        let size = self.evaluation.live_size() + cleared_size + effects.messages.len();
+        let size = self.evaluation.live_size() + cleared_size + effects.size;
         let max = self.keyspace.store().batch_len_max();
         let found = refused_size.or(Some(size).filter(|size| *size > 2 * max));
         found.map_or(Ok(()), |found| Err(Error::BatchTooLarge { found, max }))
