@@ -64,11 +64,6 @@ impl Host for Serving {
         context: &mut Context<'_>,
         arguments: Arguments<'_>,
     ) -> Result<(), CommandError> {
-        if let Some(member) = self.member.as_ref().filter(|_| !context.view.is_in_transaction())
-            && member.report(command, arguments, context.replies)?
-        {
-            return Ok(());
-        }
         match (command, &self.member) {
             (Admin::Role, None) => role_info::of_role(&self.role).role(context.replies),
             (Admin::Role, Some(member)) => member.position().role(context.replies),

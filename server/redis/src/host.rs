@@ -53,7 +53,7 @@ pub trait Host: Debug + Send + Sync {
         arguments: Arguments<'_>,
     ) -> Result<(), CommandError>;
 
-    /// In a cluster and outside of a transaction: starts a command that needs other members, in place of [`Host::run`].
+    /// In a cluster and outside of a transaction: takes over a command, in place of [`Host::run`].
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred>;
 
     /// Prepares a watch of a table of the store.

@@ -172,9 +172,27 @@ impl Member {
         Some(std::iter::once(obstacle).chain(causes).collect::<Vec<_>>().join("; "))
     }
 
+    /// Takes over the commands that a member answers in its own way. They need no thread and no lock of the store, so they
+    /// work while the store hangs.
+    pub fn defer(
+        &self,
+        command: Admin,
+        arguments: Arguments<'_>,
+        is_muted: bool,
+    ) -> Option<Deferred> {
+        self.ask_members(command, arguments, is_muted).or_else(|| {
+            let mut replies = Replies::new(usize::MAX);
+            match self.report(command, arguments, &mut replies) {
+                Ok(is_answered) => is_answered.then_some(())?,
+                Err(error) => replies.error(&error.to_string()),
+            }
+            Some(Box::pin(std::future::ready(replies.buffer().to_vec())))
+        })
+    }
+
     /// Starts a request that needs other members: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD`
     /// (makes this member the leader), `SLOTCASK CLUSTER CHECK`, or a valid `WAIT` whose answer is not muted.
-    pub fn defer(
+    fn ask_members(
         &self,
         command: Admin,
         arguments: Arguments<'_>,
