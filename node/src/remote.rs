@@ -151,9 +151,18 @@ impl Remote {
         args: &SecretArgs,
         within: Duration,
     ) -> Result<Self, Failure> {
+        let secret = Secret::find(args.secret_file.as_deref())?;
+        let mut remote = Self::open(address, &args.tls, within)?;
+        if let Some(secret) = secret {
+            remote.ask(&[b"AUTH", secret.bytes()])?;
+        }
+        Ok(remote)
+    }
+
+    /// Connects without authenticating.
+    pub fn open(address: &str, tls: &TlsArgs, within: Duration) -> Result<Self, Failure> {
         let within = within.max(ANSWER_WITHIN_MIN);
         let connect_within = within.min(CONNECT_WITHIN);
-        let secret = Secret::find(args.secret_file.as_deref())?;
         let unreachable = |error: std::io::Error| {
             if is_late(&error) {
                 return unanswered(address, connect_within);
@@ -169,13 +178,9 @@ impl Remote {
                     stream.set_write_timeout(Some(within)).map_err(unreachable)?;
                     // A watch would otherwise wait for ever if the server's machine is lost.
                     notice_loss(&SockRef::from(&stream), Duration::ZERO);
-                    let stream = Wire::over(stream, address, &args.tls)?;
+                    let stream = Wire::over(stream, address, tls)?;
                     let received = BytesMut::new();
-                    let mut remote = Self { address: address.to_owned(), stream, received, within };
-                    if let Some(secret) = secret {
-                        remote.ask(&[b"AUTH", secret.bytes()])?;
-                    }
-                    return Ok(remote);
+                    return Ok(Self { address: address.to_owned(), stream, received, within });
                 }
                 Err(error) => last = error,
             }
@@ -245,7 +250,13 @@ impl Remote {
                 return Ok(Some(frame));
             }
             match self.stream.read(&mut piece) {
-                Ok(0) => return Err(lost(address, &ErrorKind::UnexpectedEof.into(), help)),
+                Ok(0) => {
+                    return Err(lost(
+                        address,
+                        &std::io::Error::other("the server closed the connection"),
+                        help,
+                    ));
+                }
                 Ok(_) if self.received.len() > ANSWER_MAX => return Err(foreign()),
                 Ok(len) => self.received.extend_from_slice(&piece[..len]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}

@@ -1,8 +1,9 @@
 //! Watches a table of a running server, for `slotcask watch`.
 
 use crate::errors::{Exit, Failure};
-use crate::remote::{Remote, SecretArgs};
+use crate::remote::{ANSWER_WITHIN, Remote, SecretArgs};
 use redis_protocol::resp2::types::OwnedFrame;
+use slotcask_net::Secret;
 use slotcask_redis::WatchEvent;
 use std::time::Duration;
 
@@ -19,13 +20,19 @@ pub fn start(
     command: &[&[u8]],
     patience: Duration,
 ) -> Result<impl FnMut() -> Result<Option<WatchEvent>, Failure>, Failure> {
-    let mut server = Remote::connect(address, secret)?;
-    server.send(command)?;
+    let found = Secret::find(secret.secret_file.as_deref())?;
+    let mut server = Remote::open(address, &secret.tls, ANSWER_WITHIN)?;
     // A paused server answers late.
     server.set_timeout(None);
-    if let Some(OwnedFrame::Error(text)) = server.frame(CONTINUE)? {
-        let help = "see `slotcask watch --help`; a server that wants a secret takes it from --secret-file or SLOTCASK_SECRET";
-        return Err(Failure::usage(text.strip_prefix("ERR ").unwrap_or(&text), help));
+    let frame =
+        |server: &mut Remote| server.frame(CONTINUE).map_err(|it| Failure { exit: Exit::Io, ..it });
+    let auth = found.as_ref().map(|secret| [b"AUTH", secret.bytes()]);
+    for command in auth.iter().map(|auth| &auth[..]).chain([command]) {
+        server.send(command)?;
+        if let Some(OwnedFrame::Error(text)) = frame(&mut server)? {
+            let help = "see `slotcask watch --help`; a server that wants a secret takes it from --secret-file or SLOTCASK_SECRET";
+            return Err(Failure::usage(text.strip_prefix("ERR ").unwrap_or(&text), help));
+        }
     }
     server.set_timeout(Some(patience));
     let no_event = Failure::new(
@@ -34,10 +41,7 @@ pub fn start(
         CONTINUE,
     );
     Ok(move || {
-        server
-            .frame(CONTINUE)?
-            .map(|frame| event(frame).ok_or_else(|| no_event.clone()))
-            .transpose()
+        frame(&mut server)?.map(|frame| event(frame).ok_or_else(|| no_event.clone())).transpose()
     })
 }
 

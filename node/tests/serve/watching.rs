@@ -118,3 +118,11 @@ fn the_command_line_watches_a_directory() {
     assert!(code == Some(0) && events.ends_with("delete\ta\n"), "{code:?} {events}");
     assert_eq!(run(&["watch", &db, "t", "--from", "elsewhere"]).0, Some(2));
 }
+
+#[test]
+fn a_refused_secret_is_an_error_of_usage() {
+    let place = crate::common::Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut watch = slotcask(&["watch", &server.address.to_string(), "keys"]);
+    assert_eq!(watch.env("SLOTCASK_SECRET", "abc").output().unwrap().status.code(), Some(2));
+}
