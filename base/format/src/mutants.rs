@@ -180,7 +180,7 @@ pub const REPLICATION: &[(&str, &str)] = &[
     ("copy_skips_dropped", "records that change nothing on a follower take no sequence there"),
 ];
 
-/// Planted bugs of leases. `tests/leases.rs` catches them.
+/// Planted bugs of leases. `tests/library/calls/leases.rs` catches them.
 pub const LEASE: &[(&str, &str)] = &[
     ("lease_renewal_forgotten", "a renewal gives a lease no more time"),
     ("lease_revives", "a lease whose time has passed is renewed"),
@@ -196,7 +196,7 @@ pub const LEASE: &[(&str, &str)] = &[
     ("lease_loses_time", "after an opening a lease has half of its time"),
 ];
 
-/// Planted bugs of the Raft log, which the crate's own exploration catches (`raft/tests/mutants.rs`).
+/// Planted bugs of the Raft log, which the crate's own exploration catches (`raft/tests/raft/mutants.rs`).
 pub const RAFT: &[(&str, &str)] = &[
     ("raft_vote_not_logged", "a vote is kept in memory only"),
     ("raft_truncate_not_logged", "a truncation is kept in memory only"),
@@ -217,7 +217,7 @@ pub const RAFT: &[(&str, &str)] = &[
     ("raft_believes_chunks", "a damaged chunk of a snapshot is taken"),
 ];
 
-/// Planted bugs of Raft nodes and of their upkeep. The simulation of clusters catches them (`raft/tests/simulation`).
+/// Planted bugs of Raft nodes and of their upkeep. The simulation of clusters catches them (`raft/tests/raft/simulation`).
 pub const CONSENSUS: &[(&str, &str)] = &[
     (
         "offer_answered_without_openraft",
@@ -244,7 +244,7 @@ pub const CONSENSUS: &[(&str, &str)] = &[
     ("vote_takes_two_round_trips", "a candidate exchanges rosters before it asks for a vote"),
 ];
 
-/// Planted bugs of a member's store and reads. The model in `raft/tests/clusters/reads.rs` catches them.
+/// Planted bugs of a member's store and reads. The model in `raft/tests/raft/clusters/reads.rs` catches them.
 pub const MEMBER: &[(&str, &str)] = &[
     ("member_store_takes_writes", "the store of a member takes writes that no entry has"),
     ("member_reads_before_applying", "a read does not wait for the entry of its read index"),
@@ -254,7 +254,7 @@ pub const MEMBER: &[(&str, &str)] = &[
     ),
 ];
 
-/// Planted bugs of a cluster's members. `raft/tests/clusters/recovery.rs` catches them.
+/// Planted bugs of a cluster's members. `raft/tests/raft/clusters/recovery.rs` catches them.
 pub const FOUNDING: &[(&str, &str)] = &[
     ("founder_ignores_contact", "an empty member founds a cluster although its old one probes it"),
     ("second_cluster_ignores_claim", "a cluster that a lost disk has caused serves on"),
@@ -265,7 +265,7 @@ pub const FOUNDING: &[(&str, &str)] = &[
     ("connection_trusts_name", "a connection to the wrong member is kept"),
 ];
 
-/// Planted bugs of transactions. `tests/transactions.rs` catches them, not the explorer.
+/// Planted bugs of transactions. `tests/library/calls/transactions.rs` catches them, not the explorer.
 pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_trusts_reads", "a transaction does not compare what it read"),
     (
@@ -284,7 +284,7 @@ pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_answers_early", "a transaction returns before it is durable"),
 ];
 
-/// Planted bugs of snapshots. `tests/snapshots_model.rs` catches them, not the explorer.
+/// Planted bugs of snapshots. `tests/library/models/snapshots.rs` catches them, not the explorer.
 pub const SNAPSHOT: &[(&str, &str)] = &[
     ("snapshot_forgets_past", "a snapshot does not find rows that were replaced"),
     ("snapshot_forgets_removed", "a snapshot does not find keys that were removed"),
@@ -303,7 +303,7 @@ pub const SNAPSHOT: &[(&str, &str)] = &[
     ("snapshot_splits_batch", "a snapshot sees a batch without its last record"),
 ];
 
-/// Planted bugs of the log's memory. `tests/log_memory.rs` catches them, not the explorer.
+/// Planted bugs of the log's memory. `tests/library/models/log_memory.rs` catches them, not the explorer.
 pub const MEMORY: &[(&str, &str)] = &[
     ("image_of_another_file", "a place is looked for in the memory of any file"),
     ("image_of_failed_flush_goes", "records leave memory although their flush failed"),
@@ -312,13 +312,13 @@ pub const MEMORY: &[(&str, &str)] = &[
     ("image_without_padding", "a merge is given flushes from memory without their padding"),
 ];
 
-/// Planted bugs of the read-ahead of scans. `tests/read_ahead.rs` catches them, not the explorer.
+/// Planted bugs of the read-ahead of scans. `tests/library/models/read_ahead.rs` catches them, not the explorer.
 pub const AHEAD: &[(&str, &str)] = &[
     ("ahead_trusts_old_place", "a scan uses a record that was read ahead and replaced since"),
     ("ahead_skips_unflushed", "a scan that reads ahead passes over values that are not on disk"),
 ];
 
-/// Planted bugs of sorted files and bulk loads. `tests/cask/sorted_files.rs` catches them.
+/// Planted bugs of sorted files and bulk loads. `tests/library/cask/sorted_files.rs` catches them.
 pub const SORTED: &[(&str, &str)] = &[
     ("believe_block", "a block of rows that does not match its checksum is accepted"),
     ("block_seed_without_offset", "a block of rows is valid at any offset of its file"),
@@ -336,7 +336,7 @@ pub const SORTED: &[(&str, &str)] = &[
 ];
 
 /// Planted bugs of the pages of ordered cask tables, and of merges in key order.
-/// `tests/cask/ordered_pages.rs` catches them.
+/// `tests/library/cask/ordered_pages.rs` catches them.
 pub const PAGES: &[(&str, &str)] = &[
     ("page_prefix_stays", "a page takes a key that lacks the prefix of the others"),
     ("page_move_loses_expiry", "a row loses its expiry time when its page is filled anew"),
@@ -357,7 +357,7 @@ pub const PAGES: &[(&str, &str)] = &[
 ];
 
 /// Planted bugs of streams, of the threads that help a shard, and of puts that another writer applies.
-/// `tests/faults/streams.rs` and `tests/calls/crowded_shard.rs` catch them.
+/// `tests/library/faults/streams.rs` and `tests/library/calls/crowded_shard.rs` catch them.
 pub const LOAD: &[(&str, &str)] = &[
     ("stream_outgrows_spare", "a flush is larger than the spare in which an opening rewrites it"),
     ("stream_keeps_its_end", "the last flush of a stream is not written within the flush interval"),
@@ -374,7 +374,7 @@ pub const LOAD: &[(&str, &str)] = &[
     ),
 ];
 
-/// Planted bugs of watches. The tests of `watch/` and `tests/watch_model.rs` catch them, not the
+/// Planted bugs of watches. The tests of `engine/watch/` and `tests/library/models/watch.rs` catch them, not the
 /// explorer.
 pub const WATCH: &[(&str, &str)] = &[
     ("watch_drops_when_full", "what finds a full queue is dropped"),
