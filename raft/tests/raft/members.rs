@@ -169,7 +169,9 @@ async fn a_member_that_lost_its_directory_does_not_vote() {
     let refuses = |state: &NodeState| state.stopped.is_some();
     let state = cluster.node(1).wait_until(PATIENCE, refuses).await.unwrap();
     assert!(state.stopped.unwrap().contains("an id that was never used"));
-    assert_eq!(cluster.node(3).state().leader, None);
+    // Node 3 sends its request before it publishes its state, which until then names the leader of its stored vote.
+    let state = cluster.node(3).wait_until(PATIENCE, |state| state.leader != Some(1)).await;
+    assert_eq!(state.unwrap().leader, None);
     cluster.start(2, RaftLogConfig::default()).await.unwrap();
     cluster.write(&put(0, "new", "v".into())).await.unwrap();
     for id in [2, 3] {
