@@ -122,5 +122,5 @@ fn pushes_of_a_script_do_not_count_as_messages() {
     let place = Place::new();
     let server = Server::start(&place.db(), &["--script-time", "10m"]);
     let script = "for~i=1,3000~do~redis.call('lpush',KEYS[1],'x')~redis.call('ltrim',KEYS[1],0,0)~end~return~1";
-    assert_eq!(server.client().ask(&format!("EVAL {script} 1 {}", "k".repeat(30_000))), "1");
+    assert_eq!(server.client().ask(&format!("EVAL {script} 1 {}", "k".repeat(30_000))), ":1");
 }
