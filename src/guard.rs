@@ -53,6 +53,7 @@ pub(crate) fn plain_table<T>(create: impl FnOnce() -> T) -> T {
 }
 
 /// Refuses a change of a guarded store, unless this thread is its writer.
+#[inline]
 pub(crate) fn check(options: &Options, what: &'static str) -> Result<()> {
     let is_refused = options.is_guarded
         && RIGHT.get() != Right::All

@@ -27,12 +27,14 @@ pub(crate) fn refuse_in_update() -> Result<()> {
 pub(crate) struct ReentryGuard(Closure);
 
 impl ReentryGuard {
+    #[inline]
     pub(crate) fn set(closure: Closure) -> Self {
         Self(CLOSURE.replace(closure))
     }
 }
 
 impl Drop for ReentryGuard {
+    #[inline]
     fn drop(&mut self) {
         CLOSURE.set(self.0);
     }

@@ -28,6 +28,7 @@ pub(crate) struct Seen<'a> {
 
 impl Seen<'_> {
     /// Expiry time of a value that replaces this one. `new_ms` is the expiry time from the options.
+    #[inline]
     pub(crate) fn expiry_after(&self, options: &WriteOptions, new_ms: Option<u64>) -> Option<u64> {
         if options.keeps_ttl && self.value.is_some() { self.expires_ms } else { new_ms }
     }
@@ -42,6 +43,7 @@ pub(crate) struct Decided<T> {
 
 impl<T> Decided<T> {
     /// Waits for the durability that the options or the store require, then returns the result.
+    #[inline]
     pub(crate) fn finish(
         self,
         store: &StoreInner,
