@@ -314,7 +314,7 @@ impl Clients {
         self.all.lock().len()
     }
 
-    /// Number of connections in [`Phase::Blocked`].
+    /// Number of connections whose command waits.
     pub fn blocked(&self) -> usize {
         self.all.lock().iter().filter(|client| client.phase().0 == Phase::Blocked).count()
     }

@@ -173,7 +173,7 @@ impl Counters {
         ]
     }
 
-    /// As [`Counters::counts`], since the last reset.
+    /// The counts of `INFO stats` since the last reset.
     pub fn counts_since_reset(&self, removed: [u64; 2]) -> Counts {
         let (mut counts, reset) = (self.counts(removed), *self.reset.lock());
         counts
