@@ -12,4 +12,5 @@ mod networks;
 mod reads;
 mod recovery;
 mod relays;
+mod routes;
 mod trio;
