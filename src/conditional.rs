@@ -55,6 +55,7 @@ pub(crate) fn compare_and_swap<T: WriteTable>(
     })
 }
 
+#[inline]
 pub(crate) fn update<T: WriteTable>(
     table: &T,
     key: &[u8],
@@ -141,6 +142,7 @@ fn decide_durably<T: WriteTable, A>(
 
 /// Puts a value, given with its compressed form, or deletes the key. Writes nothing if neither the value nor its expiry
 /// time changes.
+#[inline]
 fn replace(
     guard: &mut ShardGuard<'_>,
     key: &[u8],

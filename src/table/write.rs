@@ -67,6 +67,7 @@ impl WriteTable for Table {
         Some(record_size(extension, key.len(), self.shared.layout.value_len))
     }
 
+    #[inline]
     fn decide<T>(
         &self,
         key: &[u8],

@@ -264,7 +264,7 @@ impl Rows {
     /// # Panics
     /// Panics if there is no such row.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn record<'a>(&'a self, body: &'a [u8], index: usize) -> Record<'a> {
         let row = &self.rows[index];
         let part = |bytes: &'a [u8], at: u32, len: u16| &bytes[at as usize..][..usize::from(len)];
