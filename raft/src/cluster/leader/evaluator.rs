@@ -21,7 +21,7 @@ use crate::cluster::wire::request::{Answer, READ_INDEX};
 use crate::consensus::Node;
 use crate::consensus::field::Field;
 use crate::error::{Error, Result};
-use crate::store::{Head, Stamp, TableMachine};
+use crate::store::{Head, Stamp, TableMachine, WriteSet};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask::driven;
@@ -290,6 +290,15 @@ impl Evaluator {
                 let requests: Vec<_> = jobs.map(Job::bytes).collect();
                 let context = (&store, head.term);
                 match &self.route {
+                    Some(route) if requests.iter().all(|request| route.takes(request)) => {
+                        let mut writes = WriteSet::new();
+                        let answers = route.extension.run(context, &requests, &mut writes, room);
+                        // Unanswered requests run again, so their writes must not be kept.
+                        match answers.len() < requests.len() {
+                            true => Evaluated::default(),
+                            false => Evaluated { answers, writes },
+                        }
+                    }
                     Some(route) if requests.iter().any(|request| route.takes(request)) => {
                         route.run(&*self.application, context, &requests, room)
                     }
