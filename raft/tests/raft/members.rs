@@ -153,9 +153,11 @@ async fn commands_that_no_member_can_take_are_not_proposed() {
 async fn a_member_that_lost_its_directory_does_not_vote() {
     let mut cluster = Cluster::new(store).await;
     cluster.write(&put(0, "old", "v".into())).await.unwrap();
-    let applied = cluster.node(1).state().applied;
-    let has_it = |state: &NodeState| state.applied >= applied;
-    cluster.node(3).wait_until(PATIENCE, has_it).await.unwrap();
+    // A leader's published state may lag behind its answers, so the test waits for keys, not for indexes.
+    let has = |node: &Node<StoreMachine>, key: &'static str| {
+        node.handler().machine().get("t", key).unwrap().is_some()
+    };
+    cluster.node(3).wait_until(PATIENCE, |_| has(&cluster.node(3), "old")).await.unwrap();
     cluster.stop(3).await;
     cluster.write(&put(0, "acknowledged", "v".into())).await.unwrap();
     for id in [1, 2] {
@@ -176,8 +178,8 @@ async fn a_member_that_lost_its_directory_does_not_vote() {
     cluster.write(&put(0, "new", "v".into())).await.unwrap();
     for id in [2, 3] {
         let node = cluster.node(id);
-        node.wait_until(PATIENCE, |state| state.applied > applied).await.unwrap();
-        assert!(node.handler().machine().get("t", "acknowledged").unwrap().is_some(), "{id}");
+        node.wait_until(PATIENCE, |_| has(&node, "new")).await.unwrap();
+        assert!(has(&node, "acknowledged"), "{id}");
     }
 }
 
