@@ -117,7 +117,7 @@ impl Image {
     }
 
     /// Appends the bytes that `write` writes. Returns their number.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn append(&self, write: impl FnOnce(&mut [u8]) -> usize) -> usize {
         let body = &mut *self.body.write();
         let added = write(&mut body.bytes[body.used..]);

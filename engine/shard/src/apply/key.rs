@@ -62,7 +62,7 @@ impl ShardGuard<'_> {
     ///
     /// # Errors
     /// [`WriteBlocked`] if the table was dropped.
-    #[inline]
+    #[inline(always)]
     pub fn find<'t>(&self, key: HashedKey<'t>) -> Result<Row<'t>, WriteBlocked> {
         let (number, state) = (usize::from(self.shard.number), self.state_ref());
         match key {
@@ -212,7 +212,7 @@ impl ShardGuard<'_> {
     }
 
     /// Appends the record of a change to a cask table, and notes it everywhere but in the keydir. Returns its location.
-    #[inline]
+    #[inline(always)]
     pub(super) fn log_cask(
         &mut self,
         (table, keydir, hash): (u32, &Keydir, KeyHash),
