@@ -149,12 +149,14 @@ impl Trio {
         self.leader_but(3)
     }
 
-    /// Waits for a leader other than `old`.
+    /// Waits for a leader other than `old`. A slow member may not know yet that it has lost the lead, so the highest
+    /// term counts.
     pub fn leader_but(&self, old: usize) -> usize {
-        let leads = |at: &usize| {
-            self.members[*at].as_ref().is_some_and(|member| member.status().is_leader())
+        let claim = |at: usize| {
+            let status = self.members[at].as_ref()?.status();
+            status.is_leader().then_some((status.term, at))
         };
-        wait_for("a leader", || (0..3).filter(|at| *at != old).find(leads))
+        wait_for("a leader", || (0..3).filter(|at| *at != old).filter_map(claim).max()).1
     }
 
     /// The leader, and the two others.
