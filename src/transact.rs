@@ -8,13 +8,12 @@ mod reads;
 mod server;
 
 use crate::batch::{Batch, Savepoint};
-use crate::cask::CaskTable;
 use crate::expiry::Expiry;
 use crate::options::{Durability, WriteOptions};
 use crate::reads::Read;
 use crate::reentry::{Closure, ReentryGuard};
+use crate::snapshot::Snapshot;
 use crate::store::Store;
-use crate::view::TableView;
 use conflicts::Conflicts;
 use slotcask_format::mutants;
 use slotcask_shard::{Error, KeySpans, Result, at_one_time};
@@ -35,8 +34,8 @@ pub struct TransactionBackend {
     options: WriteOptions,
     /// The time by which all reads judge expiry, in milliseconds since 1970; `None` until it is needed.
     now_ms: Option<u64>,
-    /// A table whose keys are read at a snapshot.
-    view: Option<TableView<CaskTable>>,
+    /// The state at which cask tables are read, if it is not the current one.
+    snapshot: Option<Snapshot>,
     /// The runs of deleted and expired keys that ranges have stepped over, by table.
     skipped: BTreeMap<u32, KeySpans>,
     /// The last key that was read has no value.
@@ -191,7 +190,7 @@ impl Store {
             batch: self.batch().of_transaction(options),
             options: *options,
             now_ms: None,
-            view: None,
+            snapshot: None,
             skipped: BTreeMap::new(),
             found_nothing: false,
             conflicts: Conflicts::default(),

@@ -13,22 +13,34 @@ use slotcask_format::LeaseId;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, Writes};
 
-impl TransactionBackend {
-    /// The view through which this transaction reads a table, if it has one.
-    fn view_of(&self, table: u32) -> Option<&TableView<CaskTable>> {
-        self.view.as_ref().filter(|view| view.table.shared.id == table)
+impl Table {
+    /// Fixed tables are always read in their current state.
+    const fn view_in(&self, _: &TransactionBackend) -> Option<TableView<CaskTable>> {
+        None
     }
+}
 
+impl CaskTable {
+    /// The view through which a transaction reads this table, if it has a snapshot.
+    fn view_in(&self, backend: &TransactionBackend) -> Option<TableView<Self>> {
+        backend.snapshot.as_ref().map(|snapshot| self.at(snapshot))
+    }
+}
+
+impl TransactionBackend {
     /// If a put keeps the expiry time of a value at the snapshot, returns options that state this time. The commit could
     /// not look it up, because the store may have removed the value by then.
     fn kept_at_snapshot(
         &self,
-        (table, key): (u32, &[u8]),
+        view: impl FnOnce() -> Option<TableView<CaskTable>>,
+        key: &[u8],
         options: Option<&WriteOptions>,
     ) -> Result<Option<WriteOptions>> {
         let keeping = options.filter(|options| options.keeps_ttl);
-        let Some((view, options)) = self.view_of(table).zip(keeping) else { return Ok(None) };
-        if self.batch.staged(&view.table.store, table, key).is_some() {
+        let Some((options, view)) = keeping.and_then(|it| Some((it, view()?))) else {
+            return Ok(None);
+        };
+        if self.batch.staged(&view.table.store, view.table.shared.id, key).is_some() {
             return Ok(None);
         }
         view.table.check_key(key)?;
@@ -42,7 +54,7 @@ impl TransactionBackend {
 /// Reads a key of a table for a transaction, without the transaction's writes.
 macro_rules! see {
     ($table:expr, $backend:expr, $key:expr, $f:expr) => {
-        match $backend.view_of($table.shared.id) {
+        match $table.view_in($backend) {
             Some(view) => view.see($key, $f),
             None => $table.see($key, $f),
         }
@@ -147,7 +159,7 @@ macro_rules! transacted {
                 options: Option<&WriteOptions>,
             ) -> Result<()> {
                 backend.at_own_time(|backend| {
-                    let kept = backend.kept_at_snapshot((self.shared.id, key), options)?;
+                    let kept = backend.kept_at_snapshot(|| self.view_in(backend), key, options)?;
                     let options = kept.as_ref().or(options);
                     backend.enter(|batch| BatchTable::stage(self, batch, key, value, options))
                 })

@@ -13,7 +13,7 @@ impl Store {
     /// As [`Store::begin`], for a transaction whose reads and times to live all use the time `now_ms`. If that is `None`,
     /// it is set to the current time.
     ///
-    /// With a `view`, the transaction reads the keys of that table at the snapshot, and has the snapshot's time. A put
+    /// With a `view`, the transaction reads all cask tables at its snapshot, and has the snapshot's time. A put
     /// that keeps an expiry time then takes it from the snapshot, and the commit compares it only if the key was read.
     ///
     /// # Errors
@@ -28,7 +28,8 @@ impl Store {
         let time_ms = view.as_ref().map(|view| view.snapshot.now_ms()).or(*now_ms);
         *now_ms = Some(time_ms.unwrap_or_else(|| self.inner.now_ms()));
         transaction.with_backend(|backend| {
-            (backend.now_ms, backend.batch.now_ms, backend.view) = (*now_ms, *now_ms, view);
+            (backend.now_ms, backend.batch.now_ms) = (*now_ms, *now_ms);
+            backend.snapshot = view.map(|view| view.snapshot);
         });
         Ok(transaction)
     }
@@ -36,6 +37,12 @@ impl Store {
 
 #[doc(hidden)]
 impl TransactionBackend {
+    /// The last write to a key: `Some(None)` for a delete, `None` if there is no write.
+    #[must_use]
+    pub fn staged(&self, table: &CaskTable, key: &[u8]) -> Option<Option<&[u8]>> {
+        self.batch.staged(&table.store, table.shared.id, key)
+    }
+
     /// Opens a savepoint. Until it is released, the writes before it stay separate records.
     pub fn mark(&mut self) -> Savepoint {
         self.batch.mark()

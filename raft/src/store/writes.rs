@@ -91,6 +91,7 @@ pub struct WriteSet {
     records: usize,
     /// The set has a put, and is not marked as a cleanup.
     takes_space: bool,
+    pub(crate) is_preparation: bool,
 }
 
 impl WriteSet {
@@ -137,6 +138,12 @@ impl WriteSet {
     /// Adds a delete.
     pub fn delete(&mut self, table: &str, key: &[u8]) {
         self.begin(table, DELETE, key.len()).bytes(key);
+    }
+
+    /// Declares that the set prepares a request that has no answer yet. The leader applies the set, and then runs the
+    /// request again.
+    pub const fn mark_as_preparation(&mut self) {
+        self.is_preparation = true;
     }
 
     /// Adds the creation of a cask table with ordered keys. No-op if the table exists.

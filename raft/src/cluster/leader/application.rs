@@ -14,7 +14,8 @@ pub trait Application: Send + Sync + 'static {
     /// shows the time of the batch.
     ///
     /// The method may answer only the first requests; the rest are passed again once the writes are applied. If the
-    /// method answers no request, all requests are retried after a short pause. The same requests may also be passed
+    /// method answers no request, all requests are retried after a short pause, unless the writes are a
+    /// [preparation](WriteSet::mark_as_preparation). The same requests may also be passed
     /// again if the result could not be used.
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated;
 

@@ -323,11 +323,13 @@ impl Evaluator {
             return Fate::Unknown;
         };
         let answers = evaluated.answers;
-        if answers.is_empty() && !batch.is_empty() {
+        let is_unanswered = answers.is_empty() && !batch.is_empty();
+        if is_unanswered && !evaluated.writes.is_preparation {
             batch.iter_mut().for_each(|request| request.answer(Outcome::NotDone));
             return Fate::NotDone;
         }
-        self.queue.put_back(kind, batch.split_off(answers.len().min(batch.len())));
+        // If a preparation fails, the first request gets the error.
+        self.queue.put_back(kind, batch.split_off(answers.len().max(1).min(batch.len())));
         let (size, removed) = (evaluated.writes.size(), writes.size());
         // If the write set and the deletes of expired values do not fit together, propose only the deletes and rerun
         // the requests.
@@ -352,6 +354,11 @@ impl Evaluator {
         let outcome = match fate {
             Fate::Void => {
                 self.queue.put_back(kind, batch);
+                return fate;
+            }
+            Fate::Applied if is_unanswered => {
+                self.queue.put_back(kind, batch);
+                self.queue.renew();
                 return fate;
             }
             Fate::Applied => {
