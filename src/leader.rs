@@ -139,6 +139,13 @@ impl Leader {
         self.server.clients_of(follower)
     }
 
+    /// Returns the remote address of a connected follower whose release does not know the Redis server's collections and
+    /// databases, if there is one. Such followers are refused once the store has any.
+    #[must_use]
+    pub fn older_follower(&self) -> Option<SocketAddr> {
+        self.server.older_follower()
+    }
+
     /// Returns the time since the last acknowledgement of a follower.
     #[must_use]
     pub fn silence(&self, follower: &FollowerProgress) -> Duration {

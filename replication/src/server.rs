@@ -181,6 +181,12 @@ impl ReplicationServer {
         self.shared.connections.clients_of(follower)
     }
 
+    /// The address of a connected follower that cannot copy a store with the required feature `redis_types`.
+    #[must_use]
+    pub fn older_follower(&self) -> Option<SocketAddr> {
+        self.shared.connections.older()
+    }
+
     /// The last sessions that ended, oldest first.
     #[must_use]
     pub fn endings(&self) -> Vec<Ending> {

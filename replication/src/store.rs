@@ -173,6 +173,12 @@ pub trait LeaderStore: Send + Sync {
         Vec::new()
     }
 
+    /// Returns whether the store has the required feature `redis_types`. It must do so before the first record that needs
+    /// the feature can be read.
+    fn has_redis_types(&self) -> bool {
+        false
+    }
+
     /// The follower that the store was handed over to, until that follower leads.
     fn heir(&self) -> Option<FollowerId> {
         None

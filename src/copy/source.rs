@@ -104,6 +104,10 @@ impl LeaderStore for ReplicaReader {
         self.identity
     }
 
+    fn has_redis_types(&self) -> bool {
+        self.store.inner.role.has_redis_types.load(Ordering::Acquire)
+    }
+
     fn history(&self) -> Arc<History> {
         Arc::new(self.store.inner.epoch.lock().history.clone())
     }

@@ -88,6 +88,10 @@ impl LeaderStore for Counted {
         self.source.identity()
     }
 
+    fn has_redis_types(&self) -> bool {
+        self.source.has_redis_types()
+    }
+
     fn history(&self) -> Arc<History> {
         self.source.history()
     }

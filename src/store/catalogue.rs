@@ -13,6 +13,7 @@ use slotcask_format::lease::is_reserved;
 use slotcask_format::mutants;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema};
+use slotcask_format::superblock::{FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
 use slotcask_shard::{
     EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, small_bytes,
 };
@@ -36,8 +37,21 @@ impl StoreInner {
     pub(crate) fn table_infos(&self) -> Vec<TableInfo> {
         let names = self.names.read().clone();
         // Work on a clone of the names, because measuring the memory of a table takes other locks.
-        let seen = names.values().filter(|shared| !is_reserved(&shared.schema.name));
+        let is_hidden = |name: &str| is_reserved(name) || name == REDIS_TYPES_TABLE;
+        let seen = names.values().filter(|shared| !is_hidden(&shared.schema.name));
         seen.map(NamedTable::info).collect()
+    }
+
+    /// Sets the required feature that a new table stands for, if any. Call it before the creation is logged.
+    fn require_for(&self, schema: &TableSchema) -> Result<()> {
+        if schema.name != REDIS_TYPES_TABLE || self.role.has_redis_types.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        // The beginning of an epoch may also replace the superblock.
+        let _epoch = self.epoch.lock();
+        slotcask_directory::require_feature(&self.env, &self.root, FEATURE_REDIS_TYPES)?;
+        self.role.has_redis_types.store(true, Ordering::Release);
+        Ok(())
     }
 
     fn fixed_options(&self) -> FixedOptions {
@@ -94,6 +108,7 @@ impl StoreInner {
         self.check_open()?;
         catalogue.check()?;
         self.check_new(&schema)?;
+        self.require_for(&schema)?;
         let id = catalogue.table_last + 1;
         let (budget, mut parts) = (SlotBudget::new(&schema), TableParts::default());
         // Create any files first. If this fails, the next opening removes them.

@@ -272,7 +272,7 @@ impl Store {
                 inherited: 0,
                 inherited_ms: 0,
             }),
-            role: Role::new(follows),
+            role: Role::new(superblock.features_required.get()),
             recovery: report,
             workers: Mutex::new(Vec::new()),
             watches,

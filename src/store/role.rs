@@ -4,6 +4,7 @@ use crate::store::replicas::Replicas;
 use crate::store::{NamedTable, Store, StoreInner};
 use parking_lot::{Mutex, RwLock};
 use slotcask_format::history::History;
+use slotcask_format::superblock::{FEATURE_COPY, FEATURE_REDIS_TYPES};
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_shard::{Error, Result};
 use std::collections::BTreeMap;
@@ -15,6 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) struct Role {
     /// The store is a copy. Only the follower writes to it, with the records of its leader.
     follows: AtomicBool,
+    /// The superblock has [`FEATURE_REDIS_TYPES`], so followers of earlier builds are refused.
+    pub has_redis_types: AtomicBool,
     /// Address of the leader, for the error that refuses writes.
     pub(super) leader: RwLock<Arc<str>>,
     /// The servers above and below this store.
@@ -30,8 +33,14 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    pub(crate) fn new(follows: bool) -> Self {
-        Self { follows: AtomicBool::new(follows), ..Self::default() }
+    /// The role of a store with these required features.
+    pub(crate) fn new(features: u64) -> Self {
+        let has = |feature: u64| AtomicBool::new(features & feature != 0);
+        Self {
+            follows: has(FEATURE_COPY),
+            has_redis_types: has(FEATURE_REDIS_TYPES),
+            ..Self::default()
+        }
     }
 
     /// True once a `Leader` was started.

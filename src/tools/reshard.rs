@@ -10,7 +10,9 @@ use slotcask_directory::{Found, look, place_superblock};
 use slotcask_format::LeaseId;
 use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotKind;
-use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, SEGMENT_COUNT_MIN, Superblock};
+use slotcask_format::superblock::{
+    FEATURE_TORN_PAGE_PROTECTION, REDIS_TYPES_TABLE, SEGMENT_COUNT_MIN, Superblock,
+};
 use slotcask_io::Env;
 use slotcask_shard::{Change, Error, Result, ShardGuard, WaitPolicy};
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,7 +126,8 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
     // The types of maps refer to tables by id, and tables have other ids in the copy.
     tables.retain(|table| !table.schema.has_leases() && table.schema.name != TYPES);
     tables.sort_unstable_by_key(|table| table.id);
-    let mut report = ReshardReport { tables: tables.len(), rows: 0 };
+    let listed = tables.iter().filter(|table| table.schema.name != REDIS_TYPES_TABLE);
+    let mut report = ReshardReport { tables: listed.count(), rows: 0 };
     for table in tables {
         let mut schema = schema_in(copy, source, &table.schema);
         if together.contains(&schema.name) {

@@ -24,6 +24,7 @@ pub use lock::{
 };
 pub use look::{Found, look, look_before_lock};
 pub use superblock::{
-    mark_finished, mark_unfinished, place_superblock, prepare_superblock, write_superblock,
+    mark_finished, mark_unfinished, place_superblock, prepare_superblock, require_feature,
+    write_superblock,
 };
 pub use witness::undisturbed;

@@ -1,7 +1,8 @@
 //! Writes the superblock, and reads the identity of the lock file. That identity ties the superblock to its directory.
 
+use crate::files::{read_front, refuse};
 use slotcask_format::file_name::{LOCK, SUPERBLOCK, TEMPORARY};
-use slotcask_format::superblock::Superblock;
+use slotcask_format::superblock::{SUPERBLOCK_FILE_SIZE, Superblock};
 use slotcask_io::{AlignedBuf, Env, OpenMode};
 use slotcask_shard::Result;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,26 @@ use std::path::{Path, PathBuf};
 pub fn write_superblock(env: &Env, root: &Path, superblock: &Superblock) -> Result<()> {
     prepare_superblock(env, root, superblock)?;
     place_superblock(env, root)
+}
+
+/// Adds a required feature to the superblock of an open store, durably. The store may be unfinished.
+pub fn require_feature(env: &Env, root: &Path, feature: u64) -> Result<()> {
+    let mut path = root.join(SUPERBLOCK);
+    for other in [root.join(UNFINISHED), temporary_in(root)] {
+        if env.disk.stat(&path)?.is_none() {
+            path = other;
+        }
+    }
+    let bytes = read_front(&*env.disk.open(&path, OpenMode::Read)?, SUPERBLOCK_FILE_SIZE as u64)?;
+    let (mut superblock, _) =
+        Superblock::decode_file(&bytes).map_err(|reason| refuse(&path, 0, reason))?;
+    superblock.features_required = (superblock.features_required.get() | feature).into();
+    superblock.seal();
+    prepare_superblock(env, root, &superblock)?;
+    if path != temporary_in(root) {
+        env.disk.rename(&temporary_in(root), &path)?;
+    }
+    Ok(env.disk.sync_dir(root)?)
 }
 
 fn temporary_in(root: &Path) -> PathBuf {

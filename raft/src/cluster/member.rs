@@ -89,6 +89,8 @@ pub(crate) struct Member {
     pub election: Mutex<Election>,
     /// The latest probe result of each other member, by id.
     pub heard: Mutex<BTreeMap<u64, Heard>>,
+    /// Content of the file of `releases`, once it was read. Locked before `heard`.
+    pub upgraded: Mutex<Option<Vec<u64>>>,
     /// Current faults, by the address that they concern.
     pub warnings: Mutex<BTreeMap<String, String>>,
     /// Messages for other members, by address.

@@ -50,6 +50,7 @@ mod peers;
 mod probes;
 mod purging;
 mod reads;
+mod releases;
 mod router;
 mod start;
 mod status;

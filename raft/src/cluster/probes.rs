@@ -3,6 +3,7 @@
 
 use crate::cluster::member::Member;
 use crate::cluster::options::SHARED;
+use crate::cluster::releases::REDIS_TYPES;
 use crate::cluster::wire::message::{Answer, ClusterId, Message, Probed};
 use crate::error::Error;
 use slotcask_format::mutants;
@@ -50,6 +51,8 @@ pub(crate) struct Heard {
     pub is_reachable: bool,
     /// True if the member's free disk space is below the reserve.
     pub is_disk_low: bool,
+    /// Whether the member knows the feature `redis_types`; `None` before its first answer.
+    pub has_redis_types: Option<bool>,
     /// Reason why the member takes no part.
     pub trouble: Option<String>,
     /// Id of another member that has answered the last probe in its place.
@@ -199,6 +202,7 @@ impl Member {
         *heard = Heard {
             is_reachable: true,
             is_disk_low: probed.labels.remove(DISK_LOW).is_some(),
+            has_redis_types: Some(probed.labels.remove(REDIS_TYPES).is_some()),
             trouble: probed.labels.remove(TROUBLE),
             occupant: None,
             failure: None,
@@ -249,6 +253,7 @@ impl Member {
     pub(crate) async fn probed(&self, from: u64) -> Probed {
         let is_stranger = self.node.knows_as_stranger(from).await;
         let (wall_ms, mut labels) = (self.env.clock.wall_ms(), self.labels.clone());
+        labels.insert(REDIS_TYPES.to_owned(), String::new());
         let trouble = self.trouble.borrow().as_ref().map(ToString::to_string);
         labels.extend(trouble.map(|trouble| (TROUBLE.to_owned(), trouble)));
         let failure = self.heard.lock().get(&from).and_then(|heard| heard.failure.clone());

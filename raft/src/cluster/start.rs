@@ -171,6 +171,7 @@ pub(crate) fn start(
         gate: Gate::new(options.connections_max),
         counting: Semaphore::new(COUNTS_MAX),
         heard: Mutex::default(),
+        upgraded: Mutex::default(),
         warnings: Mutex::default(),
         outboxes: Mutex::default(),
         is_stopping: AtomicBool::new(false),

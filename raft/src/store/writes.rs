@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::superblock::REDIS_TYPES_TABLE;
 
 /// Version of the encoding.
 const VERSION: u8 = 2;
@@ -22,6 +23,8 @@ const CLEAR: u8 = 5;
 const ORDERED: u8 = 6;
 const EXPIRE: u8 = 7;
 const DIGEST: u8 = 8;
+/// As [`TABLE`], under a kind that stops the members of earlier releases.
+const REDIS_TYPES: u8 = 9;
 
 /// Identifies a batch. Zero before the first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
@@ -151,6 +154,12 @@ impl WriteSet {
         self.select(ORDERED, table);
     }
 
+    /// Adds the required feature `redis_types` to the store of each member. A member of an earlier release stops at the
+    /// entry, before it applies any of its writes.
+    pub fn require_redis_types(&mut self) {
+        self.select(REDIS_TYPES, REDIS_TYPES_TABLE);
+    }
+
     /// Adds the removal of an expired value.
     pub(crate) fn expire(&mut self, table: &str, key: &[u8]) {
         self.begin(table, EXPIRE, key.len()).bytes(key);
@@ -245,11 +254,11 @@ impl<'a> Writes<'a> {
         let mut writes = Vec::with_capacity(count);
         for _ in 0..count {
             let write = match reader.u8()? {
-                kind @ (TABLE | ORDERED) => {
+                kind @ (TABLE | ORDERED | REDIS_TYPES) => {
                     let name = std::str::from_utf8(reader.bytes()?);
                     let unknown = |_| Reason::Unknown { what: "name of a table", found: 0 };
                     let name = name.map_err(unknown)?;
-                    if kind == TABLE { Write::Table(name) } else { Write::Ordered(name) }
+                    if kind == ORDERED { Write::Ordered(name) } else { Write::Table(name) }
                 }
                 kind @ (PUT | PUT_UNTIL) => {
                     let (key, value) = (reader.bytes()?, reader.bytes()?);

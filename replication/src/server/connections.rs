@@ -26,6 +26,8 @@ struct Connection {
     who: Option<(FollowerId, u8)>,
     /// Port on which the follower accepts clients.
     client_port: Option<u16>,
+    /// The follower cannot copy a store with the feature `redis_types`.
+    is_older: bool,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -53,8 +55,13 @@ impl Connections {
         let stream = stream.try_clone().map_err(|_| "the leader has no descriptor left")?;
         open.last += 1;
         let number = open.last;
-        let connection =
-            Connection { stream: Some(stream), who: None, client_port: None, thread: None };
+        let connection = Connection {
+            stream: Some(stream),
+            who: None,
+            client_port: None,
+            is_older: false,
+            thread: None,
+        };
         open.connections.insert(number, connection);
         Ok(number)
     }
@@ -84,6 +91,20 @@ impl Connections {
                 connection.close();
             }
         }
+    }
+
+    /// Records that the follower of connection `number` cannot copy a store with the feature `redis_types`.
+    pub(super) fn mark_as_older(&self, number: u64) {
+        if let Some(connection) = self.open.lock().connections.get_mut(&number) {
+            connection.is_older = true;
+        }
+    }
+
+    /// The address of a connected follower that is marked as older.
+    pub(super) fn older(&self) -> Option<SocketAddr> {
+        let open = self.open.lock();
+        let mut older = open.connections.values().filter(|one| one.is_older && one.who.is_some());
+        older.find_map(|one| one.stream.as_ref()?.peer_addr().ok())
     }
 
     /// The address of a connected follower.

@@ -7,7 +7,7 @@ use crate::durable::DurableEnd;
 use crate::end::SessionEnd;
 use crate::greeting;
 use crate::leader::{LeaderEffect, LeaderEvent, LeaderSession};
-use crate::wire::{ErrorFrame, FrameError};
+use crate::wire::{ErrorCode, ErrorFrame, FrameError, REDIS_TYPES_VERSION};
 use crate::work::LeaderWork;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -21,6 +21,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const FOR_FOLLOWERS_REDIS: &str =
     "-WRONGPORT this port is for followers (--replicate): clients connect to that of --listen\r\n";
 const FOR_FOLLOWERS_HTTP: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port is for followers (--replicate): metrics are at that of --metrics\n";
+
+const HAS_REDIS_TYPES: &str = "the leader's store has Redis types or databases that the release of this follower does not know: update the follower";
 
 /// Serves a connection until its session ends.
 pub(super) fn serve(shared: &Shared, number: u64, stream: TcpStream, peer: SocketAddr) {
@@ -57,9 +59,21 @@ fn run(shared: &Shared, number: u64, channel: &mut Channel) -> (SessionEnd, Opti
     let work = LeaderWork::new(store, progress, Arc::clone(&shared.env.clock), number);
     let mut shell = Shell { shared, number, work };
     let end = loop {
-        let event = match effect {
-            LeaderEffect::End(end) => break end,
-            effect => shell.perform(channel, effect),
+        let protocol = session.request().map(|request| request.protocol_max);
+        let older = protocol.filter(|protocol| *protocol < REDIS_TYPES_VERSION);
+        if older.is_some() && matches!(effect, LeaderEffect::Describe(_)) {
+            shared.connections.mark_as_older(number);
+        }
+        let event = match (effect, older) {
+            (LeaderEffect::End(end), _) => break end,
+            // The check follows the read of the frame's records, so no frame with the new types gets past it.
+            (LeaderEffect::Send(_), Some(protocol)) if shared.store.has_redis_types() => {
+                let error = ErrorFrame::new(ErrorCode::Version, HAS_REDIS_TYPES);
+                break SessionEnd::Refused(
+                    error.about(REDIS_TYPES_VERSION.into(), protocol.into()),
+                );
+            }
+            (effect, _) => shell.perform(channel, effect),
         };
         effect = session.handle(event);
     };

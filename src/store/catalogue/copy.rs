@@ -49,6 +49,7 @@ impl StoreInner {
         let mut new = NewTable::Nothing;
         match &ddl.action {
             DdlAction::Create(schema) => {
+                self.require_for(schema)?;
                 self.prepare_table(&mut catalogue, id, schema)?;
                 let part = catalogue.coming.remove(&(shard, id));
                 new = part.ok_or_else(|| {
