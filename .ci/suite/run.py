@@ -1,0 +1,122 @@
+"""Runs units of Redis's suite, each against a fresh server, and counts the results: run.py SOURCE BINARY [UNIT..]."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent))
+from servers import Server, ask
+
+UNITS = """type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3 type/stream type/stream-cgroups
+    sort geo hyperloglog keyspace scan multi scripting pubsub tracking bitops bitfield expire dump protocol other info-command""".split()
+
+# The suite marks the tests that need these features.
+TAGS = {
+    "needs:debug": "DEBUG",
+    "needs:pfdebug": "DEBUG",
+    "needs:repl": "Redis's replication stream",
+    "needs:save": "Redis's own files (SAVE, AOF)",
+    "needs:config-maxmemory": "Redis's accounting of memory",
+}
+# A test without such a mark is skipped if it fails for lack of one of these commands.
+COMMANDS = {
+    "debug|pfdebug|pfselftest": "DEBUG",
+    "sync|psync": "Redis's replication stream",
+    "save|bgrewriteaof": "Redis's own files (SAVE, AOF)",
+    "fcall|fcall_ro": "FUNCTION, which the server lacks",
+    "acl": "ACL, which the server lacks",
+}
+UNIT_SECONDS = int(os.environ.get("SLOTCASK_SUITE_UNIT_SECONDS", 900))
+TEST_SECONDS = int(os.environ.get("SLOTCASK_SUITE_TEST_SECONDS", 120))
+
+
+def run(unit, server, suite):
+    """Returns the suite's output. Closes the connections of a test that hangs, so that it fails and the next one starts."""
+    tags = " ".join(f"-{tag}" for tag in TAGS)
+    command = ["tclsh", "tests/test_helper.tcl", "--host", "127.0.0.1", "--port", str(server.port), "--single", f"unit/{unit}"]
+    command += ["--durable", "--ignore-encoding", "--ignore-digest", "--no-latency", "--tags", tags]
+    command += ["--baseport", str(10000 + server.port % 10000)]
+    if only := os.environ.get("SLOTCASK_SUITE_ONLY"):
+        command += ["--only", f"/{only}"]
+    log = server.directory / "suite"
+    with open(log, "wb") as output:
+        environment = os.environ | {"SUITE_REASONS": str(HERE / "reasons.tsv")}
+        tests = subprocess.Popen(command, cwd=suite, env=environment, stdout=output, stderr=output, start_new_session=True)
+    start = freed = time.time()
+    try:
+        while tests.poll() is None and time.time() < start + UNIT_SECONDS:
+            if time.time() > max(freed, log.stat().st_mtime) + TEST_SECONDS:
+                for kind in ("normal", "pubsub"):
+                    ask(server.port, f"CLIENT KILL TYPE {kind}")
+                freed = time.time()
+            time.sleep(0.1)
+    finally:
+        if tests.poll() is None:
+            os.killpg(tests.pid, signal.SIGKILL)
+            tests.wait()
+    return re.sub(r"\x1b\[[0-9;]*m", "", log.read_text(errors="replace"))
+
+
+def reason_to_ignore(text):
+    if found := re.search(r"Reason: (.*)|Tag: (\S+) denied", text):
+        return found[1] or TAGS[found[2]]
+    return "values of several GiB" if "large memory" in text else "starts servers of its own"
+
+
+def judge(output, skipped):
+    """Returns the number of passed tests and the texts of wrong ones. Counts the others in `skipped`."""
+    passed, wrong = 0, []
+    parts = re.split(r"^\[(ok|err|ignore|skip|exception|TIMEOUT|\d+/\d+ done)\]: ", output, flags=re.M)
+    for status, text in zip(parts[1::2], parts[2::2]):
+        lacking = [reason for names, reason in COMMANDS.items() if re.search(f"unknown command '({names})'", text, re.I)]
+        if status == "ok":
+            passed += 1
+        elif status == "ignore":
+            # The suite reports a group of tests without a name.
+            is_group = text.startswith(("Tag: ", "Not supported", "large memory"))
+            skipped[reason_to_ignore(text.split("\n")[0]), is_group] += 1
+        elif status == "err" and lacking and " in tests/" in text.split("\n")[0]:
+            skipped[lacking[0], False] += 1
+        elif status in ("err", "exception", "TIMEOUT"):
+            wrong.append(text)
+    if not any(status.endswith("done") for status in parts[1::2]):
+        wrong.append(f"the unit did not reach its end, after:\n{output[-300:]}")
+    return passed, wrong
+
+
+def main(source, binary, *units):
+    passed, wrong, skipped = 0, 0, Counter()
+    with tempfile.TemporaryDirectory() as scratch:
+        suite = Path(scratch) / "suite"
+        shutil.copytree(Path(source) / "tests", suite / "tests")
+        with open(suite / "tests/support/util.tcl", "a") as support:
+            support.write((HERE / "prelude.tcl").read_text())
+        for unit in units or UNITS:
+            unit = f"type/{unit}" if f"type/{unit}" in UNITS else unit
+            start = time.time()
+            with Server(binary, Path(scratch) / "server") as server:
+                good, bad = judge(run(unit, server, suite), skipped)
+                if server.process.poll() is not None or "panicked" in server.log():
+                    bad.append(f"the server failed:\n{server.log()[-1000:]}")
+            shutil.rmtree(server.directory)
+            for text in bad:
+                print("WRONG:", "\n    ".join(line[:300] for line in text.strip().split("\n")[:6]))
+            print(f"{unit:20} {good:4} passed {len(bad):3} wrong {time.time() - start:5.0f} s", flush=True)
+            passed, wrong = passed + good, wrong + len(bad)
+    for reason in sorted({reason for reason, _ in skipped}, key=lambda reason: -skipped[reason, False]):
+        print(f"{skipped[reason, False]:4} tests and {skipped[reason, True]:2} groups skipped: {reason}")
+    print(f"{passed:4} passed, {wrong} wrong")
+    return passed == 0 or wrong > 0
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    sys.exit(main(*sys.argv[1:]))
