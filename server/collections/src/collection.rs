@@ -3,7 +3,7 @@
 use crate::encoding::Input;
 use crate::error::{Result, require};
 use crate::parts::{Census, Extent, Parts, Source, Summary};
-use crate::{Hash, List, LongString, Set, SortedSet};
+use crate::{Hash, List, LongString, Set, SortedSet, Stream};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -16,12 +16,13 @@ pub enum Kind {
     SortedSet = 0x42,
     List = 0x43,
     LongString = 0x44,
+    Stream = 0x45,
 }
 
 impl Kind {
     /// All types.
     pub const ALL: &[Self] =
-        &[Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::LongString];
+        &[Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::LongString, Self::Stream];
 
     /// Returns the type with a number.
     #[must_use]
@@ -38,6 +39,7 @@ impl Kind {
             Self::SortedSet => "zset",
             Self::List => "list",
             Self::LongString => "string",
+            Self::Stream => "stream",
         }
     }
 
@@ -49,6 +51,7 @@ impl Kind {
             Self::SortedSet => SortedSet::open(source, head)?.check(),
             Self::List => List::open(source, head)?.check(),
             Self::LongString => LongString::open(source, head)?.check(),
+            Self::Stream => Stream::open(source, head)?.check(),
         }
     }
 }

@@ -9,7 +9,10 @@
 //! | [`Hash`], [`Set`] | [`Buckets`], by linear hashing |
 //! | [`List`] | a [`Tree`] by position, and the items of both ends in the head |
 //! | [`SortedSet`] | a [`Tree`] by score, and [`Buckets`] by member |
+//! | [`Stream`] | [`Tree`]s of entries, groups and pending entries, and the newest entries in the head |
 //! | [`LongString`] | a [`Tree`] of chunks |
+//!
+//! [`geo`] keeps places in sorted sets, and [`hyperloglog`] counts in strings.
 
 #![forbid(unsafe_code)]
 
@@ -17,13 +20,16 @@ mod buckets;
 mod collection;
 pub mod encoding;
 mod error;
+pub mod geo;
 mod hash;
+pub mod hyperloglog;
 mod list;
 mod long_string;
 mod memory;
 mod node;
 mod parts;
 mod sorted_set;
+pub mod stream;
 mod tree;
 
 pub use buckets::Buckets;
@@ -35,6 +41,7 @@ pub use long_string::LongString;
 pub use memory::Memory;
 pub use parts::{Census, Extent, Parts, Source, Summary};
 pub use sorted_set::SortedSet;
+pub use stream::Stream;
 pub use tree::Tree;
 
 /// Maximum bytes of the elements in a head. A larger collection gets parts.
