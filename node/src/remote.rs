@@ -7,9 +7,9 @@ use bytes::BytesMut;
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::encode::extend_encode_borrowed;
 use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
-use slotcask_net::Secret;
 use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::advice;
+use slotcask_net::{Secret, unix};
 use slotcask_redis::TLS_ONLY;
 use socket2::SockRef;
 use std::ffi::OsStr;
@@ -49,7 +49,7 @@ pub enum Place {
 }
 
 impl Place {
-    /// Parses an argument. It is an address if it ends with a port, and no file has this name.
+    /// Parses an argument. It is an address if it names a Unix socket, or ends with a port and names no file.
     pub fn of(argument: &OsStr) -> Self {
         let is_address = |text: &str| {
             let parts = text.rsplit_once(':');
@@ -58,7 +58,9 @@ impl Place {
             })
         };
         match argument.to_str() {
-            Some(text) if is_address(text) && !Path::new(argument).exists() => {
+            Some(text)
+                if unix::is_socket(text) || is_address(text) && !Path::new(argument).exists() =>
+            {
                 Self::Server(text.to_owned())
             }
             _ => Self::Dir(PathBuf::from(argument)),
@@ -171,8 +173,13 @@ impl Remote {
             Failure::new(Exit::Io, format!("{address}: {error}"), help)
         };
         let mut last = std::io::Error::other("the name has no address");
-        for at in address.to_socket_addrs().map_err(unreachable)? {
-            match TcpStream::connect_timeout(&at, connect_within) {
+        let local = unix::is_socket(address).then(|| unix::connect(address, connect_within));
+        let remote =
+            local.is_none().then(|| address.to_socket_addrs()).transpose().map_err(unreachable)?;
+        let remote =
+            remote.into_iter().flatten().map(|at| TcpStream::connect_timeout(&at, connect_within));
+        for connected in local.into_iter().chain(remote) {
+            match connected {
                 Ok(stream) => {
                     stream.set_read_timeout(Some(within)).map_err(unreachable)?;
                     stream.set_write_timeout(Some(within)).map_err(unreachable)?;

@@ -36,7 +36,9 @@ pub use forked::ForkedChild;
 pub use guarded::GuardedDisk;
 pub use heap::{give_back, return_large_blocks};
 pub use held::{held_bytes, hold, lend};
-pub use limits::{FreeMemory, NoMemory, TableBytes, check_memory, machine_bytes, table_bytes};
+pub use limits::{
+    FreeMemory, NoMemory, TableBytes, check_memory, machine_bytes, resident_limit, table_bytes,
+};
 pub use os::{OsDisk, OsOptions, inherit_owner, raise_descriptor_limit, work_in_background};
 pub use pages::PageBuf;
 pub use prefetch::{prefetch, prefetch_at};

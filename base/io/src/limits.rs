@@ -12,6 +12,7 @@
 //!
 //! The limit of a control group is not among them: it refuses no allocation, and ends the process instead.
 
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -121,6 +122,31 @@ pub fn machine_bytes() -> Option<u64> {
     Some(bytes_in(&info, "MemTotal:")? + bytes_in(&info, "SwapTotal:")?)
 }
 
+/// Returns the most memory that the process can keep resident: the machine's memory, or the lower limit of a control
+/// group.
+#[must_use]
+pub fn resident_limit() -> Option<u64> {
+    let read = |path: &Path| std::fs::read_to_string(path).ok();
+    let machine = read(Path::new("/proc/meminfo")).and_then(|info| bytes_in(&info, "MemTotal:"));
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    machine.into_iter().chain(group_limit(&groups, read)).min()
+}
+
+/// Returns the lowest limit on memory among the control groups in `/proc/self/cgroup` and their ancestors.
+fn group_limit(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let of_line = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (root, file) = match controllers {
+            "" => ("/sys/fs/cgroup", "memory.max"),
+            "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse().ok();
+        Path::new(group).ancestors().filter_map(limit).min()
+    };
+    groups.lines().filter_map(of_line).min()
+}
+
 /// Returns the bytes of all writable mappings that hold tables, over all stores of the process.
 #[must_use]
 pub fn table_bytes() -> u64 {
@@ -167,6 +193,18 @@ fn bytes_in(text: &str, field: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_a_control_group_and_its_ancestors_counts() {
+        let read = |path: &Path| match path.to_str()?.strip_prefix("/sys/fs/cgroup/")? {
+            "a/b/memory.max" => Some("max\n".to_owned()),
+            "a/memory.max" => Some("300\n".to_owned()),
+            "memory/memory.limit_in_bytes" => Some("200\n".to_owned()),
+            _ => None,
+        };
+        let limits = ["0::/a/b\n", "5:cpu:/a\n4:memory:/host/path\n0::/a\n", "0::/\n", ""];
+        assert_eq!(limits.map(|it| group_limit(it, read)), [Some(300), Some(200), None, None]);
+    }
 
     #[test]
     fn sizes_are_read_by_their_names() {

@@ -18,7 +18,6 @@ const REDIS: Equivalents = &[
     ),
     (&["aclfile", "user"], NO_USERS),
     (&["bind"], "use --listen ADDRESS:PORT"),
-    (&["unixsocket", "unixsocketperm"], "there are no Unix sockets; use --listen 127.0.0.1:PORT"),
     (&["protected-mode"], "addresses other than loopback always need --secret-file FILE"),
     (&["dir", "dbfilename", "appenddirname", "appendfilename"], DIRECTORY),
     (&["appendonly", "appendfsync"], "leave it out: every write is durable before its answer"),
@@ -41,7 +40,12 @@ const REDIS: Equivalents = &[
     (&["proto-max-bulk-len", "client-query-buffer-limit"], "use --request-max SIZE"),
     (&["client-output-buffer-limit"], "use --answers-max SIZE"),
     (
-        &["notify-keyspace-events", "slowlog-log-slower-than", "slowlog-max-len"],
+        &[
+            "notify-keyspace-events",
+            "slowlog-log-slower-than",
+            "slowlog-max-len",
+            "latency-monitor-threshold",
+        ],
         "set it with CONFIG SET on the running server",
     ),
     (&["loglevel"], "use --log-filter LEVEL"),

@@ -3,10 +3,12 @@
 use crate::logging::LogFormat;
 use crate::serve::ports::AuthClients;
 use crate::text::{parse_duration, parse_size};
+use slotcask_io::{FreeMemory, resident_limit};
 use slotcask_redis::Policy;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 const EXAMPLES: &str = "\
@@ -35,13 +37,19 @@ pub struct ServeArgs {
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
     /// Address and port for clients, or a port of 127.0.0.1; port 0 selects a free one. Addresses other than loopback
-    /// need a secret. With `none`, all clients use TLS
+    /// need a secret. With `none`, all clients use TLS or --unixsocket
     // The full path of `Option` stops clap from treating this as an optional argument.
     #[arg(long, visible_alias = "port", env = "SLOTCASK_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:6379", value_parser = parse_listen)]
     pub listen: std::option::Option<SocketAddr>,
     /// Address and port for clients with TLS, as for --listen
     #[arg(long, visible_alias = "tls-port", env = "SLOTCASK_TLS_LISTEN", value_name = "ADDRESS", value_parser = parse_address)]
     pub tls_listen: Option<SocketAddr>,
+    /// Path of a Unix socket for clients. A socket that an ended server has left there is replaced
+    #[arg(long, env = "SLOTCASK_UNIXSOCKET", value_name = "PATH")]
+    pub unixsocket: Option<String>,
+    /// Permissions of the Unix socket, in octal. A client needs the permission to write
+    #[arg(long, env = "SLOTCASK_UNIXSOCKETPERM", value_name = "MODE", default_value = "700", value_parser = parse_mode)]
+    pub unixsocketperm: u32,
     /// PEM file with the server's certificate, followed by intermediate certificates. The TLS files are read again
     /// when they change
     #[arg(long, env = "SLOTCASK_TLS_CERT_FILE", value_name = "FILE")]
@@ -119,7 +127,7 @@ pub struct ServeArgs {
     /// Threads that run commands; default: one per core
     #[arg(long, env = "SLOTCASK_THREADS", value_name = "N", value_parser = parse_count)]
     pub threads: Option<NonZeroUsize>,
-    /// Memory for recently read values [default: 64M, or 1G with --etcd]
+    /// Memory for recently read values [default: 256M, less under a memory limit below 2G; 1G with --etcd]
     #[arg(long, env = "SLOTCASK_VALUE_CACHE", value_name = "SIZE", value_parser = parse_size)]
     pub value_cache: Option<u64>,
     /// Maximum size of all keys and values, such as 1G; 0: no limit; see docs/library/CACHE.md
@@ -183,7 +191,17 @@ pub struct ServeArgs {
 impl ServeArgs {
     /// Size of the value cache. Clients of etcd's API list many keys at once, and expect them to be in memory.
     pub fn value_cache(&self) -> u64 {
-        self.value_cache.unwrap_or(if self.etcd.etcd.is_some() { 1 << 30 } else { 64 << 20 })
+        // Measured before the first store takes memory.
+        static DEFAULT: LazyLock<u64> = LazyLock::new(|| {
+            let limits = [FreeMemory::now().map(|free| free.bytes), resident_limit()];
+            (limits.into_iter().flatten().min().unwrap_or(u64::MAX) / 8).clamp(64 << 20, 256 << 20)
+        });
+        self.value_cache.unwrap_or(if self.etcd.etcd.is_some() { 1 << 30 } else { *DEFAULT })
+    }
+
+    /// Returns whether Redis clients can connect.
+    pub const fn has_redis_port(&self) -> bool {
+        self.listen.is_some() || self.tls_listen.is_some() || self.unixsocket.is_some()
     }
 
     /// The client address to advertise to other servers and their users. Prefers the address without TLS, unless only
@@ -226,6 +244,12 @@ fn parse_word(text: &str) -> Result<String, String> {
     } else {
         Err("a name without spaces, such as mymaster".to_owned())
     }
+}
+
+/// Parses the permissions of a file.
+fn parse_mode(text: &str) -> Result<u32, String> {
+    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| (1..=0o777).contains(mode));
+    mode.ok_or_else(|| "an octal number from 1 to 777, such as 770".to_owned())
 }
 
 /// Parses a count of at least 1.

@@ -48,7 +48,7 @@ static BUDGET: OnceLock<Vec<(Need, Arc<Gate>)>> = OnceLock::new();
 fn needs(args: &ServeArgs) -> Vec<Need> {
     let clients = args.clients_max.get();
     let all = [
-        (args.listen.or(args.tls_listen).is_some(), Port::Clients, clients, 4, 1),
+        (args.has_redis_port(), Port::Clients, clients, 4, 1),
         (args.etcd.etcd.is_some(), Port::Etcd, clients, 4, 1),
         // A member opens about as many connections as it accepts.
         (!args.cluster.is_empty(), Port::Members, 256, 2, 2),

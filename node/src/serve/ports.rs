@@ -5,6 +5,7 @@ use crate::serve::args::ServeArgs;
 use slotcask_net::Listeners;
 use slotcask_net::socket::bind;
 use slotcask_net::tls::{Files, PemFile, Tls};
+use slotcask_net::unix::UnixSocket;
 use slotcask_redis::{Patience, Settings};
 use slotcask_resp::RequestLimits;
 use std::net::{SocketAddr, TcpListener};
@@ -79,8 +80,8 @@ pub fn listen(
     tls: Option<&Arc<Tls>>,
     wait: Duration,
 ) -> Result<Listeners, Failure> {
-    if args.listen.is_none() && args.tls_listen.is_none() && args.etcd.etcd.is_none() {
-        let help = "give --tls-listen ADDRESS, or leave out --listen none";
+    if !args.has_redis_port() && args.etcd.etcd.is_none() {
+        let help = "give --tls-listen ADDRESS or --unixsocket PATH, or leave out --listen none";
         return Err(Failure::usage("no client could connect", help));
     }
     if args.listen == args.tls_listen && args.listen.is_some_and(|address| address.port() > 0) {
@@ -92,7 +93,9 @@ pub fn listen(
     let plain = args.listen.map(|address| bind(address, "--listen", wait)).transpose()?;
     let secure = args.tls_listen.map(|address| bind(address, "--tls-listen", wait));
     let tls = secure.transpose()?.zip(tls.cloned());
-    Ok(Listeners { plain, tls })
+    let unix =
+        args.unixsocket.as_ref().map(|path| UnixSocket::bind(path, args.unixsocketperm, wait));
+    Ok(Listeners { plain, tls, unix: unix.transpose()? })
 }
 
 /// Returns `args` with the ports that the system chose.
@@ -109,10 +112,11 @@ pub fn bound(listeners: &Listeners, args: &ServeArgs) -> Result<ServeArgs, Failu
 }
 
 /// Takes the settings from the command line.
-pub fn settings(args: &ServeArgs) -> Settings {
+pub fn settings(args: &ServeArgs, listeners: &Listeners) -> Settings {
     let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
     Settings {
         ports: [port(args.listen), port(args.tls_listen)],
+        unix_socket: listeners.unix.as_ref().map(|socket| (socket.path(), args.unixsocketperm)),
         maxmemory: args.maxmemory,
         maxmemory_policy: args.maxmemory_policy,
         address: args.address_for_others(),

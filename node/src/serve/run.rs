@@ -90,7 +90,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
         .transpose()?;
     let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
-    let clients = Arc::new(Clients::new(ports::settings(args), secret.clone(), clients_max()));
+    let clients =
+        Arc::new(Clients::new(ports::settings(args, &listeners), secret.clone(), clients_max()));
     Box::leak(Box::new(Arc::clone(&clients)));
     // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.
@@ -320,6 +321,7 @@ fn say_where(
         dir = %args.dir.display(),
         listen = listen.as_deref().map(tracing::field::display),
         tls_listen = tls_listen.as_deref().map(tracing::field::display),
+        unixsocket = args.unixsocket,
         metrics,
         replicate,
         leader_addr = follows,
@@ -331,12 +333,16 @@ fn say_where(
     if let Some(address) = args.sentinel {
         object["sentinel"] = address.to_string().into();
     }
+    if let Some(path) = &args.unixsocket {
+        object["unixsocket"] = json!(path);
+    }
     if let Some(etcd) = etcd {
         object["etcd"] = json!(etcd.to_string());
     }
     let lines = [
         listen.map(|address| format!("listening on {address}")),
         tls_listen.map(|address| format!("listening on {address} with TLS")),
+        args.unixsocket.as_ref().map(|path| format!("listening on {path}")),
         metrics.map(|metrics| format!("metrics on http://{metrics}/metrics")),
         args.sentinel.map(|address| format!("sentinel on {address}")),
         replicate.map(|replicate| format!("followers connect to {replicate}")),

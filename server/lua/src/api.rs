@@ -10,8 +10,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Version of Redis as a number: 7.0.15.
-const VERSION_NUMBER: u32 = 0x0007_000f;
+/// Version of Redis as a number: 7.2.11.
+const VERSION_NUMBER: u32 = 0x0007_020b;
 
 /// Maximum bytes of a line of `redis.log`. The rest is cut off.
 const LOG_LINE_MAX: usize = 16 << 10;

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address;
 mod error;
 mod listeners;
 pub mod secret;
@@ -10,7 +11,9 @@ mod shell;
 pub mod socket;
 mod stream;
 pub mod tls;
+pub mod unix;
 
+pub use address::Address;
 pub use error::Error;
 pub use listeners::{Accepting, Listeners};
 pub use secret::Secret;

@@ -1,13 +1,14 @@
-//! The sockets on which clients connect: one for plain connections, one for TLS, or both.
+//! The sockets on which clients connect: for plain connections, for TLS, and a Unix socket.
 
-use crate::Error;
 use crate::tls::Tls;
+use crate::unix::UnixSocket;
+use crate::{Address, Error};
 use std::future::pending;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixListener};
 
 /// The sockets.
 #[derive(Debug)]
@@ -16,6 +17,8 @@ pub struct Listeners {
     pub plain: Option<TcpListener>,
     /// The socket for TLS, with its settings.
     pub tls: Option<(TcpListener, Arc<Tls>)>,
+    /// The Unix socket.
+    pub unix: Option<UnixSocket>,
 }
 
 /// [`Listeners`] registered with the current runtime.
@@ -23,6 +26,7 @@ pub struct Listeners {
 pub struct Accepting {
     plain: Option<tokio::net::TcpListener>,
     tls: Option<(tokio::net::TcpListener, Arc<Tls>)>,
+    unix: Option<(UnixListener, &'static str)>,
 }
 
 impl Listeners {
@@ -40,7 +44,12 @@ impl Listeners {
             Some((listener, tls)) => Some((register(listener)?, Arc::clone(tls))),
             None => None,
         };
-        Ok(Accepting { plain, tls })
+        let unix = self
+            .unix
+            .as_ref()
+            .map(|socket| Ok((UnixListener::from_std(socket.listener.try_clone()?)?, socket.path)));
+        let unix = unix.transpose().map_err(|error| Error::Io("--unixsocket".to_owned(), error))?;
+        Ok(Accepting { plain, tls, unix })
     }
 }
 
@@ -49,7 +58,7 @@ impl Accepting {
     ///
     /// # Errors
     /// Errors of the system.
-    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, Option<&Arc<Tls>>)> {
+    pub async fn accept(&self) -> io::Result<(TcpStream, Address, Option<&Arc<Tls>>)> {
         let tls = self.tls.as_ref();
         tokio::select! {
             accepted = accept(self.plain.as_ref()) => {
@@ -58,19 +67,32 @@ impl Accepting {
             accepted = accept(tls.map(|(listener, _)| listener)) => {
                 accepted.map(|(stream, address)| (stream, address, tls.map(|(_, tls)| tls)))
             }
+            accepted = accept_unix(self.unix.as_ref()) => {
+                accepted.map(|(stream, address)| (stream, address, None))
+            }
         }
     }
 
     /// Duplicates a descriptor as a reserve. Closing it later makes room to accept and refuse a connection.
     pub fn spare(&self) -> Option<OwnedFd> {
         let listener = self.plain.as_ref().or(self.tls.as_ref().map(|(listener, _)| listener));
-        listener?.as_fd().try_clone_to_owned().ok()
+        let unix = self.unix.as_ref().map(|(listener, _)| listener.as_fd());
+        listener.map(AsFd::as_fd).or(unix)?.try_clone_to_owned().ok()
     }
 }
 
-async fn accept(listener: Option<&tokio::net::TcpListener>) -> io::Result<(TcpStream, SocketAddr)> {
+async fn accept(listener: Option<&tokio::net::TcpListener>) -> io::Result<(TcpStream, Address)> {
     match listener {
-        Some(listener) => listener.accept().await,
+        Some(listener) => listener.accept().await.map(|(stream, address)| (stream, address.into())),
         None => pending().await,
     }
+}
+
+/// The module `unix` explains why the connection is a `TcpStream`.
+async fn accept_unix(
+    socket: Option<&(UnixListener, &'static str)>,
+) -> io::Result<(TcpStream, Address)> {
+    let Some((listener, path)) = socket else { return pending().await };
+    let descriptor = OwnedFd::from(listener.accept().await?.0.into_std()?);
+    Ok((TcpStream::from_std(descriptor.into())?, Address::Unix(path)))
 }

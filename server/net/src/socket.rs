@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 /// Maximum number of connections that wait to be accepted. `net.core.somaxconn` may lower it.
-const BACKLOG: i32 = 4096;
+pub(crate) const BACKLOG: i32 = 4096;
 
 /// Maximum unsent bytes in the kernel's buffer of a socket.
 const UNSENT_MAX: u32 = 256 << 10;
@@ -21,7 +21,7 @@ const KEEPALIVE_RETRIES: u32 = 3;
 pub const LINGER: Duration = Duration::from_millis(500);
 
 /// Interval between two attempts to listen.
-const BIND_AGAIN: Duration = Duration::from_millis(10);
+pub(crate) const BIND_AGAIN: Duration = Duration::from_millis(10);
 
 /// Listens on `address`. `option` names the command-line option, for errors. If a stopping server still has the
 /// address, waits up to `wait` for it.

@@ -19,6 +19,7 @@ mod glob;
 mod host;
 mod keyspace;
 mod lanes;
+mod monitor;
 mod pause;
 mod pubsub;
 mod server;
@@ -27,7 +28,7 @@ mod stats;
 mod types;
 
 pub use backend::evaluate::Evaluator;
-pub use backend::replicas::{Count, Replicas};
+pub use backend::replicas::{Count, Replicas, Wait};
 pub use commands::options::{integer, is, text};
 pub use commands::session::selects_resp3;
 pub use commands::table::names;

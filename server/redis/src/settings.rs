@@ -17,6 +17,8 @@ pub struct Settings {
     pub address: SocketAddr,
     /// The plain port and the TLS port; 0 if disabled.
     pub ports: [u16; 2],
+    /// Path and permissions of the Unix socket.
+    pub unix_socket: Option<(&'static str, u32)>,
     /// Port for followers.
     pub replicate_port: Option<u16>,
     /// Limits for commands.
@@ -38,6 +40,7 @@ pub struct Settings {
 impl Settings {
     /// Lists the read-only settings under their Redis names.
     pub(crate) fn as_redis_names(&self, clients_max: usize) -> Vec<(&'static str, String)> {
+        let (path, mode) = self.unix_socket.unwrap_or_default();
         vec![
             ("appendfsync", "always".to_owned()),
             ("appendonly", "yes".to_owned()),
@@ -45,6 +48,7 @@ impl Settings {
             ("busy-reply-threshold", self.script_time.as_millis().to_string()),
             ("client-query-buffer-limit", self.request.size.to_string()),
             ("databases", "1".to_owned()),
+            ("latency-tracking", "yes".to_owned()),
             ("lua-time-limit", self.script_time.as_millis().to_string()),
             ("maxclients", clients_max.to_string()),
             ("port", self.ports[0].to_string()),
@@ -52,6 +56,8 @@ impl Settings {
             ("save", String::new()),
             ("timeout", self.patience.idle.as_secs().to_string()),
             ("tls-port", self.ports[1].to_string()),
+            ("unixsocket", path.to_owned()),
+            ("unixsocketperm", format!("{mode:o}")),
         ]
     }
 }

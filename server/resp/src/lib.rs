@@ -13,4 +13,4 @@ pub use reply::Replies;
 pub use request::{Arguments, FOLLOWER, NAMED_PORT, Next, ProtocolError, Reader, RequestLimits};
 
 /// The Redis version whose commands and errors the server matches. Clients select features by it.
-pub const REDIS_VERSION: &str = "7.0.15";
+pub const REDIS_VERSION: &str = "7.2.11";

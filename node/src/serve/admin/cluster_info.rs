@@ -1,13 +1,12 @@
 //! Commands that report on the cluster, and commands whose answer differs on a cluster member.
 
-use crate::serve::admin::replication::wait_arguments;
 use crate::serve::admin::role_info::Position;
 use crate::serve::member::Member;
 use metrics::{counter, gauge};
 use serde_json::{Value, json};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, ClusterStatus, Comparison, MemberStatus};
-use slotcask_redis::{Admin, CommandError, Deferred, fields, is, text};
+use slotcask_redis::{Admin, CommandError, Deferred, Wait, fields, is, text};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -57,10 +56,9 @@ impl Member {
         let (Some(cluster), word) = (self.cluster(), arguments.get(1)) else { return Ok(false) };
         match command {
             Admin::Wait => {
-                wait_arguments(arguments)?;
                 // A write is acknowledged by a majority, so half of the voters (rounded down) have it besides the leader.
                 let voters = cluster.status().members.iter().filter(|member| member.votes).count();
-                replies.count(voters as u64 / 2);
+                Wait::parse(arguments)?.write(true, voters / 2, replies);
             }
             Admin::Slotcask if is(word, "CLUSTER") => {
                 replies.bulk(describe(&cluster.status()).to_string().as_bytes())
@@ -200,12 +198,16 @@ impl Member {
     ) -> Option<Deferred> {
         let (cluster, kind) = (Arc::clone(self.cluster()?), arguments.get(2));
         if command == Admin::Wait && !is_muted {
-            let (wanted, within) = wait_arguments(arguments).ok()?;
+            let asked = Wait::parse(arguments).ok()?;
             return Some(Box::pin(async move {
-                let count = cluster.copies(wanted, within).await;
+                let count = cluster.copies(asked.count, asked.timeout).await;
                 count.map_or_else(
                     |error| done(Err(error)),
-                    |count| format!(":{count}\r\n").into_bytes(),
+                    |count| {
+                        let mut replies = Replies::new(usize::MAX);
+                        asked.write(true, count, &mut replies);
+                        replies.buffer().to_vec()
+                    },
                 )
             }));
         }

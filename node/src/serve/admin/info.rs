@@ -11,11 +11,16 @@ pub fn memory(server: &Server, text: &mut String) {
             "used_memory": memory.resident,
             "used_memory_human": display_size(memory.resident),
             "used_memory_rss": memory.resident,
+            "used_memory_rss_human": display_size(memory.resident),
             "used_memory_peak": memory.peak,
             "used_memory_peak_human": display_size(memory.peak),
         );
     }
+    if let Some(total) = slotcask_io::resident_limit() {
+        fields!(text, "total_system_memory": total, "total_system_memory_human": display_size(total));
+    }
     fields!(text,
+        "mem_clients_normal": server.clients.buffers.size(),
         "client_buffers_bytes": server.clients.buffers.size(),
         "number_of_cached_scripts": server.clients.scripts.count(),
         "used_memory_dataset": server.keyspace.table().size(),
@@ -32,8 +37,10 @@ pub fn persistence(server: &Serving, text: &mut String) {
     // The store is open before the first connection, and each write is synced before its answer.
     fields!(text,
         "loading": 0,
+        "async_loading": 0,
         "aof_enabled": 1,
         "aof_rewrite_in_progress": 0,
+        "aof_rewrite_scheduled": 0,
         "aof_last_write_status": if server.failure().is_some() { "err" } else { "ok" },
         "rdb_bgsave_in_progress": u8::from(running),
         "rdb_last_save_time": server.backups.last_or_start(),

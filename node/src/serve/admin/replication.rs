@@ -6,46 +6,31 @@ use crate::serve::serving::Serving;
 use crate::status::{ACCEPT_LOSS, LOSS};
 use serde_json::json;
 use slotcask::{FollowerState, PromotionLoss};
-use slotcask_redis::{CommandError, Context, Count, Done, integer, is, text};
+use slotcask_redis::{CommandError, Context, Count, Done, Wait, integer, is, text};
 use slotcask_resp::Arguments;
 use std::time::Duration;
 
-/// Maximum duration of `WAIT` without a timeout.
-const WAIT_MAX: Duration = Duration::from_secs(86_400);
-
-/// Parses `WAIT replicas timeout`.
-///
-/// # Errors
-/// If an argument is no number, or the timeout is negative.
-pub fn wait_arguments(arguments: Arguments<'_>) -> Result<(usize, Duration), CommandError> {
-    let count = usize::try_from(integer(arguments.get(1))?).unwrap_or(0);
-    let timeout = match integer(arguments.get(2)) {
-        Err(_) => return Err(CommandError::text("ERR timeout is not an integer or out of range")),
-        Ok(..0) => return Err(CommandError::text("ERR timeout is negative")),
-        Ok(0) => WAIT_MAX,
-        Ok(ms) => Duration::from_millis(ms as u64).min(WAIT_MAX),
-    };
-    Ok((count, timeout))
-}
-
-/// `WAIT replicas timeout`: counts the followers on which all earlier writes are durable, including those of other
+/// `WAIT` and `WAITAOF`: count the followers on which all earlier writes are durable, including those of other
 /// clients.
 pub fn wait(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let (count, timeout) = wait_arguments(arguments)?;
+    let asked = Wait::parse(arguments)?;
     match &host.role {
         Role::Follows { .. } | Role::Rests { .. } => {
-            let reason = "ERR WAIT cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.";
+            let reason = format!(
+                "ERR {} cannot be used with replica instances. Please also note that writes to replicas are just local and are not propagated.",
+                asked.name
+            );
             return Err(CommandError::text(reason));
         }
         Role::Leads { leader, .. } if context.view.is_in_transaction() => {
-            // The commands of a transaction do not wait.
+            // The commands of a transaction do not wait, and its writes are not synced yet.
             let shards = 0..context.server.keyspace.store().shard_count();
             let last: Vec<_> = shards.filter_map(|at| context.server.last_sequence(at)).collect();
             let count = leader.as_ref().map_or(0, |leader| leader.count_replicas(&last));
-            context.replies.count(count as u64);
+            asked.write(false, count, context.replies);
         }
         Role::Leads { leader, .. } => {
-            let waiting = Count::new(context.server, leader.as_ref(), count, timeout)?;
+            let waiting = Count::new(context.server, leader.as_ref(), asked)?;
             context.session.count = Some(waiting);
         }
     }

@@ -6,7 +6,7 @@
 use crate::backend::format::{Answer, Head, Kind, Watched, add_command};
 use crate::backend::reading::{self, Side};
 use crate::commands::command::{Flags, Route, Special};
-use crate::commands::{Command, Session, gate};
+use crate::commands::{Command, Session, gate, monitor};
 use crate::connection::client::Client;
 use crate::host::Deferred;
 use crate::server::Server;
@@ -146,6 +146,9 @@ pub fn take(
         }
         return Taken::No;
     };
+    if session.blocked.is_none() {
+        monitor::arrived(&server.clients.monitors, (client, session), command, arguments);
+    }
     let asked = &mut session.asked;
     let mut queue = None;
     if let Kind::Exec(watched) = &mut kind {

@@ -2,14 +2,18 @@
 //! occupy no thread.
 
 use crate::backend::sync_queue::Syncs;
+use crate::commands::CommandError;
+use crate::commands::options::{integer, is};
 use crate::drain::Drain;
 use crate::keyspace::Touched;
 use crate::server::Server;
 use slotcask::{Error, FollowerProgress, Leader};
+use slotcask_resp::{Arguments, Replies};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -108,26 +112,80 @@ impl fmt::Debug for Pending {
     }
 }
 
-/// The command `WAIT`: counts the followers that have all earlier writes.
+/// Maximum duration of `WAIT` without a timeout.
+const WAIT_MAX: Duration = Duration::from_secs(86_400);
+
+/// The arguments of `WAIT replicas timeout` or `WAITAOF local replicas timeout`. Both wait for the same: this server and
+/// its followers confirm only synced writes.
+#[derive(Debug, Clone, Copy)]
+pub struct Wait {
+    /// The name of the command.
+    pub name: &'static str,
+    /// Number of followers to wait for.
+    pub count: usize,
+    /// Maximum wait.
+    pub timeout: Duration,
+}
+
+impl Wait {
+    /// Parses the command.
+    ///
+    /// # Errors
+    /// If an argument is no number, or out of range.
+    pub fn parse(arguments: Arguments<'_>) -> Result<Self, CommandError> {
+        let is_aof = is(arguments.get(0), "WAITAOF");
+        if is_aof && !(0..=1).contains(&integer(arguments.get(1))?) {
+            return Err(CommandError::text(
+                "ERR value is out of range, value must between 0 and 1",
+            ));
+        }
+        let at = 1 + usize::from(is_aof);
+        let count = match integer(arguments.get(at))? {
+            ..0 if is_aof => {
+                return Err(CommandError::text("ERR value is out of range, must be positive"));
+            }
+            count => usize::try_from(count).unwrap_or(0),
+        };
+        let timeout = match integer(arguments.get(at + 1)) {
+            Err(_) => {
+                return Err(CommandError::text("ERR timeout is not an integer or out of range"));
+            }
+            Ok(..0) => return Err(CommandError::text("ERR timeout is negative")),
+            Ok(0) => WAIT_MAX,
+            Ok(ms) => Duration::from_millis(ms as u64).min(WAIT_MAX),
+        };
+        Ok(Self { name: if is_aof { "WAITAOF" } else { "WAIT" }, count, timeout })
+    }
+
+    /// Writes the answer. `is_synced` tells whether this server has synced all earlier writes.
+    pub fn write(self, is_synced: bool, followers: usize, replies: &mut Replies) {
+        if self.name == "WAITAOF" {
+            replies.array(2);
+            replies.integer(is_synced.into());
+        }
+        replies.count(followers as u64);
+    }
+}
+
+/// A running `WAIT` or `WAITAOF`: counts the followers that have all earlier writes.
 pub struct Count {
+    asked: Wait,
     /// `None` if no follower can connect.
     leader: Option<Arc<Leader>>,
     sequences: Sequences,
     syncs: Arc<Syncs>,
+    /// The syncs ended before the timeout.
+    is_synced: Arc<AtomicBool>,
     wait: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
 impl Count {
-    /// Waits up to `timeout` until `count` followers have all earlier writes.
+    /// Waits until enough followers have all earlier writes.
     ///
     /// # Errors
     /// Errors of the store.
-    pub fn new(
-        server: &Server,
-        leader: Option<&Arc<Leader>>,
-        count: usize,
-        timeout: Duration,
-    ) -> Result<Self, Error> {
+    pub fn new(server: &Server, leader: Option<&Arc<Leader>>, asked: Wait) -> Result<Self, Error> {
+        let Wait { count, timeout, .. } = asked;
         let store = server.keyspace.store();
         let last = |shard| store.accepted(shard).map(|ticket| (shard, ticket.sequence()));
         let sequences: Sequences = (0..store.shard_count()).map(last).collect::<Result<_, _>>()?;
@@ -135,9 +193,12 @@ impl Count {
         let (deadline, drain) = (Instant::now() + timeout, server.stage.drain.clone());
         let (of_leader, of_shards, synced) =
             (leader.cloned(), sequences.clone(), Arc::clone(&syncs));
+        let is_synced = Arc::new(AtomicBool::new(false));
+        let was_synced = Arc::clone(&is_synced);
         let wait = Box::pin(async move {
             let confirmed = async {
                 synced.done().await;
+                was_synced.store(true, Ordering::Relaxed);
                 match &of_leader {
                     Some(leader) => confirmed(leader, &of_shards, count).await,
                     // As in Redis, the wait ends at its timeout.
@@ -151,7 +212,7 @@ impl Count {
                 () = drain.begun() => {}
             }
         });
-        Ok(Self { leader: leader.cloned(), sequences, syncs, wait })
+        Ok(Self { asked, leader: leader.cloned(), sequences, syncs, is_synced, wait })
     }
 
     /// Limits the remaining wait, because the client has closed its side and may be gone.
@@ -161,6 +222,11 @@ impl Count {
             // The followers are counted whether or not the wait times out.
             let _ = tokio::time::timeout(HALF_CLOSED, wait).await;
         });
+    }
+
+    /// Writes the answer, after [`Count::poll`] has returned the number of followers.
+    pub fn write(&self, followers: usize, replies: &mut Replies) {
+        self.asked.write(self.is_synced.load(Ordering::Relaxed), followers, replies);
     }
 
     /// Completes with the number of followers.

@@ -19,6 +19,7 @@ bitflags::bitflags! {
         const PUBSUB = 1 << 4;
         const NOSCRIPT = 1 << 5;
         const BLOCKING = 1 << 6;
+        /// Not set in the tables: `connection::loading` decides.
         const LOADING = 1 << 7;
         const STALE = 1 << 8;
         const SKIP_MONITOR = 1 << 9;
@@ -74,9 +75,10 @@ pub mod columns {
     pub const PUT: F = TAKE.union(F::DENYOOM);
     pub const PUT_FAST: F = PUT.union(F::FAST);
     pub const BLOCKS: F = TAKE.union(F::BLOCKING);
-    pub const SLOW: F = F::LOADING.union(F::STALE);
+    pub const SLOW: F = F::STALE;
     pub const PLAIN: F = SLOW.union(F::FAST);
     pub const NEVER: F = F::NOSCRIPT;
+    pub const LOCAL: F = SLOW.union(NEVER);
     pub const OWN: F = PLAIN.union(NEVER);
     pub const OPEN: F = OWN.union(F::NO_AUTH);
     pub const EVENTS: F = SLOW.union(NEVER).union(F::PUBSUB);
@@ -103,6 +105,9 @@ pub mod columns {
 pub enum Special {
     No,
     Ping,
+    Echo,
+    Time,
+    Command,
     Hello,
     Auth,
     Quit,

@@ -2,17 +2,18 @@
 
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, encodings};
 use crate::glob::Pattern;
 use crate::keyspace::maxmemory::parse_redis_size;
 use crate::pubsub::notifications::Notifications;
 use crate::stats::slow_log::{self, SlowLog};
 use slotcask_resp::Arguments;
+use std::sync::atomic::Ordering;
 
 /// Subcommands of `CONFIG`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "GET" -3 "GET <pattern>", "Settings whose names match the pattern, and their values.";
-    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events and the settings of SLOWLOG. Other settings accept only their current value.";
+    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events and the settings of SLOWLOG, LATENCY and encodings. Other settings accept only their current value.";
     "RESETSTAT" 2 "RESETSTAT", "Resets the counters of INFO.";
     "REWRITE" 2 "REWRITE", "Refused: settings are options of the command line.";
 };
@@ -21,6 +22,11 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
 const NOTIFY: &str = "notify-keyspace-events";
 const MAXMEMORY: &str = "maxmemory";
 const POLICY: &str = "maxmemory-policy";
+const THRESHOLD: &str = "latency-monitor-threshold";
+const PERCENTILES: &str = "latency-tracking-info-percentiles";
+
+/// Maximum number of percentiles. Each adds to the line of every command in `INFO latencystats`.
+const PERCENTILES_MAX: usize = 100;
 
 /// `CONFIG GET pattern ... | SET name value ... | RESETSTAT | REWRITE | HELP`.
 pub fn config(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
@@ -44,7 +50,13 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
         (MAXMEMORY, clients.maxmemory.size().to_string()),
         (POLICY, clients.maxmemory.policy().to_string()),
         (NOTIFY, clients.notifications.to_string()),
+        (THRESHOLD, server.counters.spikes.threshold_ms.load(Ordering::Relaxed).to_string()),
+        (
+            PERCENTILES,
+            server.counters.percentiles().iter().map(f64::to_string).collect::<Vec<_>>().join(" "),
+        ),
     ]);
+    settings.extend(clients.encodings.all());
     let slow_log = slow_log::SETTINGS.into_iter().zip(clients.slow_log.settings());
     settings.extend(slow_log.map(|(name, value)| (name, value.to_string())));
     settings
@@ -58,7 +70,22 @@ fn change(
     applies: bool,
 ) -> Result<(), String> {
     let (clients, table) = (&context.server.clients, context.server.keyspace.table());
+    if let Some(checked) = clients.encodings.set(name, value, applies) {
+        return checked;
+    }
     match name {
+        THRESHOLD => {
+            let threshold_ms = encodings::number(value, &(0..=i64::MAX))?.cast_unsigned();
+            if applies {
+                clients.counters.spikes.threshold_ms.store(threshold_ms, Ordering::Relaxed);
+            }
+        }
+        PERCENTILES => {
+            let percentiles = parse_percentiles(value)?;
+            if applies {
+                *clients.counters.percentiles.lock() = Some(percentiles);
+            }
+        }
         NOTIFY if applies => clients.notifications.set(value)?,
         NOTIFY => Notifications::default().set(value)?,
         name if slow_log::SETTINGS.contains(&name) => {
@@ -86,6 +113,19 @@ fn change(
         _ => return Err("can't set immutable config".to_owned()),
     }
     Ok(())
+}
+
+fn parse_percentiles(value: &[u8]) -> Result<Vec<f64>, String> {
+    let words = value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
+    if words.clone().count() > PERCENTILES_MAX {
+        return Err(format!("{PERCENTILES} takes at most {PERCENTILES_MAX} numbers"));
+    }
+    let parse = |word| match text(word).parse::<f64>() {
+        Ok(percent @ 0.0..=100.0) => Ok(percent),
+        Ok(_) => Err(format!("{PERCENTILES} parameters should sit between [0.0,100.0]")),
+        Err(_) => Err(format!("Invalid {PERCENTILES} parameters")),
+    };
+    words.map(parse).collect()
 }
 
 /// `CONFIG GET`. It never reports the secret.

@@ -3,7 +3,9 @@
 
 use crate::commands::command::{Categories, Flags, Special};
 use crate::commands::modes::Muted;
-use crate::commands::{Command, CommandError, Context, gate, subcommands, table, transaction};
+use crate::commands::{
+    Command, CommandError, Context, gate, monitor, subcommands, table, transaction,
+};
 use crate::connection::answer_memory;
 use crate::keyspace::Touched;
 use crate::keyspace::view::Scope;
@@ -11,6 +13,7 @@ use crate::lanes::{Lane, may_block};
 use crate::stats::calls::{CommandStats, Outcome};
 use crate::stats::counters::Class;
 use crate::stats::slow_log::Entry;
+use crate::stats::spikes::Event;
 use slotcask::Error;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
@@ -120,8 +123,9 @@ fn run_command(
         }
     };
     context.tally.commands += 1;
+    let call = finish(context, command, arguments, tally.began(), &result, is_rejected);
     context.session.inner_calls.count(&context.server.clients.slow_log);
-    if let Some(call) = finish(context, command, arguments, tally.began(), &result, is_rejected) {
+    if let Some(call) = call {
         call.stats.count(call.outcome, call.took);
         call.slow.into_iter().for_each(|entry| context.server.clients.slow_log.add(entry));
     }
@@ -278,6 +282,11 @@ fn finish(
         Err(_) if is_rejected => Outcome::Rejected,
         Err(_) => Outcome::Failed,
     };
+    if !is_rejected {
+        let is_fast = command.flags.contains(Flags::FAST);
+        counters.spikes.observe(if is_fast { Event::FastCommand } else { Event::Command }, took);
+        monitor::ran(context, command, arguments);
+    }
     // The commands of a transaction have entries of their own.
     let is_slow = !is_rejected
         && command.special != Special::Exec

@@ -3,18 +3,21 @@
 
 use crate::commands::options::is;
 use crate::commands::{CommandError, Context, table};
+use crate::connection::client::Memory;
+use crate::effects::Kind;
 use crate::host::Section;
 use crate::server::Server;
 use slotcask_resp::{Arguments, REDIS_VERSION};
 use std::fmt::Write;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 type Writer = fn(&Server, &mut String);
 
-/// This section must be requested, by its name or with `all`.
-const COMMANDSTATS: &str = "Commandstats";
+/// These sections must be requested, by their names or with `all`.
+const ON_REQUEST: [&str; 2] = ["Commandstats", "Latencystats"];
 
-const SECTIONS: [(&str, Writer); 11] = [
+const SECTIONS: [(&str, Writer); 13] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", |server, text| server.host.info(Section::Memory, server, text)),
@@ -22,8 +25,10 @@ const SECTIONS: [(&str, Writer); 11] = [
     ("Stats", stats),
     ("Replication", |server, text| server.host.info(Section::Replication, server, text)),
     ("CPU", |server, text| server.host.info(Section::Cpu, server, text)),
-    (COMMANDSTATS, commandstats),
+    ("Modules", |_, _| {}),
+    ("Commandstats", commandstats),
     ("Errorstats", |server, text| server.counters.error_codes.describe(text)),
+    ("Latencystats", latencystats),
     ("Cluster", |server, text| server.host.info(Section::Cluster, server, text)),
     ("Keyspace", keyspace),
 ];
@@ -36,7 +41,7 @@ pub fn info(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     let is_default = words.len() == 0 || has("default");
     let mut text = String::new();
     for (name, section) in SECTIONS {
-        if is_all || is_default && name != COMMANDSTATS || has(name) {
+        if is_all || is_default && !ON_REQUEST.contains(&name) || has(name) {
             if !text.is_empty() {
                 text += "\r\n";
             }
@@ -67,39 +72,69 @@ fn server(server: &Server, text: &mut String) {
         "process_id": std::process::id(),
         "run_id": server.run_id,
         "tcp_port": server.settings.address.port(),
+        "server_time_usec": SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros(),
         "uptime_in_seconds": uptime,
         "uptime_in_days": uptime / 86_400,
     );
 }
 
 fn clients(server: &Server, text: &mut String) {
+    let all = server.clients.all();
+    let largest = |of: fn(&Memory) -> &AtomicUsize| {
+        all.iter().map(|client| of(&client.memory).load(Ordering::Relaxed)).max().unwrap_or(0)
+    };
     fields!(text,
         "connected_clients": server.clients.count(),
         "maxclients": server.clients.max(),
+        "client_recent_max_input_buffer": largest(|memory| &memory.room),
+        "client_recent_max_output_buffer": largest(|memory| &memory.output),
         "blocked_clients": server.clients.blocked(),
+        "pubsub_clients": all.iter().filter(|client| client.is_subscriber()).count(),
     );
 }
 
 fn stats(server: &Server, text: &mut String) {
     let [commands, errors, hits, misses, connections, rejected, received, sent, expired, evicted] =
         server.counters.counts_since_reset(server.removed());
+    let [per_second, input, output] =
+        server.counters.rates.each_ref().map(|it| it.load(Ordering::Relaxed));
+    let channels = &server.clients.channels;
     fields!(text,
         "total_connections_received": connections,
         "total_commands_processed": commands,
-        "instantaneous_ops_per_sec": server.counters.commands_per_second.load(Ordering::Relaxed),
+        "instantaneous_ops_per_sec": per_second,
         "total_net_input_bytes": received,
         "total_net_output_bytes": sent,
+        "instantaneous_input_kbps": format_args!("{:.2}", input as f64 / 1024.0),
+        "instantaneous_output_kbps": format_args!("{:.2}", output as f64 / 1024.0),
         "rejected_connections": rejected,
         "total_error_replies": errors,
         "keyspace_hits": hits,
         "keyspace_misses": misses,
         "evicted_keys": evicted,
         "expired_keys": expired,
+        "pubsub_channels": channels.len(Kind::Channel),
+        "pubsub_patterns": channels.len(Kind::Pattern),
+        "pubsubshard_channels": channels.len(Kind::Shard),
     );
 }
 
 fn commandstats(_: &Server, text: &mut String) {
     table::COMMANDS.iter().for_each(|command| command.stats.describe(command.name, text));
+}
+
+fn latencystats(server: &Server, text: &mut String) {
+    let percentiles = server.counters.percentiles();
+    for command in table::COMMANDS.iter().filter(|_| !percentiles.is_empty()) {
+        let durations = command.stats.durations();
+        if durations.calls() > 0 {
+            let field =
+                |percent: &f64| format!("p{percent}={:.3}", durations.percentile_us(*percent));
+            let fields: Vec<String> = percentiles.iter().map(field).collect();
+            let _ =
+                write!(text, "latency_percentiles_usec_{}:{}\r\n", command.name, fields.join(","));
+        }
+    }
 }
 
 fn keyspace(server: &Server, text: &mut String) {

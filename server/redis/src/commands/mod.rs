@@ -6,17 +6,21 @@ mod bits;
 pub mod command;
 mod config;
 mod counters;
+pub mod describe;
 pub mod dispatch;
 pub mod dump;
+pub mod encodings;
 mod expiry;
 pub mod gate;
 mod info;
 mod keys;
 mod kill;
+mod latency;
 mod lcs;
 mod lists;
 mod long_double;
 mod modes;
+pub mod monitor;
 mod object;
 pub mod options;
 mod publish;
@@ -24,7 +28,7 @@ pub mod queue;
 mod ranges;
 mod rename;
 mod script;
-mod server;
+pub mod server;
 pub mod session;
 mod slowlog;
 mod strings;
@@ -48,6 +52,7 @@ use crate::commands::transaction::Watched;
 use crate::connection::client::Client;
 use crate::keyspace::view::View;
 use crate::lanes::may_block;
+use crate::monitor::Monitor;
 use crate::pubsub::blocked::Blocked;
 use crate::pubsub::feed::Feed;
 use crate::server::Server;
@@ -69,6 +74,10 @@ pub struct Session {
     pub asked: Asked,
     /// Subscriptions of the client.
     pub feed: Option<Feed>,
+    /// Set after `MONITOR`.
+    pub(crate) monitor: Option<Monitor>,
+    /// A script has called the running command.
+    pub(crate) is_in_script: bool,
     /// Commands since `MULTI`.
     pub queue: Option<Queue>,
     /// Keys of `WATCH`.

@@ -3,7 +3,7 @@
 use crate::commands::command::{Command, Flags, Route, Special, commands};
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{self, CommandError, Context, Done, dispatch, server};
+use crate::commands::{self, CommandError, Context, Done, dispatch, monitor, server};
 use crate::lanes::{Lane, may_block};
 use bytes::BytesMut;
 use slotcask::Error;
@@ -24,7 +24,7 @@ pub static COMMANDS: &[Command] = commands! { SCRIPTING:
         special: Special::Eval, route: Route::Leader;
     "script" -2 NEVER NONE script, "Manages the script cache",
         special: Special::Script;
-    "function" -2 ADMIN NONE server::function, "Accepts only FLUSH, because functions are not supported",
+    "function" -2 ADMIN NONE server::function, "Accepts only FLUSH and LIST, because functions are not supported",
         subcommands: server::FUNCTION;
 };
 
@@ -33,6 +33,7 @@ const MOMENT: Duration = Duration::from_millis(1);
 
 /// `EVAL` and `EVAL_RO script numkeys key .. argument ..`.
 fn evaluate(context: &mut Context<'_>, arguments: Arguments<'_>, is_read_only: bool) -> Done {
+    monitor::script_begins(context, arguments);
     let keys = key_count(arguments)?;
     let script = add(&context.server.clients.scripts, arguments.get(1), true)?;
     run(context, arguments, keys, &script, is_read_only)
@@ -48,6 +49,7 @@ fn add(scripts: &Library, text: &[u8], is_evaluated: bool) -> Result<Arc<Script>
 
 /// `EVALSHA` and `EVALSHA_RO sha1 numkeys key .. argument ..`.
 fn evaluate_sha(context: &mut Context<'_>, arguments: Arguments<'_>, is_read_only: bool) -> Done {
+    monitor::script_begins(context, arguments);
     let script =
         Sha::parse(arguments.get(1)).and_then(|sha| context.server.clients.scripts.find(sha));
     let missing = || CommandError::text("NOSCRIPT No matching script. Please use EVAL.");
@@ -101,10 +103,12 @@ fn run(
         context.view.begin_snapshot()?;
     }
     let mut failed = None;
+    context.session.is_in_script = true;
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
         let answer = call(context, arguments, resp3, (is_read_only, &mut is_full));
         answer.map_err(|error| failed = Some(error)).ok()
     });
+    context.session.is_in_script = false;
     let (max, memory_max) = (server.settings.answer_max, interpreter.memory_max());
     let is_whole = outcome.and_then(|outcome| outcome.write(context.replies, max, &guard));
     let is_whole = is_whole.map_err(|stop| match stop {

@@ -1,10 +1,11 @@
 //! Commands that describe the server.
 
 use crate::commands::command::{Categories, Special, commands};
-use crate::commands::options::{integer, is};
+use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{
-    Command, CommandError, Context, Done, config, info, keys, object, slowlog, table,
+    Command, CommandError, Context, Done, config, describe, info, keys, latency, monitor, object,
+    slowlog, table,
 };
 use crate::host::Admin;
 use crate::lanes::Lane;
@@ -21,17 +22,27 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
     "flushall" -1 TAKE NONE keys::flush, "Removes all keys",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
-    "command" -1 SLOW NONE command, "Describes the supported commands",
-        categories: Categories::CONNECTION, subcommands: COMMAND;
+    "command" -1 SLOW NONE describe::command, "Describes the supported commands",
+        special: Special::Command, categories: Categories::CONNECTION, subcommands: describe::COMMAND;
+    "acl" -2 LOCAL NONE describe::acl, "Names the user, and the categories of commands",
+        subcommands: describe::ACL;
+    "module" -2 ADMIN NONE module, "Lists the modules: there are none",
+        subcommands: MODULE;
+    "monitor" 1 ALONE NONE monitor::monitor, "Streams the commands of all clients";
+    "latency" -2 ADMIN NONE latency::latency, "Reports spikes of latency, and the durations of commands",
+        subcommands: latency::SUBCOMMANDS;
     "config" -2 ADMIN NONE config::config, "Reads and changes settings",
         subcommands: config::SUBCOMMANDS;
     "slowlog" -2 ADMIN NONE slowlog::slowlog, "Reads or clears the log of slow commands",
         subcommands: slowlog::SUBCOMMANDS;
-    "time" 1 PLAIN NONE time, "Returns the server's time as seconds since 1970 and microseconds";
+    "time" 1 PLAIN NONE time, "Returns the server's time as seconds since 1970 and microseconds",
+        special: Special::Time;
     "info" -1 SLOW NONE info::info, "Returns information and statistics about the server",
         special: Special::Info, lane: Some(Lane::Statistics), categories: Categories::DANGEROUS;
     "role" 1 OWN NONE by_host, "Returns the replication role: master or replica",
         special: Special::Host(Admin::Role), lane: Some(Lane::Statistics), categories: Categories::ADMIN;
+    "waitaof" 4 NEVER NONE by_host, "Waits until earlier writes are on the disks of this server and its followers",
+        special: Special::Host(Admin::Wait), categories: Categories::CONNECTION;
     "replicaof" 3 ADMIN NONE by_host, "Follows a leader; REPLICAOF NO ONE promotes this server",
         special: Special::Host(Admin::ReplicaOf), lane: Some(Lane::Statistics);
     "slaveof" 3 ADMIN NONE by_host, "The former name of REPLICAOF",
@@ -46,106 +57,19 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
         special: Special::Host(Admin::Shutdown);
 };
 
-/// Subcommands of `COMMAND`.
-pub const COMMAND: &[Subcommand] = subcommands! {
-    "COUNT" 2 "COUNT", "Number of commands.";
-    "LIST" 2 "LIST", "Names of all commands.";
-    "INFO" -2 "INFO [<command-name> ...]", "Arguments and flags of the named commands, or of all commands.";
-    "GETKEYS" -3 "GETKEYS <full-command>", "The keys among the arguments of a command.";
-    "DOCS" -2 "DOCS [<command-name> ...]", "Summaries of the named commands, or of all commands.";
-};
-
-/// `COMMAND [COUNT | LIST | INFO name ... | GETKEYS command ... | DOCS name ... | HELP]`.
-pub fn command(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let word = match arguments.len() {
-        1 => Some("INFO"),
-        _ => subcommands::find(context, "COMMAND", COMMAND, arguments)?,
-    };
-    let replies = &mut *context.replies;
-    let is_all = arguments.len() < 3;
-    let named = arguments.from(2).map(table::find);
-    match word {
-        Some("COUNT") => replies.count(table::COMMANDS.len() as u64),
-        Some("LIST") => {
-            replies.array(table::COMMANDS.len());
-            table::COMMANDS.iter().for_each(|command| replies.bulk(command.name.as_bytes()));
-        }
-        Some("INFO") if is_all => {
-            replies.array(table::COMMANDS.len());
-            table::COMMANDS.iter().for_each(|command| describe(command, replies));
-        }
-        Some("INFO") => {
-            replies.array(named.len());
-            for command in named {
-                match command {
-                    Some(command) => describe(command, replies),
-                    None => replies.null(),
-                }
-            }
-        }
-        Some("GETKEYS") => {
-            let keys = keys_in(&arguments.from(2).collect::<Vec<_>>())?;
-            replies.array(keys.len());
-            keys.iter().for_each(|key| replies.bulk(key));
-        }
-        Some(_) if is_all => document(table::COMMANDS.clone(), replies),
-        Some(_) => document(named.flatten().collect(), replies),
-        None => {}
-    }
-    Ok(())
-}
-
-/// Returns the keys among the words of a command.
-fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
-    let invalid = |what: &str| CommandError::Text(format!("ERR Invalid {what}"));
-    let command = table::find(words[0]).ok_or_else(|| invalid("command specified"))?;
-    let is_script = command.special == Special::Eval;
-    if !is_script && command.keys.0 == 0 {
-        return Err(CommandError::text("ERR The command has no key arguments"));
-    }
-    if !command.takes(words.len()) {
-        return Err(invalid("number of arguments specified for command"));
-    }
-    if !is_script {
-        return Ok(command.key_places(words.len()).map(|at| words[at]).collect());
-    }
-    let count = integer(words[2]).ok().and_then(|count| usize::try_from(count).ok());
-    Ok(count.and_then(|count| words[3..].get(..count)).unwrap_or_default().to_vec())
-}
-
-fn describe(command: &Command, replies: &mut Replies) {
-    replies.array(10);
-    replies.bulk(command.name.as_bytes());
-    replies.integer(command.arity.into());
-    replies.set(command.flags.iter().count());
-    command.flags.iter_names().for_each(|(flag, _)| replies.simple(&flag.to_ascii_lowercase()));
-    let (first, last, step) = command.keys;
-    [first, last, step].into_iter().for_each(|number| replies.integer(number.into()));
-    // Categories of access lists, hints, key specifications and subcommands are empty.
-    replies.set(0);
-    (0..3).for_each(|_| replies.array(0));
-}
-
-fn document(commands: Vec<&Command>, replies: &mut Replies) {
-    replies.map(commands.len());
-    for command in commands {
-        replies.bulk(command.name.as_bytes());
-        replies.map(2);
-        for (name, value) in [("summary", command.summary), ("group", command.group)] {
-            replies.bulk(name.as_bytes());
-            replies.bulk(value.as_bytes());
-        }
-    }
-}
-
 /// Subcommands of `FUNCTION`.
 pub const FUNCTION: &[Subcommand] = subcommands! {
     "FLUSH" -2 "FLUSH [ASYNC|SYNC]", "Answers OK: there are no functions.";
+    "LIST" -2 "LIST [LIBRARYNAME <pattern>] [WITHCODE]", "An empty list: there are no functions.";
 };
 
-/// `FUNCTION FLUSH [ASYNC | SYNC]`: tools send it before they load data.
+/// `FUNCTION FLUSH [ASYNC | SYNC]` and `FUNCTION LIST`: tools send them before they copy data.
 pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    if subcommands::find(context, "FUNCTION", FUNCTION, arguments)?.is_none() {
+    let Some(word) = subcommands::find(context, "FUNCTION", FUNCTION, arguments)? else {
+        return Ok(());
+    };
+    if word == "LIST" {
+        context.replies.array(0);
         return Ok(());
     }
     match arguments.len() {
@@ -160,13 +84,30 @@ pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
+const MODULE: &[Subcommand] = subcommands! {
+    "LIST" 2 "LIST", "An empty list: there are no modules.";
+};
+
+/// `MODULE LIST`: clients send it to detect JSON and search.
+fn module(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    if subcommands::find(context, "MODULE", MODULE, arguments)?.is_some() {
+        context.replies.array(0);
+    }
+    Ok(())
+}
+
 /// `TIME`.
 pub fn time(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    context.replies.array(2);
-    context.replies.bulk(now.as_secs().to_string().as_bytes());
-    context.replies.bulk(now.subsec_micros().to_string().as_bytes());
+    write_time(context.replies);
     Ok(())
+}
+
+/// Writes the answer to `TIME`.
+pub fn write_time(replies: &mut Replies) {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    replies.array(2);
+    replies.bulk(now.as_secs().to_string().as_bytes());
+    replies.bulk(now.subsec_micros().to_string().as_bytes());
 }
 
 /// Passes an administrative command to the host.

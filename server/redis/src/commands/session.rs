@@ -5,8 +5,9 @@ use crate::commands::kill::{client_type, has_type, kill};
 use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, gate};
+use crate::commands::{CommandError, Context, Done, Session, gate};
 use crate::connection::client::Client;
+use crate::connection::clients::Clients;
 use slotcask_net::Secret;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ pub static COMMANDS: &[Command] = commands! { CONNECTION:
     "ping" -1 PLAIN NONE ping, "Returns PONG, or the argument",
         special: Special::Ping, route: Route::Short;
     "echo" 2 PLAIN NONE echo, "Returns the argument",
-        route: Route::Short;
+        special: Special::Echo, route: Route::Short;
     "hello" -1 OPEN NONE hello, "Selects the protocol version, and optionally authenticates",
         special: Special::Hello;
     "auth" -2 OPEN NONE auth, "Authenticates the connection",
@@ -38,6 +39,8 @@ pub static CLUSTER: &[Command] = commands! { CLUSTER:
         special: Special::ReadOnly;
     "readwrite" 1 OWN NONE readonly, "Runs later reads on the cluster's leader again",
         special: Special::ReadWrite;
+    "cluster" -2 SLOW NONE readonly, "Refused: one server has all keys";
+    "asking" 1 PLAIN NONE readonly, "Refused: one server has all keys";
 };
 
 /// `PING [message]`.
@@ -72,25 +75,32 @@ pub fn quit(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
 
 /// `RESET`.
 pub fn reset(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
-    let client = context.client;
-    context.session.feed = None;
-    context.session.muted = Muted::Nothing;
-    context.session.end_transaction();
-    client.is_never_evicted.store(false, Ordering::Relaxed);
-    client.touches_nothing.store(false, Ordering::Relaxed);
-    context.replies.resp3 = false;
-    client.resp3.store(false, Ordering::Relaxed);
-    // Restart the authentication timeout only for a client that had authenticated.
-    if client.trusted.load(Ordering::Relaxed) {
-        client.secret_due_ms.store(context.server.clients.now_ms(), Ordering::Relaxed);
-    }
-    client.trusted.store(context.server.clients.secret.is_none(), Ordering::Release);
-    client.name.lock().clear();
-    context.replies.simple("RESET");
+    start_over((&context.server.clients, context.client, context.session), context.replies);
     Ok(())
 }
 
-/// `READONLY` and `READWRITE` outside of a cluster.
+/// Runs `RESET`, which needs no store.
+pub fn start_over(
+    (clients, client, session): (&Clients, &Client, &mut Session),
+    replies: &mut Replies,
+) {
+    (session.feed, session.monitor) = (None, None);
+    session.muted = Muted::Nothing;
+    session.end_transaction();
+    client.is_never_evicted.store(false, Ordering::Relaxed);
+    client.touches_nothing.store(false, Ordering::Relaxed);
+    replies.resp3 = false;
+    client.resp3.store(false, Ordering::Relaxed);
+    // Restart the authentication timeout only for a client that had authenticated.
+    if client.trusted.load(Ordering::Relaxed) {
+        client.secret_due_ms.store(clients.now_ms(), Ordering::Relaxed);
+    }
+    client.trusted.store(clients.secret.is_none(), Ordering::Release);
+    client.name.lock().clear();
+    replies.simple("RESET");
+}
+
+/// The commands of Redis Cluster. Clients detect a single server by this error.
 pub fn readonly(_: &mut Context<'_>, _: Arguments<'_>) -> Done {
     Err(CommandError::text("ERR This instance has cluster support disabled"))
 }

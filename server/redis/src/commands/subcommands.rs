@@ -3,7 +3,7 @@
 use crate::commands::command::takes;
 use crate::commands::options::{is, text};
 use crate::commands::{CommandError, Context};
-use slotcask_resp::Arguments;
+use slotcask_resp::{Arguments, Replies};
 
 /// An entry in a command's table of subcommands.
 #[derive(Debug)]
@@ -52,11 +52,20 @@ pub fn find(
     subcommands: &[Subcommand],
     arguments: Arguments<'_>,
 ) -> Result<Option<&'static str>, CommandError> {
+    find_with(context.replies, command, subcommands, arguments)
+}
+
+/// As [`find`], for commands that need no store.
+pub fn find_with(
+    replies: &mut Replies,
+    command: &'static str,
+    subcommands: &[Subcommand],
+    arguments: Arguments<'_>,
+) -> Result<Option<&'static str>, CommandError> {
     let name = check(command, subcommands, arguments)?;
     if name != "HELP" {
         return Ok(Some(name));
     }
-    let replies = &mut *context.replies;
     replies.array(3 + 2 * subcommands.len());
     let title = format!("{command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     replies.simple(&title);

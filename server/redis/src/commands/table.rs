@@ -112,8 +112,7 @@ mod tests {
             "keys restore flushdb flushall"
         );
         assert_eq!(of(Categories::TRANSACTION), "multi exec discard watch unwatch");
-        let connection =
-            "wait ping echo hello auth quit select reset client readonly readwrite command";
+        let connection = "wait ping echo hello auth quit select reset client readonly readwrite cluster asking command waitaof";
         assert_eq!(of(Categories::CONNECTION), connection);
     }
 

@@ -1,9 +1,9 @@
 //! State of a connection that is shared with other tasks, and its timeouts.
 
 use parking_lot::Mutex;
+use slotcask_net::Address;
 use slotcask_resp::KEPT;
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -111,9 +111,9 @@ pub struct Client {
     /// Id, never reused.
     pub id: u64,
     /// Address of the client.
-    pub address: SocketAddr,
+    pub address: Address,
     /// Address of the server to which it connected.
-    pub local_address: Option<SocketAddr>,
+    pub local_address: Option<Address>,
     /// The connection is encrypted.
     pub has_tls: bool,
     /// Time of the connection, in milliseconds since the server started.
@@ -142,6 +142,8 @@ pub struct Client {
     pub touches_nothing: AtomicBool,
     /// The client has started `SLOTCASK.WATCH`.
     pub has_watched: AtomicBool,
+    /// The client has sent `MONITOR`.
+    pub is_monitor: AtomicBool,
     /// Number of the client's last command, for [`last_command`](crate::commands::last_command).
     pub command: AtomicUsize,
     /// Name and version of the client's library.
@@ -156,7 +158,7 @@ impl Client {
     /// Creates the state of a new connection. `address` is the client's address, `local_address` the server's.
     pub fn new(
         id: u64,
-        (address, local_address): (SocketAddr, Option<SocketAddr>),
+        (address, local_address): (Address, Option<Address>),
         has_tls: bool,
         since_ms: u64,
         trusted: bool,
@@ -181,6 +183,7 @@ impl Client {
             is_never_evicted: AtomicBool::new(false),
             touches_nothing: AtomicBool::new(false),
             has_watched: AtomicBool::new(false),
+            is_monitor: AtomicBool::new(false),
             command: AtomicUsize::new(0),
             library: Mutex::default(),
             memory: Memory::default(),
@@ -234,7 +237,9 @@ impl Client {
     /// The flags of `CLIENT LIST`.
     pub fn flags(&self) -> String {
         let flags = [
+            (self.is_monitor.load(Ordering::Relaxed), "O"),
             (self.is_subscriber(), "P"),
+            (matches!(self.address, Address::Unix(_)), "U"),
             (self.is_never_evicted.load(Ordering::Relaxed), "e"),
             (self.touches_nothing.load(Ordering::Relaxed), "T"),
         ];
@@ -311,6 +316,7 @@ impl Client {
             return Some(Ended::Secret);
         }
         match phase {
+            Phase::Idle if self.is_monitor.load(Ordering::Relaxed) => None,
             Phase::Idle if is_over(since, patience.idle) => Some(Ended::Idle),
             Phase::Receiving if is_over(since, patience.request) => Some(Ended::Request),
             Phase::Sending if is_over(since, patience.answer) => Some(Ended::Answer),

@@ -3,11 +3,13 @@
 //! A single thread checks the timeouts of all connections several times a second. A command therefore only writes a
 //! timestamp, and needs no timer.
 
+use crate::commands::encodings::Encodings;
 use crate::commands::{Session, find, last_command};
 use crate::connection::client::{Client, Ended, Phase};
 use crate::connection::registry::Registry;
 use crate::effects::{self, Effects};
 use crate::keyspace::maxmemory::MaxMemory;
+use crate::monitor::Monitors;
 use crate::pause::Pause;
 use crate::pubsub::blocked::Waiters;
 use crate::pubsub::channels::Channels;
@@ -19,7 +21,7 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use slotcask_lua::Library;
 use slotcask_net::tls::Tls;
-use slotcask_net::{Accepting, Secret, Stream, socket};
+use slotcask_net::{Accepting, Address, Secret, Stream, socket};
 use slotcask_resp::{Buffers, ProtocolError};
 use socket2::SockRef;
 use std::collections::VecDeque;
@@ -78,8 +80,6 @@ pub struct Clients {
     pub secret: Option<Arc<Secret>>,
     /// Stands in for the real client when a member of a cluster runs forwarded commands.
     pub(crate) placeholder: Arc<Client>,
-    /// The time and the count of commands at the last update of their rate.
-    rate_since: Mutex<(u64, u64)>,
     pub(crate) counters: Arc<Counters>,
     all: Mutex<Registry>,
     /// The current second, and its number of lines for [`Clients::may_log`].
@@ -101,6 +101,10 @@ pub struct Clients {
     pub buffers: Buffers,
     /// Commands that took long.
     pub slow_log: SlowLog,
+    /// Clients that have sent `MONITOR`.
+    pub(crate) monitors: Arc<Monitors>,
+    /// Settings of Redis that have no effect.
+    pub(crate) encodings: Encodings,
     /// Whether commands have to wait.
     pub pause: Arc<Pause>,
 }
@@ -108,7 +112,7 @@ pub struct Clients {
 impl Clients {
     /// Creates the state without connections. `max` is their maximum number.
     pub fn new(settings: Settings, secret: Option<Arc<Secret>>, max: usize) -> Self {
-        let nowhere = SocketAddr::from(([0; 4], 0));
+        let nowhere = SocketAddr::from(([0; 4], 0)).into();
         Self {
             began: Instant::now(),
             now_ms: 0.into(),
@@ -118,7 +122,6 @@ impl Clients {
             spare: Mutex::default(),
             secret,
             placeholder: Arc::new(Client::new(0, (nowhere, None), false, 0, true)),
-            rate_since: Mutex::default(),
             counters: Arc::default(),
             all: Mutex::default(),
             logged: Mutex::default(),
@@ -133,6 +136,8 @@ impl Clients {
             waiters: Arc::default(),
             buffers: Buffers::new(settings.buffers_max),
             slow_log: SlowLog::default(),
+            monitors: Arc::default(),
+            encodings: Encodings::default(),
             pause: Arc::default(),
         }
     }
@@ -248,7 +253,7 @@ impl Clients {
     fn admit(
         self: &Arc<Self>,
         stream: TcpStream,
-        address: SocketAddr,
+        address: Address,
         tls: Option<&Arc<Tls>>,
     ) -> Option<Transfer> {
         // If this fails, answers may be delayed.
@@ -267,7 +272,10 @@ impl Clients {
             self.counters.rejected.fetch_add(1, Ordering::Relaxed);
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let addresses = (address, stream.local_addr().ok());
+        let addresses = match address {
+            Address::Tcp(_) => (address, stream.local_addr().ok().map(Address::Tcp)),
+            Address::Unix(_) => (address, Some(address)),
+        };
         let is_trusted = self.secret.is_none() && tls.is_none();
         let client = Client::new(id, addresses, tls.is_some(), self.now_ms(), is_trusted);
         let client = Arc::new(client);
@@ -332,13 +340,7 @@ impl Clients {
             return;
         }
         self.now_ms.store(now_ms, Ordering::Relaxed);
-        let (commands, mut since) =
-            (self.counters.commands.load(Ordering::Relaxed), self.rate_since.lock());
-        if now_ms >= since.0 + 1000 {
-            let rate = (commands - since.1) * 1000 / (now_ms - since.0);
-            self.counters.commands_per_second.store(rate, Ordering::Relaxed);
-            *since = (now_ms, commands);
-        }
+        self.counters.update_rates(now_ms);
         let patience = &self.settings.patience;
         let is_awaited = self.buffers.is_awaited();
         for client in self.all.lock().iter() {

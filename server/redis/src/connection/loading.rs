@@ -1,18 +1,19 @@
 //! Serves clients while there is no store, because it is being opened or a follower has no copy yet. Like Redis while it
 //! loads, the server reports its status, accepts some commands, and answers all others with a `LOADING` error.
 
+use crate::backend::forward::Asked;
 use crate::commands::command::Special;
 use crate::commands::options::is;
 use crate::commands::queue::Queue;
-use crate::commands::{Command, CommandError, Session, gate, session};
+use crate::commands::{Command, CommandError, Session, describe, gate, server, session};
 use crate::connection::client::Client;
 use crate::connection::clients::{Clients, LOOK_EVERY};
 use crate::connection::stage::{Ending, Stage};
 use crate::connection::task::{self, Backing};
-use crate::host::LoadingHost;
+use crate::host::{Admin, LoadingHost};
 use crate::lanes::Lane;
 use slotcask_net::Accepting;
-use slotcask_resp::{Arguments, Replies};
+use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;
 
 /// A stage without a store. Dropping it passes the connections, with their unread commands, to the next stage.
@@ -50,6 +51,28 @@ pub fn may_block(command: Option<&Command>) -> bool {
     command.is_some_and(|command| command.lane == Some(Lane::Statistics))
 }
 
+/// Returns whether the server answers a command without a store. Of `CLIENT`, it answers only some subcommands.
+pub fn accepts(command: &Command) -> bool {
+    use Special::{
+        Auth, Client, Discard, Echo, Hello, Host, Info, Multi, Quit, Reset, Select, Time,
+    };
+    matches!(
+        command.special,
+        Quit | Hello
+            | Auth
+            | Reset
+            | Multi
+            | Discard
+            | Client
+            | Select
+            | Echo
+            | Time
+            | Info
+            | Special::Command
+            | Host(Admin::Role | Admin::ReplicaOf | Admin::Shutdown)
+    )
+}
+
 /// Runs a command and writes its answer.
 pub fn run(
     host: &dyn LoadingHost,
@@ -83,7 +106,7 @@ fn answer(
     arguments: Arguments<'_>,
 ) -> Result<(), CommandError> {
     let (secret, word) = (clients.secret.as_deref(), arguments.get(1));
-    if !matches!(special, Special::Quit | Special::Hello | Special::Auth) {
+    if !matches!(special, Special::Quit | Special::Hello | Special::Auth | Special::Reset) {
         gate::authorize(client, None)?;
     }
     match (special, &mut session.queue) {
@@ -92,6 +115,11 @@ fn answer(
             return session::greet((secret, host.is_master()), client, replies, arguments);
         }
         (Special::Auth, _) => gate::log_in(secret, client, arguments)?,
+        (Special::Reset, _) if arguments.len() == 1 => {
+            session.asked = Asked::default();
+            session::start_over((clients, client, session), replies);
+            return Ok(());
+        }
         // Commands of a transaction that began here must not run one by one when the store is open.
         (Special::Multi, queue @ None) => *queue = Some(Queue::default()),
         (Special::Discard, queue @ Some(_)) => *queue = None,
@@ -109,9 +137,22 @@ fn answer(
         }
         (Special::Client, _) if is(word, "SETINFO") => {}
         (Special::Select, _) if word == b"0" => {}
+        (Special::Command, _) => return describe::answer(replies, arguments),
+        (Special::Echo, _) if arguments.len() == 2 => {
+            replies.bulk(word);
+            return Ok(());
+        }
+        (Special::Time, _) if arguments.len() == 1 => {
+            server::write_time(replies);
+            return Ok(());
+        }
         (Special::Info, _) => {
             let mut text = "# Persistence\r\nloading:1\r\n\r\n# Replication\r\n".to_owned();
             host.replication(&mut text);
+            // Clients check the version when they connect.
+            text += &format!(
+                "\r\n# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\n"
+            );
             replies.text(&text);
             return Ok(());
         }

@@ -151,7 +151,7 @@ mod tests {
 
     /// Creates a mailbox for a client without a connection.
     fn mailbox(id: u64) -> Arc<Mailbox> {
-        let address = ([127, 0, 0, 1], 0).into();
+        let address = slotcask_net::Address::Unix("socket");
         let client = Client::new(id, (address, None), false, 0, true);
         Arc::new(Mailbox::new(Arc::new(client)))
     }

@@ -1,18 +1,30 @@
 //! Counters of each command for `INFO commandstats`.
 
+use crate::monitor::{Lines, Monitors};
+use crate::stats::durations::{Bucket, Distribution, Durations};
 use crate::stats::slow_log::{Entry, SlowLog};
 use std::collections::VecDeque;
 use std::fmt::Write;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Number of calls, total time in nanoseconds, number of failed calls, and number of rejected calls.
-type Counts = [u64; 4];
+/// Calls of one kind are counted together.
+type Kind = (Outcome, Bucket);
+
+/// A number of calls, and their total time.
+type Sum = (u64, Duration);
 
 /// Counters of a command since the process started. Aligned to its own cache line.
 #[derive(Debug, Default)]
-#[repr(align(64))]
-pub struct CommandStats([AtomicU64; 4]);
+#[repr(C, align(64))]
+pub struct CommandStats {
+    nanoseconds: AtomicU64,
+    failed: AtomicU64,
+    rejected: AtomicU64,
+    /// The buckets of the shortest calls share the cache line of the fields above.
+    durations: Durations,
+}
 
 /// Result of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,44 +37,49 @@ pub enum Outcome {
     Rejected,
 }
 
-impl Outcome {
-    const fn counts(self, took: Duration) -> Counts {
-        match self {
-            Self::Done => [1, took.as_nanos() as u64, 0, 0],
-            Self::Failed => [1, took.as_nanos() as u64, 1, 0],
-            Self::Rejected => [0, 0, 0, 1],
-        }
-    }
-}
-
 impl CommandStats {
     /// Creates counters at zero.
     pub const fn new() -> Self {
-        Self([const { AtomicU64::new(0) }; 4])
+        let [nanoseconds, failed, rejected] = [const { AtomicU64::new(0) }; 3];
+        Self { nanoseconds, failed, rejected, durations: Durations::new() }
     }
 
     /// Counts a call.
     pub fn count(&self, outcome: Outcome, took: Duration) {
-        self.add(outcome.counts(took));
+        self.add((outcome, Bucket::of(took)), (1, took));
     }
 
-    fn add(&self, counts: Counts) {
-        for (all, count) in self.0.iter().zip(counts) {
-            if count > 0 {
-                all.fetch_add(count, Ordering::Relaxed);
-            }
+    fn add(&self, (outcome, bucket): Kind, (calls, took): Sum) {
+        if outcome == Outcome::Rejected {
+            self.rejected.fetch_add(calls, Ordering::Relaxed);
+            return;
+        }
+        self.durations.add(bucket, calls);
+        self.nanoseconds.fetch_add(took.as_nanos() as u64, Ordering::Relaxed);
+        if outcome == Outcome::Failed {
+            self.failed.fetch_add(calls, Ordering::Relaxed);
         }
     }
 
     /// Resets the counters.
     pub fn reset(&self) {
-        self.0.iter().for_each(|count| count.store(0, Ordering::Relaxed));
+        self.sums().into_iter().for_each(|sum| sum.store(0, Ordering::Relaxed));
+        self.durations.reset();
+    }
+
+    const fn sums(&self) -> [&AtomicU64; 3] {
+        [&self.nanoseconds, &self.failed, &self.rejected]
+    }
+
+    /// The durations of the calls that were not rejected.
+    pub fn durations(&self) -> Distribution {
+        self.durations.read()
     }
 
     /// Appends the line of a command, if it was called.
     pub fn describe(&self, name: &str, text: &mut String) {
-        let [calls, nanoseconds, failed, rejected] =
-            self.0.each_ref().map(|count| count.load(Ordering::Relaxed));
+        let [nanoseconds, failed, rejected] = self.sums().map(|sum| sum.load(Ordering::Relaxed));
+        let calls = self.durations().calls();
         if calls + rejected == 0 {
             return;
         }
@@ -79,18 +96,25 @@ impl CommandStats {
 /// be retried.
 #[derive(Debug, Default)]
 pub struct InnerCalls {
-    counts: Vec<(&'static CommandStats, Counts)>,
+    counts: Vec<(&'static CommandStats, Kind, Sum)>,
     slow: VecDeque<Entry>,
+    /// The lines for `MONITOR`, including that of the outer command.
+    lines: Option<Box<Lines>>,
 }
 
 impl InnerCalls {
     /// Adds a call.
     pub fn add(&mut self, stats: &'static CommandStats, outcome: Outcome, took: Duration) {
-        let counts = outcome.counts(took);
-        match self.counts.iter_mut().find(|(known, _)| std::ptr::eq(*known, stats)) {
-            Some((_, all)) => all.iter_mut().zip(counts).for_each(|(all, count)| *all += count),
-            None => self.counts.push((stats, counts)),
+        let kind = (outcome, Bucket::of(took));
+        match self.counts.iter_mut().find(|it| std::ptr::eq(it.0, stats) && it.1 == kind) {
+            Some((.., sum)) => *sum = (sum.0 + 1, sum.1 + took),
+            None => self.counts.push((stats, kind, (1, took))),
         }
+    }
+
+    /// The lines that `monitors` get when the calls are counted.
+    pub fn lines(&mut self, monitors: &Arc<Monitors>) -> &mut Lines {
+        self.lines.get_or_insert_with(|| Box::new(Lines::new(monitors)))
     }
 
     /// Adds a slow call. Keeps the last `max`.
@@ -105,14 +129,18 @@ impl InnerCalls {
     pub fn clear(&mut self) {
         self.counts.clear();
         self.slow.clear();
+        self.lines = None;
     }
 
     /// Counts the calls.
     pub fn count(&mut self, slow_log: &SlowLog) {
+        if let Some(lines) = self.lines.take() {
+            lines.send();
+        }
         if self.counts.is_empty() {
             return;
         }
-        self.counts.drain(..).for_each(|(stats, counts)| stats.add(counts));
+        self.counts.drain(..).for_each(|(stats, kind, sum)| stats.add(kind, sum));
         self.slow.drain(..).for_each(|entry| slow_log.add(entry));
     }
 }

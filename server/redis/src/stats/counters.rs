@@ -2,6 +2,7 @@
 
 use crate::stats::error_codes::ErrorCodes;
 use crate::stats::histogram::Histogram;
+use crate::stats::spikes::{Event, Spikes};
 use parking_lot::Mutex;
 use slotcask::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,8 +31,14 @@ pub struct Counters {
     pub received_bytes: AtomicU64,
     /// Bytes to clients.
     pub sent_bytes: AtomicU64,
-    /// Commands in the last second.
-    pub commands_per_second: AtomicU64,
+    /// Commands, received bytes and sent bytes in the last second.
+    pub rates: [AtomicU64; 3],
+    /// The time of the last update of the rates, and the totals at that time.
+    rates_since: Mutex<(u64, [u64; 3])>,
+    /// Events that took long.
+    pub(crate) spikes: Spikes,
+    /// The percentiles of `INFO latencystats`, if a client has changed them.
+    pub(crate) percentiles: Mutex<Option<Vec<f64>>>,
     /// Duration of commands, by [`Class`].
     pub latencies: [Histogram; Class::ALL.len()],
     /// Time until writes of clients were durable.
@@ -188,6 +195,26 @@ impl Counters {
         *self.reset.lock() = self.counts(removed);
     }
 
+    /// Updates the rates if a second has passed.
+    pub fn update_rates(&self, now_ms: u64) {
+        let (since_ms, before) = &mut *self.rates_since.lock();
+        if now_ms < *since_ms + 1000 {
+            return;
+        }
+        let totals = [&self.commands, &self.received_bytes, &self.sent_bytes];
+        for ((rate, total), before) in self.rates.iter().zip(totals).zip(before) {
+            let total = total.load(Ordering::Relaxed);
+            rate.store((total - *before) * 1000 / (now_ms - *since_ms), Ordering::Relaxed);
+            *before = total;
+        }
+        *since_ms = now_ms;
+    }
+
+    /// The percentiles of `INFO latencystats`.
+    pub(crate) fn percentiles(&self) -> Vec<f64> {
+        self.percentiles.lock().clone().unwrap_or_else(|| vec![50.0, 99.0, 99.9])
+    }
+
     /// Adds the counters of a group of commands.
     pub fn add(&self, tally: &Tally) {
         let parts = [
@@ -213,6 +240,7 @@ impl Counters {
     /// Records the time until a client's writes were durable. `errors` is the number of writes that failed.
     pub fn committed(&self, waited: Duration, errors: usize) {
         self.commits.record(waited);
+        self.spikes.observe(Event::Sync, waited);
         self.errors.fetch_add(errors as u64, Ordering::Relaxed);
     }
 

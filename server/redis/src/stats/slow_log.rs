@@ -1,10 +1,11 @@
 //! The last commands that took long, for `SLOWLOG`.
 
-use crate::commands::options::{integer, is};
+use crate::commands::options::integer;
+use crate::stats::secrets;
 use parking_lot::Mutex;
+use slotcask_net::Address;
 use slotcask_resp::Arguments;
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -17,17 +18,6 @@ const ARGUMENTS_MAX: usize = 32;
 /// Maximum bytes of an argument, excluding the note about omitted bytes.
 const ARGUMENT_MAX: usize = 128;
 
-/// Settings of Redis whose values are secrets. This server refuses them, but a client may send them.
-const SECRET_SETTINGS: [&str; 7] = [
-    "requirepass",
-    "masterauth",
-    "masteruser",
-    "primaryauth",
-    "primaryuser",
-    "tls-key-file-pass",
-    "tls-client-key-file-pass",
-];
-
 /// A slow command.
 #[derive(Debug)]
 pub struct Entry {
@@ -37,38 +27,23 @@ pub struct Entry {
     /// The command and its arguments, cut to a maximum size.
     pub words: Vec<Vec<u8>>,
     /// Address of the client.
-    pub address: SocketAddr,
+    pub address: Address,
     /// Name of the client.
     pub name: String,
 }
 
 impl Entry {
     /// Describes a command that has just ended, without the secrets among its arguments.
-    pub fn new(
-        arguments: Arguments<'_>,
-        took: Duration,
-        address: SocketAddr,
-        name: String,
-    ) -> Self {
+    pub fn new(arguments: Arguments<'_>, took: Duration, address: Address, name: String) -> Self {
         let len = arguments.len();
         let kept = if len > ARGUMENTS_MAX { ARGUMENTS_MAX - 1 } else { len };
-        let word = |at| if is_secret(arguments, at) { b"(redacted)" } else { arguments.get(at) };
-        let mut words: Vec<Vec<u8>> = (0..kept).map(word).map(cut).collect();
+        let mut words: Vec<Vec<u8>> = secrets::redacted(arguments).take(kept).map(cut).collect();
         if len > kept {
             words.push(format!("... ({} more arguments)", len - kept).into_bytes());
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self { at_s: now.as_secs(), took, words, address, name }
     }
-}
-
-/// Returns whether the argument `at` may be a secret.
-fn is_secret(arguments: Arguments<'_>, at: usize) -> bool {
-    let Some(before) = at.checked_sub(1).map(|before| arguments.get(before)) else { return false };
-    let command = arguments.get(0);
-    is(command, "AUTH")
-        || is(command, "HELLO")
-        || is(command, "CONFIG") && SECRET_SETTINGS.iter().any(|name| is(before, name))
 }
 
 fn cut(word: &[u8]) -> Vec<u8> {

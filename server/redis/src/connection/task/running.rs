@@ -121,6 +121,13 @@ impl Connection {
                         if self.session.asked.has_commands() {
                             break Flow::Run;
                         }
+                        let caller = (&*self.client, &self.session);
+                        commands::monitor::arrived(
+                            &self.clients.monitors,
+                            caller,
+                            command,
+                            arguments,
+                        );
                         self.session.blocked = Some(blocked);
                     }
                     if server.cluster.is_some() {

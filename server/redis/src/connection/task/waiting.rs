@@ -44,11 +44,11 @@ impl Connection {
         if let (Flow::Count, Some(count)) = (self.flow, &mut self.session.count)
             && let Poll::Ready(counted) = count.poll(context)
         {
-            self.session.count = None;
+            let count = self.session.count.take().expect("it was just polled");
             self.replies.begin();
             match counted {
                 _ if self.session.is_muted() => {}
-                Ok(count) => self.replies.count(count as u64),
+                Ok(followers) => count.write(followers, &mut self.replies),
                 Err(error) => self.replies.error(&commands::store_error(&error)),
             }
             self.push_written(Vec::new(), Vec::new());
@@ -144,6 +144,12 @@ impl Connection {
     /// Returns true once the feed has written events, and false once the feed has ended. Reads no events while earlier
     /// answers wait.
     fn poll_feed(&mut self, context: &mut task::Context<'_>) -> Poll<bool> {
+        if let (Flow::Read(_), Some(monitor)) = (self.flow, &self.session.monitor)
+            && self.outbox.size() < SEND_AT
+            && monitor.poll(context, &mut self.replies).is_ready()
+        {
+            return Poll::Ready(true);
+        }
         match (self.flow, &mut self.session.feed, &self.backing) {
             (Flow::Read(_), Some(feed), Backing::Store(server)) if self.outbox.size() < SEND_AT => {
                 pin!(feed.next(server, &mut self.replies)).poll(context)

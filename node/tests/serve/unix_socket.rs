@@ -1,0 +1,106 @@
+//! `--unixsocket`: the life of its file, and its clients over changes of role.
+
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, json, serve, wait_for};
+use crate::replicated::lead;
+use std::io::{BufRead, BufReader};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
+use std::process::Stdio;
+
+fn connect(path: &str) -> Client {
+    Client::over(OwnedFd::from(UnixStream::connect(path).expect("the server listens")).into())
+}
+
+fn path(place: &Place, name: &str) -> String {
+    place.path(name).to_str().unwrap().to_owned()
+}
+
+/// Starts a server that listens only on `socket`.
+fn start(db: &str, socket: &str, options: &[&str]) -> Server {
+    let mut command = serve(db, &["--listen", "none", "--unixsocket", socket]);
+    let mut child = command.args(options).stdout(Stdio::piped()).spawn().unwrap();
+    let output = BufReader::new(child.stdout.take().unwrap());
+    let mut server = Server { child, output, address: ([127, 0, 0, 1], 0).into() };
+    let mut line = String::new();
+    server.output.read_line(&mut line).unwrap();
+    assert_eq!(line, format!("listening on {socket}\n"));
+    server
+}
+
+#[test]
+fn a_socket_serves_with_a_secret_and_is_removed_at_the_end() {
+    let place = Place::new();
+    let (socket, secret) = (path(&place, "a b.sock"), place.file("secret", "secret"));
+    let mut server =
+        start(&place.db(), &socket, &["--unixsocketperm", "660", "--secret-file", &secret]);
+    assert_eq!(std::fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o660);
+    let (mut client, mut other) = (connect(&socket), connect(&socket));
+    assert!(client.ask("SET a 1").starts_with("-NOAUTH"));
+    assert_eq!([client.ask("AUTH secret"), client.ask("SET a 1")], ["OK", "OK"]);
+    assert_eq!(
+        client.ask("CONFIG GET unixsocket*"),
+        format!("['unixsocket' '{socket}' 'unixsocketperm' '660']")
+    );
+    let (info, address) = (client.ask("CLIENT INFO"), socket.replace(' ', "_") + ":0");
+    assert!(
+        info.contains(&format!(" addr={address} laddr={address} ")) && info.contains(" flags=U "),
+        "{info}"
+    );
+    assert_eq!(other.ask("AUTH secret"), "OK");
+    assert_eq!(client.ask(&format!("CLIENT KILL LADDR {address}")), ":1");
+    assert_eq!(other.receive(), None);
+    assert_eq!(json(&["status", &socket, "--secret-file", &secret], 0)["role"], "leader");
+    server.signal("TERM");
+    assert!(server.ended().success());
+    assert!(!place.path("a b.sock").exists());
+}
+
+#[test]
+fn only_the_socket_of_an_ended_server_is_replaced() {
+    let place = Place::new();
+    let (socket, file) = (path(&place, "socket"), place.file("notes", "text"));
+    let first = start(&place.db(), &socket, &[]);
+    for (path, code, reason) in [
+        (&socket, 5, "another process listens there"),
+        (&file, 2, "this file is not a socket"),
+        (&path(&place, "no/socket"), 2, "an existing directory"),
+        (&path(&place, &"x".repeat(108)), 2, "1 to 107 bytes"),
+        (&path(&place, "a\nb"), 2, "control characters"),
+    ] {
+        let output = serve(&self::path(&place, "other"), &["--unixsocket", path]).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(code) && error.contains(reason), "{error}");
+    }
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "text");
+    assert_eq!(connect(&socket).ask("SET a 1"), "OK");
+    drop(first);
+    assert!(place.path("socket").exists(), "a killed server leaves its file");
+    let _second = start(&place.db(), &socket, &[]);
+    assert_eq!(connect(&socket).ask("GET a"), "'1'");
+}
+
+#[test]
+fn a_client_stays_through_a_copy_and_a_promotion() {
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
+    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let socket = path(&place, "socket");
+    let _follower = start(&path(&place, "copy"), &socket, &["--leader-addr", &replicate]);
+    let mut client = connect(&socket);
+    wait_for("the copy", || (client.ask("GET a") == "'1'").then_some(()));
+    assert_eq!(connect(&socket).ask("REPLICAOF NO ONE"), "OK");
+    wait_for("the promotion", || (client.ask("INCR a") == ":2").then_some(()));
+}
+
+#[test]
+fn a_member_forwards_the_commands_of_its_socket() {
+    let mut trio = Trio::new();
+    let socket = path(&trio.place, "socket");
+    drop(trio.servers.remove(2));
+    trio.options = vec!["--unixsocket".to_owned(), socket.clone()];
+    let _member = trio.start(2, "127.0.0.1:0");
+    wait_for("a leader", || (connect(&socket).ask_or_end("SET a 1") == "OK").then_some(()));
+    assert_eq!(trio.client(0).ask("GET a"), "'1'");
+}
