@@ -409,6 +409,12 @@ pub const WATCH: &[(&str, &str)] = &[
     ),
 ];
 
+/// Planted bugs of the server's large values.
+pub const COLLECTIONS: &[(&str, &str)] = &[
+    ("build_without_owner", "a build writes its parts before their owner row"),
+    ("sweep_owner_first", "a sweep deletes the owner row in its first step"),
+];
+
 /// Returns all planted bugs that the explorer must catch.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     CORE.iter().chain(CASK).chain(REPLICATION).copied()
@@ -445,7 +451,8 @@ pub fn active(name: &str) -> bool {
             PAGES,
             SORTED,
             LOAD,
-            WATCH
+            WATCH,
+            COLLECTIONS
         ]
         .concat()
         .iter()
