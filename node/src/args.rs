@@ -5,7 +5,6 @@ use crate::commands::{
     export, get, merge, promote, put, raft_check, raft_dump, repair, reshard, restore, salvage,
     scan, stat, status, switchover, ttl, watch,
 };
-use crate::file_type::{options, url};
 use crate::output::Global;
 use crate::serve::args::ServeArgs;
 use crate::text::shell_word;
@@ -13,6 +12,7 @@ use crate::{bench, load};
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use slotcask_foreign::{options, url};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -227,6 +227,18 @@ mod tests {
         assert_eq!(filled("DIR, `ls DIR`, `slotcask get`"), "DIR, `ls DIR`, `slotcask get`");
         let other = ["slotcask", "completions", "bash"].map(OsString::from);
         assert_eq!(fill_in("`slotcask stat DIR`", &other), "`slotcask stat DIR`");
+    }
+
+    #[test]
+    fn advice_names_options_that_exist_for_options_that_do_not() {
+        let definition = definition();
+        let serve = definition.find_subcommand("serve").unwrap();
+        let exists = |name: &str| serve.get_arguments().any(|it| it.get_long() == Some(name));
+        for (names, advice) in options::all() {
+            assert!(!names.iter().any(|name| exists(name)), "{names:?}");
+            let named = advice.split([' ', ',', ';']).filter_map(|word| word.strip_prefix("--"));
+            named.for_each(|name| assert!(exists(name), "{advice}"));
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Failures of a command: exit code, message and advice.
 
-use crate::file_type::database;
 use slotcask::{Error, Follower};
+use slotcask_foreign::database;
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};

@@ -1,8 +1,8 @@
 //! Entry points for fuzz targets. Each returns whether it accepted the input, and panics if an accepted input violates a
 //! property.
 
-use crate::file_type::{Start, options, start_of};
 use rustls::pki_types::CertificateDer;
+use slotcask_foreign::{Start, options, start_of};
 use slotcask_net::tls::validity;
 use slotcask_net::tls::x509::{Leaf, revoked, serial};
 pub use slotcask_redis::fuzzing::{forwarded, resp, restore, script, stored_value};

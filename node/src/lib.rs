@@ -12,7 +12,6 @@ mod bench;
 mod commands;
 mod errors;
 mod events;
-mod file_type;
 mod formats;
 mod load;
 mod logging;

@@ -1,6 +1,5 @@
 //! Writes rows as TSV, CSV, NDJSON, or a JSON array.
 
-use crate::file_type::{Start, UTF8_MARK, start_of};
 use crate::formats::Format;
 use crate::load::names_value_first;
 use crate::marks::{Marks, STORED_NOTICE};
@@ -8,6 +7,7 @@ use crate::opening::StoredRow;
 use crate::text::{ESCAPES_NOTICE, Style, append_csv, insert_stored, to_json, unpadded};
 use serde_json::{Map, Value, json};
 use slotcask::Expiry;
+use slotcask_foreign::{Start, UTF8_MARK, start_of};
 use std::io::{Result, Write};
 
 /// Layout of the rows.

@@ -3,10 +3,10 @@
 use super::decoding::Decoding;
 use super::stream::Stream;
 use crate::errors::Failure;
-use crate::file_type::{SIGNATURE_LEN_MAX, Start, UTF8_MARK, database, start_of};
 use crate::formats::Format;
 use crate::signals::Interrupt;
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use slotcask_foreign::{SIGNATURE_LEN_MAX, Start, UTF8_MARK, database, start_of};
 use std::fs::File;
 use std::io::{ErrorKind, Read, Result};
 use std::os::fd::AsFd;

@@ -2,11 +2,11 @@
 
 use crate::backup;
 use crate::errors::Failure;
-use crate::file_type::url;
 use crate::status::{Backup, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS, Progress};
 use crate::text::is_unprintable;
 use parking_lot::Mutex;
 use slotcask::Store;
+use slotcask_foreign::url;
 use slotcask_format::file_name::SUPERBLOCK;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 //!
 //! Such a server does not answer a follower's first message, so the follower itself can report only a timeout.
 
-use crate::file_type::database::FROM_REDIS;
 use parking_lot::Mutex;
 use slotcask::Follower;
+use slotcask_foreign::database::FROM_REDIS;
 use slotcask_resp::FOLLOWER;
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};

@@ -1,7 +1,6 @@
 //! Starts the server, accepts connections, and stops it.
 
 use crate::errors::{Exit, Failure};
-use crate::file_type::database;
 use crate::output::Output;
 use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
@@ -18,6 +17,7 @@ use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use serde_json::json;
 use slotcask::Error;
+use slotcask_foreign::database;
 use slotcask_net::secret::{Secret, VARIABLE};
 use slotcask_net::socket::bind;
 use slotcask_net::tls::Tls;

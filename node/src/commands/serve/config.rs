@@ -5,11 +5,11 @@
 
 use crate::args::{self, Cli, Command};
 use crate::errors::Failure;
-use crate::file_type::options;
 use crate::serve::args::ServeArgs;
 use crate::shell::first_paragraphs;
 use clap::FromArgMatches;
 use clap::parser::ValueSource;
+use slotcask_foreign::options;
 use slotcask_net::secret::VARIABLE;
 use std::ffi::OsString;
 use std::path::Path;

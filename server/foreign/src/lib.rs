@@ -1,11 +1,13 @@
 //! Detects encodings and binary files by their first bytes. The submodules recognize other input that is meant for
 //! another product: its files and directories, its options, and URLs.
 
+#![forbid(unsafe_code)]
+
 pub mod database;
 pub mod options;
 pub mod url;
 
-use crate::text::shell_word;
+use slotcask_net::shell_word;
 
 /// Byte order mark of UTF-8.
 pub const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";

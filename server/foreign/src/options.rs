@@ -135,19 +135,7 @@ pub fn of_file(text: &str) -> Option<(&'static str, String)> {
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advice_names_options_that_exist_for_options_that_do_not() {
-        let definition = crate::args::definition();
-        let serve = definition.find_subcommand("serve").unwrap();
-        let exists = |name: &str| serve.get_arguments().any(|it| it.get_long() == Some(name));
-        for (names, advice) in REDIS.iter().chain(ETCD) {
-            assert!(!names.iter().any(|name| exists(name)), "{names:?}");
-            let named = advice.split([' ', ',', ';']).filter_map(|word| word.strip_prefix("--"));
-            named.for_each(|name| assert!(exists(name), "{advice}"));
-        }
-    }
+/// Returns the names of all known options, in groups with the same advice.
+pub fn all() -> impl Iterator<Item = (&'static [&'static str], &'static str)> {
+    REDIS.iter().chain(ETCD).copied()
 }
