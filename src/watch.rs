@@ -2,15 +2,34 @@
 
 use crate::cask::CaskTable;
 use crate::reentry::refuse_in_update;
+use crate::store::Store;
 use crate::table::Table;
 use slotcask_shard::{Result, WatchedTable, Watches};
-use slotcask_watch::Scope;
+use slotcask_watch::{ALL_TABLES, Ask, Scope};
 
 pub use slotcask_shard::Watch;
 pub use slotcask_watch::{
     CancelReason, Event, EventKind, Events, KeyRange, Pairs, Position, PositionError, Previous,
     Receiver, Watcher,
 };
+
+impl Store {
+    /// Watches all tables from now on or after a position, including those that are created later. The events of a shard
+    /// come in the order of its log; [`Event::origin`] names their tables. Only the server uses this.
+    ///
+    /// # Errors
+    /// As [`Watch::start`].
+    #[doc(hidden)]
+    pub fn watch_all(&self, from: Option<Position>) -> Result<Watcher> {
+        refuse_in_update()?;
+        self.inner.check_open()?;
+        let mut ask = Ask::new(ALL_TABLES, Scope::Range(KeyRange::default()));
+        ask.from = from;
+        // A full queue costs a second read of the log.
+        (ask.events_max, ask.bytes_max) = (64 << 10, 8 << 20);
+        self.inner.watches.watch(ask)
+    }
+}
 
 macro_rules! watched {
     ($table:ty) => {

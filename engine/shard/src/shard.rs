@@ -225,7 +225,7 @@ impl Shard {
     pub(crate) fn names_expired(&self, table: u32) -> bool {
         self.options.name_expired
             || self.is_followed.load(Ordering::Relaxed)
-            || self.watched.read().contains(&table)
+            || [table, slotcask_watch::ALL_TABLES].iter().any(|id| self.watched.read().contains(id))
     }
 
     /// Waits until `sequence` is durable, or until `deadline` on the monotonic clock.

@@ -9,6 +9,8 @@ crate::event_types! {
     fields {
         /// Placement of keys on shards, for [`Event::removes`].
         pub(crate) routing: Option<(Routing, u8)>,
+        /// Id of the changed table, and the shard of the change.
+        pub(crate) origin: Option<(u32, u8)>,
     }
     kinds {
         /// A row was evicted from a table that serves as a cache.
@@ -72,6 +74,13 @@ pub enum Previous {
 }
 
 impl Event {
+    /// Id of the changed table, and the shard of the change; `None` for events that are not changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn origin(&self) -> Option<(u32, u8)> {
+        self.origin
+    }
+
     /// True if the event removes `key`. A range delete or a clear removes only the keys of the reporting shard; a key
     /// of another shard may have been written since.
     #[must_use]

@@ -14,6 +14,7 @@ use crate::change::{Change, What, next_unit};
 use crate::event::{CancelReason, EventKind};
 use crate::position::{Place, Position};
 use crate::queue::{Item, Letter, Mailbox, Reached};
+use crate::register::ALL_TABLES;
 use crate::routes::Routes;
 use crate::source::{ReadError, Run, Source};
 use crate::watching::{Behind, Unit, Watching};
@@ -310,8 +311,14 @@ impl<S: Source> Hub<S> {
     /// Collects the watchers that may match a change.
     #[inline]
     fn find(&self, change: &Change<'_>, ids: &mut Vec<u32>) {
-        let Some(table) = self.tables.get(&change.table) else { return };
-        let (routes, mut found) = (&table.routes, |id| ids.push(id));
+        for table in [change.table, ALL_TABLES].iter().filter_map(|id| self.tables.get(id)) {
+            self.find_in(&table.routes, change, ids);
+        }
+    }
+
+    #[inline]
+    fn find_in(&self, routes: &Routes, change: &Change<'_>, ids: &mut Vec<u32>) {
+        let mut found = |id| ids.push(id);
         match &change.what {
             What::Nothing => {}
             What::Put { .. } | What::Delete | What::Expire => {
@@ -351,7 +358,7 @@ impl<S: Source> Hub<S> {
     /// Handles the drop of a watched table on one shard.
     pub(crate) fn drop_table(&mut self, id: u32, shard: u8) {
         let Some(watching) = &mut self.watchers[id as usize] else { return };
-        if watching.is_live(shard) {
+        if watching.is_live(shard) && watching.table != ALL_TABLES {
             watching.shards_left -= 1;
             if watching.shards_left == 0 || mutants::active("watch_ends_at_first_drop") {
                 self.end(id, EventKind::Canceled { reason: CancelReason::TableDropped });

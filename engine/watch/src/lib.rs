@@ -30,7 +30,7 @@ pub use error::WatchError;
 pub use event::{CancelReason, Event, EventKind, Previous};
 pub use hub::Hub;
 pub use position::{EpochMark, Place, Position, PositionError};
-pub use register::{Ask, BYTES_MAX_DEFAULT, EVENTS_MAX_DEFAULT};
+pub use register::{ALL_TABLES, Ask, BYTES_MAX_DEFAULT, EVENTS_MAX_DEFAULT};
 pub use scope::{KeyRange, Routing, Scope};
 pub use settled::{Pairs, settle};
 pub use source::{Ident, ReadError, Run, Source, Standing};

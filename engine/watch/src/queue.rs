@@ -74,13 +74,15 @@ pub(crate) struct Told {
     /// Position of the watcher after this event.
     pub at: Reached,
     pub time_ms: u64,
+    /// Id of the changed table; 0 for events that are not changes.
+    pub table: u32,
     pub kind: EventKind,
 }
 
 impl Item {
     /// An event that is not a change.
     pub(crate) fn notice(at: Reached, kind: EventKind) -> Self {
-        Self { told: Arc::new(Told { at, time_ms: 0, kind }), more: false }
+        Self { told: Arc::new(Told { at, time_ms: 0, table: 0, kind }), more: false }
     }
 
     fn size(&self) -> usize {

@@ -21,10 +21,14 @@ pub const EVENTS_MAX_DEFAULT: usize = 1024;
 /// Default limit of a watcher's queued events in bytes.
 pub const BYTES_MAX_DEFAULT: usize = 1 << 20;
 
+/// In place of a table's id: all tables, including those that are created later. Such a watch reports no previous values,
+/// and does not end when a table is dropped.
+pub const ALL_TABLES: u32 = u32::MAX;
+
 /// Request for a watch.
 #[derive(Debug, Clone)]
 pub struct Ask {
-    /// Id of the table.
+    /// Id of the table, or [`ALL_TABLES`].
     pub table: u32,
     /// Watched keys.
     pub scope: Scope,

@@ -132,9 +132,13 @@ impl Receiver {
             Taken::Item(item) => {
                 // The last watcher takes over the event. The others clone it, which shares keys and values.
                 let (more, told) = (item.more, Arc::unwrap_or_clone(item.told));
+                let origin = match told.at {
+                    Reached::Record(shard, _) => Some((told.table, shard)),
+                    Reached::All(_) | Reached::Same => None,
+                };
                 let event = self.event(told.at, told.kind);
                 self.ended = event.is_last();
-                Some(Event { time_ms: told.time_ms, more, ..event })
+                Some(Event { time_ms: told.time_ms, more, origin, ..event })
             }
         }
     }
@@ -149,7 +153,14 @@ impl Receiver {
             Reached::All(position) => self.position = position,
             Reached::Same => {}
         }
-        Event { position: self.position.clone(), time_ms: 0, more: false, kind, routing }
+        Event {
+            position: self.position.clone(),
+            time_ms: 0,
+            more: false,
+            kind,
+            routing,
+            origin: None,
+        }
     }
 }
 

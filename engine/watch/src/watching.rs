@@ -4,6 +4,7 @@ use crate::change::{Change, Filter};
 use crate::event::Previous;
 use crate::position::{EpochMark, Place};
 use crate::queue::{Item, Queue, Reached, Told};
+use crate::register::ALL_TABLES;
 use crate::remembered::Remembered;
 use crate::scope::Scope;
 use slotcask_format::{Reason, mutants};
@@ -80,7 +81,8 @@ impl<R> Watching<R> {
         }
         let place = Place { epoch: unit.epoch, sequence: unit.first() };
         let (at, time_ms) = (Reached::Record(unit.shard, place), unit.time_ms);
-        let told = unit.changes[0].shared_for(&self.filter, |kind| Told { at, time_ms, kind })?;
+        let (change, table) = (&unit.changes[0], unit.changes[0].table);
+        let told = change.shared_for(&self.filter, |kind| Told { at, time_ms, table, kind })?;
         items.clear();
         items.extend(told.map(|told| Item { told, more: false }));
         Ok(items.is_empty() || self.queue.push(items) || mutants::active("watch_drops_when_full"))
@@ -97,7 +99,8 @@ impl<R> Watching<R> {
     ) -> Result<bool, Reason> {
         items.clear();
         let is_batch = unit.changes.len() > 1;
-        for change in unit.changes.iter().filter(|change| change.table == self.table) {
+        let is_own = |change: &&Change<'_>| self.table == change.table || self.table == ALL_TABLES;
+        for change in unit.changes.iter().filter(is_own) {
             let before = || match self.previous {
                 false => Previous::NotAsked,
                 true => match (previous(change), &self.filter.scope) {
@@ -112,7 +115,7 @@ impl<R> Watching<R> {
                 && let Some(kind) = change.kind_for(&self.filter, before)?
             {
                 let at = Reached::Record(unit.shard, Place { epoch: unit.epoch, sequence });
-                let told = Arc::new(Told { at, time_ms: unit.time_ms, kind });
+                let told = Arc::new(Told { at, time_ms: unit.time_ms, table: change.table, kind });
                 items.push(Item { told, more: true });
             }
             if self.previous && is_batch {

@@ -36,4 +36,21 @@ impl FromStr for Position {
     }
 }
 
-slotcask_watch::event_types! { Position, String, fields {} kinds {} keyed {} }
+slotcask_watch::event_types! {
+    Position, String,
+    fields {
+        /// Name of the changed table, in a watch of all tables.
+        pub(crate) table: Option<std::sync::Arc<str>>,
+    }
+    kinds {}
+    keyed {}
+}
+
+impl Event {
+    /// Name of the changed table, for the changes of [`Watch::all_tables`](super::Watch::all_tables).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn table(&self) -> Option<&str> {
+        self.table.as_deref()
+    }
+}

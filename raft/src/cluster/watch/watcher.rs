@@ -21,7 +21,8 @@ const READ_AT_ONCE: usize = 256 << 10;
 #[must_use = "a watch does nothing until it is started"]
 pub struct Watch {
     member: Arc<Member>,
-    table: String,
+    /// `None` for all tables.
+    table: Option<String>,
     prefix: Vec<u8>,
     /// Only the key that equals the prefix is watched.
     is_exact: bool,
@@ -51,8 +52,14 @@ pub struct Watcher {
 
 impl Watch {
     pub(crate) fn new(member: Arc<Member>, table: &str) -> Self {
-        let (table, prefix) = (table.to_owned(), Vec::new());
+        let (table, prefix) = (Some(table.to_owned()), Vec::new());
         Self { member, table, prefix, is_exact: false, from: Start::Now, has_previous: false }
+    }
+
+    /// Watches all tables in place of the named one. Only the server uses this.
+    #[doc(hidden)]
+    pub fn all_tables(self) -> Self {
+        Self { table: None, ..self }
     }
 
     /// Watches only the keys with this prefix.
@@ -107,7 +114,8 @@ impl Watch {
             }
         };
         self.machine().progress.0.lock().previous_wanted += usize::from(self.has_previous);
-        let created = Event { position, time_ms: 0, more: false, kind: EventKind::Created };
+        let created =
+            Event { position, time_ms: 0, more: false, kind: EventKind::Created, table: None };
         let (id, events) = (IDS.fetch_add(1, Ordering::Relaxed), VecDeque::from([created]));
         Ok(Watcher { watch: self, id, position, read: position, events, has_ended: false })
     }
@@ -211,7 +219,13 @@ impl Watcher {
     }
 
     fn end(&mut self, kind: EventKind) {
-        self.events.push_back(Event { position: self.read, time_ms: 0, more: false, kind });
+        self.events.push_back(Event {
+            position: self.read,
+            time_ms: 0,
+            more: false,
+            kind,
+            table: None,
+        });
     }
 
     /// Reads some of the entries before `end`.
@@ -251,11 +265,13 @@ impl Watcher {
             at.map(|at| Arc::clone(&kept[at].1))
         });
         let (mut events, mut is_watched, mut number) = (Vec::new(), false, 0);
+        let mut table = None;
         for write in writes {
             let key = match write {
                 Write::Digest => continue,
                 Write::Table(name) | Write::Ordered(name) => {
-                    is_watched = name == watch.table;
+                    is_watched = watch.table.as_ref().is_none_or(|own| own == name);
+                    table = watch.table.is_none().then(|| Arc::from(name));
                     continue;
                 }
                 Write::Put { key, .. } | Write::Delete { key } | Write::Expire { key } => Some(key),
@@ -279,7 +295,13 @@ impl Watcher {
                 _ => EventKind::Clear,
             };
             let position = Position { index, number, ..self.read };
-            events.push(Event { position, time_ms: head.time_ms, more: true, kind });
+            events.push(Event {
+                position,
+                time_ms: head.time_ms,
+                more: true,
+                kind,
+                table: table.clone(),
+            });
         }
         if let Some(last) = events.last_mut()
             && !watch.machine().is_void(index)?
