@@ -49,6 +49,15 @@ impl Extent {
         (1..=self.nodes).chain((0..self.buckets).map(|bucket| BUCKET | bucket))
     }
 
+    /// The number at an index of [`Extent::numbers`].
+    #[must_use]
+    pub fn number(self, index: usize) -> Option<u32> {
+        match index.checked_sub(self.nodes as usize) {
+            None => Some(index as u32 + 1),
+            Some(bucket) => (bucket < self.buckets as usize).then_some(BUCKET | bucket as u32),
+        }
+    }
+
     /// Returns whether a number is within the bounds.
     #[must_use]
     pub const fn contains(self, number: u32) -> bool {

@@ -22,6 +22,16 @@ pub enum Kind {
     Shard,
 }
 
+/// A keyspace event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Event {
+    pub db: u8,
+    /// The letter of its class in `notify-keyspace-events`.
+    pub class: u8,
+    pub name: &'static str,
+    pub key: Vec<u8>,
+}
+
 /// The recorded effects.
 #[derive(Debug, Default)]
 pub struct Effects {
@@ -60,14 +70,14 @@ impl Effects {
         Ok(())
     }
 
-    /// Records that a client which waits for the list at `key` must wake up.
-    pub fn wake(&mut self, key: &[u8]) -> Result<(), CommandError> {
-        self.publish(None, key, &[])
+    /// Records that a client which waits for a key must wake up.
+    pub fn wake(&mut self, db: u8, key: &[u8]) -> Result<(), CommandError> {
+        self.publish(None, key, &[db])
     }
 }
 
 /// Appends a published message to `messages`. If `kind` is `None`, the message is a wake-up for blocking pops, and
-/// `channel` is the key of the list that has new items.
+/// `channel` is the key that has new items, and `text` its database. Without a text, that is 0.
 pub fn add_message(messages: &mut Vec<u8>, kind: Option<Kind>, channel: &[u8], text: &[u8]) {
     let mut out = Writer::new();
     out.u8(kind.map_or(2, |kind| u8::from(kind == Kind::Shard))).bytes(channel).bytes(text);

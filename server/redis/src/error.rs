@@ -56,10 +56,25 @@ pub enum CommandError {
     /// A script was aborted, so its whole transaction writes nothing.
     #[error("{0}")]
     ScriptEnded(String),
+    /// A part does not fit its head. Unless the value is damaged, another writer has changed it, and the command runs again.
+    #[error("ERR {0}")]
+    Collection(slotcask_collections::Error),
     #[error("{0}")]
     Text(String),
     #[error("{}", store_error(.0))]
     Store(#[from] Error),
+}
+
+impl From<slotcask_collections::Error> for CommandError {
+    fn from(error: slotcask_collections::Error) -> Self {
+        match error {
+            slotcask_collections::Error::Source(error) => match error.downcast() {
+                Ok(error) => Self::Store(*error),
+                Err(error) => Self::Text(format!("ERR {error}")),
+            },
+            error => Self::Collection(error),
+        }
+    }
 }
 
 impl CommandError {

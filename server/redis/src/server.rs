@@ -7,14 +7,17 @@ use crate::connection::clients::Clients;
 use crate::connection::stage::Stage;
 use crate::effects::{Kind, add_message};
 use crate::host::Host;
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, sweeper};
 use crate::lanes::Lane;
 use crate::settings::Settings;
 use crate::stats::counters::Counters;
+use parking_lot::Mutex;
 use slotcask::ShardStats;
 use slotcask_raft::Cluster;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::thread::JoinHandle;
 use tokio::runtime::Handle;
 
 /// Log usage in percent above which writes may have to wait for room.
@@ -55,27 +58,32 @@ pub struct Server {
     pub(crate) run_id: String,
     /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
     backpressure_from: AtomicU64,
+    /// Dropping the sender stops the thread.
+    sweeper: Mutex<Option<(Sender<()>, JoinHandle<()>)>>,
 }
 
 impl Server {
-    /// Starts the threads that sync writes. They run until [`Server::stop`].
+    /// Starts the threads that sync writes and sweep parts. They run until [`Server::stop`].
     ///
     /// # Errors
     /// If the system refuses a thread.
     pub fn start(
         clients: &Arc<Clients>,
-        keyspace: Keyspace,
+        mut keyspace: Keyspace,
         backend: Backend,
         host: Arc<dyn Host>,
         runtime: &Handle,
     ) -> std::io::Result<Arc<Self>> {
-        clients.maxmemory.begin(keyspace.table());
+        if let Backend::Local(_) = backend {
+            keyspace.become_sole_writer().map_err(std::io::Error::other)?;
+        }
+        clients.maxmemory.divide(&keyspace);
         let (is_writable, replicas, cluster) = match backend {
             Backend::ReadOnly => (false, None, None),
             Backend::Local(replicas) => (true, replicas, None),
             Backend::Cluster(cluster) => (true, None, Some(cluster)),
         };
-        Ok(Arc::new(Self {
+        let server = Arc::new(Self {
             commit: SyncQueue::start(keyspace.store(), runtime)?,
             keyspace,
             clients: Arc::clone(clients),
@@ -88,7 +96,15 @@ impl Server {
             replicas,
             run_id: run_id(),
             backpressure_from: u64::MAX.into(),
-        }))
+            sweeper: Mutex::default(),
+        });
+        if is_writable {
+            let ((stop, stopped), own, runtime) = (channel(), Arc::clone(&server), runtime.clone());
+            let thread = std::thread::Builder::new().name("sweeper".to_owned());
+            let thread = thread.spawn(move || sweeper::run(&own, &runtime, &stopped));
+            *server.sweeper.lock() = Some((stop, thread.inspect_err(|_| server.stop())?));
+        }
+        Ok(server)
     }
 
     /// Returns whether a write may have to wait for room in the log, or for merges.
@@ -106,7 +122,7 @@ impl Server {
     /// Returns whether the keys exceed `maxmemory` and none may be evicted. Always false on followers, which apply
     /// their leader's writes.
     pub(crate) fn is_out_of_memory(&self) -> bool {
-        self.is_writable && self.clients.maxmemory.is_exceeded(self.keyspace.table())
+        self.is_writable && self.clients.maxmemory.is_exceeded(&self.keyspace)
     }
 
     /// Numbers of values that have expired, and of evicted ones, since the store was opened.
@@ -131,6 +147,12 @@ impl Server {
     /// Returns whether keys can be evicted. Members of a cluster would evict different ones.
     pub(crate) const fn may_evict(&self) -> bool {
         self.cluster.is_none()
+    }
+
+    /// Returns whether this server runs the writes of its store.
+    pub(crate) fn leads(&self) -> bool {
+        let status = self.cluster.as_ref().map(|cluster| cluster.status());
+        self.is_writable && status.is_none_or(|status| status.leader == Some(status.id))
     }
 
     /// The term of the cluster's leader; `None` on a single server.
@@ -164,6 +186,11 @@ impl Server {
 
     /// Stops the threads of the server.
     pub fn stop(&self) {
+        if let Some((stop, thread)) = self.sweeper.lock().take() {
+            drop(stop);
+            // A panic was logged when it happened.
+            let _ = thread.join();
+        }
         self.commit.stop();
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::connection::client::Patience;
 use crate::keyspace::maxmemory::Policy;
+use crate::keyspace::tables::DATABASES;
 use slotcask_resp::RequestLimits;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -47,7 +48,7 @@ impl Settings {
             ("bind", self.address.ip().to_string()),
             ("busy-reply-threshold", self.script_time.as_millis().to_string()),
             ("client-query-buffer-limit", self.request.size.to_string()),
-            ("databases", "1".to_owned()),
+            ("databases", DATABASES.to_string()),
             ("latency-tracking", "yes".to_owned()),
             ("lua-time-limit", self.script_time.as_millis().to_string()),
             ("maxclients", clients_max.to_string()),

@@ -162,6 +162,11 @@ impl Replies {
         }
     }
 
+    /// Writes the text of a floating-point number as a double, or as a bulk string in RESP2.
+    pub fn double(&mut self, text: &str) {
+        if self.resp3 { self.line(b',', text) } else { self.bulk(text.as_bytes()) }
+    }
+
     /// Writes a null value.
     pub fn null(&mut self) {
         self.bytes.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"$-1\r\n" });

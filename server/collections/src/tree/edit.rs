@@ -213,7 +213,8 @@ fn drop_children(
 
 fn drop_subtree(parts: &mut Parts, number: u32, height: usize) -> Result<()> {
     if height > 0 {
-        for entry in entries(&parts.get(number)?.into_owned()) {
+        let node = parts.get(number)?.into_owned();
+        for entry in entries(&node) {
             drop_subtree(parts, Child::of(entry)?.number, height - 1)?;
         }
     }

@@ -1,6 +1,7 @@
 //! Runs commands on the leader, for the clients of all members.
 
-use crate::backend::format::{self, Answer, Kind, Watched};
+use crate::backend::format::{self, Answer, Head, Kind, Watched};
+use crate::backend::prepared::Prepared;
 use crate::backend::reading::{self, Side};
 use crate::backend::watching::AbsentWatches;
 use crate::commands::command::Route;
@@ -35,12 +36,20 @@ const BATCH_TIME: Duration = Duration::from_millis(250);
 pub struct Evaluator {
     server: Mutex<Weak<Server>>,
     absent: Mutex<AbsentWatches>,
+    prepared: Mutex<Option<Prepared>>,
 }
 
 impl Evaluator {
     /// Sets the server that runs the commands.
     pub fn serve(&self, server: &Arc<Server>) {
         *self.server.lock() = Arc::downgrade(server);
+    }
+
+    /// Returns the next entry of a request with builds.
+    fn go_on(&self, server: &Server, prepared: Prepared, room: usize) -> Evaluated {
+        let (evaluated, rest) = lanes::run(|| prepared.next(server, room));
+        *self.prepared.lock() = rest;
+        evaluated
     }
 
     /// Delivers the messages that another member has broadcast.
@@ -59,8 +68,13 @@ impl Application for Evaluator {
         else {
             return Evaluated::default();
         };
+        let prepared = self.prepared.lock().take();
+        if let Some(prepared) = prepared.filter(|it| it.is_for(&server, &requests[0])) {
+            return self.go_on(&server, prepared, room);
+        }
         let (mut batch, mut answers, mut len) =
             (Batch::new(&server, &self.absent, room), Vec::new(), 0);
+        let mut building = None;
         let writes = lanes::run(|| {
             for request in requests {
                 let answer = batch.answer(request);
@@ -73,11 +87,19 @@ impl Application for Evaluator {
                     break;
                 }
             }
-            View::new(&server.keyspace, &mut batch.evaluation).take_writes()
+            let mut view = View::new(&server.keyspace, &mut batch.evaluation);
+            building = view.has_builds().then(|| view.take_builds());
+            view.take_writes()
         });
         server.counters.add(&batch.tally);
         // If a value cannot be read to keep its expiry time, answer nothing, so that the requests run again.
-        writes.map(|writes| Evaluated { answers, writes }).unwrap_or_default()
+        let evaluated = writes.map(|writes| Evaluated { answers, writes }).unwrap_or_default();
+        match building {
+            Some(building) => {
+                self.go_on(&server, Prepared::new(&server, &requests[0], building, evaluated), room)
+            }
+            None => evaluated,
+        }
     }
 
     fn read(&self, request: &Bytes) -> Option<cluster::Running> {
@@ -88,7 +110,10 @@ impl Application for Evaluator {
         let (server, (head, commands)) =
             (self.server.lock().upgrade()?, format::decode(request).ok()?);
         let reads = |it| Route::of(it) != Route::Batch || reading::has_no_writes(&server, it);
-        if head.kind.watches() || !commands.iter(request).all(reads) {
+        if head.kind.watches()
+            || matches!(head.kind, Kind::Sweep(_))
+            || !commands.iter(request).all(reads)
+        {
             return None;
         }
         let request = request.clone();
@@ -108,6 +133,10 @@ struct Batch<'a> {
     began: Instant,
     /// Messages that the current request has published.
     messages: Vec<u8>,
+    /// The database of the current request.
+    db: u8,
+    /// No command has run yet.
+    is_first: bool,
     /// No more commands may run before the writes are applied.
     is_over: bool,
 }
@@ -116,7 +145,7 @@ impl<'a> Batch<'a> {
     fn new(server: &'a Arc<Server>, absent: &'a Mutex<AbsentWatches>, room: usize) -> Self {
         let mut evaluation = Evaluation::default();
         // The evaluator is the only writer of the store.
-        View::new(&server.keyspace, &mut evaluation).restart(Scope::Transaction, true);
+        View::new(&server.keyspace, &mut evaluation).restart(0, Scope::Transaction, true);
         Self {
             server,
             absent,
@@ -125,6 +154,8 @@ impl<'a> Batch<'a> {
             tally: Tally::default(),
             began: Instant::now(),
             messages: Vec::new(),
+            db: 0,
+            is_first: true,
             is_over: false,
         }
     }
@@ -143,7 +174,7 @@ impl<'a> Batch<'a> {
                 };
             }
         };
-        replies.resp3 = head.resp3;
+        (replies.resp3, self.db) = (head.resp3, head.db.unwrap_or(0));
         let mut done = 0;
         let mut watched = Watched::default();
         match &head.kind {
@@ -172,7 +203,7 @@ impl<'a> Batch<'a> {
             }
             Kind::Watch => {
                 let keys = commands.iter(request).flat_map(|arguments| arguments.from(1));
-                match self.absent.lock().watch(self.server, keys) {
+                match self.absent.lock().watch((self.server, self.db), keys) {
                     Ok(versions) => {
                         watched = versions;
                         replies.ok();
@@ -180,6 +211,17 @@ impl<'a> Batch<'a> {
                     Err(error) => replies.error(&commands::store_error(&error)),
                 }
                 done = 1;
+            }
+            Kind::Sweep(sweeps) => {
+                let sweep = |context: &mut Context<'_>| {
+                    let mut next = sweeps.clone();
+                    context.view.sweep(&mut next)?;
+                    let answer = Head { kind: Kind::Sweep(next), ..Head::default() };
+                    context.replies.buffer().extend_from_slice(&answer.encode());
+                    Ok(())
+                };
+                // The sweeper finds the parts in the store, so it must not follow a pending write.
+                done = usize::from(!self.has_writes() && self.call(&mut replies, sweep));
             }
         }
         Answer {
@@ -200,6 +242,7 @@ impl<'a> Batch<'a> {
         replies.begin();
         let mut view = View::new(&self.server.keyspace, &mut self.evaluation);
         let mark = view.mark();
+        view.select(self.db);
         *view.effects() = Effects { is_sent: true, ..Effects::default() };
         let (mut session, tally) = (Session::default(), self.tally);
         let mut context = Context {
@@ -211,7 +254,9 @@ impl<'a> Batch<'a> {
             tally: &mut self.tally,
         };
         let mut result = run(&mut context);
-        if let Err(CommandError::Paused) = result {
+        // The entries of a build come before the answer, so only the first command of a batch may have one.
+        let is_first = std::mem::take(&mut self.is_first);
+        if matches!(result, Err(CommandError::Paused)) || view.has_builds() && !is_first {
             view.undo(mark);
             replies.take_back();
             (self.tally, self.is_over) = (tally, true);
@@ -239,8 +284,7 @@ impl<'a> Batch<'a> {
             self.messages.append(&mut view.effects().messages);
         }
         session.inner_calls.count(&self.server.clients.slow_log);
-        // After a clear, end the batch: later commands could not tell which keys were removed.
-        self.is_over = view.is_cleared() || self.tally.began() > self.began + BATCH_TIME;
+        self.is_over = view.ends_batch() || self.tally.began() > self.began + BATCH_TIME;
         true
     }
 

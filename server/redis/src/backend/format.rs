@@ -1,14 +1,24 @@
 //! Requests to the leader, and its answers.
+//!
+//! A request that uses a database other than 0 has the kind [`WITH_DATABASE`] before its own. A leader with only one database
+//! refuses it.
 
+use crate::keyspace::tables::DATABASES;
+use crate::keyspace::view::Sweep;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 use slotcask_resp::Arguments;
+
+/// Precedes the selected database and the real kind.
+const WITH_DATABASE: u8 = 4;
 
 /// The header of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Head {
     /// The client uses version 3 of the protocol.
     pub resp3: bool,
+    /// The selected database; `None` if no command uses another one than 0.
+    pub db: Option<u8>,
     /// How the commands of the request run.
     pub kind: Kind,
 }
@@ -23,6 +33,8 @@ pub enum Kind {
     Exec(Watched),
     /// Returns the versions of the keys that a `WATCH` command names.
     Watch,
+    /// Runs a step of the sweeper. The answer is such a head with the next states.
+    Sweep(Vec<(u64, Sweep)>),
 }
 
 /// Versions of watched keys, as reported by one leader process.
@@ -30,8 +42,8 @@ pub enum Kind {
 pub struct Watched {
     /// Random id of the leader's process. Versions from different processes cannot be compared.
     pub run: String,
-    /// Keys and their versions.
-    pub keys: Vec<(Vec<u8>, Option<u64>)>,
+    /// Databases, keys and their versions.
+    pub keys: Vec<(u8, Vec<u8>, Option<u64>)>,
 }
 
 /// The answer to a request.
@@ -51,7 +63,7 @@ impl Kind {
     /// Returns whether the request needs the versions of the leader's keys.
     pub fn watches(&self) -> bool {
         match self {
-            Self::Each => false,
+            Self::Each | Self::Sweep(_) => false,
             Self::Exec(watched) => !watched.keys.is_empty(),
             Self::Watch => true,
         }
@@ -61,13 +73,13 @@ impl Kind {
 impl Watched {
     /// A watch that no leader accepts, so that `EXEC` runs nothing.
     pub fn broken() -> Self {
-        Self { run: String::new(), keys: vec![(Vec::new(), None)] }
+        Self { run: String::new(), keys: vec![(0, Vec::new(), None)] }
     }
 
     fn write(&self, out: &mut Writer) {
         out.bytes(self.run.as_bytes()).u32(self.keys.len() as u32);
-        for (key, version) in &self.keys {
-            out.bytes(key).u8(u8::from(version.is_some())).u64(version.unwrap_or(0));
+        for (db, key, version) in &self.keys {
+            out.bytes(key).u8(db << 4 | u8::from(version.is_some())).u64(version.unwrap_or(0));
         }
     }
 
@@ -75,8 +87,8 @@ impl Watched {
         let run = String::from_utf8_lossy(reader.bytes()?).into_owned();
         let count = reader.count("watched keys", 13)?;
         let key = |_| -> Result<_, Reason> {
-            let (key, has_value) = (reader.bytes()?.to_vec(), reader.u8()? != 0);
-            Ok((key, Some(reader.u64()?).filter(|_| has_value)))
+            let (key, bits) = (reader.bytes()?.to_vec(), reader.u8()?);
+            Ok((bits >> 4, key, Some(reader.u64()?).filter(|_| bits & 1 == 1)))
         };
         Ok(Self { run, keys: (0..count).map(key).collect::<Result<_, _>>()? })
     }
@@ -87,10 +99,17 @@ impl Head {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         out.u8(u8::from(self.resp3));
+        if let Some(db) = self.db {
+            out.u8(WITH_DATABASE).u8(db);
+        }
         match &self.kind {
             Kind::Each => drop(out.u8(1)),
             Kind::Exec(watched) => watched.write(out.u8(2)),
             Kind::Watch => drop(out.u8(3)),
+            Kind::Sweep(sweeps) => {
+                out.u8(5).u32(sweeps.len() as u32);
+                sweeps.iter().for_each(|(id, sweep)| _ = out.u64(*id).u32(sweep.encode()));
+            }
         }
         out.finish()
     }
@@ -130,8 +149,10 @@ impl Commands {
 
 /// Returns the name of the first command of a request of [`Kind::Each`], without decoding the others.
 pub fn first_name(request: &[u8]) -> Option<&[u8]> {
-    let [_, 1, _, _, _, _, arguments @ ..] = request else { return None };
-    Reader::new(arguments).bytes().ok()
+    let ([_, 1, command @ ..] | [_, WITH_DATABASE, _, 1, command @ ..]) = request else {
+        return None;
+    };
+    Reader::new(command.get(size_of::<u32>()..)?).bytes().ok()
 }
 
 /// Decodes a request.
@@ -141,10 +162,22 @@ pub fn first_name(request: &[u8]) -> Option<&[u8]> {
 pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
     let mut reader = Reader::new(request);
     let resp3 = reader.u8()? != 0;
-    let kind = match reader.u8()? {
+    let (db, kind) = match reader.u8()? {
+        WITH_DATABASE => (Some(reader.u8()?), reader.u8()?),
+        kind => (None, kind),
+    };
+    if let Some(found @ DATABASES..) = db {
+        return Err(Reason::Unknown { what: "database", found: found.into() });
+    }
+    let kind = match kind {
         1 => Kind::Each,
         2 => Kind::Exec(Watched::read(&mut reader)?),
         3 => Kind::Watch,
+        5 => {
+            let count = reader.count("sweeps", 12)?;
+            let sweep = |_| Ok::<_, Reason>((reader.u64()?, Sweep::decode(reader.u32()?)));
+            Kind::Sweep((0..count).map(sweep).collect::<Result<_, _>>()?)
+        }
         found => return Err(Reason::Unknown { what: "kind of a request", found: found.into() }),
     };
     let mut commands = Commands::default();
@@ -156,7 +189,7 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
         }
         commands.ends.push(commands.places.len());
     }
-    Ok((Head { resp3, kind }, commands))
+    Ok((Head { resp3, db, kind }, commands))
 }
 
 impl Answer {
@@ -188,10 +221,14 @@ mod tests {
 
     #[test]
     fn requests_and_answers_are_what_they_were() {
-        let keys = vec![(b"k".to_vec(), Some(3)), (b"".to_vec(), None)];
+        let keys = vec![(0, b"k".to_vec(), Some(3)), (15, b"".to_vec(), None)];
         let watched = Watched { run: "1f".to_owned(), keys };
-        for kind in [Kind::Each, Kind::Exec(watched.clone()), Kind::Watch] {
-            let head = Head { resp3: true, kind };
+        let sweep = Kind::Sweep(vec![(7, Sweep::From(3)), (8, Sweep::Alive), (9, Sweep::Gone)]);
+        let kinds = [Kind::Each, Kind::Exec(watched.clone()), Kind::Watch, sweep];
+        for (kind, db) in
+            kinds.iter().flat_map(|kind| [(kind.clone(), None), (kind.clone(), Some(3))])
+        {
+            let head = Head { resp3: true, db, kind };
             let mut request = head.encode();
             add_command(&mut request, Arguments::new(b"setk", &[(0, 3), (3, 4), (4, 4)]));
             add_command(&mut request, Arguments::new(b"ping", &[(0, 4)]));

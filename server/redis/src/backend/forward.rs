@@ -6,7 +6,8 @@
 use crate::backend::format::{Answer, Head, Kind, Watched, add_command};
 use crate::backend::reading::{self, Side};
 use crate::commands::command::{Flags, Route, Special};
-use crate::commands::{Command, Session, gate, monitor};
+use crate::commands::queue::Queue;
+use crate::commands::{Command, Session, databases, gate, monitor};
 use crate::connection::client::Client;
 use crate::host::Deferred;
 use crate::server::Server;
@@ -35,6 +36,10 @@ pub struct Asked {
     request: Vec<u8>,
     ends: Vec<usize>,
     kind: Kind,
+    /// As in [`Head`].
+    db: Option<u8>,
+    /// The database that the collected transaction selects last.
+    selects: Option<u8>,
     /// Where the collected commands run.
     route: Route,
     /// The cluster had no leader. The commands that were already received are refused, and the connection then closes.
@@ -53,6 +58,8 @@ pub struct Asked {
 pub struct Replied {
     /// The answers, encoded in the client's version of the protocol.
     pub bytes: Vec<u8>,
+    /// The database that a transaction has selected.
+    pub selected: Option<u8>,
     /// The cluster has no leader.
     is_lost: bool,
     watched: Option<Watched>,
@@ -149,14 +156,18 @@ pub fn take(
     if session.blocked.is_none() {
         monitor::arrived(&server.clients.monitors, (client, session), command, arguments);
     }
-    let asked = &mut session.asked;
-    let mut queue = None;
+    let (asked, mut queue) = (&mut session.asked, None);
+    let mut uses_others = session.db != 0;
     if let Kind::Exec(watched) = &mut kind {
         *watched = std::mem::take(&mut asked.watched);
         queue = session.queue.take();
+        let selected = || queue.iter().flat_map(Queue::commands).filter_map(databases::selected_by);
+        uses_others |= selected().chain(watched.keys.iter().map(|(db, ..)| *db)).any(|db| db != 0);
+        asked.selects = selected().last();
     }
     if !is_busy {
-        let head = Head { resp3: replies.resp3, kind };
+        let head = Head { resp3: replies.resp3, db: uses_others.then_some(session.db), kind };
+        asked.db = head.db;
         (asked.request, asked.kind, asked.route) = (head.encode(), head.kind, Route::default());
     }
     let Some(queue) = queue else {
@@ -250,7 +261,7 @@ impl Asked {
             None => {
                 let (request, ends) =
                     (std::mem::take(&mut self.request), std::mem::take(&mut self.ends));
-                let head = Head { resp3, kind: std::mem::take(&mut self.kind) };
+                let head = Head { resp3, db: self.db, kind: std::mem::take(&mut self.kind) };
                 let route = Some(self.route).filter(|_| !self.is_lost);
                 Box::pin(ask(Arc::clone(server), route, head, request.into(), ends))
             }
@@ -274,6 +285,10 @@ impl Asked {
         asking.as_mut().poll(context).map(|mut replied| {
             self.asking = None;
             self.is_lost |= replied.is_lost;
+            // A transaction that has run answers with an array. After an unknown outcome, the client expects its database too.
+            let has_run = matches!(replied.bytes[..], [b'*', b'0'..=b'9', ..])
+                || replied.bytes == UNKNOWN.as_bytes();
+            replied.selected = self.selects.take().filter(|_| has_run);
             (self.request, self.ends) = std::mem::take(&mut replied.rest);
             if let Some(watched) = replied.watched.take() {
                 // Versions from different leaders cannot be compared. If they are mixed, clear `run`, so that `EXEC`
@@ -291,7 +306,7 @@ impl Asked {
 
     /// Bytes in memory.
     pub fn size(&self) -> usize {
-        self.request.len() + self.watched.keys.iter().map(|(key, _)| key.len()).sum::<usize>()
+        self.request.len() + self.watched.keys.iter().map(|(_, key, _)| key.len()).sum::<usize>()
     }
 }
 

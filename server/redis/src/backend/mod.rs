@@ -3,6 +3,7 @@
 pub mod evaluate;
 pub mod format;
 pub mod forward;
+pub mod prepared;
 pub mod reading;
 pub mod replicas;
 pub mod sync_queue;

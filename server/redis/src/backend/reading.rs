@@ -137,7 +137,7 @@ impl Run<'_> {
 
     /// Runs the remaining commands until there are enough answers, or until one of them cannot run yet.
     fn go_on(&mut self, reading: &Reading) -> Option<Need> {
-        let frozen = Rc::new(Frozen::new(&self.server.keyspace, reading));
+        let frozen = Rc::new(Frozen::new(reading));
         let (commands, request) = (std::mem::take(&mut self.commands), self.request);
         let mut tally = Tally::default();
         let mut stopped = Ok(());
@@ -171,7 +171,7 @@ impl Run<'_> {
     ) -> Result<(), Need> {
         self.replies.begin();
         let (mut session, before) = (Session::default(), *tally);
-        let mut evaluation = Evaluation::of_frozen(Rc::clone(frozen));
+        let mut evaluation = Evaluation::of_frozen(Rc::clone(frozen), self.head.db.unwrap_or(0));
         let mut result = run(&mut Context {
             server: self.server,
             client: &self.server.clients.placeholder,

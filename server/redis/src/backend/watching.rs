@@ -7,6 +7,7 @@
 
 use crate::backend::format::Watched;
 use crate::keyspace::absent::AbsentKey;
+use crate::keyspace::tables::Slot;
 use crate::server::Server;
 use slotcask::Error;
 use std::collections::BTreeMap;
@@ -42,20 +43,22 @@ impl AbsentWatches {
     /// Errors of the table.
     pub fn watch<'a>(
         &mut self,
-        server: &Server,
+        (server, db): (&Server, u8),
         keys: impl Iterator<Item = &'a [u8]>,
     ) -> Result<Watched, Error> {
         let mut watched = Watched { run: leadership(server), keys: Vec::new() };
+        let slot = server.keyspace.mapping()?.slot(db);
         for key in keys {
-            let version = server.keyspace.version(key)?;
-            watched.keys.push((key.to_vec(), version.or_else(|| Some(self.issue(server, key)))));
+            let version = server.keyspace.version(slot, key)?;
+            let version = version.or_else(|| Some(self.issue(server, slot, key)));
+            watched.keys.push((db, key.to_vec(), version));
         }
         Ok(watched)
     }
 
-    fn issue(&mut self, server: &Server, key: &[u8]) -> u64 {
+    fn issue(&mut self, server: &Server, slot: Slot, key: &[u8]) -> u64 {
         let (ticket, size) = (TICKET | self.issued, 2 * key.len() + TICKET_REST);
-        self.tickets.insert(ticket, (server.keyspace.absent.watch(key), size));
+        self.tickets.insert(ticket, (server.keyspace.absent.watch(slot, key), size));
         (self.issued, self.size) = (self.issued + 1, self.size + size);
         while self.size > SIZE_MAX
             && let Some((_, (_, size))) = self.tickets.pop_first()
@@ -71,13 +74,15 @@ impl AbsentWatches {
             return false;
         }
         let mut is_unchanged = true;
-        for (key, version) in &watched.keys {
+        for (db, key, version) in &watched.keys {
+            let now =
+                server.keyspace.mapping().and_then(|it| server.keyspace.version(it.slot(*db), key));
             is_unchanged &= match version.and_then(|ticket| self.tickets.remove(&ticket)) {
                 Some((absent, size)) => {
                     self.size -= size;
-                    !absent.was_put(&server.keyspace.absent)
+                    matches!(now, Ok(None)) && !absent.was_put(&server.keyspace.absent)
                 }
-                None => server.keyspace.version(key).is_ok_and(|now| now == *version),
+                None => now.is_ok_and(|now| now == *version),
             };
         }
         is_unchanged

@@ -1,6 +1,6 @@
 //! `BITFIELD`: integers of any width at any bit of a value.
 
-use crate::commands::bits::{offset, reach};
+use crate::commands::bits::offset;
 use crate::commands::options::{integer, is};
 use crate::commands::{CommandError, Context, Done};
 use slotcask_resp::Arguments;
@@ -138,15 +138,18 @@ pub fn bitfield_ro(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done 
 }
 
 fn run(context: &mut Context<'_>, key: &[u8], operations: &[(Field, Operation)]) -> Done {
-    let mut value = context.view.value(key)?.unwrap_or_default();
-    let old_len = value.len();
+    let mut text = context.view.text(key)?.unwrap_or_default();
+    let old_len = text.len();
     let written = operations.iter().filter(|(_, operation)| !matches!(operation, Operation::Get));
     if let Some(last) = written.map(|(field, _)| field.offset + field.width - 1).max() {
-        reach(context, &mut value, last)?;
+        text.write(&context.view, last / 8 + 1, &[])?;
     }
-    let mut is_changed = value.len() != old_len;
+    let mut is_changed = text.len() != old_len;
     context.replies.array(operations.len());
     for (field, operation) in operations {
+        let (first, field) = (field.offset / 8, Field { offset: field.offset % 8, ..*field });
+        let mut value =
+            text.read(first..first + (field.offset + field.width).div_ceil(8))?.into_owned();
         let before = field.get(&value);
         let (new, answer) = match operation {
             Operation::Get => (None, Some(before)),
@@ -164,6 +167,7 @@ fn run(context: &mut Context<'_>, key: &[u8], operations: &[(Field, Operation)])
         };
         if let Some(new) = new.filter(|new| *new != before) {
             field.set(&mut value, new);
+            text.write(&context.view, first, &value)?;
             is_changed = true;
         }
         match answer {
@@ -172,7 +176,7 @@ fn run(context: &mut Context<'_>, key: &[u8], operations: &[(Field, Operation)])
         }
     }
     if is_changed {
-        context.view.replace(key, &value)?;
+        context.view.save_text(key, text, "setbit")?;
     }
     Ok(())
 }

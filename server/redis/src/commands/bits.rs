@@ -1,6 +1,7 @@
 //! Commands for the bits of a value. Bit 0 is the most significant bit of the first byte.
 
 use crate::commands::command::{Command, commands};
+use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
 use crate::commands::{CommandError, Context, Done, bitfield};
 use crate::keyspace::Until;
@@ -20,6 +21,9 @@ pub static COMMANDS: &[Command] = commands! { BITMAP:
 /// Maximum length of a value in Redis. It limits the offsets that commands accept.
 const REDIS_VALUE_MAX: i64 = 512 << 20;
 
+/// A piece of a string costs as much as this number of elements.
+const WORK_OF_PIECE: usize = 1000;
+
 /// Returns the bit at `offset`. Bits past the end are 0.
 fn bit(value: &[u8], offset: usize) -> bool {
     value.get(offset / 8).is_some_and(|byte| byte >> (7 - offset % 8) & 1 == 1)
@@ -33,27 +37,13 @@ pub fn offset(text: &[u8], width: usize) -> Result<usize, CommandError> {
     offset.map(|offset| offset as usize).ok_or_else(wrong)
 }
 
-/// Lengthens a value so that it has the bit at `offset`.
-pub fn reach(
-    context: &Context<'_>,
-    value: &mut Vec<u8>,
-    offset: usize,
-) -> Result<(), CommandError> {
-    let len = offset / 8 + 1;
-    if len > context.server.settings.request.size {
-        return Err(CommandError::text(
-            "ERR string exceeds maximum allowed size (proto-max-bulk-len)",
-        ));
-    }
-    Ok(super::ranges::grow(value, len)?)
-}
-
 /// `GETBIT key offset`.
 pub fn getbit(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let offset = offset(arguments.get(2), 1)?;
-    let found = context.view.get_with(arguments.get(1), |value| bit(value, offset))?;
+    let found = context.view.text(arguments.get(1))?;
     context.tally.read(found.is_some());
-    context.replies.integer(found.unwrap_or(false).into());
+    let is_set = bit(&found.unwrap_or_default().read(offset / 8..offset / 8 + 1)?, offset % 8);
+    context.replies.integer(is_set.into());
     Ok(())
 }
 
@@ -65,14 +55,13 @@ pub fn setbit(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         b"1" => true,
         _ => return Err(CommandError::text("ERR bit is not an integer or out of range")),
     };
-    let mut value = context.view.value(key)?.unwrap_or_default();
-    let (old, old_len) = (bit(&value, offset), value.len());
-    reach(context, &mut value, offset)?;
-    if old != new {
-        value[offset / 8] ^= 1 << (7 - offset % 8);
-    }
-    if old != new || value.len() != old_len {
-        context.view.replace(key, &value)?;
+    let mut text = context.view.text(key)?.unwrap_or_default();
+    let byte = text.read(offset / 8..offset / 8 + 1)?.first().copied();
+    let old = bit(byte.as_slice(), offset % 8);
+    if old != new || byte.is_none() {
+        let changed = byte.unwrap_or(0) ^ u8::from(old != new) << (7 - offset % 8);
+        text.write(&context.view, offset / 8, &[changed])?;
+        context.view.save_text(key, text, "setbit")?;
     }
     context.replies.integer(old.into());
     Ok(())
@@ -116,26 +105,38 @@ fn find(value: &[u8], (start, end): (usize, usize), wanted: bool) -> Option<usiz
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`. As in Redis 7.0, the options of a missing key are not checked.
 pub fn bitcount(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let counted = context.view.get_with(arguments.get(1), |value| {
+    let text = context.view.text(arguments.get(1))?;
+    context.tally.read(text.is_some());
+    let mut counted = 0;
+    if let Some(text) = text {
         let bits = match arguments.len() {
-            2 => range(value.len(), 0, -1, 8),
+            2 => range(text.len(), 0, -1, 8),
             4 | 5 => {
                 let (start, end) = (integer(arguments.get(2))?, integer(arguments.get(3))?);
                 let is_reversed = start < 0 && end < 0 && start > end;
                 let unit =
                     if arguments.len() == 5 && !is_reversed { unit(arguments.get(4))? } else { 8 };
-                range(value.len(), start, end, unit).filter(|_| !is_reversed)
+                range(text.len(), start, end, unit).filter(|_| !is_reversed)
             }
             _ => return Err(CommandError::Syntax),
         };
-        Ok(bits.map_or(0, |bits| count(value, bits)))
-    })?;
-    context.tally.read(counted.is_some());
-    context.replies.count(counted.transpose()?.unwrap_or(0));
+        for (at, (first, bits)) in pieces(bits.unwrap_or_default()).enumerate() {
+            counted += count(&text.read(first..first + bits.1.div_ceil(8))?, bits);
+            expect_work(at * WORK_OF_PIECE)?;
+        }
+    }
+    context.replies.count(counted);
     Ok(())
 }
 
-/// Counts the set bits in a range.
+/// Divides a range of bits into pieces, each with its first byte and its bits from that byte on.
+fn pieces((start, end): (usize, usize)) -> impl Iterator<Item = (usize, (usize, usize))> {
+    const PIECE: usize = 8 << 16;
+    let firsts = (start / 8 * 8..end).step_by(PIECE);
+    firsts.map(move |first| (first / 8, (start.saturating_sub(first), (end - first).min(PIECE))))
+}
+
+/// Counts the set bits of a range.
 fn count(value: &[u8], (start, end): (usize, usize)) -> u64 {
     let (first, last) = (start.next_multiple_of(8).min(end), (end / 8 * 8).max(start));
     let ones = |from: usize, to: usize| (from..to).filter(|at| bit(value, *at)).count() as u64;
@@ -153,7 +154,9 @@ pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         1 => true,
         _ => return Err(CommandError::text("ERR The bit argument must be 1 or 0.")),
     };
-    let found = context.view.get_with(arguments.get(1), |value| {
+    let text = context.view.text(arguments.get(1))?;
+    context.tally.read(text.is_some());
+    let found = text.map(|text| {
         let count = arguments.len();
         if count > 6 {
             return Err(CommandError::Syntax);
@@ -161,15 +164,16 @@ pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         let start = if count > 3 { integer(arguments.get(3))? } else { 0 };
         let unit = if count > 5 { unit(arguments.get(5))? } else { 8 };
         let end = if count > 4 { integer(arguments.get(4))? } else { -1 };
-        let Some(bits) = range(value.len(), start, end, unit) else { return Ok(-1) };
-        Ok(match find(value, bits, wanted) {
-            Some(at) => at as i64,
-            // If no end was given, the value counts as padded with zeros.
-            None if !wanted && count < 5 => bits.1 as i64,
-            None => -1,
-        })
-    })?;
-    context.tally.read(found.is_some());
+        let Some(bits) = range(text.len(), start, end, unit) else { return Ok(-1) };
+        for (at, (first, bits)) in pieces(bits).enumerate() {
+            if let Some(at) = find(&text.read(first..first + bits.1.div_ceil(8))?, bits, wanted) {
+                return Ok((first * 8 + at) as i64);
+            }
+            expect_work(at * WORK_OF_PIECE)?;
+        }
+        // If no end was given, the value counts as padded with zeros.
+        Ok(if !wanted && count < 5 { bits.1 as i64 } else { -1 })
+    });
     context.replies.integer(found.transpose()?.unwrap_or(if wanted { -1 } else { 0 }));
     Ok(())
 }
@@ -203,10 +207,11 @@ pub fn bitop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         });
     }
     let (destination, result) = (arguments.get(2), result.unwrap_or_default());
-    if result.is_empty() {
-        context.view.delete(destination)?;
-    } else {
-        context.view.put(destination, &result, Until::Forever)?;
+    if !result.is_empty() {
+        context.view.put_any(destination, &result, Until::Forever)?;
+        context.view.notify(b'$', "set", destination);
+    } else if context.view.delete(destination)? {
+        context.view.notify(b'g', "del", destination);
     }
     context.replies.count(result.len() as u64);
     Ok(())

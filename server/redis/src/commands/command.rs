@@ -1,6 +1,7 @@
 //! The description of a command. Connections, transactions and backends decide by its fields how to run it.
 
 use crate::commands::Run;
+use crate::commands::options::integer;
 use crate::commands::subcommands::Subcommand;
 use crate::host::Admin;
 use crate::lanes::Lane;
@@ -33,7 +34,7 @@ bitflags::bitflags! {
 
     /// The categories of Redis's access lists, other than those that a flag implies, such as `@write`.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Categories: u16 {
+    pub struct Categories: u32 {
         const KEYSPACE = 1 << 0;
         const STRING = 1 << 1;
         const BITMAP = 1 << 2;
@@ -44,6 +45,12 @@ bitflags::bitflags! {
         const SCRIPTING = 1 << 7;
         const ADMIN = 1 << 8;
         const DANGEROUS = 1 << 9;
+        const HASH = 1 << 10;
+        const SET = 1 << 11;
+        const SORTEDSET = 1 << 12;
+        const STREAM = 1 << 13;
+        const HYPERLOGLOG = 1 << 14;
+        const GEO = 1 << 15;
     }
 }
 
@@ -61,6 +68,9 @@ pub mod columns {
     pub const BITMAP: Group = ("bitmap", C::BITMAP);
     pub const GENERIC: Group = ("generic", C::KEYSPACE);
     pub const LIST: Group = ("list", C::LIST);
+    pub const HASH: Group = ("hash", C::HASH);
+    pub const SET: Group = ("set", C::SET);
+    pub const SORTED_SET: Group = ("sorted-set", C::SORTEDSET);
     pub const CONNECTION: Group = ("connection", C::CONNECTION);
     pub const CLUSTER: Group = ("cluster", C::CONNECTION);
     pub const TRANSACTIONS: Group = ("transactions", C::TRANSACTION);
@@ -75,6 +85,12 @@ pub mod columns {
     pub const PUT: F = TAKE.union(F::DENYOOM);
     pub const PUT_FAST: F = PUT.union(F::FAST);
     pub const BLOCKS: F = TAKE.union(F::BLOCKING);
+    pub const BLOCKS_FAST: F = BLOCKS.union(F::FAST);
+    pub const PUT_BLOCKS: F = PUT.union(F::BLOCKING);
+    pub const READ_MOVABLE: F = READ_PART.union(F::MOVABLEKEYS);
+    pub const TAKE_MOVABLE: F = TAKE.union(F::MOVABLEKEYS);
+    pub const PUT_MOVABLE: F = PUT.union(F::MOVABLEKEYS);
+    pub const BLOCKS_MOVABLE: F = BLOCKS.union(F::MOVABLEKEYS);
     pub const SLOW: F = F::STALE;
     pub const PLAIN: F = SLOW.union(F::FAST);
     pub const NEVER: F = F::NOSCRIPT;
@@ -156,6 +172,8 @@ pub struct Command {
     pub arity: i8,
     pub flags: Flags,
     pub keys: Keys,
+    /// Returns the positions of the keys that `keys` cannot describe.
+    pub more_keys: Option<fn(Arguments<'_>) -> Vec<usize>>,
     /// Group in the documentation.
     pub group: &'static str,
     pub categories: Categories,
@@ -203,7 +221,8 @@ impl Command {
         run: Run,
         stats: &'static CommandStats,
     ) -> Self {
-        let is_for_all_keys = keys.0 == 0 && !flags.contains(Flags::FAST);
+        let is_for_all_keys =
+            keys.0 == 0 && !flags.intersects(Flags::FAST.union(Flags::MOVABLEKEYS));
         let (class, lane, route) =
             match (flags.contains(Flags::WRITE), flags.contains(Flags::READONLY)) {
                 (true, _) if is_for_all_keys => (Class::Write, Some(Lane::Scans), Route::Batch),
@@ -218,6 +237,7 @@ impl Command {
             arity,
             flags,
             keys,
+            more_keys: None,
             group,
             categories,
             summary,
@@ -266,12 +286,13 @@ impl Command {
 
     /// Returns whether the command reads one key and writes nothing.
     pub fn reads_one_key(&self) -> bool {
-        self.class == Class::Read && self.keys == columns::ONE
+        self.class == Class::Read && self.keys == columns::ONE && self.more_keys.is_none()
     }
 
     /// Returns whether the command reads several keys that it names, and writes nothing.
     pub fn reads_keys(&self) -> bool {
-        self.class == Class::Read && self.keys != columns::NONE && self.keys != columns::ONE
+        let has_several = self.keys != columns::NONE && self.keys != columns::ONE;
+        self.class == Class::Read && (has_several || self.more_keys.is_some())
     }
 
     /// Returns whether the command has no effect before its commit, so that it can stop and run again.
@@ -281,7 +302,8 @@ impl Command {
 
     /// The keys among the arguments of a call.
     pub fn keys_of<'a>(&self, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> {
-        self.key_places(arguments.len()).map(move |at| arguments.get(at))
+        let more = self.more_keys.map(|more| more(arguments)).unwrap_or_default();
+        self.key_places(arguments.len()).chain(more).map(move |at| arguments.get(at))
     }
 
     /// Positions of the keys in a call with `len` words.
@@ -303,6 +325,13 @@ impl Command {
     pub const fn lane_for_waits(&self) -> Lane {
         if self.categories.contains(Categories::SCRIPTING) { Lane::Scripts } else { Lane::Reads }
     }
+}
+
+/// The positions of the keys that follow their number, which is the argument `AT`.
+pub fn counted<const AT: usize>(arguments: Arguments<'_>) -> Vec<usize> {
+    let count = integer(arguments.get(AT)).ok().and_then(|count| usize::try_from(count).ok());
+    let count = count.filter(|count| *count < arguments.len().saturating_sub(AT));
+    (AT + 1..=AT + count.unwrap_or(0)).collect()
 }
 
 /// Returns whether an arity allows `len` arguments, including the name of the command.

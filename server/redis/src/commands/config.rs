@@ -69,7 +69,7 @@ fn change(
     value: &[u8],
     applies: bool,
 ) -> Result<(), String> {
-    let (clients, table) = (&context.server.clients, context.server.keyspace.table());
+    let (clients, keyspace) = (&context.server.clients, &context.server.keyspace);
     if let Some(checked) = clients.encodings.set(name, value, applies) {
         return checked;
     }
@@ -101,13 +101,13 @@ fn change(
             let size = std::str::from_utf8(value).ok().and_then(parse_redis_size);
             let size = size.ok_or("argument must be a memory value")?;
             if applies {
-                clients.maxmemory.set_size(size, table);
+                clients.maxmemory.set_size(size, keyspace);
             }
         }
         POLICY => {
             let policy = text(value).parse()?;
             if applies {
-                clients.maxmemory.set_policy(policy, table);
+                clients.maxmemory.set_policy(policy, keyspace);
             }
         }
         _ => return Err("can't set immutable config".to_owned()),

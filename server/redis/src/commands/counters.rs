@@ -41,6 +41,7 @@ pub fn incrbyfloat(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done 
         .ok_or_else(|| CommandError::text("ERR increment would produce NaN or Infinity"))?;
     let new = new.to_string();
     context.view.replace(key, new.as_bytes())?;
+    context.view.notify(b'$', "incrbyfloat", key);
     context.replies.bulk(new.as_bytes());
     Ok(())
 }
@@ -49,6 +50,7 @@ fn add(context: &mut Context<'_>, key: &[u8], number: i64) -> Done {
     let old = context.view.value(key)?.map_or(Ok(0), |value| integer(&value))?;
     let new = old.checked_add(number).ok_or(CommandError::Overflow)?;
     context.view.replace(key, new.to_string().as_bytes())?;
+    context.view.notify(b'$', "incrby", key);
     context.replies.integer(new);
     Ok(())
 }

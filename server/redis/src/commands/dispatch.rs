@@ -1,7 +1,7 @@
 //! Runs commands. A standalone command is evaluated and committed at once. Commands after `MULTI` are queued, and
 //! [`call`] later runs them in one transaction, just like the commands of a script.
 
-use crate::commands::command::{Categories, Flags, Special};
+use crate::commands::command::{Categories, Flags, Route, Special};
 use crate::commands::modes::Muted;
 use crate::commands::{
     Command, CommandError, Context, gate, monitor, subcommands, table, transaction,
@@ -157,19 +157,26 @@ fn evaluate(
             ..CONFLICTS_MAX => None,
             _ => Some(server.keyspace.exclude_writers()?),
         };
+        // A plain `SET` reads nothing, so it cannot conflict.
+        let may_conflict =
+            || command.route == Route::Batch && command.runs_again() && command.name != "set";
+        let _in_turn = server.keyspace.take_turn(may_conflict);
         // A multi-key read on one shard is atomic if the shard's sequence does not change during it. Otherwise the read
         // is retried, and validated by a commit.
         let reads_all = command.reads_keys() && conflicts == 0;
         let shard = if reads_all { server.keyspace.only_shard } else { None };
         let before = shard.and_then(|shard| server.last_sequence(shard));
-        let reads_directly = command.reads_one_key() || before.is_some();
+        let reads_directly = command.reads_one_key() && conflicts == 0 || before.is_some();
         let scope = if reads_directly { Scope::Read } else { Scope::Command };
-        context.view.restart(scope, turn.is_some());
+        context.view.restart(context.session.db, scope, turn.is_some());
+        if conflicts > 1 && command.class == Class::Read {
+            context.view.begin_snapshot()?;
+        }
         let reading = match has_memory {
             true => None,
             false => answer_memory::take(context, command, arguments)?,
         };
-        match (command.run)(context, arguments) {
+        match (command.run)(context, arguments).map_err(|error| context.view.explain(error)) {
             Ok(()) if context.replies.is_too_long() => {
                 return Err(CommandError::AnswerTooLong { max: server.settings.answer_max });
             }
@@ -180,21 +187,30 @@ fn evaluate(
                     return Err(CommandError::AnswerMemory(size));
                 }
                 if scope == Scope::Read {
-                    if shard.is_none_or(|shard| server.last_sequence(shard) == before) {
+                    if shard.is_none_or(|shard| server.last_sequence(shard) == before)
+                        && context.view.has_same_tables()?
+                    {
                         return Ok(Touched::default());
                     }
                     conflicts += 1;
                 } else {
                     match context.view.commit(command.is_write(), |it| server.clients.deliver(&it))
                     {
-                        Ok(Some(shards)) => return Ok(shards),
-                        Ok(None) => conflicts += 1,
+                        Ok(Some(shards)) => {
+                            context.session.select(context.client, context.view.db());
+                            return Ok(shards);
+                        }
+                        Ok(None) => {
+                            server.keyspace.note_conflict();
+                            conflicts += 1;
+                        }
                         Err(Error::Conflict) => conflicts = CONFLICTS_MAX,
                         Err(error) => return Err(error.into()),
                     }
                 }
             }
             Err(CommandError::Store(Error::Conflict)) => conflicts = CONFLICTS_MAX,
+            Err(CommandError::Collection(_)) => conflicts += 1,
             Err(error) => return Err(error),
         }
         context.replies.take_back();
@@ -224,11 +240,12 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         if context.server.clients.pause.stops(command) {
             return Err(CommandError::Paused);
         }
-        (command.run)(context, arguments)
+        (command.run)(context, arguments).map_err(|error| context.view.explain(error))
     });
     if let Err(
         CommandError::ScriptEnded(_)
         | CommandError::Paused
+        | CommandError::Collection(_)
         | CommandError::Store(Error::WouldBlock | Error::Conflict | Error::BatchOverShards { .. }),
     ) = &result
     {

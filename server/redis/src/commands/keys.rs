@@ -1,11 +1,12 @@
 //! Commands that list or delete keys.
 
 use crate::commands::command::{Categories, Command, Route, Special, commands};
-use crate::commands::options::{Clock, integer, is};
+use crate::commands::options::{Clock, cursor, integer, is};
 use crate::commands::{CommandError, Context, Done, dump, expiry, object, rename, server};
 use crate::glob::Pattern;
 use crate::host::Admin;
 use crate::types::value::Value;
+use slotcask_collections::Kind;
 use slotcask_resp::Arguments;
 
 /// The group `generic`.
@@ -22,13 +23,14 @@ pub static COMMANDS: &[Command] = commands! { GENERIC:
     "persist" 2 TAKE_FAST ONE expiry::persist, "Removes the expiry time of a key";
     "expiretime" 2 READ ONE expiry::expiretime, "Returns the expiry time in seconds since 1970";
     "pexpiretime" 2 READ ONE expiry::pexpiretime, "Returns the expiry time in milliseconds since 1970";
-    "type" 2 READ ONE kind, "Returns the type of a value: string, list or none";
+    "type" 2 READ ONE kind, "Returns the type of a value";
     "scan" -2 READ_PART NONE scan, "Returns a page of keys and the next cursor",
         route: Route::Leader;
     "keys" 2 READ_PART NONE keys, "Returns all keys that match a pattern",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
-    "rename" 3 TAKE TWO rename::rename, "Renames a key";
-    "renamenx" 3 TAKE_FAST TWO rename::renamenx, "Renames a key if the new name does not exist";
+    "rename" 3 TAKE TWO rename::rename[true], "Renames a key";
+    "renamenx" 3 TAKE_FAST TWO rename::rename[false], "Renames a key if the new name does not exist";
+    "move" 3 TAKE_FAST ONE rename::move_key, "Moves a key to another database";
     "copy" -3 PUT TWO rename::copy, "Copies a value to another key";
     "dump" 2 READ_PART ONE dump::dump, "Serializes a value for RESTORE";
     "restore" -4 PUT ONE dump::restore, "Creates a key from the output of DUMP",
@@ -51,7 +53,10 @@ const SHARD_SHIFT: u32 = 45;
 pub fn del(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut count = 0;
     for key in arguments.from(1) {
-        count += u64::from(context.view.delete(key)?);
+        if context.view.delete(key)? {
+            context.view.notify(b'g', "del", key);
+            count += 1;
+        }
     }
     context.replies.count(count);
     Ok(())
@@ -135,7 +140,7 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             return Err(CommandError::Syntax);
         }
     }
-    let has_type = wanted.is_none_or(|name| is(name, "string") || is(name, "list"));
+    let has_type = wanted.is_none_or(|name| Kind::ALL.iter().any(|kind| is(name, kind.name())));
     let (mut found, next) =
         if has_type { page(context, cursor, count.min(SCAN_MAX))? } else { (Vec::new(), 0) };
     if let Some(pattern) = pattern {
@@ -162,7 +167,7 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// where a single server stores the shard. If the term has changed, the scan restarts. Clients tolerate repeated keys,
 /// but not missing keys.
 fn page(
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     cursor: u64,
     count: usize,
 ) -> Result<(Vec<Vec<u8>>, u64), CommandError> {
@@ -173,27 +178,4 @@ fn page(
     let position = Some(cursor ^ term).filter(|position| position >> SHARD_SHIFT == 0);
     let (keys, next) = context.view.page(position.unwrap_or(0), count)?;
     Ok((keys, if next == 0 { 0 } else { next | term }))
-}
-
-/// Parses a cursor like Redis does with `strtoul`: it may have a sign, or be empty.
-fn cursor(text: &[u8]) -> Option<u64> {
-    let (sign, digits) = match text {
-        [] => return Some(0),
-        [sign @ (b'-' | b'+'), digits @ ..] => (*sign, digits),
-        digits => (b'+', digits),
-    };
-    let digits = std::str::from_utf8(digits).ok().filter(|text| !text.starts_with('+'))?;
-    let number: u64 = digits.parse().ok()?;
-    Some(if sign == b'-' { number.wrapping_neg() } else { number })
-}
-
-/// `FLUSHDB [ASYNC | SYNC]` and `FLUSHALL [ASYNC | SYNC]`.
-pub fn flush(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let is_known = |word: &[u8]| is(word, "ASYNC") || is(word, "SYNC");
-    if arguments.len() > 2 || arguments.from(1).any(|word| !is_known(word)) {
-        return Err(CommandError::Syntax);
-    }
-    context.view.clear()?;
-    context.replies.ok();
-    Ok(())
 }

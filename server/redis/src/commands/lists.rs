@@ -1,131 +1,176 @@
 //! Commands for lists.
 
-use crate::commands::command::{Command, Flags, commands};
-use crate::commands::options::integer;
+use crate::commands::command::{Command, commands, counted};
+use crate::commands::elements::{add, expect_work, positions, symmetric};
+use crate::commands::options::{at_least, integer, is, positive};
+use crate::commands::waiting::{self, Pop, Wait};
 use crate::commands::{CommandError, Context, Done};
-use crate::pubsub::blocked::{Blocked, Waiters};
-use crate::types::lists::{End, items, store, take};
-use crate::types::value::ListWrite;
+use slotcask_collections::{End, List};
 use slotcask_resp::Arguments;
-use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
 
 /// The group `list`.
 pub static COMMANDS: &[Command] = commands! { LIST:
-    "lpush" -3 PUT_FAST ONE push[End::Head], "Adds items at the head of a list";
-    "rpush" -3 PUT_FAST ONE push[End::Tail], "Adds items at the tail of a list";
-    "lpushx" -3 PUT_FAST ONE push[End::Head], "Adds items at the head of an existing list";
-    "rpushx" -3 PUT_FAST ONE push[End::Tail], "Adds items at the tail of an existing list";
+    "lpush" -3 PUT_FAST ONE push[End::Head, true], "Adds items at the head of a list";
+    "rpush" -3 PUT_FAST ONE push[End::Tail, true], "Adds items at the tail of a list";
+    "lpushx" -3 PUT_FAST ONE push[End::Head, false], "Adds items at the head of an existing list";
+    "rpushx" -3 PUT_FAST ONE push[End::Tail, false], "Adds items at the tail of an existing list";
     "lpop" -2 TAKE_FAST ONE pop[End::Head], "Removes and returns the first items of a list";
     "rpop" -2 TAKE_FAST ONE pop[End::Tail], "Removes and returns the last items of a list";
     "blpop" -3 BLOCKS BUT_LAST pop_first[End::Head], "Waits for an item, and pops it from the head of a list";
     "brpop" -3 BLOCKS BUT_LAST pop_first[End::Tail], "Waits for an item, and pops it from the tail of a list";
+    "lmpop" -4 TAKE_MOVABLE NONE lmpop[false], "Pops items from the first list that has some",
+        more_keys: Some(counted::<1>);
+    "blmpop" -5 BLOCKS_MOVABLE NONE lmpop[true], "Waits for items, and pops them from the first list that has some",
+        more_keys: Some(counted::<2>);
+    "lmove" 5 PUT TWO lmove, "Moves an item from an end of a list to an end of another";
+    "blmove" 6 PUT_BLOCKS TWO lmove, "Waits for an item, and moves it to another list";
+    "rpoplpush" 3 PUT TWO lmove, "Moves the last item of a list to the head of another";
+    "brpoplpush" 4 PUT_BLOCKS TWO lmove, "Waits for the last item of a list, and moves it to the head of another";
     "llen" 2 READ ONE llen, "Returns the length of a list";
     "lindex" 3 READ_PART ONE lindex, "Returns the list item at an index";
     "lrange" 4 READ_PART ONE lrange, "Returns the list items between two indexes";
+    "lpos" -3 READ_PART ONE lpos, "Returns the indexes of items that equal the argument";
     "ltrim" 4 TAKE ONE ltrim, "Keeps only the items between two indexes";
     "lset" 4 PUT ONE lset, "Replaces the item at an index";
+    "linsert" 5 PUT ONE linsert, "Inserts an item before or after another";
     "lrem" 4 TAKE ONE lrem, "Removes items that equal the argument";
 };
 
+/// Events by [`End`].
+const PUSHES: [&str; 2] = ["lpush", "rpush"];
+const POPS: [&str; 2] = ["lpop", "rpop"];
+
+/// Number of items from which a pop removes them as a range.
+const RANGE_FROM: usize = 16;
+
 /// `LPUSH` and `RPUSH key item ...`. `LPUSHX` and `RPUSHX` create no list.
-fn push(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
-    let (key, creates) = (arguments.get(1), arguments.get(0).len() == "lpush".len());
-    let stored = context.view.stored(key)?;
-    let mut items = items(stored.as_deref())?;
-    if creates || stored.is_some() {
-        let (old, new) = (items.len(), arguments.from(2).len());
-        items.extend(arguments.from(2));
-        if end == End::Head {
-            items[old..].reverse();
-            items.rotate_right(new);
-        }
-        let command = if end == End::Head { ListWrite::Lpush } else { ListWrite::Rpush };
-        store(&mut context.view, key, command, &items)?;
-        context.view.effects().wake(key)?;
-    }
-    context.replies.count(items.len() as u64);
+fn push(context: &mut Context<'_>, arguments: Arguments<'_>, end: End, creates: bool) -> Done {
+    let list = context.view.open_or_new::<List>(arguments.get(1))?;
+    let len = match creates || !list.is_empty() {
+        true => push_all(context, (arguments.get(1), list), end, arguments.from(2))?,
+        false => 0,
+    };
+    context.replies.count(len as u64);
     Ok(())
+}
+
+/// Adds items to a list, saves it, and returns its length.
+fn push_all<'a>(
+    context: &mut Context<'_>,
+    (key, mut list): (&[u8], List),
+    end: End,
+    mut items: impl Iterator<Item = &'a [u8]>,
+) -> Result<usize, CommandError> {
+    // Clients wait only for a list that was empty.
+    if list.is_empty() {
+        context.view.wake(key)?;
+    }
+    items.try_for_each(|item| list.push(end, item))?;
+    let len = list.len();
+    context.view.save(key, list, PUSHES[end as usize]).map(|()| len)
+}
+
+/// Removes `count` items, which the list must have, and adds them to the answer.
+fn take(context: &mut Context<'_>, (key, mut list): (&[u8], List), end: End, count: usize) -> Done {
+    context.expect_answers(count)?;
+    if count < RANGE_FROM {
+        for _ in 0..count {
+            context.replies.bulk_or_null(list.pop(end)?.as_deref());
+        }
+    } else {
+        let taken = if end == End::Head { 0..count } else { list.len() - count..list.len() };
+        list.visit(taken.clone(), end == End::Tail, |item| add(context.replies, item))?;
+        list.remove_range(taken)?;
+    }
+    if count > 0 { context.view.save(key, list, POPS[end as usize]) } else { Ok(()) }
 }
 
 /// `LPOP` and `RPOP key [count]`.
 fn pop(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
     if arguments.len() > 3 {
-        let command = if end == End::Head { "lpop" } else { "rpop" };
-        return Err(CommandError::ArgumentCount { command: command.to_owned() });
+        return Err(CommandError::ArgumentCount { command: POPS[end as usize].to_owned() });
     }
-    let positive = |text| {
-        let count = integer(text).ok().and_then(|count| usize::try_from(count).ok());
-        count.ok_or_else(|| CommandError::text("ERR value is out of range, must be positive"))
-    };
-    let count = arguments.from(2).next().map(positive).transpose()?;
-    match (take(&mut context.view, arguments.get(1), end, count.unwrap_or(1))?, count) {
-        (None, None) => context.replies.null(),
-        (None, Some(_)) => context.replies.null_array(),
-        (Some(taken), count) => {
-            if count.is_some() {
-                context.replies.array(taken.len());
-            }
-            taken.iter().for_each(|item| context.replies.bulk(item));
+    let (key, wanted) = (arguments.get(1), arguments.from(2).next().map(positive).transpose()?);
+    let Some(list) = context.view.open::<List>(key)? else {
+        if wanted.is_some() {
+            context.replies.null_array()
+        } else {
+            context.replies.null()
         }
+        return Ok(());
+    };
+    let count = wanted.unwrap_or(1).min(list.len());
+    if wanted.is_some() {
+        context.replies.array(count);
     }
-    Ok(())
+    take(context, (key, list), end, count)
 }
 
 /// `BLPOP` and `BRPOP key ... timeout`.
-/// One attempt of a blocking pop. The connection does the waiting.
 fn pop_first(context: &mut Context<'_>, arguments: Arguments<'_>, end: End) -> Done {
-    timeout(arguments)?;
-    for key in arguments.from(1).take(arguments.len() - 2) {
-        if let Some(item) = take(&mut context.view, key, end, 1)?.and_then(|mut taken| taken.pop())
-        {
-            context.replies.array(2);
-            context.replies.bulk(key);
-            context.replies.bulk(&item);
-            return Ok(());
-        }
-    }
-    if context.session.blocked.as_mut().is_some_and(Blocked::pause) {
-        return Err(CommandError::Blocked);
-    }
-    context.replies.null_array();
-    Ok(())
+    Pop::before_timeout(arguments)?.run(context, |context, key| {
+        let Some(list) = context.view.open::<List>(key)? else { return Ok(false) };
+        context.replies.array(2);
+        context.replies.bulk(key);
+        take(context, (key, list), end, 1).map(|()| true)
+    })
 }
 
-/// Parses the last argument of a blocking pop. Returns `None` for 0, which waits for ever.
-fn timeout(arguments: Arguments<'_>) -> Result<Option<Duration>, CommandError> {
-    let text = std::str::from_utf8(arguments.get(arguments.len() - 1)).unwrap_or_default();
-    let reason = match text.parse::<f64>() {
-        Ok(0.0) => return Ok(None),
-        Ok(..0.0) => "ERR timeout is negative",
-        Ok(seconds @ ..9e15) => return Ok(Some(Duration::from_secs_f64(seconds))),
-        Ok(9e15..) => "ERR timeout is out of range",
-        _ => "ERR timeout is not a float or out of range",
+/// `LMPOP` and `BLMPOP [timeout] numkeys key ... LEFT | RIGHT [COUNT count]`.
+fn lmpop(context: &mut Context<'_>, arguments: Arguments<'_>, blocks: bool) -> Done {
+    let (pop, is_tail, count) = Pop::counted(arguments, blocks, ["LEFT", "RIGHT"])?;
+    pop.run(context, |context, key| {
+        let Some(list) = context.view.open::<List>(key)? else { return Ok(false) };
+        let count = count.min(list.len());
+        context.replies.array(2);
+        context.replies.bulk(key);
+        context.replies.array(count);
+        take(context, (key, list), if is_tail { End::Tail } else { End::Head }, count)
+            .map(|()| true)
+    })
+}
+
+fn end(word: &[u8]) -> Result<End, CommandError> {
+    match word {
+        _ if is(word, "LEFT") => Ok(End::Head),
+        _ if is(word, "RIGHT") => Ok(End::Tail),
+        _ => Err(CommandError::Syntax),
+    }
+}
+
+/// `LMOVE`, `BLMOVE`, `RPOPLPUSH` and `BRPOPLPUSH source destination [LEFT | RIGHT LEFT | RIGHT] [timeout]`.
+fn lmove(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (from, to, last) = (arguments.get(1), arguments.get(2), arguments.len() - 1);
+    let (from_end, to_end) = match last {
+        ..4 => (End::Tail, End::Head),
+        _ => (end(arguments.get(3))?, end(arguments.get(4))?),
     };
-    Err(CommandError::text(reason))
-}
-
-/// If the command is a valid blocking pop, registers it as a waiter for its keys. `len` is the size of the command in
-/// the input.
-pub fn block(
-    waiters: &Arc<Waiters>,
-    command: &Command,
-    arguments: Arguments<'_>,
-    len: usize,
-) -> Option<Blocked> {
-    if !command.flags.contains(Flags::BLOCKING) || !command.takes(arguments.len()) {
-        return None;
+    let timeout = (last % 2 == 1).then(|| waiting::timeout(arguments.get(last))).transpose()?;
+    let mut source = context.view.open_or_new::<List>(from)?;
+    let may_take = timeout.is_none() || context.is_turn(from);
+    let Some(item) = may_take.then(|| source.pop(from_end)).transpose()?.flatten() else {
+        let Some(timeout) = timeout.filter(|_| !context.view.is_in_transaction()) else {
+            context.replies.null();
+            return Ok(());
+        };
+        context.replies.null_array();
+        return context.wait(Wait { keys: vec![from.to_vec()], timeout, takes: true, again: None });
+    };
+    if from == to {
+        source.push(to_end, &item)?;
+        context.view.notify(b'l', PUSHES[to_end as usize], to);
+    } else {
+        let target = context.view.open_or_new::<List>(to)?;
+        push_all(context, (to, target), to_end, [&item[..]].into_iter())?;
     }
-    let keys = arguments.from(1).take(arguments.len() - 2).map(<[u8]>::to_vec).collect();
-    Some(Blocked::new(waiters, keys, timeout(arguments).ok()?, len))
+    context.replies.bulk(&item);
+    context.view.save(from, source, POPS[from_end as usize])
 }
 
 /// `LLEN key`.
-pub fn llen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let stored = context.view.stored(arguments.get(1))?;
-    context.tally.read(stored.is_some());
-    context.replies.count(items(stored.as_deref())?.len() as u64);
+fn llen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let len = context.read_or_empty::<List>(arguments.get(1))?.len();
+    context.replies.count(len as u64);
     Ok(())
 }
 
@@ -135,78 +180,139 @@ fn position(index: i64, len: usize) -> Option<usize> {
     usize::try_from(index).ok().filter(|index| *index < len)
 }
 
-/// Converts inclusive start and stop indexes to a range of positions in a list of `len` items.
-fn positions((start, stop): (i64, i64), len: usize) -> Range<usize> {
-    let from_head = |index: i64| if index < 0 { index + len as i64 } else { index };
-    let within = |index: i64| index.clamp(0, len as i64) as usize;
-    let end = within(from_head(stop).saturating_add(1));
-    within(from_head(start)).min(end)..end
-}
-
 /// `LINDEX key index`.
-pub fn lindex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let stored = context.view.stored(arguments.get(1))?;
-    let items = items(stored.as_deref())?;
+fn lindex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let list = context.read_or_empty::<List>(arguments.get(1))?;
     // Redis checks the index only if the list exists.
-    let index = if items.is_empty() { 0 } else { integer(arguments.get(2))? };
-    context.tally.read(stored.is_some());
-    context.replies.bulk_or_null(position(index, items.len()).map(|at| items[at]));
+    let index = if list.is_empty() { 0 } else { integer(arguments.get(2))? };
+    match position(index, list.len()) {
+        Some(at) => list.visit(at..at + 1, false, |item| add(context.replies, item))?,
+        None => context.replies.null(),
+    }
     Ok(())
 }
 
 /// `LRANGE key start stop`.
-pub fn lrange(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+fn lrange(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let indexes = (integer(arguments.get(2))?, integer(arguments.get(3))?);
-    let stored = context.view.stored(arguments.get(1))?;
-    let items = items(stored.as_deref())?;
-    let items = &items[positions(indexes, items.len())];
-    context.tally.read(stored.is_some());
-    context.replies.array(items.len());
-    items.iter().for_each(|item| context.replies.bulk(item));
+    let list = context.read_or_empty::<List>(arguments.get(1))?;
+    let wanted = positions(indexes, list.len());
+    context.expect_answers(wanted.len())?;
+    context.replies.array(wanted.len());
+    Ok(list.visit(wanted, false, |item| add(context.replies, item))?)
+}
+
+/// Calls `f` with the position of each item that equals `wanted`, until it returns false. Compares at most `limit` items from
+/// an end on.
+fn search(
+    list: &List,
+    wanted: &[u8],
+    (end, limit): (End, usize),
+    mut f: impl FnMut(usize) -> bool,
+) -> Done {
+    let (len, count, mut seen) = (list.len(), limit.min(list.len()), 0);
+    let compared = if end == End::Head { 0..count } else { len - count..len };
+    Ok(list.visit(compared, end == End::Tail, |item| {
+        seen += 1;
+        item != wanted || f(if end == End::Head { seen - 1 } else { len - seen })
+    })?)
+}
+
+/// `LPOS key item [RANK rank] [COUNT count] [MAXLEN len]`.
+fn lpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (mut rank, mut count, mut limit, mut words) = (1, None, 0, arguments.from(3));
+    while let Some(word) = words.next() {
+        match words.next() {
+            Some(number) if is(word, "RANK") => rank = symmetric(number)?,
+            Some(number) if is(word, "COUNT") => {
+                count = Some(at_least(number, 0, "COUNT can't be negative")?)
+            }
+            Some(number) if is(word, "MAXLEN") => {
+                limit = at_least(number, 0, "MAXLEN can't be negative")?
+            }
+            _ => return Err(CommandError::Syntax),
+        }
+        if rank == 0 {
+            return Err(CommandError::text(
+                "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
+            ));
+        }
+    }
+    let list = context.read_or_empty::<List>(arguments.get(1))?;
+    let (end, mut skipped) = (if rank > 0 { End::Head } else { End::Tail }, 1..rank.unsigned_abs());
+    let (limit, mut found) = (if limit == 0 { usize::MAX } else { limit }, Vec::new());
+    search(&list, arguments.get(2), (end, limit), |at| {
+        found.extend(skipped.next().is_none().then_some(at as u64));
+        found.is_empty() || found.len() != count.unwrap_or(1)
+    })?;
+    context.expect_answers(found.len())?;
+    match count {
+        Some(_) => context.replies.array(found.len()),
+        None if found.is_empty() => context.replies.null(),
+        None => {}
+    }
+    found.into_iter().for_each(|at| context.replies.count(at));
     Ok(())
 }
 
 /// `LTRIM key start stop`.
-pub fn ltrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+fn ltrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let indexes = (integer(arguments.get(2))?, integer(arguments.get(3))?);
-    let stored = context.view.stored(arguments.get(1))?;
-    let items = items(stored.as_deref())?;
-    store(
-        &mut context.view,
-        arguments.get(1),
-        ListWrite::Ltrim,
-        &items[positions(indexes, items.len())],
-    )?;
+    if let Some(mut list) = context.view.open::<List>(arguments.get(1))? {
+        let kept = positions(indexes, list.len());
+        if kept.is_empty() {
+            list = context.view.new_collection();
+        }
+        expect_work((list.len() - kept.len()) / RANGE_FROM)?;
+        list.remove_range(kept.end..list.len())?;
+        list.remove_range(0..kept.start)?;
+        context.view.save(arguments.get(1), list, "ltrim")?;
+    }
     context.replies.ok();
     Ok(())
 }
 
 /// `LSET key index item`.
-pub fn lset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+fn lset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
-    let stored = context.view.stored(key)?.ok_or_else(|| CommandError::text("ERR no such key"))?;
-    let mut items = items(Some(&stored))?;
-    let at = position(integer(arguments.get(2))?, items.len());
-    items[at.ok_or_else(|| CommandError::text("ERR index out of range"))?] = arguments.get(3);
-    store(&mut context.view, key, ListWrite::Lset, &items)?;
+    let mut list =
+        context.view.open::<List>(key)?.ok_or_else(|| CommandError::text("ERR no such key"))?;
+    let at = position(integer(arguments.get(2))?, list.len());
+    list.set(at.ok_or_else(|| CommandError::text("ERR index out of range"))?, arguments.get(3))?;
     context.replies.ok();
-    Ok(())
+    context.view.save(key, list, "lset")
+}
+
+/// `LINSERT key BEFORE | AFTER pivot item`.
+fn linsert(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (key, word, mut pivot) = (arguments.get(1), arguments.get(2), None);
+    let after =
+        ["BEFORE", "AFTER"].iter().position(|it| is(word, it)).ok_or(CommandError::Syntax)?;
+    let mut list = context.view.open_or_new::<List>(key)?;
+    search(&list, arguments.get(3), (End::Head, usize::MAX), |at| pivot.replace(at).is_some())?;
+    let Some(pivot) = pivot else {
+        context.replies.integer(if list.is_empty() { 0 } else { -1 });
+        return Ok(());
+    };
+    list.insert(pivot + after, arguments.get(4))?;
+    context.replies.count(list.len() as u64);
+    context.view.save(key, list, "linsert")
 }
 
 /// `LREM key count item`: removes up to `count` items that equal `item`, starting at the head. A negative `count`
 /// starts at the tail, and 0 removes all equal items.
-pub fn lrem(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let (key, count, unwanted) = (arguments.get(1), integer(arguments.get(2))?, arguments.get(3));
-    let stored = context.view.stored(key)?;
-    let mut items = items(stored.as_deref())?;
-    let found = items.iter().filter(|item| **item == unwanted).count() as u64;
-    let removed = if count == 0 { found } else { found.min(count.unsigned_abs()) };
-    let (first, mut seen) = (if count < 0 { found - removed } else { 0 }, 0..);
-    let is_removed = |number: u64| (first..first + removed).contains(&number);
-    items.retain(|item| *item != unwanted || !seen.next().is_some_and(is_removed));
-    if removed > 0 {
-        store(&mut context.view, key, ListWrite::Lrem, &items)?;
+fn lrem(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (key, count, mut found) = (arguments.get(1), symmetric(arguments.get(2))?, Vec::new());
+    let mut list = context.view.open_or_new::<List>(key)?;
+    let end = if count < 0 { End::Tail } else { End::Head };
+    search(&list, arguments.get(3), (end, usize::MAX), |at| {
+        found.push(at);
+        found.len() as u64 != count.unsigned_abs()
+    })?;
+    found.sort_unstable();
+    for run in found.chunk_by(|one, next| one + 1 == *next).rev() {
+        list.remove_range(run[0]..run[0] + run.len())?;
     }
-    context.replies.count(removed);
-    Ok(())
+    context.replies.count(found.len() as u64);
+    if found.is_empty() { Ok(()) } else { context.view.save(key, list, "lrem") }
 }

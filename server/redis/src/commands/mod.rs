@@ -6,12 +6,16 @@ mod bits;
 pub mod command;
 mod config;
 mod counters;
+pub mod databases;
 pub mod describe;
 pub mod dispatch;
+mod doubles;
 pub mod dump;
+mod elements;
 pub mod encodings;
 mod expiry;
 pub mod gate;
+mod hashes;
 mod info;
 mod keys;
 mod kill;
@@ -30,19 +34,22 @@ mod rename;
 mod script;
 pub mod server;
 pub mod session;
+mod sets;
 mod slowlog;
+mod sorted_sets;
 mod strings;
 mod subcommands;
 mod subscribe;
 pub mod table;
 mod transaction;
+mod waiting;
 
 pub use crate::error::{CommandError, store_error};
 pub use crate::glob::Pattern;
 pub use command::Command;
 pub use dispatch::{Ran, run};
-pub use lists::block;
 pub use table::{find, last_command};
+pub use waiting::block;
 
 use crate::backend::forward::Asked;
 use crate::backend::replicas::Count;
@@ -64,6 +71,8 @@ use std::sync::Arc;
 /// State of a connection between commands.
 #[derive(Debug, Default)]
 pub struct Session {
+    /// The selected database.
+    pub db: u8,
     /// The connection closes after its answers.
     pub closing: bool,
     /// Pending answer to `WAIT`. Later commands wait for it.

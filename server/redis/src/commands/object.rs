@@ -3,7 +3,9 @@
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done};
+use crate::keyspace::view::View;
 use crate::types::value::Value;
+use slotcask_collections::{Hash, Kind, Set, SortedSet, Summary};
 use slotcask_resp::Arguments;
 
 /// Longest value for which Redis reports the encoding `embstr`.
@@ -15,12 +17,19 @@ const SHARED: i64 = 2_147_483_647;
 /// Redis shares the integers below this limit.
 const SHARED_MAX: i64 = 10_000;
 
+/// Redis packs a collection with up to this many elements, of up to this length.
+const PACKED_MAX: usize = 128;
+const PACKED_LEN_MAX: usize = 64;
+
+/// The usual size of a part.
+const PART_SIZE: usize = 600;
+
 /// Memory for a key whose value is on disk.
 const KEY_SIZE: usize = 16;
 
 /// Subcommands of `OBJECT`.
 pub const OBJECT: &[Subcommand] = subcommands! {
-    "ENCODING" 3 "ENCODING <key>", "The encoding that Redis would choose for the value: int, embstr, raw or listpack.";
+    "ENCODING" 3 "ENCODING <key>", "The encoding that Redis would choose for such a value.";
     "FREQ" 3 "FREQ <key>", "How often the key is used, if maxmemory-policy is an LFU policy.";
     "IDLETIME" 3 "IDLETIME <key>", "Always 0: the server does not record access times.";
     "REFCOUNT" 3 "REFCOUNT <key>", "Number of references to the value.";
@@ -31,22 +40,28 @@ pub fn object(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let Some(word) = subcommands::find(context, "OBJECT", OBJECT, arguments)? else {
         return Ok(());
     };
-    let measure = |stored: &[u8]| match Value::decode(stored) {
+    let Some(stored) = context.view.stored(arguments.get(2))? else {
+        context.replies.null();
+        return Ok(());
+    };
+    let (number, encoding) = match Value::decode(&stored) {
         Value::List(_) => (None, "listpack"),
+        Value::Head(kind, _) => (None, encoding_of(&context.view, kind, &stored)?),
         Value::Unreadable(_) => (None, "unknown"),
         Value::String(string) => match integer(string) {
             Ok(number) => (Some(number), "int"),
             Err(_) => (None, if string.len() <= EMBEDDED_MAX { "embstr" } else { "raw" }),
         },
     };
-    let Some((number, encoding)) = context.view.stored_with(arguments.get(2), measure)? else {
-        context.replies.null();
-        return Ok(());
-    };
     match word {
         "ENCODING" => context.replies.bulk(encoding.as_bytes()),
         "FREQ" => {
-            let uses = context.server.keyspace.table().frequency(arguments.get(2));
+            let uses = context
+                .server
+                .keyspace
+                .existing(context.view.slot()?)?
+                .cask
+                .frequency(arguments.get(2));
             let uses = uses.ok_or_else(|| CommandError::text(
                 "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.",
             ))?;
@@ -59,6 +74,39 @@ pub fn object(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         _ => context.replies.integer(0),
     }
     Ok(())
+}
+
+/// The encoding that Redis chooses by default for a collection with these elements.
+fn encoding_of(view: &View<'_>, kind: Kind, stored: &[u8]) -> Result<&'static str, CommandError> {
+    let (mut is_packed, mut has_numbers) = (true, true);
+    let mut add = |element: &[u8], value: &[u8]| {
+        is_packed &= element.len().max(value.len()) <= PACKED_LEN_MAX;
+        has_numbers &= integer(element).is_ok();
+        is_packed
+    };
+    let (len, large) = match kind {
+        Kind::Hash => {
+            let hash: Hash = view.open_stored(stored)?;
+            (hash.len() <= PACKED_MAX).then(|| hash.visit(true, add)).transpose()?;
+            (hash.len(), "hashtable")
+        }
+        Kind::Set => {
+            let set: Set = view.open_stored(stored)?;
+            if set.is_ordered() && set.visit(false, add).map(|()| has_numbers)? {
+                return Ok("intset");
+            }
+            (set.len(), "hashtable")
+        }
+        Kind::SortedSet => {
+            let set: SortedSet = view.open_stored(stored)?;
+            set.visit(0..PACKED_MAX, false, |member, _| add(member, &[]))?;
+            (set.len(), "skiplist")
+        }
+        Kind::List => return Ok("quicklist"),
+        Kind::LongString => return Ok("raw"),
+        Kind::Stream => return Ok("stream"),
+    };
+    Ok(if is_packed && len <= PACKED_MAX { "listpack" } else { large })
 }
 
 /// Subcommands of `MEMORY`.
@@ -81,7 +129,12 @@ pub fn memory(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
         _ => return Err(CommandError::Syntax),
     }
-    match context.view.stored_with(key, <[u8]>::len)? {
+    let len = context.view.stored(key)?.map(|stored| match Value::decode(&stored) {
+        Value::Head(Kind::LongString, _) => context.view.text_of(stored).map(|text| text.len()),
+        Value::Head(_, head) => Ok(stored.len() + Summary::of(head)?.count * PART_SIZE),
+        _ => Ok(stored.len()),
+    });
+    match len.transpose()? {
         Some(len) => context.replies.count((KEY_SIZE + key.len() + len) as u64),
         None => context.replies.null(),
     }

@@ -80,6 +80,29 @@ pub fn integer(text: &[u8]) -> Result<i64, CommandError> {
     number.ok_or(CommandError::NotAnInteger)
 }
 
+/// Parses a number that is at least `min`. `otherwise` is the error for any other text.
+pub fn at_least(text: &[u8], min: usize, otherwise: &str) -> Result<usize, CommandError> {
+    let number = integer(text).ok().and_then(|number| usize::try_from(number).ok());
+    number.filter(|it| *it >= min).ok_or_else(|| CommandError::Text(format!("ERR {otherwise}")))
+}
+
+/// Parses a count, which may be 0.
+pub fn positive(text: &[u8]) -> Result<usize, CommandError> {
+    at_least(text, 0, "value is out of range, must be positive")
+}
+
+/// Parses a cursor like Redis does with `strtoul`: it may have a sign, or be empty.
+pub fn cursor(text: &[u8]) -> Option<u64> {
+    let (sign, digits) = match text {
+        [] => return Some(0),
+        [sign @ (b'-' | b'+'), digits @ ..] => (*sign, digits),
+        digits => (b'+', digits),
+    };
+    let digits = std::str::from_utf8(digits).ok().filter(|text| !text.starts_with('+'))?;
+    let number: u64 = digits.parse().ok()?;
+    Some(if sign == b'-' { number.wrapping_neg() } else { number })
+}
+
 /// Converts the bytes of a client to text.
 pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()

@@ -3,28 +3,26 @@
 use crate::commands::options::integer;
 use crate::commands::{CommandError, Context, Done};
 use slotcask_resp::Arguments;
+use std::ops::Range;
 
 /// `GETRANGE key start end` and `SUBSTR key start end`. Both ends are inclusive, and negative ones count from the end
 /// of the value.
 pub fn getrange(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (start, end) = (integer(arguments.get(2))?, integer(arguments.get(3))?);
-    let found = context.view.get_with(arguments.get(1), |value| {
-        context.replies.bulk(part(value, start, end));
-    })?;
-    if found.is_none() {
-        context.replies.bulk(b"");
-    }
-    context.tally.read(found.is_some());
+    let text = context.view.text(arguments.get(1))?;
+    context.tally.read(text.is_some());
+    let text = text.unwrap_or_default();
+    context.replies.bulk(&text.read(part(text.len(), start, end))?);
     Ok(())
 }
 
-fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
-    let len = value.len() as i64;
+fn part(len: usize, start: i64, end: i64) -> Range<usize> {
+    let len = len as i64;
     // An end before the first byte means the first byte, like in Redis.
     let place = |at: i64| if at < 0 { at.saturating_add(len).max(0) } else { at };
     let (from, to) = (place(start), place(end).min(len - 1));
     let is_reversed = start < 0 && end < 0 && start > end;
-    if from > to || is_reversed { &[] } else { &value[from as usize..=to as usize] }
+    if from > to || is_reversed { 0..0 } else { from as usize..to as usize + 1 }
 }
 
 /// `SETRANGE key offset value`: overwrites a part of a value. A shorter value is first padded with NUL bytes.
@@ -33,31 +31,14 @@ pub fn setrange(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let offset =
         usize::try_from(offset).map_err(|_| CommandError::text("ERR offset is out of range"))?;
     let key = arguments.get(1);
-    let mut value = context.view.value(key)?.unwrap_or_default();
-    if !part.is_empty() {
-        let end = offset.checked_add(part.len());
-        let end = end.filter(|end| *end <= context.server.settings.request.size);
-        let end = end.ok_or_else(|| {
-            CommandError::text("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
-        })?;
-        grow(&mut value, end)?;
-        value[offset..end].copy_from_slice(part);
-        context.view.replace(key, &value)?;
+    let mut text = context.view.text(key)?.unwrap_or_default();
+    if part.is_empty() {
+        context.replies.count(text.len() as u64);
+        return Ok(());
     }
-    context.replies.count(value.len() as u64);
-    Ok(())
-}
-
-/// Pads a string with zeros to at least `len` bytes.
-///
-/// # Errors
-/// If a limit on the server's memory leaves no room for a long string, and for its copies on the way to the log.
-pub fn grow(value: &mut Vec<u8>, len: usize) -> Result<(), slotcask::Error> {
-    if len > value.len().max(1 << 20) {
-        slotcask_io::check_memory("a long string", 4 * len as u64)?;
-    }
-    value.resize(value.len().max(len), 0);
-    Ok(())
+    text.write(&context.view, offset, part)?;
+    context.replies.count(text.len() as u64);
+    context.view.save_text(key, text, "setrange")
 }
 
 #[cfg(test)]
@@ -80,8 +61,8 @@ mod tests {
             (-7, -6, "H"),
             (-6, -7, ""),
         ] {
-            assert_eq!(part(b"Hello", start, end), expected.as_bytes(), "{start} {end}");
-            assert_eq!(part(b"", start, end), b"");
+            assert_eq!(&b"Hello"[part(5, start, end)], expected.as_bytes(), "{start} {end}");
+            assert_eq!(part(0, start, end), 0..0);
         }
     }
 }

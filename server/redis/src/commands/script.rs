@@ -102,13 +102,15 @@ fn run(
     if is_long {
         context.view.begin_snapshot()?;
     }
-    let mut failed = None;
+    let (mut failed, db) = (None, context.view.db());
     context.session.is_in_script = true;
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
         let answer = call(context, arguments, resp3, (is_read_only, &mut is_full));
         answer.map_err(|error| failed = Some(error)).ok()
     });
     context.session.is_in_script = false;
+    // `SELECT` holds only within the script.
+    context.view.select(db);
     let (max, memory_max) = (server.settings.answer_max, interpreter.memory_max());
     let is_whole = outcome.and_then(|outcome| outcome.write(context.replies, max, &guard));
     let is_whole = is_whole.map_err(|stop| match stop {

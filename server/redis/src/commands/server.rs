@@ -4,8 +4,8 @@ use crate::commands::command::{Categories, Special, commands};
 use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{
-    Command, CommandError, Context, Done, config, describe, info, keys, latency, monitor, object,
-    slowlog, table,
+    Command, CommandError, Context, Done, config, databases, describe, info, keys, latency,
+    monitor, object, slowlog, table,
 };
 use crate::host::Admin;
 use crate::lanes::Lane;
@@ -18,9 +18,11 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
         subcommands: object::MEMORY;
     "dbsize" 1 READ NONE keys::dbsize, "Returns the number of keys",
         categories: Categories::KEYSPACE;
-    "flushdb" -1 TAKE NONE keys::flush, "Removes all keys",
+    "flushdb" -1 TAKE NONE databases::flush[false], "Removes all keys of the selected database",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
-    "flushall" -1 TAKE NONE keys::flush, "Removes all keys",
+    "flushall" -1 TAKE NONE databases::flush[true], "Removes all keys of all databases",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "swapdb" 3 TAKE_FAST NONE databases::swapdb, "Exchanges the keys of two databases",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
     "command" -1 SLOW NONE describe::command, "Describes the supported commands",
         special: Special::Command, categories: Categories::CONNECTION, subcommands: describe::COMMAND;

@@ -5,7 +5,7 @@ use crate::commands::kill::{client_type, has_type, kill};
 use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Session, gate};
+use crate::commands::{CommandError, Context, Done, Session, databases, gate};
 use crate::connection::client::Client;
 use crate::connection::clients::Clients;
 use slotcask_net::Secret;
@@ -25,7 +25,7 @@ pub static COMMANDS: &[Command] = commands! { CONNECTION:
         special: Special::Auth;
     "quit" -1 OPEN NONE quit, "Closes the connection",
         special: Special::Quit;
-    "select" 2 PLAIN NONE select, "Selects a database; only 0 exists",
+    "select" 2 PLAIN NONE databases::select, "Selects the database of later commands",
         special: Special::Select;
     "reset" 1 OPEN NONE reset, "Resets the connection to its initial state",
         special: Special::Reset;
@@ -75,6 +75,7 @@ pub fn quit(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
 
 /// `RESET`.
 pub fn reset(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    context.view.select(0);
     start_over((&context.server.clients, context.client, context.session), context.replies);
     Ok(())
 }
@@ -103,15 +104,6 @@ pub fn start_over(
 /// The commands of Redis Cluster. Clients detect a single server by this error.
 pub fn readonly(_: &mut Context<'_>, _: Arguments<'_>) -> Done {
     Err(CommandError::text("ERR This instance has cluster support disabled"))
-}
-
-/// `SELECT 0`. There is only one database.
-pub fn select(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    if integer(arguments.get(1))? != 0 {
-        return Err(CommandError::Database);
-    }
-    context.replies.ok();
-    Ok(())
 }
 
 /// `AUTH [username] password`.

@@ -4,6 +4,7 @@ use crate::commands::command::{Command, Route, commands};
 use crate::commands::options::{Clock, is};
 use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges};
 use crate::keyspace::Until;
+use crate::keyspace::view::View;
 use crate::lanes::Lane;
 use slotcask_resp::Arguments;
 
@@ -66,7 +67,7 @@ pub fn mget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `STRLEN key`.
 pub fn strlen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let len = context.view.get_with(arguments.get(1), <[u8]>::len)?;
+    let len = context.view.text(arguments.get(1))?.map(|text| text.len());
     context.tally.read(len.is_some());
     context.replies.count(len.unwrap_or(0) as u64);
     Ok(())
@@ -145,7 +146,7 @@ impl SetOptions {
 pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (key, value) = (arguments.get(1), arguments.get(2));
     if arguments.len() == 3 {
-        context.view.put_last(key, value, Until::Forever)?;
+        put_last(&mut context.view, key, value, Until::Forever)?;
         context.replies.ok();
         return Ok(());
     }
@@ -158,8 +159,11 @@ pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     };
     if may {
         match options.until {
-            None if options.keep => view.replace(key, value)?,
-            until => view.put_last(key, value, until.unwrap_or(Until::Forever))?,
+            None if options.keep => {
+                view.replace(key, value)?;
+                view.notify(b'$', "set", key);
+            }
+            until => put_last(view, key, value, until.unwrap_or(Until::Forever))?,
         }
     }
     if options.get {
@@ -173,12 +177,29 @@ pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
+/// Writes a string as the last step of a command, and records the keyspace events.
+#[inline]
+fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done {
+    view.put_last(key, value, until)?;
+    view.notify(b'$', "set", key);
+    if until != Until::Forever {
+        view.notify(b'g', "expire", key);
+    }
+    Ok(())
+}
+
+/// Writes a string without an expiry time, and records the keyspace event.
+fn put(view: &mut View<'_>, key: &[u8], value: &[u8]) -> Done {
+    view.notify(b'$', "set", key);
+    view.put(key, value, Until::Forever)
+}
+
 /// `SETNX key value`.
 pub fn setnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
     let free = !context.view.exists(key)?;
     if free {
-        context.view.put(key, arguments.get(2), Until::Forever)?;
+        put(&mut context.view, key, arguments.get(2))?;
     }
     context.replies.integer(i64::from(free));
     Ok(())
@@ -192,15 +213,15 @@ fn set_until(
     name: &'static str,
 ) -> Done {
     let until = clock.positive_deadline(arguments.get(2), name)?;
-    context.view.put_last(arguments.get(1), arguments.get(3), until)?;
+    put_last(&mut context.view, arguments.get(1), arguments.get(3), until)?;
     context.replies.ok();
     Ok(())
 }
 
 /// `MSET key value ...`.
 pub fn mset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    for (key, value) in pairs(arguments, "mset")? {
-        context.view.put(key, value, Until::Forever)?;
+    for (key, value) in pairs(arguments, 1, "mset")? {
+        put(&mut context.view, key, value)?;
     }
     context.replies.ok();
     Ok(())
@@ -208,34 +229,35 @@ pub fn mset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `MSETNX key value ...`: writes all keys, or none if any of them exists.
 pub fn msetnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let pairs = pairs(arguments, "msetnx")?;
+    let pairs = pairs(arguments, 1, "msetnx")?;
     let mut free = true;
     for (key, _) in pairs.clone() {
         free = free && !context.view.exists(key)?;
     }
     for (key, value) in pairs.filter(|_| free) {
-        context.view.put(key, value, Until::Forever)?;
+        put(&mut context.view, key, value)?;
     }
     context.replies.integer(i64::from(free));
     Ok(())
 }
 
-/// The keys and values of a command.
-fn pairs<'a>(
+/// The pairs of arguments from `first` on.
+pub fn pairs<'a>(
     arguments: Arguments<'a>,
+    first: usize,
     command: &str,
 ) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone, CommandError> {
-    if arguments.len().is_multiple_of(2) {
+    if !(arguments.len() - first).is_multiple_of(2) {
         return Err(CommandError::ArgumentCount { command: command.to_owned() });
     }
-    Ok(arguments.from(1).step_by(2).zip(arguments.from(2).step_by(2)))
+    Ok(arguments.from(first).step_by(2).zip(arguments.from(first + 1).step_by(2)))
 }
 
 /// `GETSET key value`.
 pub fn getset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
     let value = context.view.value(key)?;
-    context.view.put(key, arguments.get(2), Until::Forever)?;
+    put(&mut context.view, key, arguments.get(2))?;
     context.tally.read(value.is_some());
     context.replies.bulk_or_null(value.as_deref());
     Ok(())
@@ -247,6 +269,7 @@ pub fn getdel(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let value = context.view.value(key)?;
     if value.is_some() {
         context.view.delete(key)?;
+        context.view.notify(b'g', "del", key);
     }
     context.tally.read(value.is_some());
     context.replies.bulk_or_null(value.as_deref());
@@ -266,9 +289,9 @@ pub fn getex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     match (&value, time) {
         (None, _) => {}
         (Some(_), Time::Word) => drop(expiry::remove(context, key)?),
-        (Some(value), Time::At(clock, number)) => {
+        (Some(_), Time::At(clock, number)) => {
             let until = clock.positive_deadline(number, "getex")?;
-            context.view.put(key, value, until)?;
+            context.view.expire(key, until)?;
         }
     }
     context.tally.read(value.is_some());
@@ -279,9 +302,8 @@ pub fn getex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// `APPEND key value`.
 pub fn append(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
-    let mut value = context.view.value(key)?.unwrap_or_default();
-    value.extend_from_slice(arguments.get(2));
-    context.view.replace(key, &value)?;
-    context.replies.count(value.len() as u64);
-    Ok(())
+    let mut text = context.view.text(key)?.unwrap_or_default();
+    text.write(&context.view, text.len(), arguments.get(2))?;
+    context.replies.count(text.len() as u64);
+    context.view.save_text(key, text, "append")
 }

@@ -3,7 +3,8 @@
 use crate::commands::command::Command;
 use crate::commands::options::is;
 use crate::commands::{
-    bits, keys, lists, script, server, session, strings, subscribe, transaction,
+    bits, hashes, keys, lists, script, server, session, sets, sorted_sets, strings, subscribe,
+    transaction,
 };
 use slotcask_resp::Arguments;
 use std::sync::LazyLock;
@@ -11,8 +12,9 @@ use std::sync::LazyLock;
 /// All commands. Of two names with the same hash, the earlier one is found faster.
 pub static COMMANDS: LazyLock<Vec<&Command>> = LazyLock::new(|| {
     let data = [strings::COMMANDS, keys::COMMANDS, lists::COMMANDS, bits::COMMANDS];
+    let data = data.into_iter().chain([hashes::COMMANDS, sets::COMMANDS, sorted_sets::COMMANDS]);
     let clients = [transaction::COMMANDS, script::COMMANDS, subscribe::COMMANDS, session::COMMANDS];
-    data.into_iter().chain(clients).chain([session::CLUSTER, server::COMMANDS]).flatten().collect()
+    data.chain(clients).chain([session::CLUSTER, server::COMMANDS]).flatten().collect()
 });
 
 /// Number of places in [`BY_HASH`]. Most of them must stay empty.
@@ -84,6 +86,8 @@ mod tests {
             ("bitop and a b c", "a b c"),
             ("object encoding a", "a"),
             ("object help", ""),
+            ("zunionstore a 2 b c weights 1 2", "a b c"),
+            ("blmpop 0 1 a left", "a"),
             ("dbsize", ""),
             ("eval x 1 a", ""),
         ] {
@@ -109,7 +113,7 @@ mod tests {
         };
         assert_eq!(
             of(Categories::KEYSPACE | Categories::DANGEROUS),
-            "keys restore flushdb flushall"
+            "keys restore flushdb flushall swapdb"
         );
         assert_eq!(of(Categories::TRANSACTION), "multi exec discard watch unwatch");
         let connection = "wait ping echo hello auth quit select reset client readonly readwrite cluster asking command waitaof";

@@ -6,10 +6,12 @@ use crate::commands::queue::Queue;
 use crate::commands::{Command, CommandError, Context, Done, Session, dispatch, table};
 use crate::keyspace::Keyspace;
 use crate::keyspace::absent::AbsentKey;
+use crate::keyspace::tables::Slot;
 use crate::lanes::Lane;
 use slotcask::Error;
 use slotcask_resp::Arguments;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 /// The group `transactions`.
@@ -137,8 +139,8 @@ fn run(context: &mut Context<'_>, queue: &Queue, watched: &Watched) -> Done {
     if context.runs_long_scripts() && commands.any(is_script) {
         context.view.begin_snapshot()?;
     }
-    for (key, seen) in &watched.keys {
-        let version = context.view.version(key)?;
+    for ((db, key), seen) in &watched.keys {
+        let version = context.view.in_db(*db, |view| view.version(key))?;
         let is_same = match seen {
             Seen::Version(seen) => version == Some(*seen),
             Seen::Absent(absent) => {
@@ -177,7 +179,7 @@ enum Seen {
 /// Keys of `WATCH`.
 #[derive(Debug, Default)]
 pub struct Watched {
-    keys: BTreeMap<Vec<u8>, Seen>,
+    keys: BTreeMap<(u8, Vec<u8>), Seen>,
     /// Bytes in memory.
     pub size: usize,
 }
@@ -192,8 +194,8 @@ pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         if *size > KEPT && context.server.clients.buffers.is_full() {
             return Err(CommandError::BuffersFull);
         }
-        if !keys.contains_key(key) {
-            keys.insert(key.to_vec(), see(&context.server.keyspace, key)?);
+        if let Entry::Vacant(entry) = keys.entry((context.view.db(), key.to_vec())) {
+            entry.insert(see(&context.server.keyspace, context.view.slot()?, key)?);
             *size += key.len() + size_of::<(Vec<u8>, Seen)>();
         }
     }
@@ -201,14 +203,14 @@ pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-fn see(keyspace: &Keyspace, key: &[u8]) -> Result<Seen, Error> {
-    if let Some(version) = keyspace.version(key)? {
+fn see(keyspace: &Keyspace, slot: Slot, key: &[u8]) -> Result<Seen, Error> {
+    if let Some(version) = keyspace.version(slot, key)? {
         return Ok(Seen::Version(version));
     }
-    let absent = keyspace.absent.watch(key);
+    let absent = keyspace.absent.watch(slot, key);
     // Commits already in progress do not count puts of this key. Wait for them, and read the version again.
     drop(keyspace.exclude_writers()?);
-    Ok(match keyspace.version(key)? {
+    Ok(match keyspace.version(slot, key)? {
         Some(version) => Seen::Version(version),
         None => Seen::Absent(Arc::new(absent)),
     })

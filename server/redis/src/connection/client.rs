@@ -130,6 +130,8 @@ pub struct Client {
     pub secret_due_ms: AtomicU64,
     /// The client uses version 3 of the protocol.
     pub resp3: AtomicBool,
+    /// The selected database.
+    pub db: AtomicU8,
     /// Number of subscribed channels.
     pub channels: AtomicUsize,
     /// Number of subscribed patterns.
@@ -177,6 +179,7 @@ impl Client {
             trusted: AtomicBool::new(trusted),
             secret_due_ms: AtomicU64::new(since_ms),
             resp3: AtomicBool::new(false),
+            db: AtomicU8::new(0),
             channels: AtomicUsize::new(0),
             patterns: AtomicUsize::new(0),
             shard_channels: AtomicUsize::new(0),

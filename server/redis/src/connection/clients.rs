@@ -396,10 +396,11 @@ impl Clients {
         let [input, room, output, messages] =
             [&memory.input, &memory.room, &memory.output, &memory.messages]
                 .map(|bytes| bytes.load(Ordering::Relaxed));
+        let db = client.db.load(Ordering::Relaxed);
         let (output, library) = (output + messages, client.library.lock());
         let _ = writeln!(
             text,
-            "id={} addr={} laddr={local} name={} age={} idle={idle} flags={} db=0 sub={} psub={} ssub={} multi=-1 qbuf={input} qbuf-free={} argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={output} tot-mem={} cmd={} user=default redir=-1 resp={} lib-name={} lib-ver={}",
+            "id={} addr={} laddr={local} name={} age={} idle={idle} flags={} db={db} sub={} psub={} ssub={} multi=-1 qbuf={input} qbuf-free={} argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={output} tot-mem={} cmd={} user=default redir=-1 resp={} lib-name={} lib-ver={}",
             client.id,
             client.address,
             client.name.lock(),

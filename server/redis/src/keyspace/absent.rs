@@ -3,6 +3,7 @@
 //! `EXEC` compares the versions of watched keys. A missing key has no version, so a put followed by a delete would go
 //! unnoticed. Commits therefore count the puts of these keys. Usually there are few such keys, or none.
 
+use crate::keyspace::tables::Slot;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[derive(Debug, Default)]
 pub struct AbsentKeys {
     len: AtomicUsize,
-    keys: Mutex<BTreeMap<Vec<u8>, Puts>>,
+    keys: Mutex<BTreeMap<(Slot, Vec<u8>), Puts>>,
 }
 
 #[derive(Debug, Default)]
@@ -25,20 +26,20 @@ struct Puts {
 #[derive(Debug)]
 pub struct AbsentKey {
     all: Arc<AbsentKeys>,
-    key: Vec<u8>,
+    key: (Slot, Vec<u8>),
     /// Number of puts when the watch began.
     count: u64,
 }
 
 impl AbsentKeys {
     /// Begins to count the puts of a key. Puts of commits that are already in progress may go uncounted.
-    pub fn watch(self: &Arc<Self>, key: &[u8]) -> AbsentKey {
-        let mut keys = self.keys.lock();
-        let puts = keys.entry(key.to_vec()).or_default();
+    pub fn watch(self: &Arc<Self>, slot: Slot, key: &[u8]) -> AbsentKey {
+        let (mut keys, key) = (self.keys.lock(), (slot, key.to_vec()));
+        let puts = keys.entry(key.clone()).or_default();
         puts.watchers += 1;
         let count = puts.count;
         self.len.store(keys.len(), Ordering::SeqCst);
-        AbsentKey { all: Arc::clone(self), key: key.to_vec(), count }
+        AbsentKey { all: Arc::clone(self), key, count }
     }
 
     /// Returns whether no key is watched.
@@ -47,9 +48,9 @@ impl AbsentKeys {
     }
 
     /// Counts a put that is about to be committed.
-    pub fn count(&self, key: &[u8]) {
+    pub fn count(&self, slot: Slot, key: &[u8]) {
         if !self.is_empty()
-            && let Some(puts) = self.keys.lock().get_mut(key)
+            && let Some(puts) = self.keys.lock().get_mut(&(slot, key.to_vec()))
         {
             puts.count += 1;
         }
@@ -85,11 +86,11 @@ mod tests {
     #[test]
     fn puts_count_while_a_key_is_watched() {
         let keys = Arc::<AbsentKeys>::default();
-        let first = keys.watch(b"a");
-        keys.count(b"b");
+        let first = keys.watch(Slot::FIRST, b"a");
+        keys.count(Slot::FIRST, b"b");
         assert!(!first.was_put(&keys) && first.was_put(&Arc::default()));
-        keys.count(b"a");
-        let second = keys.watch(b"a");
+        keys.count(Slot::FIRST, b"a");
+        let second = keys.watch(Slot::FIRST, b"a");
         assert_eq!((first.was_put(&keys), second.was_put(&keys)), (true, false));
         drop(first);
         assert!(!keys.is_empty());

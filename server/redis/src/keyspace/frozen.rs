@@ -1,8 +1,8 @@
 //! The keys as a linearizable read of a cluster sees them: a snapshot, at the time of the cluster.
 
-use crate::keyspace::Keyspace;
+use crate::keyspace::tables::Table;
 use crate::lanes::may_block;
-use slotcask::{CaskTable, Error, Expiry, TableView};
+use slotcask::{CaskTable, Error, Expiry, Snapshot};
 use slotcask_raft::cluster::Reading;
 use std::cell::Cell;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub enum Flaw {
 /// The keys of one [`Reading`].
 #[derive(Debug)]
 pub struct Frozen {
-    table: TableView<CaskTable>,
+    snapshot: Snapshot,
     time_ms: u64,
     is_settled: bool,
     /// Kept apart from the returned errors, because a script may catch those.
@@ -32,14 +32,19 @@ pub struct Frozen {
 }
 
 impl Frozen {
-    /// Creates a view of the served keys. `reading` must belong to their store.
-    pub fn new(keyspace: &Keyspace, reading: &Reading) -> Self {
+    /// Creates a view of the served keys.
+    pub fn new(reading: &Reading) -> Self {
         Self {
-            table: keyspace.table().at(reading.snapshot()),
+            snapshot: reading.snapshot().clone(),
             time_ms: reading.time_ms(),
             is_settled: reading.is_settled(),
             flaw: Cell::default(),
         }
+    }
+
+    /// The time of the cluster, in milliseconds since 1970.
+    pub const fn time_ms(&self) -> u64 {
+        self.time_ms
     }
 
     /// Takes the flaw of the reads since the last call.
@@ -70,10 +75,13 @@ impl Frozen {
     /// Calls `f` with the stored bytes and the expiry time of a key.
     fn read<T>(
         &self,
+        table: &CaskTable,
         key: &[u8],
         f: impl FnOnce(&[u8], Option<u64>) -> T,
     ) -> Result<Option<T>, Error> {
-        let Some(record) = self.note(self.table.record(key, may_block()))? else { return Ok(None) };
+        let Some(record) = self.note(table.at(&self.snapshot).record(key, may_block()))? else {
+            return Ok(None);
+        };
         if record.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= self.time_ms) {
             self.need_settled()?;
         }
@@ -84,38 +92,42 @@ impl Frozen {
     ///
     /// # Errors
     /// Errors of the table. [`Error::Conflict`] for [`Flaw::Unsettled`].
-    pub fn stored(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.read(key, |value, _| value.to_vec())
+    pub fn stored(&self, table: &CaskTable, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.read(table, key, |value, _| value.to_vec())
     }
 
     /// Returns when the value of a key expires, or `None` if there is no value.
     ///
     /// # Errors
     /// As [`Frozen::stored`].
-    pub fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>, Error> {
+    pub fn expiry(&self, table: &CaskTable, key: &[u8]) -> Result<Option<Expiry>, Error> {
         let at = |deadline_ms: u64| {
             let left = Duration::from_millis(deadline_ms.saturating_sub(self.time_ms).max(1));
             Expiry::At { deadline_ms, left }
         };
-        self.read(key, |_, deadline_ms| deadline_ms.map_or(Expiry::Never, at))
+        self.read(table, key, |_, deadline_ms| deadline_ms.map_or(Expiry::Never, at))
     }
 
     /// Number of keys.
     ///
     /// # Errors
     /// As [`Frozen::stored`].
-    pub fn len(&self) -> Result<u64, Error> {
+    pub fn len(&self, table: &CaskTable) -> Result<u64, Error> {
         self.need_settled()?;
-        self.note(self.table.len())
+        self.note(table.at(&self.snapshot).len())
     }
 
     /// Calls `f` with each key until it returns false.
     ///
     /// # Errors
     /// As [`Frozen::stored`].
-    pub fn for_each_key(&self, mut f: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
+    pub fn for_each_key(
+        &self,
+        table: &CaskTable,
+        mut f: impl FnMut(&[u8]) -> bool,
+    ) -> Result<(), Error> {
         self.need_settled()?;
-        let mut records = self.table.iter();
+        let mut records = table.at(&self.snapshot).iter();
         while self.note(records.next_key())?.is_some_and(|key| f(&key)) {}
         Ok(())
     }
@@ -126,26 +138,26 @@ impl Frozen {
     /// As [`Frozen::stored`].
     pub fn page(
         &self,
-        keyspace: &Keyspace,
+        table: &Table,
         cursor: u64,
         count: usize,
     ) -> Result<(Vec<Vec<u8>>, u64), Error> {
         self.need_settled()?;
-        self.note(keyspace.pages().page(cursor, count))
+        self.note(table.pages.page(cursor, count))
     }
 
     /// Returns a random key.
     ///
     /// # Errors
     /// As [`Frozen::stored`].
-    pub fn random_key(&self, keyspace: &Keyspace) -> Result<Option<Vec<u8>>, Error> {
+    pub fn random_key(&self, table: &CaskTable) -> Result<Option<Vec<u8>>, Error> {
         for _ in 0..DRAWS {
-            let Some(key) = self.note(keyspace.table().random_key())? else { break };
-            if self.expiry(&key)?.is_some() {
+            let Some(key) = self.note(table.random_key())? else { break };
+            if self.expiry(table, &key)?.is_some() {
                 return Ok(Some(key));
             }
         }
         self.need_settled()?;
-        self.note(self.table.iter().next_key())
+        self.note(table.at(&self.snapshot).iter().next_key())
     }
 }

@@ -1,10 +1,12 @@
 //! `maxmemory` and `maxmemory-policy`: the size limit of the served keys, and the eviction policy.
 //!
-//! The table evicts keys by itself. Commands that need memory are refused under `noeviction`, or when the policy finds
+//! Each table evicts keys by itself, when it exceeds its share of the limit. Parts are never evicted: they count towards the
+//! shares, and the sweeper deletes them after their heads. Commands that need memory are refused under `noeviction`, or when the policy finds
 //! no key to evict.
 
+use crate::keyspace::Keyspace;
 use parking_lot::Mutex;
-use slotcask::{CaskTable, Eviction};
+use slotcask::Eviction;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -87,46 +89,59 @@ impl MaxMemory {
     }
 
     /// Changes the maximum size of the keys.
-    pub fn set_size(&self, size: u64, table: &CaskTable) {
+    pub fn set_size(&self, size: u64, keyspace: &Keyspace) {
         self.size.store(size, Ordering::Relaxed);
-        self.apply(table, None);
+        self.apply(keyspace, false);
     }
 
     /// Changes the policy. If `maxmemory` is not set, a table that was created as a cache keeps its own maximum size.
-    pub fn set_policy(&self, policy: Policy, table: &CaskTable) {
+    pub fn set_policy(&self, policy: Policy, keyspace: &Keyspace) {
         *self.policy.lock() = policy;
-        self.apply(table, table.limits().size_max);
+        self.apply(keyspace, true);
     }
 
-    /// Applies the settings to the table of a new role. A table that was created as a cache keeps its own limits unless
-    /// `maxmemory` is set.
-    pub fn begin(&self, table: &CaskTable) {
+    /// Gives each table its share of `maxmemory`, if that is set. Call it several times a second, while no parts wait for the
+    /// sweeper.
+    pub fn divide(&self, keyspace: &Keyspace) {
         if self.size() > 0 {
-            self.apply(table, None);
+            self.apply(keyspace, false);
         }
     }
 
-    /// Sets the table's limits. `own` is the maximum size to use if `maxmemory` is not set.
-    fn apply(&self, table: &CaskTable, own: Option<u64>) {
-        let (Policy(eviction), before) = (self.policy(), table.limits());
-        let mut limits = before;
-        limits.size_max = match self.size() {
-            0 => own,
-            size => eviction.and(Some(size)),
-        };
-        limits.eviction = eviction.unwrap_or_default();
-        if limits != before {
-            table.set_limits(limits);
+    /// Sets the limits of the tables. Each may fill the free room, or must shrink in proportion to the excess. Without
+    /// `maxmemory`, they lose their limits unless `keeps_own` is set.
+    fn apply(&self, keyspace: &Keyspace, keeps_own: bool) {
+        let policy = self.policy.lock();
+        let (Policy(eviction), max) = (*policy, self.size());
+        let sizes: Vec<_> = keyspace.databases().map(|(_, table)| (table, table.size())).collect();
+        let all = sizes.iter().map(|(_, size)| size).sum::<u64>() + keyspace.size_of_parts();
+        for (table, size) in sizes {
+            let share = match max.checked_sub(all) {
+                Some(free) => size + free,
+                None if size == 0 => max,
+                None => (u128::from(size) * u128::from(max) / u128::from(all)) as u64,
+            };
+            let mut limits = table.limits();
+            limits.size_max = match max {
+                0 => limits.size_max.filter(|_| keeps_own),
+                _ => eviction.and(Some(share.max(1))),
+            };
+            limits.eviction = eviction.unwrap_or_default();
+            if limits != table.limits() {
+                table.set_limits(limits);
+            }
         }
     }
 
     /// Returns whether the keys exceed the limit and none may be evicted.
-    pub fn is_exceeded(&self, table: &CaskTable) -> bool {
+    pub fn is_exceeded(&self, keyspace: &Keyspace) -> bool {
         let max = self.size();
+        let is_stuck = || keyspace.databases().all(|(_, it)| it.is_empty() || !it.make_room());
         // A limit below the smallest row leaves no room in an empty table either.
         max > 0
-            && table.size().max(ROW_MIN) > max
-            && (self.policy().0.is_none() || !table.make_room())
+            && keyspace.size().max(ROW_MIN) > max
+            && (self.policy().0.is_none()
+                || keyspace.databases().any(|(_, it)| !it.is_empty()) && is_stuck())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The served keys: a cask table.
+//! The served keys: a cask table for each database, and one for the parts of large values.
 //!
 //! Writes are buffered, so calls return once a write is accepted. [`Touched`] lists the shards that must be synced
 //! before the answer is sent.
@@ -7,24 +7,45 @@
 //! writers only if it conflicts repeatedly or reads all keys.
 
 pub mod absent;
+pub mod build;
 pub mod frozen;
 pub mod maxmemory;
+pub mod owners;
+pub mod sweeper;
+pub mod tables;
 pub mod view;
 
 use crate::keyspace::absent::AbsentKeys;
+use crate::keyspace::owners::Owners;
+use crate::keyspace::tables::{Mapping, Slot, Table};
 use crate::lanes::may_block;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use slotcask::{CaskTable, Error, Expiry, KeyPages, Placement, Store, WriteOptions};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use slotcask::{CaskTable, Error, Expiry, Placement, Store, WriteOptions};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The table, and the lock that excludes writers.
+/// Maximum bytes of a transaction that fits into an entry of a cluster's log.
+const ENTRY_MAX: usize = 23 << 20;
+
+/// Number of writes after a conflict that take turns.
+const TURNS: u32 = 4096;
+
+/// The tables, and the lock that excludes writers.
 #[derive(Debug)]
 pub struct Keyspace {
     store: Store,
-    table: CaskTable,
-    pages: KeyPages,
+    /// By [`Slot`].
+    tables: [OnceLock<Table>; Slot::COUNT],
+    names: Vec<String>,
+    /// No leader and no cluster writes the store, so `tables` and `mapping` are always current.
+    is_sole_writer: bool,
+    mapping: AtomicU64,
+    pub(crate) owners: Arc<Owners>,
+    /// Views record keyspace events.
+    pub(crate) wants_events: AtomicBool,
+    /// Held during the short writes that take turns, and the number of writes that still have to.
+    turn: (Mutex<()>, AtomicU32),
     /// The shard that holds all keys; `None` if they are spread over several.
     pub only_shard: Option<u32>,
     /// Shared during each commit, exclusive during the evaluations that exclude other writers.
@@ -161,10 +182,19 @@ impl Keyspace {
             Placement::Pinned(shard) => Some(u32::from(shard)),
             _ => (store.shard_count() == 1).then_some(0),
         };
+        let slots = Slot::all_of_keys().chain([Slot::PARTS, Slot::META]);
+        let names = slots.map(|slot| slot.name(table.name())).collect();
+        let mut tables = [const { OnceLock::new() }; Slot::COUNT];
+        tables[0] = Table::new(table).into();
         Self {
             store,
-            pages: table.key_pages(),
-            table,
+            tables,
+            names,
+            is_sole_writer: false,
+            mapping: Mapping::INITIAL.0.into(),
+            owners: Arc::default(),
+            wants_events: false.into(),
+            turn: Default::default(),
             only_shard,
             writers: RwLock::new(()),
             publishers: Mutex::new(()),
@@ -174,45 +204,40 @@ impl Keyspace {
         }
     }
 
-    /// Calls `f` with the value of a key.
-    ///
-    /// # Errors
-    /// Errors of the table.
-    pub fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Error> {
-        if may_block() {
-            return self.table.get_with(key, f);
-        }
-        self.table.get_cached_with(key, f)?.ok_or(Error::WouldBlock)
-    }
-
-    /// Returns when the value of a key expires, or `None` if there is no value.
-    ///
-    /// # Errors
-    /// Errors of the table.
-    pub fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>, Error> {
-        self.check_cached(key)?;
-        self.table.expiry(key)
+    /// Returns a table that was found or created before.
+    pub(crate) fn existing(&self, slot: Slot) -> Result<&Table, Error> {
+        let missing = || Error::NoSuchTable { table: slot.name(self.table().name()) };
+        self.find(slot)?.ok_or_else(missing)
     }
 
     /// Returns the version of a key, which each write changes; `None` if there is no value.
-    ///
-    /// # Errors
-    /// Errors of the table.
-    pub fn version(&self, key: &[u8]) -> Result<Option<u64>, Error> {
-        self.check_cached(key)?;
-        self.table.version(key)
+    pub(crate) fn version(&self, slot: Slot, key: &[u8]) -> Result<Option<u64>, Error> {
+        let Some(table) = self.find(slot)? else { return Ok(None) };
+        table.check_cached(key)?;
+        table.cask.version(key)
     }
 
-    /// Returns [`Error::WouldBlock`] if the value of a key is not in memory and this thread must not wait for the disk.
-    /// Nothing is written before the commit, so the command can run again on another thread.
-    ///
-    /// # Errors
-    /// [`Error::WouldBlock`], and errors of the table.
-    pub fn check_cached(&self, key: &[u8]) -> Result<(), Error> {
-        if may_block() || self.table.get_cached_with(key, |_| ())?.is_some() {
-            return Ok(());
+    /// Maximum bytes of the records of a transaction, on a single server and in a cluster.
+    pub(crate) fn transaction_max(&self) -> usize {
+        self.store.batch_len_max().min(ENTRY_MAX)
+    }
+
+    /// Notes that a write has met a conflict. The next writes then take turns, which costs less than further conflicts: all
+    /// writers of a collection change its head.
+    pub(crate) fn note_conflict(&self) {
+        self.turn.1.store(TURNS, Ordering::Relaxed);
+    }
+
+    /// Waits for the turn of a short write, if there was a conflict lately.
+    #[inline]
+    pub(crate) fn take_turn(&self, is_wanted: impl FnOnce() -> bool) -> Option<MutexGuard<'_, ()>> {
+        let (turn, left) = &self.turn;
+        if left.load(Ordering::Relaxed) == 0 || may_block() || !is_wanted() {
+            return None;
         }
-        Err(Error::WouldBlock)
+        let guard = turn.lock();
+        left.store(left.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
+        Some(guard)
     }
 
     /// The shard of a key.
@@ -287,27 +312,9 @@ impl Keyspace {
         self.spreading.load(Ordering::SeqCst) > 0
     }
 
-    /// Number of keys.
-    pub(crate) fn len(&self) -> u64 {
-        self.table.len()
-    }
-
-    /// Access to the keys in pages, for `SCAN`.
-    pub const fn pages(&self) -> &KeyPages {
-        &self.pages
-    }
-
-    /// Deletes all keys durably.
-    ///
-    /// # Errors
-    /// Errors of the store.
-    pub fn clear(&self) -> Result<(), Error> {
-        self.store.clear_table(self.table.name())
-    }
-
-    /// The table.
-    pub const fn table(&self) -> &CaskTable {
-        &self.table
+    /// The first table, after which the others are named.
+    pub fn table(&self) -> &CaskTable {
+        &self.tables[0].get().expect("the first table exists from the start").cask
     }
 
     /// The store.

@@ -12,19 +12,30 @@
 //! A long script reads a snapshot too, without locking out anyone. Its reads are validated only if both the script and
 //! another client have written, so expiry alone never repeats it.
 
+mod commit;
+mod databases;
 mod listing;
 mod marks;
+mod parts;
+mod sweep;
 
-use crate::effects::Effects;
+pub use sweep::Sweep;
+
+use crate::effects::{Effects, Event};
+use crate::error::CommandError;
 use crate::keyspace::absent::AbsentKey;
+use crate::keyspace::build::Build;
 use crate::keyspace::frozen::Frozen;
+use crate::keyspace::owners::Hint;
+use crate::keyspace::tables::{Mapping, Slot, Slots};
 use crate::keyspace::{Keyspace, Quiet, Touched, Until};
-use crate::types::value::{ListWrite, encode_string};
-use slotcask::{Batch, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
-use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use crate::types::value::encode_string;
+use slotcask::{CaskTable, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
+use std::cell::{Cell, OnceCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The reads and pending writes of a command, transaction or script.
 #[derive(Default)]
@@ -33,15 +44,27 @@ pub struct Evaluation {
     written: Touched,
     /// Reads and writes by shard.
     parts: Vec<Part>,
-    /// `Some` if all keys are cleared before the writes. It holds the keys written after the clear.
-    cleared: Cleared,
-    /// `parts`, `cleared` and `cleared_size` as they were before each clear, for [`View::undo`].
-    before_clears: Vec<(Vec<Part>, Cleared, usize)>,
-    /// Bytes of the writes in `before_clears`.
-    cleared_size: usize,
-    /// The written keys. Built at the first listing and then kept up to date, so that a loop of `SCAN` and `DEL` takes
-    /// linear time.
-    own: OnceCell<listing::OwnKeys>,
+    /// The selected database.
+    db: u8,
+    /// The map of databases as it was read.
+    mapping: Cell<Option<Mapping>>,
+    /// The map after a pending `SWAPDB`.
+    swapped: Option<Mapping>,
+    /// Tables that a read found missing.
+    missing: Cell<Slots>,
+    /// Tables that this evaluation has created.
+    created: Slots,
+    /// Tables that the commit clears before its writes.
+    cleared: Slots,
+    /// Tables with writes.
+    staged: Slots,
+    /// The written keys by table. Built at the first listing and then kept up to date, so that a loop of `SCAN` and `DEL`
+    /// takes linear time.
+    own: BTreeMap<Slot, listing::OwnKeys>,
+    builds: Vec<Arc<Build>>,
+    hints: Vec<Hint>,
+    /// Keyspace events, in the order of the writes.
+    events: Vec<Event>,
     scope: Scope,
     /// True if other writers are locked out until the commit, so that reads need no validation.
     is_exclusive: bool,
@@ -64,9 +87,6 @@ pub struct Evaluation {
     frozen: Option<Rc<Frozen>>,
 }
 
-/// The keys written after a clear; `None` if there was no clear.
-type Cleared = Option<BTreeSet<Vec<u8>>>;
-
 /// The commands that an evaluation covers.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
@@ -83,7 +103,8 @@ pub enum Scope {
 #[derive(Debug)]
 struct Part {
     shard: u32,
-    transaction: Transaction,
+    /// Open collections share it, to read their pending parts.
+    transaction: Rc<Transaction>,
     has_reads: bool,
     has_writes: bool,
     has_deletes: bool,
@@ -106,10 +127,10 @@ impl<'a> View<'a> {
         View { keyspace: self.keyspace, evaluation: self.evaluation }
     }
 
-    /// Discards all reads and writes. If `is_exclusive` is set, the caller must lock out other writers until the
-    /// commit.
-    pub fn restart(&mut self, scope: Scope, is_exclusive: bool) {
-        *self.evaluation = Evaluation { scope, is_exclusive, ..Evaluation::default() };
+    /// Discards all reads and writes, and selects a database. If `is_exclusive` is set, the caller must lock out other
+    /// writers until the commit.
+    pub fn restart(&mut self, db: u8, scope: Scope, is_exclusive: bool) {
+        *self.evaluation = Evaluation { db, scope, is_exclusive, ..Evaluation::default() };
     }
 
     /// Marks the evaluation as a transaction or script, whose commands take effect together. `is_write` tells whether
@@ -159,17 +180,50 @@ impl<'a> View<'a> {
         self.evaluation.scope == Scope::Transaction
     }
 
+    /// Returns whether all reads belong to one state. Otherwise a part may be newer than its head.
+    fn is_stable(&self) -> bool {
+        let Evaluation { is_exclusive, quiet, frozen, .. } = &*self.evaluation;
+        *is_exclusive || frozen.is_some() || quiet.is_some()
+    }
+
+    /// The time of the evaluation, in milliseconds since 1970. In a cluster, it is the cluster's time.
+    pub fn now_ms(&mut self) -> Result<u64, Error> {
+        if let Some(frozen) = &self.evaluation.frozen {
+            return Ok(frozen.time_ms());
+        }
+        let past = self.snapshot()?.map(|snapshot| self.keyspace.table().at(snapshot));
+        if self.evaluation.now_ms.is_none() {
+            self.keyspace.store().begin_at(&mut self.evaluation.now_ms, past)?;
+        }
+        Ok(self.evaluation.now_ms.unwrap_or_default())
+    }
+
+    /// Records a keyspace event for a key of the selected database. `class` is its letter in `notify-keyspace-events`.
+    #[inline]
+    pub fn notify(&mut self, class: u8, name: &'static str, key: &[u8]) {
+        if self.keyspace.wants_events.load(Ordering::Relaxed) {
+            self.evaluation.events.push(Event { db: self.db(), class, name, key: key.to_vec() });
+        }
+    }
+
+    /// Records that the clients which wait for a key of the selected database must wake up.
+    pub fn wake(&mut self, key: &[u8]) -> Result<(), CommandError> {
+        self.evaluation.effects.wake(self.evaluation.db, key)
+    }
+
     /// Calls `f` with the bytes that the table has for a key.
     ///
     /// # Errors
     /// Errors of the table.
+    #[inline]
     pub fn stored_with<T>(
         &mut self,
         key: &[u8],
         f: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, Error> {
         if self.evaluation.scope == Scope::Read {
-            return self.read_directly(|keyspace| keyspace.get_with(key, f));
+            let Some(table) = self.readable(self.slot()?)? else { return Ok(None) };
+            return at_one_time(&mut self.evaluation.now_ms, || table.get_with(key, f));
         }
         Ok(self.stored(key)?.map(|value| f(&value)))
     }
@@ -179,17 +233,21 @@ impl<'a> View<'a> {
     /// # Errors
     /// Errors of the table.
     pub fn stored(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.stored_in(self.slot()?, key)
+    }
+
+    fn stored_in(&mut self, slot: Slot, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        let Some(table) = self.readable(slot)? else { return Ok(None) };
         if self.evaluation.scope == Scope::Read {
-            return self.read_directly(|keyspace| keyspace.get_with(key, <[u8]>::to_vec));
+            return at_one_time(&mut self.evaluation.now_ms, || {
+                table.get_with(key, <[u8]>::to_vec)
+            });
         }
         if let Some(frozen) = &self.evaluation.frozen {
-            return frozen.stored(key);
+            return frozen.stored(&table.cask, key);
         }
-        let table = self.keyspace.table();
-        match self.read(key)? {
-            Some(transaction) => {
-                transaction.get(table, key).map_err(|error| self.repeat_if_over(error))
-            }
+        match self.read(slot, key)? {
+            Some(pending) => pending.get(&table.cask, key).map_err(|it| self.repeat_if_over(it)),
             None => Ok(None),
         }
     }
@@ -200,7 +258,7 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn exists(&mut self, key: &[u8]) -> Result<bool, Error> {
         if self.evaluation.scope == Scope::Read {
-            return self.read_directly(|keyspace| Ok(keyspace.get_with(key, |_| ())?.is_some()));
+            return Ok(self.stored_with(key, |_| ())?.is_some());
         }
         self.expiry(key).map(|expiry| expiry.is_some())
     }
@@ -210,17 +268,17 @@ impl<'a> View<'a> {
     /// # Errors
     /// Errors of the table.
     pub fn expiry(&mut self, key: &[u8]) -> Result<Option<Expiry>, Error> {
+        let slot = self.slot()?;
+        let Some(table) = self.readable(slot)? else { return Ok(None) };
         if self.evaluation.scope == Scope::Read {
-            return self.read_directly(|keyspace| keyspace.expiry(key));
+            let read = || table.check_cached(key).and_then(|()| table.cask.expiry(key));
+            return at_one_time(&mut self.evaluation.now_ms, read);
         }
         if let Some(frozen) = &self.evaluation.frozen {
-            return frozen.expiry(key);
+            return frozen.expiry(&table.cask, key);
         }
-        let table = self.keyspace.table();
-        match self.read(key)? {
-            Some(transaction) => {
-                transaction.expiry(table, key).map_err(|error| self.repeat_if_over(error))
-            }
+        match self.read(slot, key)? {
+            Some(pending) => pending.expiry(&table.cask, key).map_err(|it| self.repeat_if_over(it)),
             None => Ok(None),
         }
     }
@@ -231,7 +289,7 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn version(&mut self, key: &[u8]) -> Result<Option<u64>, Error> {
         self.expiry(key)?;
-        self.keyspace.version(key)
+        self.keyspace.version(self.slot()?, key)
     }
 
     /// Makes the commit fail if another client has put this watched key, which was missing.
@@ -243,9 +301,14 @@ impl<'a> View<'a> {
     ///
     /// # Errors
     /// Errors of the table.
-    pub fn put_stored(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), Error> {
-        match self.stage(key, value, &until.options()) {
-            Err(Error::Deadline { .. }) => self.delete(key).map(drop),
+    pub fn put_stored(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        until: Until,
+    ) -> Result<(), CommandError> {
+        match self.stage(self.slot()?, key, Some((value, until.options()))) {
+            Err(CommandError::Store(Error::Deadline { .. })) => self.delete(key).map(drop),
             result => result,
         }
     }
@@ -255,93 +318,81 @@ impl<'a> View<'a> {
     ///
     /// # Errors
     /// As [`View::put`]. [`Error::WouldBlock`] as for [`View::commit`].
-    pub fn put_last(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), Error> {
-        let Evaluation { parts, scope, is_exclusive, .. } = &*self.evaluation;
-        let is_alone = *scope == Scope::Command && parts.is_empty() && !*is_exclusive;
+    pub fn put_last(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), CommandError> {
+        let (keyspace, evaluation) = (self.keyspace, &mut *self.evaluation);
+        let is_alone = evaluation.scope == Scope::Command
+            && evaluation.parts.is_empty()
+            && evaluation.missing.get().is_empty()
+            && evaluation.events.is_empty()
+            && !evaluation.is_exclusive;
         // An absolute expiry time may have passed, in which case `put` deletes the key.
-        if !is_alone || matches!(until, Until::At(_)) {
-            return self.put_stored(key, &encode_string(value), until);
+        if is_alone && !matches!(until, Until::At(_)) {
+            let _joined = keyspace.join_writers()?;
+            let slot = keyspace.mapping()?.slot(evaluation.db);
+            if let Some(table) = keyspace.find(slot)? {
+                let _writing = keyspace.writing();
+                keyspace.absent.count(slot, key);
+                evaluation.written.add(keyspace.shard_of(key));
+                return Ok(table.cask.put_with(key, encode_string(value), &until.options())?);
+            }
         }
-        let keyspace = self.keyspace;
-        let _joined = keyspace.join_writers()?;
-        let _writing = keyspace.writing();
-        keyspace.absent.count(key);
-        self.evaluation.written.add(keyspace.shard_of(key));
-        keyspace.table().put_with(key, encode_string(value), &until.options())
+        self.put_stored(key, &encode_string(value), until)
     }
 
     /// Replaces the bytes of a key, and keeps its expiry time.
     ///
     /// # Errors
     /// Errors of the table.
-    pub fn replace_stored(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
-        if self.evaluation.has_removed(key) {
+    pub fn replace_stored(&mut self, key: &[u8], value: &[u8]) -> Result<(), CommandError> {
+        let slot = self.slot()?;
+        let table = self.writable(slot)?;
+        if self.has_removed(slot, &table.cask, key) {
             return self.put_stored(key, value, Until::Forever);
         }
         if self.evaluation.quiet.is_some() {
             // The expiry time comes from the snapshot, and another writer may change it.
             self.expiry(key)?;
         }
-        let staged = self.stage(key, value, &WriteOptions::new().keep_ttl());
-        staged.map_err(|error| self.repeat_if_over(error))?;
+        self.stage(slot, key, Some((value, WriteOptions::new().keep_ttl())))?;
         // Keeping the expiry time counts as a read, which the commit must validate.
         self.part(key)?.has_reads = true;
         Ok(())
-    }
-
-    /// Changes the expiry time of a key that has a value. If the new time has passed, the key is deleted.
-    ///
-    /// # Errors
-    /// Errors of the table.
-    pub fn expire(&mut self, key: &[u8], until: Until) -> Result<(), Error> {
-        match self.stored(key)? {
-            Some(mut value) => {
-                let command =
-                    if until == Until::Forever { ListWrite::Persist } else { ListWrite::Expire };
-                command.note(&mut value);
-                self.put_stored(key, &value, until)
-            }
-            None => Ok(()),
-        }
     }
 
     /// Deletes a key. Returns whether it existed.
     ///
     /// # Errors
     /// Errors of the table.
-    pub fn delete(&mut self, key: &[u8]) -> Result<bool, Error> {
+    pub fn delete(&mut self, key: &[u8]) -> Result<bool, CommandError> {
         match self.exists(key) {
             // A damaged value may be deleted, just as it may be overwritten.
             Ok(true) | Err(Error::Corrupt { .. }) => {}
-            other => return other,
+            other => return Ok(other?),
         }
-        let table = self.keyspace.table();
-        let part = self.part(key)?;
-        let staged = part.transaction.delete(table, key);
-        part.has_writes |= staged.is_ok();
-        part.has_deletes = true;
-        self.count_write(staged)?;
-        self.note_own(key, false);
-        Ok(true)
+        self.stage(self.slot()?, key, None).map(|()| true)
     }
 
-    fn stage(&mut self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<(), Error> {
-        let table = self.keyspace.table();
+    /// Adds a put, or a delete if there is no value.
+    fn stage(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        value: Option<(&[u8], WriteOptions)>,
+    ) -> Result<(), CommandError> {
+        let table = &self.writable(slot)?.cask;
         let part = self.part(key)?;
-        let staged = part.transaction.put_with(table, key, value, options);
+        let staged = match &value {
+            Some((value, options)) => part.transaction.put_with(table, key, *value, options),
+            None => part.transaction.delete(table, key),
+        };
         part.has_writes |= staged.is_ok();
-        self.count_write(staged)?;
-        self.note_own(key, true);
-        if let Some(written) = &mut self.evaluation.cleared {
-            written.insert(key.to_vec());
+        part.has_deletes |= value.is_none();
+        self.count_write(staged).map_err(|error| self.repeat_if_over(error))?;
+        self.evaluation.staged.add(slot);
+        if let Some(own) = self.evaluation.own.get_mut(&slot) {
+            own.insert(key.to_vec(), value.is_some());
         }
         Ok(())
-    }
-
-    /// Reads the table at the time of the evaluation, without validation at the commit.
-    #[inline]
-    fn read_directly<T>(&mut self, read: impl FnOnce(&Keyspace) -> T) -> T {
-        at_one_time(&mut self.evaluation.now_ms, || read(self.keyspace))
     }
 
     /// Returns the snapshot of a long script or an exclusive evaluation, and `None` for any other.
@@ -355,14 +406,22 @@ impl<'a> View<'a> {
     }
 
     /// Returns the transaction in which to read a key, or `None` if a pending clear has removed the key.
-    fn read(&mut self, key: &[u8]) -> Result<Option<&Transaction>, Error> {
-        if self.evaluation.has_removed(key) {
+    fn read(&mut self, slot: Slot, key: &[u8]) -> Result<Option<&Transaction>, Error> {
+        let table = self.keyspace.existing(slot)?;
+        if self.has_removed(slot, &table.cask, key) {
             return Ok(None);
         }
-        self.keyspace.check_cached(key)?;
+        table.check_cached(key)?;
         let part = self.part(key)?;
         part.has_reads = true;
         Ok(Some(&part.transaction))
+    }
+
+    /// Returns whether the evaluation has cleared or created the table, and has not written the key since.
+    fn has_removed(&self, slot: Slot, table: &CaskTable, key: &[u8]) -> bool {
+        let has_write =
+            |it: &Part| it.transaction.with_backend(|all| all.staged(table, key).is_some());
+        self.evaluation.is_emptied(slot) && !self.evaluation.parts.iter().any(has_write)
     }
 
     /// Returns the part for the shard of a key.
@@ -376,125 +435,22 @@ impl<'a> View<'a> {
         if let (Scope::Transaction, Some(first)) = (scope, parts.first()) {
             return Err(Error::BatchOverShards { first: first.shard, second: shard });
         }
-        let transaction = self.keyspace.store().begin_at(now_ms, past)?;
+        let transaction = Rc::new(self.keyspace.store().begin_at(now_ms, past)?);
         let (has_reads, has_writes, has_deletes) = (false, false, false);
         parts.push(Part { shard, transaction, has_reads, has_writes, has_deletes });
         let last = parts.len() - 1;
         Ok(&mut parts[last])
     }
-
-    /// Applies all writes together, then calls `deliver`. Returns the shards that must be synced before the
-    /// answer is sent. Returns `None` and writes nothing if another writer has changed a key that was read.
-    ///
-    /// Writes to several shards are atomic on each shard. Other commands see them all at once, but a crash may keep
-    /// only some shards' writes.
-    ///
-    /// # Errors
-    /// Errors of the table. [`Error::Conflict`] if the evaluation must be repeated with other writers locked out.
-    /// [`Error::WouldBlock`] if another evaluation has locked out writers, and this thread must not wait.
-    pub fn commit(
-        &mut self,
-        is_write: bool,
-        deliver: impl FnOnce(Effects),
-    ) -> Result<Option<Touched>, Error> {
-        // Release the snapshot, or the commit would keep old rows for it.
-        self.evaluation.snapshot.take();
-        let Evaluation { parts, cleared, absent, effects, written, .. } = &*self.evaluation;
-        // A plain `SET` has already written its value.
-        if parts.is_empty() && cleared.is_none() && absent.is_empty() && effects.is_empty() {
-            return Ok(Some(*written));
-        }
-        let evaluation = std::mem::take(&mut *self.evaluation);
-        let mut shards = evaluation.written;
-        if evaluation.cleared.is_some() {
-            // A clear is durable at once, but followers must confirm it on every shard.
-            shards = Touched::all(self.keyspace.store().shard_count());
-        }
-        // Even a write command that changed nothing has an answer that depends on its reads, so sync their shards too.
-        if is_write || evaluation.has_write_commands {
-            evaluation.parts.iter().for_each(|part| shards.add(part.shard));
-        }
-        Ok(self.apply(evaluation, deliver)?.then_some(shards))
-    }
-
-    fn apply(&self, evaluation: Evaluation, deliver: impl FnOnce(Effects)) -> Result<bool, Error> {
-        let Evaluation { mut parts, cleared, is_exclusive, absent, effects, quiet, .. } =
-            evaluation;
-        let written = parts.iter().filter(|part| part.has_writes).count();
-        let has_writes = cleared.is_some() || written > 0;
-        let (keyspace, store) = (self.keyspace, self.keyspace.store());
-        if quiet.is_some() && !has_writes && effects.is_empty() {
-            // All reads belong to the moment of the snapshot.
-            return Ok(true);
-        }
-        // If no other client has written since the snapshot, the evaluation was as good as exclusive.
-        let alone = quiet.map(|quiet| keyspace.exclude_if_quiet(quiet)).transpose()?.flatten();
-        let is_exclusive = is_exclusive || alone.is_some();
-        let excludes = !absent.is_empty() && !is_exclusive;
-        let joins = has_writes && !is_exclusive && !excludes;
-        let _excluded = excludes.then(|| keyspace.exclude_writers()).transpose()?;
-        let _joined = joins.then(|| keyspace.join_writers()).transpose()?;
-        let _writing = has_writes.then(|| keyspace.writing());
-        let is_announced = has_writes && !effects.is_empty();
-        let _in_order = is_announced.then(|| keyspace.order_messages()).transpose()?;
-        if absent.iter().any(|key| key.was_put(&keyspace.absent)) {
-            return Ok(false);
-        }
-        self.count_puts(&parts);
-        let _spread = (cleared.is_some() || written > 1).then(|| keyspace.spread());
-        // Reads of several shards are consistent only if no multi-shard commit is in progress and the validation below
-        // succeeds.
-        if !has_writes && !is_exclusive && parts.len() > 1 && keyspace.is_spreading() {
-            return Ok(false);
-        }
-        if cleared.is_some() {
-            // Check the size first: the clear cannot be undone if the writes after it are refused.
-            let sizes = parts.iter().map(|part| part.transaction.with_backend(|all| all.size()));
-            let size = sizes.sum();
-            if size > store.batch_len_max() {
-                return Err(Error::BatchTooLarge { found: size, max: store.batch_len_max() });
-            }
-            keyspace.clear()?;
-        }
-        // Commit deletes last. If a rename's target shard refuses the value, the old key then still has it.
-        parts.sort_by_key(|part| part.has_deletes);
-        if is_exclusive {
-            let written = parts.into_iter().filter(|part| part.has_writes);
-            written.map(|part| Batch::from(part.transaction)).try_for_each(Batch::commit)?;
-        } else {
-            // A conflict on one shard cannot undo the writes to another, so rerun with other writers locked out.
-            if has_writes && parts.len() > 1 && parts.iter().any(|part| part.has_reads) {
-                return Err(Error::Conflict);
-            }
-            for part in parts {
-                if !store.commit(part.transaction)? {
-                    return Ok(false);
-                }
-            }
-        }
-        deliver(effects);
-        Ok(true)
-    }
-
-    /// Counts the puts of keys that were watched without a value.
-    fn count_puts(&self, parts: &[Part]) {
-        let (keyspace, absent) = (self.keyspace, &self.keyspace.absent);
-        if absent.is_empty() {
-            return;
-        }
-        let writes = parts.iter().flat_map(|part| part.transaction.writes(keyspace.table()));
-        writes.filter(|(_, value)| value.is_some()).for_each(|(key, _)| absent.count(&key));
-    }
 }
 
 impl Evaluation {
     /// Creates an evaluation whose commands read a snapshot, and must not write.
-    pub fn of_frozen(frozen: Rc<Frozen>) -> Self {
-        Self { frozen: Some(frozen), ..Self::default() }
+    pub fn of_frozen(frozen: Rc<Frozen>, db: u8) -> Self {
+        Self { db, frozen: Some(frozen), ..Self::default() }
     }
 
-    /// Returns whether a pending clear has removed the key.
-    fn has_removed(&self, key: &[u8]) -> bool {
-        self.cleared.as_ref().is_some_and(|written| !written.contains(key))
+    /// Returns whether the stored rows of a table do not count.
+    const fn is_emptied(&self, slot: Slot) -> bool {
+        self.cleared.has(slot) || self.created.has(slot)
     }
 }

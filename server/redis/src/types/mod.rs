@@ -1,5 +1,5 @@
 //! The types of values, and their bytes in the table. Types know no replies and no connections.
 
-pub mod lists;
+pub mod collections;
 pub mod strings;
 pub mod value;

@@ -1,20 +1,20 @@
-//! The two types of values, and their bytes in the table.
+//! The types of values, and their bytes in the table.
 //!
 //! | value | bytes |
 //! | --- | --- |
 //! | string | the string |
 //! | string that begins with [`MARK`] | the mark, 0, the string |
-//! | list | the mark, the [`ListWrite`] that wrote it, then each item as its length (`u32`, little endian) and its bytes |
+//! | short list | the mark, the [`ListWrite`] that wrote it, then each item as its length (`u32`, little endian) and its bytes |
+//! | other collection, or string with parts | the mark, its [`Kind`], its head |
 //!
-//! The tags 1 to 63 belong to lists. Higher tags are reserved for further types, and commands refuse to read such a value.
-//!
-//! A list is stored as one value, so generic key commands, replication and eviction need not know the type. In return,
-//! each change writes the whole list, and [`LIST_MAX`] limits that cost.
+//! The tags 1 to 63 belong to short lists, which all releases with lists can read. Commands refuse to read a value with an
+//! unknown tag.
 
+use slotcask_collections::{Kind, Summary};
 use std::borrow::Cow;
 use std::fmt;
 
-/// Maximum size of a list in bytes, counting each item and its 4-byte length.
+/// Maximum size of a short list in bytes, counting each item and its 4-byte length.
 pub const LIST_MAX: usize = 64 << 10;
 
 /// Prefix of typed values. These random bytes are not valid UTF-8, so no text begins with them.
@@ -53,6 +53,21 @@ const NOTIFICATIONS: [(u8, &str); 11] = [
 ];
 
 impl ListWrite {
+    /// The command with the name of a keyspace event. Other changes count as `LSET`.
+    pub fn named(event: &str) -> Self {
+        match event {
+            "lpush" => Self::Lpush,
+            "rpush" => Self::Rpush,
+            "lpop" => Self::Lpop,
+            "rpop" => Self::Rpop,
+            "ltrim" => Self::Ltrim,
+            "lrem" => Self::Lrem,
+            "rename_to" => Self::RenameTo,
+            "copy_to" => Self::CopyTo,
+            _ => Self::Lset,
+        }
+    }
+
     /// Records this command in a stored list. Returns false, and changes nothing, for any other value.
     pub fn note(self, stored: &mut [u8]) -> bool {
         let is_list = matches!(Value::decode(stored), Value::List(_));
@@ -75,9 +90,11 @@ pub fn notification(stored: &[u8]) -> (u8, &'static [u8]) {
 pub enum Value<'a> {
     /// A string, without the mark.
     String(&'a [u8]),
-    /// A list.
+    /// A short list.
     List(Items<'a>),
-    /// A value with the mark that is neither a string nor a list. It can be deleted, replaced, copied and renamed.
+    /// The head of another collection, or of a long string.
+    Head(Kind, &'a [u8]),
+    /// A value with the mark that has none of these types. It can be deleted, replaced, copied and renamed.
     Unreadable(Unreadable),
 }
 
@@ -120,8 +137,19 @@ impl<'a> Value<'a> {
                     false => Self::Unreadable(Unreadable::List),
                 }
             }
-            Some([tag, ..]) => Self::Unreadable(Unreadable::Tag(*tag)),
+            Some([tag, head @ ..]) => match Kind::of(*tag) {
+                Some(kind) => Self::Head(kind, head),
+                None => Self::Unreadable(Unreadable::Tag(*tag)),
+            },
             None | Some([]) => Self::String(stored),
+        }
+    }
+
+    /// The id of the parts of a stored value; 0 if it has none.
+    pub fn id_of(stored: &[u8]) -> u64 {
+        match Value::decode(stored) {
+            Value::Head(_, head) => Summary::of(head).map_or(0, |summary| summary.id),
+            _ => 0,
         }
     }
 
@@ -130,6 +158,7 @@ impl<'a> Value<'a> {
         match self {
             Self::String(_) => "string",
             Self::List(_) => "list",
+            Self::Head(kind, _) => kind.name(),
             Self::Unreadable(_) => "unknown",
         }
     }
@@ -154,7 +183,15 @@ pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// Returns the bytes of a list for the table, or `None` if it exceeds [`LIST_MAX`].
+/// Returns the bytes before a head.
+pub fn begin_head(kind: Kind) -> Vec<u8> {
+    let mut stored = Vec::with_capacity(1024);
+    stored.extend_from_slice(MARK);
+    stored.push(kind as u8);
+    stored
+}
+
+/// Returns the bytes of a short list for the table, or `None` if it exceeds [`LIST_MAX`].
 pub fn encode_list<'a>(
     command: ListWrite,
     items: impl IntoIterator<Item = &'a [u8]>,
@@ -193,9 +230,9 @@ mod tests {
         for len in MARK.len() + 1..list.len() {
             assert_eq!(Value::decode(&list[..len]), Value::Unreadable(Unreadable::List));
         }
-        let mut future = [&MARK[..], b"\x40rest"].concat();
-        assert_eq!(Value::decode(&future), Value::Unreadable(Unreadable::Tag(0x40)));
-        assert!(!ListWrite::Expire.note(&mut future) && future[MARK.len()] == 0x40);
+        let mut future = [&MARK[..], b"\x7frest"].concat();
+        assert_eq!(Value::decode(&future), Value::Unreadable(Unreadable::Tag(0x7f)));
+        assert!(!ListWrite::Expire.note(&mut future) && future[MARK.len()] == 0x7f);
     }
 
     #[test]

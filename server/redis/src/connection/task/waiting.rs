@@ -65,6 +65,7 @@ impl Connection {
                 self.flow = Flow::Run;
                 return Poll::Ready(Ok(Event::Answered));
             };
+            replied.selected.inspect(|db| self.session.select(&self.client, *db));
             self.replies.begin();
             if !self.session.is_muted() {
                 self.replies.buffer().extend_from_slice(&replied.bytes);

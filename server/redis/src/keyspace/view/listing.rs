@@ -1,7 +1,9 @@
-//! Commands that list, count or clear all keys. Inside a transaction or script, they lock out other writers and see the
-//! pending writes.
+//! Commands that list, count or clear all keys of a database. Inside a transaction or script, they lock out other writers
+//! and see the pending writes.
 
 use super::{Scope, View};
+use crate::error::CommandError;
+use crate::keyspace::tables::{Slot, Table};
 use slotcask::{CaskTable, Error, Snapshot, TableView, at_one_time};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,55 +13,52 @@ const DRAWS: usize = 16;
 /// Number of times that a listing begins again because the table was cleared just as it began.
 const RESTARTS_MAX: usize = 8;
 
-/// Keys that a transaction or script has changed, and whether they have a value.
+/// Keys of a table that a transaction or script has changed, and whether they have a value.
 pub(super) type OwnKeys = BTreeMap<Vec<u8>, bool>;
 
+/// The keys of the selected database.
+struct Listing<'a> {
+    /// The stored keys; `None` if the table is missing, or the evaluation has cleared or created it.
+    table: Option<&'a Table>,
+    own: &'a OwnKeys,
+}
+
 impl View<'_> {
-    /// Returns the keys that the transaction or script itself has changed, and whether they have a value.
-    fn own_keys(&self) -> Result<&OwnKeys, Error> {
+    fn listing(&mut self) -> Result<Listing<'_>, Error> {
         static NONE: OwnKeys = BTreeMap::new();
-        if self.evaluation.scope != Scope::Transaction {
-            return Ok(&NONE);
+        let slot = self.slot()?;
+        if self.evaluation.scope == Scope::Transaction && self.evaluation.frozen.is_none() {
+            self.index_own_keys(slot)?;
         }
+        let table = self.readable(slot)?.filter(|_| !self.evaluation.is_emptied(slot));
+        Ok(Listing { table, own: self.evaluation.own.get(&slot).unwrap_or(&NONE) })
+    }
+
+    /// Builds the index of the keys that the transaction or script itself has changed in a table.
+    fn index_own_keys(&mut self, slot: Slot) -> Result<&mut OwnKeys, Error> {
         if !self.evaluation.is_exclusive {
             return Err(Error::Conflict);
         }
-        Ok(self.evaluation.own.get_or_init(|| {
-            let parts = self.evaluation.parts.iter();
-            let writes = parts.flat_map(|part| part.transaction.writes(self.keyspace.table()));
+        let (table, parts) = (self.keyspace.find(slot)?, &self.evaluation.parts);
+        Ok(self.evaluation.own.entry(slot).or_insert_with(|| {
+            let of_table = |it: &Table| parts.first().map(|part| part.transaction.writes(&it.cask));
+            let writes = table.and_then(of_table).into_iter().flatten();
             writes.map(|(key, value)| (key, value.is_some())).collect()
         }))
-    }
-
-    /// Returns the table at the snapshot of an exclusive evaluation.
-    fn past(&self) -> Result<Option<TableView<CaskTable>>, Error> {
-        Ok(self.snapshot()?.map(|snapshot| self.keyspace.table().at(snapshot)))
-    }
-
-    /// Reads the current keys. In an exclusive evaluation, their expiry is judged by the time of its snapshot.
-    fn read_keys<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-        at_one_time(&mut self.snapshot()?.map(Snapshot::now_ms), read)
-    }
-
-    /// Adds a write to the index of written keys, if a listing has already built that index.
-    pub(super) fn note_own(&mut self, key: &[u8], has_value: bool) {
-        if let Some(own) = self.evaluation.own.get_mut() {
-            own.insert(key.to_vec(), has_value);
-        }
     }
 
     /// Calls `f` with each key until it returns false.
     ///
     /// # Errors
     /// Errors of the table. [`Error::Conflict`] inside a transaction, if other writers are not excluded yet.
-    pub fn for_each_key(&self, mut f: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
-        if let Some(frozen) = &self.evaluation.frozen {
-            return frozen.for_each_key(f);
-        }
-        let own = self.own_keys()?;
-        if self.evaluation.cleared.is_none() {
-            let (past, table) = (self.past()?, self.keyspace.table());
-            let begin = || past.as_ref().map_or_else(|| table.iter(), |past| past.iter());
+    pub fn for_each_key(&mut self, mut f: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
+        let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
+        let Listing { table, own } = self.listing()?;
+        if let Some(Table { cask, .. }) = table {
+            if let Some(frozen) = frozen {
+                return frozen.for_each_key(cask, f);
+            }
+            let begin = || snapshot.as_ref().map_or_else(|| cask.iter(), |it| cask.at(it).iter());
             let (mut records, mut restarts) = (begin(), RESTARTS_MAX);
             loop {
                 match records.next_key() {
@@ -82,17 +81,18 @@ impl View<'_> {
     ///
     /// # Errors
     /// As [`View::for_each_key`].
-    pub fn page(&self, cursor: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64), Error> {
-        if let Some(frozen) = &self.evaluation.frozen {
-            return frozen.page(self.keyspace, cursor, count);
-        }
-        let own = self.own_keys()?;
-        let (mut keys, next) = match self.evaluation.cleared {
-            None => self.read_keys(|| self.keyspace.pages().page(cursor, count))?,
-            Some(_) => (Vec::new(), 0),
+    pub fn page(&mut self, cursor: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64), Error> {
+        let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
+        let Listing { table, own } = self.listing()?;
+        let (mut keys, next) = match (table, frozen) {
+            (Some(table), Some(frozen)) => return frozen.page(table, cursor, count),
+            (Some(table), None) => {
+                read_keys(snapshot.as_ref(), || table.pages.page(cursor, count))?
+            }
+            (None, _) => (Vec::new(), 0),
         };
-        if next == 0 && self.evaluation.cleared.is_none() {
-            self.add_removed(&mut keys)?;
+        if let (0, Some(Table { cask, .. }), Some(snapshot)) = (next, table, &snapshot) {
+            add_removed(cask, snapshot, &mut keys)?;
         }
         keys.retain(|key| !own.contains_key(key));
         if next == 0 {
@@ -104,33 +104,18 @@ impl View<'_> {
         Ok((keys, next))
     }
 
-    /// Adds the keys that expiry or eviction has removed since the snapshot of an exclusive evaluation.
-    fn add_removed(&self, keys: &mut Vec<Vec<u8>>) -> Result<(), Error> {
-        let Some(past) = self.past()? else { return Ok(()) };
-        if past.len()? == self.keyspace.len() {
-            return Ok(());
-        }
-        let (listed, mut records) = (BTreeSet::from_iter(keys.clone()), past.iter());
-        while let Some(key) = records.next_key()? {
-            if !listed.contains(&key) && self.read_keys(|| self.keyspace.version(&key))?.is_none() {
-                keys.push(key);
-            }
-        }
-        Ok(())
-    }
-
     /// Returns a random key.
     ///
     /// # Errors
     /// As [`View::for_each_key`].
-    pub fn random_key(&self) -> Result<Option<Vec<u8>>, Error> {
-        if let Some(frozen) = &self.evaluation.frozen {
-            return frozen.random_key(self.keyspace);
-        }
-        let own = self.own_keys()?;
-        if self.evaluation.cleared.is_none() {
+    pub fn random_key(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
+        if let Listing { table: Some(Table { cask, .. }), own } = self.listing()? {
+            if let Some(frozen) = frozen {
+                return frozen.random_key(cask);
+            }
             for _ in 0..DRAWS {
-                match self.read_keys(|| self.keyspace.table().random_key())? {
+                match read_keys(snapshot.as_ref(), || cask.random_key())? {
                     Some(key) if own.get(&key) == Some(&false) => {}
                     Some(key) => return Ok(Some(key)),
                     None => break,
@@ -149,35 +134,64 @@ impl View<'_> {
     ///
     /// # Errors
     /// As [`View::for_each_key`].
-    pub fn len(&self) -> Result<u64, Error> {
-        if let Some(frozen) = &self.evaluation.frozen {
-            return frozen.len();
-        }
-        let own = self.own_keys()?;
-        let Some(past) = self.past()? else { return Ok(self.keyspace.len()) };
-        let is_cleared = self.evaluation.cleared.is_some();
-        let mut len = if is_cleared { 0 } else { past.len()? };
+    pub fn len(&mut self) -> Result<u64, Error> {
+        let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
+        let Listing { table, own } = self.listing()?;
+        let past = match (table, frozen, snapshot) {
+            (None, ..) => None,
+            (Some(table), Some(frozen), _) => return frozen.len(&table.cask),
+            (Some(table), _, None) => return Ok(table.cask.len()),
+            (Some(table), _, Some(snapshot)) => Some(table.cask.at(&snapshot)),
+        };
+        let mut len = past.as_ref().map_or(Ok(0), TableView::<CaskTable>::len)?;
         for (key, has_value) in own {
-            let had_value = !is_cleared && past.get(key)?.is_some();
+            let had_value = past.as_ref().map_or(Ok(None), |past| past.get(key))?.is_some();
             len = len + u64::from(*has_value) - u64::from(had_value);
         }
         Ok(len)
     }
 
-    /// Removes all keys.
+    /// Removes all keys of the database. The sweeper removes their parts.
     ///
     /// # Errors
     /// [`Error::Conflict`] inside a transaction, if other writers are not excluded yet.
-    pub fn clear(&mut self) -> Result<(), Error> {
-        if self.evaluation.scope == Scope::Transaction && !self.evaluation.is_exclusive {
-            return Err(Error::Conflict);
+    pub fn clear(&mut self) -> Result<(), CommandError> {
+        let slot = self.slot()?;
+        if self.evaluation.scope == Scope::Transaction {
+            // The commit clears the table before all writes, so the earlier ones need deletes.
+            let own = std::mem::take(self.index_own_keys(slot)?);
+            for (key, _) in own.iter().filter(|(_, has_value)| **has_value) {
+                self.stage(slot, key, None)?;
+            }
+            self.evaluation.own.insert(slot, OwnKeys::new());
         }
-        self.evaluation.own.take();
-        let size = self.evaluation.cleared_size;
-        self.evaluation.cleared_size += self.evaluation.live_size();
-        let parts = std::mem::take(&mut self.evaluation.parts);
-        let cleared = self.evaluation.cleared.replace(BTreeSet::new());
-        self.evaluation.before_clears.push((parts, cleared, size));
+        if self.readable(slot)?.is_some() {
+            self.evaluation.cleared.add(slot);
+        }
         Ok(())
     }
+}
+
+/// Reads the current keys. In an exclusive evaluation, their expiry is judged by the time of its snapshot.
+fn read_keys<T>(snapshot: Option<&Snapshot>, read: impl FnOnce() -> T) -> T {
+    at_one_time(&mut snapshot.map(Snapshot::now_ms), read)
+}
+
+/// Adds the keys that expiry or eviction has removed since the snapshot of an exclusive evaluation.
+fn add_removed(
+    table: &CaskTable,
+    snapshot: &Snapshot,
+    keys: &mut Vec<Vec<u8>>,
+) -> Result<(), Error> {
+    let past = table.at(snapshot);
+    if past.len()? == table.len() {
+        return Ok(());
+    }
+    let (listed, mut records) = (BTreeSet::from_iter(keys.clone()), past.iter());
+    while let Some(key) = records.next_key()? {
+        if !listed.contains(&key) && read_keys(Some(snapshot), || table.version(&key))?.is_none() {
+            keys.push(key);
+        }
+    }
+    Ok(())
 }

@@ -1,0 +1,58 @@
+//! Floating-point numbers in arguments and answers.
+
+use crate::commands::CommandError;
+use slotcask_resp::Replies;
+
+/// Parses a number, which may be infinite. Returns `None` for NaN and for other text.
+pub fn parse(text: &[u8]) -> Option<f64> {
+    std::str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
+}
+
+/// As [`parse`], but also refuses a number that is too large or too small for an `f64`.
+pub fn double(text: &[u8]) -> Result<f64, CommandError> {
+    let mantissa = || text.iter().take_while(|byte| !b"eE".contains(byte));
+    let has_digits = || mantissa().any(|byte| (b'1'..=b'9').contains(byte));
+    let number = parse(text).filter(|it| it.is_finite() && *it != 0.0 || !has_digits());
+    number.ok_or_else(|| CommandError::text("ERR value is not a valid float"))
+}
+
+/// Formats a number as Redis 7.2 does: with the fewest digits that identify it.
+pub fn format(number: f64) -> String {
+    if !number.is_finite() || number == 0.0 {
+        return number.to_string();
+    }
+    if number.fract() == 0.0 && number.abs() <= (i64::MAX / 2) as f64 {
+        return (number as i64).to_string();
+    }
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
+    let exponent: i32 = exponent.parse().unwrap_or(0);
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
+    let is_plain = match exponent + 1 - digits {
+        0.. => exponent < digits + 7,
+        last => last > -7 || exponent.abs() < 4,
+    };
+    if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+}") }
+}
+
+/// Writes a number: a double in RESP3, and a bulk string in RESP2.
+pub fn write(replies: &mut Replies, number: f64) {
+    replies.double(&format(number));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The texts are those of `ZSCORE` in Redis 7.2.
+    #[test]
+    fn numbers_have_the_texts_of_redis() {
+        let texts = "0 -3 0.1 1700000000.123 0.000001 1e-7 1.2345e-5 4503599627370497 1e+19 1.5e+300 inf -inf";
+        for text in texts.split(' ') {
+            assert_eq!(format(double(text.as_bytes()).unwrap()), text);
+        }
+        for text in ["", " 1", "1 ", "nan", "1e999", "1e-999", "one"] {
+            assert!(double(text.as_bytes()).is_err(), "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Builds: values whose parts exceed one transaction.
+//!
+//! A build writes its parts under a new id, in many transactions, before the commit that stores the head. Until then no
+//! reader can reach them. If that commit never happens, the sweeper deletes them.
+
+use crate::keyspace::Keyspace;
+use crate::keyspace::owners::{owner_key, part_key};
+use crate::keyspace::tables::Slot;
+use slotcask::Error;
+use slotcask_collections::Extent;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Bytes of a record in addition to its key and value, at most.
+pub const RECORD_REST: usize = 72;
+
+/// Parts by number, and `None` for deleted ones.
+pub type Changes = BTreeMap<u32, Option<Vec<u8>>>;
+
+/// Upper bound on the bytes of the records for these changes.
+pub fn size_of_changes(changes: &Changes) -> usize {
+    changes.values().map(|part| RECORD_REST + 12 + part.as_ref().map_or(0, Vec::len)).sum()
+}
+
+/// The parts of a new id.
+#[derive(Debug)]
+pub struct Build {
+    pub id: u64,
+    /// The id whose stored parts are copied, unless `changes` has their numbers.
+    pub base: Option<u64>,
+    pub changes: Changes,
+    pub extent: Extent,
+    /// The encoded owner row.
+    pub owner: Vec<u8>,
+}
+
+/// A row of a build.
+pub type Row = (Slot, Vec<u8>, Vec<u8>);
+
+/// Builds that are being written. The sweeper leaves their parts alone until this is dropped.
+#[derive(Debug)]
+pub struct Building {
+    builds: Vec<Arc<Build>>,
+    owners: Arc<crate::keyspace::owners::Owners>,
+    /// The current build, and the number of its rows that were looked at.
+    next: (usize, usize),
+}
+
+impl Building {
+    /// Begins to write builds.
+    pub fn new(keyspace: &Keyspace, builds: Vec<Arc<Build>>) -> Self {
+        keyspace.owners.building.lock().extend(builds.iter().map(|build| build.id));
+        Self { builds, owners: Arc::clone(&keyspace.owners), next: (0, 0) }
+    }
+
+    /// Returns the rows of the next transaction, with at most `size_max` bytes unless there is only one. Returns none at the
+    /// end. The owner row of each build comes first.
+    pub fn next_rows(&mut self, keyspace: &Keyspace, size_max: usize) -> Result<Vec<Row>, Error> {
+        let (mut rows, mut size) = (Vec::new(), 0);
+        while let Some(build) = self.builds.get(self.next.0) {
+            let row = match self.next.1.checked_sub(1).map(|at| build.extent.number(at)) {
+                None => Some((Slot::META, owner_key(build.id).to_vec(), build.owner.clone())),
+                Some(Some(number)) => {
+                    let part =
+                        match (build.changes.get(&number), build.base, keyspace.find(Slot::PARTS)?)
+                        {
+                            (None, Some(base), Some(parts)) => {
+                                parts.cask.get(part_key(base, number))?
+                            }
+                            (changed, ..) => changed.cloned().flatten(),
+                        };
+                    part.map(|part| (Slot::PARTS, part_key(build.id, number).to_vec(), part))
+                }
+                Some(None) => {
+                    self.next = (self.next.0 + 1, 0);
+                    continue;
+                }
+            };
+            if let Some(row) = row {
+                size += RECORD_REST + row.1.len() + row.2.len();
+                if size > size_max && !rows.is_empty() {
+                    break;
+                }
+                rows.push(row);
+            }
+            self.next.1 += 1;
+        }
+        Ok(rows)
+    }
+
+    /// Writes all rows to the store of a single server.
+    pub fn write(&mut self, keyspace: &Keyspace) -> Result<(), Error> {
+        loop {
+            let rows = self.next_rows(keyspace, keyspace.transaction_max() / 8)?;
+            if rows.is_empty() {
+                return Ok(());
+            }
+            let mut batch = keyspace.store().batch();
+            for (slot, key, value) in rows {
+                batch.put(&keyspace.existing(slot)?.cask, key, value)?;
+            }
+            batch.commit()?;
+        }
+    }
+}
+
+impl Drop for Building {
+    fn drop(&mut self) {
+        let mut building = self.owners.building.lock();
+        self.builds.iter().for_each(|build| _ = building.remove(&build.id));
+    }
+}

@@ -1,0 +1,78 @@
+//! The rows of large values, besides their heads.
+//!
+//! | table | key | value |
+//! | --- | --- | --- |
+//! | parts | id (`u64`), number (`u32`) | the part |
+//! | meta | `o`, id | the **owner row**: bounds of the numbers (2 `u32`), number of the head's table (`u8`), its key |
+//!
+//! Expiry, eviction and `SET` remove a head without reading it. The owner row lets the sweeper find its parts.
+
+use crate::keyspace::tables::Slot;
+use parking_lot::Mutex;
+use slotcask_collections::Extent;
+use std::collections::BTreeSet;
+
+/// The key of a part.
+pub fn part_key(id: u64, number: u32) -> [u8; 12] {
+    let mut key = [0; 12];
+    key[..8].copy_from_slice(&id.to_le_bytes());
+    key[8..].copy_from_slice(&number.to_le_bytes());
+    key
+}
+
+/// The key of an owner row.
+pub fn owner_key(id: u64) -> [u8; 9] {
+    let mut key = [b'o'; 9];
+    key[1..].copy_from_slice(&id.to_le_bytes());
+    key
+}
+
+/// The id in the key of an owner row; `None` for other rows of its table.
+pub fn owner_id(key: &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(key.strip_prefix(b"o")?.try_into().ok()?))
+}
+
+/// An owner row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Owner<'a> {
+    /// Covers all parts that the value has had.
+    pub extent: Extent,
+    /// The table of the head.
+    pub slot: Slot,
+    /// The key of the head.
+    pub key: &'a [u8],
+}
+
+impl<'a> Owner<'a> {
+    /// Encodes the row.
+    pub fn encode(&self) -> Vec<u8> {
+        let Extent { nodes, buckets } = self.extent.rounded();
+        [&nodes.to_le_bytes()[..], &buckets.to_le_bytes(), &[self.slot.number()], self.key].concat()
+    }
+
+    /// Decodes a row; `None` if it is too short.
+    pub fn decode(row: &'a [u8]) -> Option<Self> {
+        let (nodes, rest) = row.split_first_chunk()?;
+        let (buckets, [slot, key @ ..]) = rest.split_first_chunk()? else { return None };
+        let [nodes, buckets] =
+            [*nodes, *buckets].map(|it| u32::from_le_bytes(it).min(u32::MAX / 2));
+        Some(Self { extent: Extent { nodes, buckets }, slot: Slot::of_keys(*slot), key })
+    }
+}
+
+/// A key that has got or lost the parts with an id.
+#[derive(Debug, Clone)]
+pub struct Hint {
+    pub slot: Slot,
+    pub key: Box<[u8]>,
+    pub id: u64,
+}
+
+/// The messages of writers to the sweeper.
+#[derive(Debug, Default)]
+pub struct Owners {
+    /// Hints of commits, which may have failed or be in progress.
+    pub hints: Mutex<Vec<Hint>>,
+    /// Ids whose parts are being written, and whose head is still missing.
+    pub building: Mutex<BTreeSet<u64>>,
+}

@@ -1,0 +1,207 @@
+//! The end of an evaluation: a commit to the store, or a write set for a cluster's log.
+
+use super::{Evaluation, Part, View};
+use crate::effects::Effects;
+use crate::keyspace::Touched;
+use crate::keyspace::build::Building;
+use crate::keyspace::tables::Slot;
+use crate::types::value::Value;
+use slotcask::{Batch, Error, Transaction};
+use slotcask_raft::store::WriteSet;
+use std::collections::HashMap;
+use std::rc::Rc;
+
+impl Part {
+    fn into_transaction(self) -> Transaction {
+        Rc::into_inner(self.transaction).expect("collections end with their command")
+    }
+}
+
+impl View<'_> {
+    /// Applies all writes together, then calls `deliver`. Returns the shards that must be synced before the
+    /// answer is sent. Returns `None` and writes nothing if another writer has changed a key that was read.
+    ///
+    /// Writes to several shards are atomic on each shard. Other commands see them all at once, but a crash may keep
+    /// only some shards' writes.
+    ///
+    /// # Errors
+    /// Errors of the table. [`Error::Conflict`] if the evaluation must be repeated with other writers locked out.
+    /// [`Error::WouldBlock`] if another evaluation has locked out writers, and this thread must not wait.
+    pub fn commit(
+        &mut self,
+        is_write: bool,
+        deliver: impl FnOnce(Effects),
+    ) -> Result<Option<Touched>, Error> {
+        // Release the snapshot, or the commit would keep old rows for it.
+        self.evaluation.snapshot.take();
+        let Evaluation { parts, cleared, absent, effects, written, .. } = &*self.evaluation;
+        // A plain `SET` has already written its value.
+        if parts.is_empty() && cleared.is_empty() && absent.is_empty() && effects.is_empty() {
+            return Ok(Some(*written));
+        }
+        let mut shards = *written;
+        if !cleared.is_empty() {
+            // A clear is durable at once, but followers must confirm it on every shard.
+            shards = Touched::all(self.keyspace.store().shard_count());
+        }
+        // Even a write command that changed nothing has an answer that depends on its reads, so sync their shards too.
+        if is_write || self.evaluation.has_write_commands {
+            parts.iter().for_each(|part| shards.add(part.shard));
+        }
+        if self.evaluation.builds.is_empty() {
+            return Ok(self.apply(deliver)?.then_some(shards));
+        }
+        let mut building = self.take_builds();
+        building.write(self.keyspace)?;
+        // Another attempt costs too much to risk a second conflict.
+        if self.apply(deliver)? { Ok(Some(shards)) } else { Err(Error::Conflict) }
+    }
+
+    /// Takes the builds, whose rows must be written before the commit.
+    pub fn take_builds(&mut self) -> Building {
+        let building = Building::new(self.keyspace, std::mem::take(&mut self.evaluation.builds));
+        self.send_hints();
+        building
+    }
+
+    fn send_hints(&mut self) {
+        if !self.evaluation.hints.is_empty() {
+            self.keyspace.owners.hints.lock().extend(self.evaluation.hints.iter().cloned());
+        }
+    }
+
+    fn apply(&mut self, deliver: impl FnOnce(Effects)) -> Result<bool, Error> {
+        let (mut parts, effects) = (
+            std::mem::take(&mut self.evaluation.parts),
+            std::mem::take(&mut self.evaluation.effects),
+        );
+        self.send_hints();
+        let Evaluation { cleared, is_exclusive, absent, quiet, swapped, .. } = &*self.evaluation;
+        let written = parts.iter().filter(|part| part.has_writes).count();
+        let has_writes = !cleared.is_empty() || written > 0;
+        let (keyspace, store) = (self.keyspace, self.keyspace.store());
+        if quiet.is_some() && !has_writes && effects.is_empty() {
+            // All reads belong to the moment of the snapshot.
+            return Ok(true);
+        }
+        // If no other client has written since the snapshot, the evaluation was as good as exclusive.
+        let alone = quiet.map(|quiet| keyspace.exclude_if_quiet(quiet)).transpose()?.flatten();
+        let is_exclusive = *is_exclusive || alone.is_some();
+        let excludes = !absent.is_empty() && !is_exclusive;
+        let joins = has_writes && !is_exclusive && !excludes;
+        let _excluded = excludes.then(|| keyspace.exclude_writers()).transpose()?;
+        let _joined = joins.then(|| keyspace.join_writers()).transpose()?;
+        let _writing = has_writes.then(|| keyspace.writing());
+        let is_announced = has_writes && !effects.is_empty();
+        let _in_order = is_announced.then(|| keyspace.order_messages()).transpose()?;
+        if absent.iter().any(|key| key.was_put(&keyspace.absent))
+            || !is_exclusive && !self.has_same_tables()?
+        {
+            return Ok(false);
+        }
+        self.count_puts(&parts)?;
+        let _spread = (!cleared.is_empty() || written > 1).then(|| keyspace.spread());
+        // Reads of several shards are consistent only if no multi-shard commit is in progress and the validation below
+        // succeeds.
+        if !has_writes && !is_exclusive && parts.len() > 1 && keyspace.is_spreading() {
+            return Ok(false);
+        }
+        if !cleared.is_empty() {
+            // Check the size first: the clear cannot be undone if the writes after it are refused.
+            let sizes = parts.iter().map(|part| part.transaction.with_backend(|all| all.size()));
+            let size = sizes.sum();
+            if size > store.batch_len_max() {
+                return Err(Error::BatchTooLarge { found: size, max: store.batch_len_max() });
+            }
+            for slot in cleared.iter() {
+                store.clear_table(keyspace.existing(slot)?.cask.name())?;
+            }
+        }
+        // Commit deletes last. If a rename's target shard refuses the value, the old key then still has it.
+        parts.sort_by_key(|part| part.has_deletes);
+        if is_exclusive {
+            let written = parts.into_iter().filter(|part| part.has_writes);
+            written.map(|part| Batch::from(part.into_transaction())).try_for_each(Batch::commit)?;
+            swapped.inspect(|mapping| keyspace.note_mapping(*mapping));
+        } else {
+            // A conflict on one shard cannot undo the writes to another, so rerun with other writers locked out.
+            if has_writes && parts.len() > 1 && parts.iter().any(|part| part.has_reads) {
+                return Err(Error::Conflict);
+            }
+            for part in parts {
+                if !store.commit(part.into_transaction())? {
+                    return Ok(false);
+                }
+            }
+        }
+        deliver(effects);
+        Ok(true)
+    }
+
+    /// Counts the puts of keys that were watched without a value.
+    fn count_puts(&self, parts: &[Part]) -> Result<(), Error> {
+        let absent = &self.keyspace.absent;
+        if absent.is_empty() {
+            return Ok(());
+        }
+        for slot in self.evaluation.staged.iter().filter(|slot| *slot < Slot::PARTS) {
+            let table = &self.keyspace.existing(slot)?.cask;
+            let writes = parts.iter().flat_map(|part| part.transaction.writes(table));
+            writes
+                .filter(|(_, value)| value.is_some())
+                .for_each(|(key, _)| absent.count(slot, &key));
+        }
+        Ok(())
+    }
+
+    /// Takes the pending writes for an entry of a cluster's log, instead of committing them. Of the writes to a part or to
+    /// the head of a collection, only the last one is kept.
+    ///
+    /// # Errors
+    /// If a value cannot be read whose expiry time is kept.
+    pub fn take_writes(&mut self) -> Result<WriteSet, Error> {
+        self.send_hints();
+        let (evaluation, mut writes) = (std::mem::take(&mut *self.evaluation), WriteSet::new());
+        for slot in evaluation.cleared.iter() {
+            writes.clear(self.keyspace.existing(slot)?.cask.name());
+        }
+        let Some(part) = evaluation.parts.into_iter().find(|part| part.has_writes) else {
+            return Ok(writes);
+        };
+        let tables = evaluation
+            .staged
+            .iter()
+            .map(|slot| Ok((self.keyspace.existing(slot)?.cask.name(), slot)));
+        let tables = tables.collect::<Result<Vec<_>, Error>>()?;
+        let slot_of =
+            |name: &str| tables.iter().find(|it| it.0 == name).map_or(Slot::FIRST, |it| it.1);
+        let batch = Batch::from(part.into_transaction());
+        let is_merged = |slot, value: Option<(&[u8], _)>| {
+            slot == Slot::PARTS
+                || value.is_some_and(|(it, _)| matches!(Value::decode(it), Value::Head(..)))
+        };
+        let mut left = HashMap::<_, usize>::new();
+        if evaluation.staged.has(Slot::PARTS) {
+            batch.resolve(|table, key, value| {
+                if is_merged(slot_of(table), value) {
+                    *left.entry((slot_of(table), key.to_vec())).or_default() += 1;
+                }
+            })?;
+        }
+        batch.resolve(|table, key, value| {
+            let slot = slot_of(table);
+            self.keyspace.absent.count(slot, key);
+            if is_merged(slot, value)
+                && let Some(left @ 2..) = left.get_mut(&(slot, key.to_vec()))
+            {
+                *left -= 1;
+                return;
+            }
+            match value {
+                Some((value, expires_ms)) => writes.put(table, key, value, expires_ms),
+                None => writes.delete(table, key),
+            }
+        })?;
+        Ok(writes)
+    }
+}

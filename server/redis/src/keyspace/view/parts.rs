@@ -1,0 +1,291 @@
+//! Opens and saves collections: their heads, parts and owner rows.
+
+use super::{Scope, View};
+use crate::error::CommandError;
+use crate::keyspace::Until;
+use crate::keyspace::build::{Build, Changes, size_of_changes};
+use crate::keyspace::frozen::Frozen;
+use crate::keyspace::owners::{Hint, Owner, owner_key, part_key};
+use crate::keyspace::tables::{self, Slot};
+use crate::lanes::may_block;
+use crate::types::value::{self, Value};
+use slotcask::{CaskTable, Error, Snapshot, Transaction, WriteOptions};
+use slotcask_collections::{
+    self as collections, Collection, Finished, Source, Summary, UNSPLIT_MAX,
+};
+use slotcask_format::record::VALUE_LEN_MAX;
+use std::cell::Cell;
+use std::hash::{BuildHasher, RandomState};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Number of parts after which a command moves to a thread that may block.
+const READS_MAX: u32 = 1024;
+
+/// Maximum bytes that the builds of one command, transaction or script hold in memory.
+const BUILDS_MAX: usize = 4 << 30;
+
+/// The parts of a collection as an evaluation sees them.
+struct Reader {
+    /// `None` if the head has no parts.
+    rows: Option<Rows>,
+    may_split: bool,
+}
+
+struct Rows {
+    table: CaskTable,
+    pending: Option<Rc<Transaction>>,
+    build: Option<Arc<Build>>,
+    frozen: Option<Rc<Frozen>>,
+    snapshot: Option<Snapshot>,
+    reads: Cell<u32>,
+}
+
+impl Rows {
+    fn pending(&self, id: u64, number: u32) -> Option<Option<Vec<u8>>> {
+        let key = part_key(id, number);
+        let staged = self.pending.as_ref().and_then(|pending| {
+            pending.with_backend(|all| Some(all.staged(&self.table, &key)?.map(<[u8]>::to_vec)))
+        });
+        staged.or_else(|| self.build.as_ref()?.changes.get(&number).cloned())
+    }
+
+    /// Parts need no validation at the commit: each change of a part also changes the head.
+    fn read(&self, id: u64, number: u32) -> Result<Option<Vec<u8>>, Error> {
+        if self.reads.replace(self.reads.get().saturating_add(1)) > READS_MAX && !may_block() {
+            return Err(Error::WouldBlock);
+        }
+        if let Some(pending) = self.pending(id, number) {
+            return Ok(pending);
+        }
+        let Some(id) = self.build.as_ref().map_or(Some(id), |build| build.base) else {
+            return Ok(None);
+        };
+        let key = part_key(id, number);
+        match (&self.frozen, &self.snapshot) {
+            (Some(frozen), _) => frozen.stored(&self.table, &key),
+            (_, Some(snapshot)) => {
+                Ok(self.table.at(snapshot).record(&key, may_block())?.map(|it| it.value().to_vec()))
+            }
+            _ => tables::get_with(&self.table, &key, <[u8]>::to_vec),
+        }
+    }
+}
+
+impl Source for Reader {
+    fn read(&self, id: u64, number: u32) -> collections::Result<Option<Vec<u8>>> {
+        let part = self.rows.as_ref().map_or(Ok(None), |rows| rows.read(id, number));
+        part.map_err(|error| collections::Error::Source(error.into()))
+    }
+
+    fn may_split(&self) -> bool {
+        self.may_split
+    }
+
+    fn secret(&self) -> u64 {
+        new_id()
+    }
+}
+
+fn new_id() -> u64 {
+    RandomState::new().hash_one(0).max(1)
+}
+
+impl View<'_> {
+    /// Returns whether a value may get parts. They must lie on the shard of their head.
+    pub fn may_split(&self) -> bool {
+        self.keyspace.only_shard.is_some()
+            && (matches!(self.keyspace.find(Slot::PARTS), Ok(Some(_)))
+                || self.keyspace.may_extend().is_ok())
+    }
+
+    fn rows(&self, id: u64) -> Result<Option<Rows>, Error> {
+        let Some(table) = self.keyspace.find(Slot::PARTS)? else { return Ok(None) };
+        let evaluation = &*self.evaluation;
+        Ok(Some(Rows {
+            table: table.cask.clone(),
+            pending: evaluation.parts.first().map(|part| Rc::clone(&part.transaction)),
+            build: evaluation.builds.iter().rfind(|build| build.id == id).cloned(),
+            frozen: evaluation.frozen.clone(),
+            snapshot: self.snapshot()?.cloned(),
+            reads: Cell::new(0),
+        }))
+    }
+
+    /// The source of a collection without parts.
+    pub fn source_for_new(&self) -> Rc<dyn Source> {
+        Rc::new(Reader {
+            rows: None,
+            may_split: self.evaluation.scope != Scope::Read && self.may_split(),
+        })
+    }
+
+    /// Creates an empty collection of any size, which must not be written.
+    pub fn scratch<C: Collection>(&self) -> C {
+        C::new(Rc::new(Reader { rows: None, may_split: true }))
+    }
+
+    /// Maximum bytes of a string that fits into one part, and into a transaction with its head.
+    pub fn whole_max(&self) -> usize {
+        (self.keyspace.transaction_max() / 2).min(VALUE_LEN_MAX / 2)
+    }
+
+    /// Refuses a length that no value can have.
+    pub fn check_value_len(&self, len: usize) -> Result<(), CommandError> {
+        if len > VALUE_LEN_MAX {
+            Err(self.explain(collections::Error::Unsplit.into()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Replaces an error of a collection by one for the client, unless the command should run again.
+    pub fn explain(&self, error: CommandError) -> CommandError {
+        match error {
+            CommandError::Store(error) => self.repeat_if_over(error).into(),
+            CommandError::Collection(collections::Error::Unsplit) => {
+                match self.keyspace.may_extend() {
+                    Err(error) if self.keyspace.only_shard.is_some() => error,
+                    _ => CommandError::Text(format!(
+                        "ERR while the keys lie on several shards, a collection has at most {UNSPLIT_MAX} bytes, and a string {VALUE_LEN_MAX}: copy the store to one shard with slotcask reshard"
+                    )),
+                }
+            }
+            CommandError::Collection(error @ collections::Error::Full) => {
+                CommandError::Text(format!("ERR {error}"))
+            }
+            CommandError::Collection(error) if self.is_stable() => CommandError::Text(format!(
+                "ERR the value is damaged ({error}): run slotcask check, and restore or delete the key"
+            )),
+            error => error,
+        }
+    }
+
+    /// Opens a head that this view has read. Drop the collection before the commit.
+    pub fn open_head<C: Collection>(&self, head: &[u8]) -> Result<C, CommandError> {
+        let source = match Summary::of(head)?.id {
+            0 => self.source_for_new(),
+            id => Rc::new(Reader { rows: self.rows(id)?, may_split: true }),
+        };
+        Ok(C::open(source, head)?)
+    }
+
+    /// Writes a collection, whatever the key had. Without `until`, the key keeps its expiry time.
+    pub fn put_collection<C: Collection>(
+        &mut self,
+        key: &[u8],
+        mut collection: C,
+        until: Option<Until>,
+    ) -> Result<(), CommandError> {
+        self.writable(Slot::PARTS)?;
+        self.evaluation.staged.add(Slot::PARTS);
+        let (old_id, mut stored) = (collection.parts().id(), value::begin_head(C::KIND));
+        let begin = stored.len();
+        let Finished { mut summary, before, parts } = collection.finish(&mut stored);
+        if summary.id != 0 {
+            // A change that a transaction cannot hold goes into a copy.
+            let max = self.keyspace.transaction_max();
+            let is_build =
+                size_of_changes(&parts) > if before.is_some() { max / 4 * 3 } else { max / 8 };
+            if is_build {
+                summary.id = self.build(key, summary, before.is_some(), parts)?;
+                Summary::set_id(&mut stored[begin..], summary.id);
+            } else {
+                for (number, part) in &parts {
+                    let part = part.as_deref().map(|part| (part, WriteOptions::new()));
+                    self.stage(Slot::PARTS, &part_key(summary.id, *number), part)?;
+                }
+            }
+            if summary.id != old_id
+                || before.map(|it| it.rounded()) != Some(summary.extent.rounded())
+            {
+                self.put_owner(key, summary)?;
+            }
+        }
+        if old_id != summary.id {
+            self.hint(key, old_id)?;
+        }
+        self.put_or_replace(key, &stored, until)
+    }
+
+    /// Writes the bytes of a key. Without `until`, it keeps its expiry time.
+    pub fn put_or_replace(
+        &mut self,
+        key: &[u8],
+        stored: &[u8],
+        until: Option<Until>,
+    ) -> Result<(), CommandError> {
+        match until {
+            Some(until) => self.put_stored(key, stored, until),
+            None => self.replace_stored(key, stored),
+        }
+    }
+
+    /// Writes bytes that [`View::stored`] has returned for another key. If `is_copy` is set, the parts are copied too.
+    /// Otherwise they move, and the caller must delete the other key.
+    pub fn put_taken(
+        &mut self,
+        key: &[u8],
+        mut stored: Vec<u8>,
+        (until, is_copy): (Until, bool),
+    ) -> Result<(), CommandError> {
+        if let Value::Head(_, head) = Value::decode(&stored) {
+            let (mut summary, begin) = (Summary::of(head)?, stored.len() - head.len());
+            if summary.id != 0 {
+                if is_copy {
+                    summary.id = self.build(key, summary, true, Changes::new())?;
+                    Summary::set_id(&mut stored[begin..], summary.id);
+                }
+                self.put_owner(key, summary)?;
+            }
+        }
+        self.put_stored(key, &stored, until)
+    }
+
+    fn put_owner(&mut self, key: &[u8], summary: Summary) -> Result<(), CommandError> {
+        let owner = Owner { extent: summary.extent, slot: self.slot()?, key }.encode();
+        self.stage(Slot::META, &owner_key(summary.id), Some((&owner, WriteOptions::new())))?;
+        Ok(self.hint(key, summary.id)?)
+    }
+
+    /// Tells the sweeper that a key gets or loses the parts with an id, unless that is 0.
+    pub fn hint(&mut self, key: &[u8], id: u64) -> Result<(), Error> {
+        if id != 0 {
+            let slot = self.slot()?;
+            self.evaluation.hints.push(Hint { slot, key: key.into(), id });
+        }
+        Ok(())
+    }
+
+    /// Adds a build with these changes, and returns its id. With `copies`, it also has the other parts of `summary.id`.
+    fn build(
+        &mut self,
+        key: &[u8],
+        Summary { id, extent, .. }: Summary,
+        copies: bool,
+        mut changes: Changes,
+    ) -> Result<u64, CommandError> {
+        if !may_block() {
+            return Err(Error::WouldBlock.into());
+        }
+        let mut base = None;
+        if let Some(rows) = self.rows(id)?.filter(|_| copies) {
+            base = rows.build.as_ref().map_or(Some(id), |build| build.base);
+            for number in extent.numbers() {
+                if let Some(pending) = rows.pending(id, number) {
+                    changes.entry(number).or_insert(pending);
+                }
+            }
+        }
+        let builds = self.evaluation.builds.iter().map(|build| &build.changes);
+        let size = builds.chain([&changes]).map(size_of_changes).sum::<usize>();
+        if size > BUILDS_MAX {
+            return Err(CommandError::text(
+                "ERR a command, transaction or script writes at most 4 GiB; write the elements with several commands",
+            ));
+        }
+        let (id, owner) = (new_id(), Owner { extent, slot: self.slot()?, key }.encode());
+        self.evaluation.builds.push(Arc::new(Build { id, base, changes, extent, owner }));
+        Ok(id)
+    }
+}
