@@ -1,4 +1,4 @@
-"""Starts servers on free ports of the loopback interface, for the Python scripts of this folder."""
+"""Starts servers on free ports of the loopback interface, for the Python scripts of this folder and of bench/."""
 
 import os
 import socket
@@ -42,12 +42,14 @@ class Server:
     def __init__(self, binary, directory, *options):
         self.directory, self.port = Path(directory), free_port()
         self.directory.mkdir(parents=True)
-        self.is_redis = Path(binary).name == "redis-server"
-        if self.is_redis:
-            self.command = [binary, "--bind", "127.0.0.1", "--port", str(self.port), "--save", "", *options]
-        else:
-            self.command = [binary, "serve", "db", "--listen", f"127.0.0.1:{self.port}", *options]
+        self.binary = binary
+        self.command = [binary, *self.arguments(), *options]
         self.start()
+
+    def arguments(self):
+        if Path(self.binary).name == "redis-server":
+            return ["--bind", "127.0.0.1", "--port", str(self.port), "--save", ""]
+        return ["serve", "db", "--listen", f"127.0.0.1:{self.port}"]
 
     def start(self):
         # The server would read variables such as SLOTCASK_SEED as its options.

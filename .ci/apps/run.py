@@ -1,0 +1,132 @@
+"""Installs and runs the programs of this folder, each against a fresh server: run.py BINARY [NAME..]."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from contextlib import contextmanager
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent))
+from servers import Cluster, Server, wait_for
+
+TOOLS = HERE.parents[1] / "target/tools/apps"
+SECONDS = 600
+# Each program's packages have a directory of their own, because they need different releases of the client library.
+PROGRAMS = {
+    "sidekiq": ("with_sidekiq.rb", ""),
+    "celery": ("with_celery.py", "celery[redis]==5.7.*"),
+    "redbeat": ("with_redbeat.py", "celery[redis]==5.7.* celery-redbeat==2.4.*"),
+    "rq": ("with_rq.py", "rq==3.1.*"),
+    "huey": ("with_huey.py", "huey==3.5.* redis"),
+    "dramatiq": ("with_dramatiq.py", "dramatiq[redis]==2.2.*"),
+    "arq": ("with_arq.py", "arq==0.28.*"),
+    "saq": ("with_saq.py", "saq[redis]==0.26.* typing-extensions"),
+    "apscheduler": ("with_apscheduler.py", "apscheduler==3.11.* redis"),
+    "channels": ("with_channels.py", "channels[daphne]==4.3.* channels-redis==4.3.*"),
+    "scrapy": ("with_scrapy.py", "scrapy-redis==0.9.* scrapy==2.19.*"),
+    "django-redis": ("with_django_redis.py", "django-redis==7.0.* pip pytest pytest-mock pytest-xdist lz4 msgpack"),
+    "bullmq": ("with_bullmq.js", "bullmq@6 ioredis@6"),
+    "bull": ("with_bull.js", "bull@4"),
+    "sidekiq-failover": ("failover_sidekiq.rb", ""),
+    "bullmq-failover": ("failover_bullmq.js", "bullmq@6 ioredis@6"),
+}
+JOBS, KILLS, THREADS = 10_000, 3, 10
+
+
+def install(name):
+    """Returns the command that runs a program, and its environment."""
+    file, packages = PROGRAMS[name]
+    place = TOOLS / name.removesuffix("-failover")
+    python, installed = place / "bin/python", place / "installed"
+    if packages and not (installed.exists() and installed.read_text() == packages):
+        shutil.rmtree(place, ignore_errors=True)
+        if file.endswith(".py"):
+            subprocess.run([sys.executable, "-m", "venv", "--without-pip", place], check=True)
+            pip = [sys.executable, "-m", "pip", "--python", python, "--disable-pip-version-check"]
+            subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages.split()], check=True)
+        else:
+            subprocess.run(["npm", "install", "--silent", "--prefix", place, *packages.split()], check=True)
+        installed.write_text(packages)
+    interpreter = {"py": python, "js": "node", "rb": "ruby"}[file.rsplit(".")[1]]
+    variables = {"PYTHONPATH": HERE, "PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": TOOLS / "compiled"}
+    variables["NODE_PATH"] = place / "node_modules"
+    return [interpreter, HERE / file], os.environ | variables
+
+
+@contextmanager
+def running(command, directory, environment):
+    """Starts a program, and kills it with its workers after the block."""
+    with open(directory / "output", "ab") as output:
+        process = subprocess.Popen(command, cwd=directory, env=environment, stdout=output, stderr=output, start_new_session=True)
+    try:
+        yield process
+    finally:
+        try:
+            os.killpg(process.pid, signal.SIGKILL)
+        except ProcessLookupError:
+            pass
+        process.wait()
+
+
+def run_plainly(binary, command, environment, directory):
+    with Server(binary, directory / "server") as server:
+        with running(command, directory, environment | {"PORT": str(server.port)}) as program:
+            assert program.wait(SECONDS) == 0, "the program failed"
+        assert server.process.poll() is None and "panicked" not in server.log(), f"the server failed:\n{server.log()}"
+    return (directory / "summary").read_text() if (directory / "summary").exists() else ""
+
+
+def run_with_kills(binary, command, environment, directory):
+    """Kills the leader while jobs are pushed and run. The clients find each leader through Sentinel."""
+    done = directory / "done"
+    done.touch()
+    runs = lambda: Counter(done.read_text().split())
+    # Sidekiq takes a job with BRPOP, so it loses the job if the leader dies between the commit and the answer.
+    lost_max = KILLS * THREADS if command[0] == "ruby" else 0
+    with Cluster(binary, directory / "cluster") as cluster:
+        environment = environment | {"SENTINELS": ",".join(map(str, cluster.sentinels))}
+        with running([*command, "work"], directory, environment) as worker:
+            with running([*command, "push", str(JOBS)], directory, environment) as pusher:
+                for kill in range(1, KILLS + 1):
+                    wait_for(f"the jobs before kill {kill}", lambda: len(runs()) >= kill * JOBS // (KILLS + 2), SECONDS)
+                    assert len(runs()) < JOBS, "the jobs ended before the kills"
+                    cluster.kill_leader()
+                assert pusher.wait(SECONDS) == 0, "the jobs could not be pushed"
+            is_idle = lambda: time.time() - done.stat().st_mtime > 30
+            wait_for("the last job", lambda: len(runs()) == JOBS or is_idle(), SECONDS)
+            assert worker.poll() is None, "the worker has ended"
+    summary = f"{JOBS} jobs, {KILLS} killed leaders: {JOBS - len(runs())} lost, {sum(n > 1 for n in runs().values())} ran twice"
+    assert JOBS - len(runs()) <= lost_max, summary
+    return summary
+
+
+def main(binary, *names):
+    if unknown := set(names) - set(PROGRAMS):
+        sys.exit(f"there is no application {', '.join(unknown)}; choose from {', '.join(PROGRAMS)}")
+    names = [name for name in names or PROGRAMS if not (name.endswith("-failover") and binary.endswith("redis-server"))]
+    failed = 0
+    for name in names:
+        with tempfile.TemporaryDirectory() as scratch:
+            output = Path(scratch) / "output"
+            output.touch()
+            try:
+                command, environment = install(name)
+                start = time.monotonic()
+                summary = (run_with_kills if name.endswith("-failover") else run_plainly)(binary, command, environment, Path(scratch))
+                print(f"{name:17} ok {time.monotonic() - start:4.0f} s  {summary}", flush=True)
+            except (AssertionError, OSError, RuntimeError, subprocess.SubprocessError) as error:
+                failed += 1
+                print(f"{name:17} FAILED: {error}", *output.read_text(errors="replace").splitlines()[-40:], sep="\n    ", flush=True)
+    print(f"{len(names) - failed} passed, {failed} failed")
+    return failed > 0
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    sys.exit(main(*sys.argv[1:]))
