@@ -265,6 +265,14 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
                 let what = format!("key \"{}\": {reason}", key.escape_ascii());
                 return Err(Failure::usage(what, "then run the same import again"));
             }
+            (StoredValue::Head(kind, _), _) => {
+                let what =
+                    format!("key \"{}\" is a {} with a head", key.escape_ascii(), kind.name());
+                return Err(Failure::usage(
+                    what,
+                    "move the keys with slotcask redis export, and slotcask redis import",
+                ));
+            }
             (StoredValue::List(items), ttl) => {
                 send(&[b"DEL", key])?;
                 send(&[&b"RPUSH"[..], key].into_iter().chain(items).collect::<Vec<_>>())?;
