@@ -77,6 +77,10 @@ impl Host for Serving {
         Ok(())
     }
 
+    fn older_follower(&self) -> Option<std::net::SocketAddr> {
+        self.role.leader()?.older_follower()
+    }
+
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred> {
         self.member.as_ref()?.defer(command, arguments, is_muted)
     }
@@ -139,7 +143,7 @@ impl Serving {
     pub fn upkeep(&self, server: &Server, stop: &Receiver<()>) {
         let mut full = None;
         loop {
-            server.clients.look();
+            server.look();
             match (self.store.stats(), &self.role) {
                 (Ok(stats), _) => {
                     self.log_full_disk(&stats.shards, &mut full);

@@ -38,6 +38,7 @@ mod ports;
 mod promotion;
 mod protocol;
 mod random_commands;
+mod redis_types_feature;
 #[expect(dead_code, reason = "the tests of the Raft library use the rest")]
 #[path = "../../../raft/tests/raft/clusters/relays.rs"]
 mod relays;
@@ -68,5 +69,6 @@ mod tutorial;
 mod type_marks;
 mod unix_socket;
 mod unknown_lag;
+mod waiters;
 mod waiting;
 mod watching;

@@ -50,7 +50,7 @@ pub enum CommandError {
     /// The command has to wait for the end of `CLIENT PAUSE`. Never sent to a client.
     #[error("ERR commands are paused")]
     Paused,
-    /// A blocking pop has found no item, and waits. Never sent to a client.
+    /// An attempt of a blocking command must have no effect. Never sent to a client.
     #[error("ERR the lists are empty")]
     Blocked,
     /// A script was aborted, so its whole transaction writes nothing.

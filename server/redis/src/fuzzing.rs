@@ -4,6 +4,7 @@
 use crate::backend::format::{self, Answer, Kind};
 use crate::commands::dump;
 use crate::types::value::{self, Value};
+use crate::waiters::wire::Notice;
 use bytes::BytesMut;
 use slotcask_lua::{Guard, Library};
 use slotcask_resp::{Next, ProtocolError, Reader, Replies, RequestLimits};
@@ -84,6 +85,11 @@ pub fn forwarded(data: &[u8]) -> bool {
         }),
         [1, answer @ ..] => Answer::decode(answer).is_ok_and(|answer| {
             assert!(crate::effects::messages(&answer.messages).count() <= answer.messages.len());
+            for notice in Notice::all_in(&answer.messages) {
+                let mut encoded = Vec::new();
+                notice.add_to(&mut encoded);
+                assert!(Notice::all_in(&encoded).eq([notice]));
+            }
             assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
             true
         }),

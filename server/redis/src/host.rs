@@ -56,6 +56,11 @@ pub trait Host: Debug + Send + Sync {
     /// In a cluster and outside of a transaction: takes over a command, in place of [`Host::run`].
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred>;
 
+    /// The address of a connected follower whose release lacks the feature `redis_types`.
+    fn older_follower(&self) -> Option<std::net::SocketAddr> {
+        None
+    }
+
     /// Prepares a watch of a table of the store.
     ///
     /// # Errors

@@ -26,6 +26,7 @@ mod server;
 mod settings;
 mod stats;
 mod types;
+mod waiters;
 
 pub use backend::evaluate::Evaluator;
 pub use backend::replicas::{Count, Replicas, Wait};

@@ -83,6 +83,8 @@ impl Server {
             Backend::Local(replicas) => (true, replicas, None),
             Backend::Cluster(cluster) => (true, None, Some(cluster)),
         };
+        keyspace.feature.host = Some(Arc::clone(&host));
+        keyspace.feature.cluster.clone_from(&cluster);
         let server = Arc::new(Self {
             commit: SyncQueue::start(keyspace.store(), runtime)?,
             keyspace,
@@ -169,6 +171,13 @@ impl Server {
             cluster.broadcast(message);
         }
         count
+    }
+
+    /// Checks the timeouts of connections, the turns of waiters and the releases of members. Call it several times a second.
+    pub fn look(&self) {
+        self.clients.look();
+        self.clients.waiters.look(self);
+        self.keyspace.note_releases();
     }
 
     /// Estimates from the state of the shards when writes may begin to wait. Call it several times a second.

@@ -1,16 +1,21 @@
 //! Runs commands on the leader, for the clients of all members.
 
+pub mod attempts;
+
 use crate::backend::format::{self, Answer, Head, Kind, Watched};
 use crate::backend::prepared::Prepared;
 use crate::backend::reading::{self, Side};
 use crate::backend::watching::AbsentWatches;
 use crate::commands::command::Route;
+use crate::commands::waiting::Attempt;
 use crate::commands::{self, CommandError, Context, Session, dispatch, find};
 use crate::effects::Effects;
 use crate::keyspace::view::{Evaluation, Scope, View};
 use crate::lanes;
 use crate::server::Server;
 use crate::stats::counters::Tally;
+use crate::waiters::queues::Ticket;
+use crate::waiters::wire::Notice;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use slotcask::Store;
@@ -27,6 +32,9 @@ pub const ANSWERS: usize = 4 << 20;
 
 /// The error for an answer above [`ANSWER_MAX`].
 pub const TOO_LONG: &str = "ERR an answer of a cluster has at most 20 MiB; ask for fewer keys";
+
+/// The start of the error for a request that the leader cannot decode. Earlier releases send it too.
+pub const OTHER_VERSION: &str = "ERR a member of another version sent a request";
 
 /// A batch ends once it has run for this time, so that the answer of one long script does not wait for the next script.
 const BATCH_TIME: Duration = Duration::from_millis(250);
@@ -47,7 +55,8 @@ impl Evaluator {
 
     /// Returns the next entry of a request with builds.
     fn go_on(&self, server: &Server, prepared: Prepared, room: usize) -> Evaluated {
-        let (evaluated, rest) = lanes::run(|| prepared.next(server, room));
+        let (mut evaluated, rest) = lanes::run(|| prepared.next(server, room));
+        server.keyspace.add_feature(&mut evaluated.writes);
         *self.prepared.lock() = rest;
         evaluated
     }
@@ -55,7 +64,7 @@ impl Evaluator {
     /// Delivers the messages that another member has broadcast.
     pub fn hear(&self, messages: &[u8]) {
         let server = self.server.lock().upgrade();
-        server.inspect(|server| server.clients.hear(messages));
+        server.inspect(|server| _ = server.clients.hear(messages));
     }
 }
 
@@ -82,23 +91,28 @@ impl Application for Evaluator {
                     break;
                 }
                 len += answer.replies.len() + answer.messages.len();
+                batch.note_waiter(&answer, answers.len());
                 answers.push(answer.encode().into());
                 if batch.is_over || len >= ANSWERS {
                     break;
                 }
             }
+            batch.serve_called(requests, &mut answers, ANSWERS.saturating_sub(len));
             let mut view = View::new(&server.keyspace, &mut batch.evaluation);
             building = view.has_builds().then(|| view.take_builds());
             view.take_writes()
         });
         server.counters.add(&batch.tally);
         // If a value cannot be read to keep its expiry time, answer nothing, so that the requests run again.
-        let evaluated = writes.map(|writes| Evaluated { answers, writes }).unwrap_or_default();
+        let mut evaluated = writes.map(|writes| Evaluated { answers, writes }).unwrap_or_default();
         match building {
             Some(building) => {
                 self.go_on(&server, Prepared::new(&server, &requests[0], building, evaluated), room)
             }
-            None => evaluated,
+            None => {
+                server.keyspace.add_feature(&mut evaluated.writes);
+                evaluated
+            }
         }
     }
 
@@ -109,6 +123,9 @@ impl Application for Evaluator {
         }
         let (server, (head, commands)) =
             (self.server.lock().upgrade()?, format::decode(request).ok()?);
+        if head.kind == Kind::Settle {
+            return Some(Box::pin(attempts::settle(server)));
+        }
         let reads = |it| Route::of(it) != Route::Batch || reading::has_no_writes(&server, it);
         if head.kind.watches()
             || matches!(head.kind, Kind::Sweep(_))
@@ -133,6 +150,14 @@ struct Batch<'a> {
     began: Instant,
     /// Messages that the current request has published.
     messages: Vec<u8>,
+    /// The current request has called waiters.
+    has_called: bool,
+    /// The running attempt of a blocking command.
+    attempt: Option<Box<Attempt>>,
+    /// The waiter that the current request has left waiting.
+    waiter: Option<Ticket>,
+    /// All such waiters, with the numbers of their requests.
+    waiters: Vec<(Ticket, usize)>,
     /// The database of the current request.
     db: u8,
     /// No command has run yet.
@@ -154,6 +179,10 @@ impl<'a> Batch<'a> {
             tally: Tally::default(),
             began: Instant::now(),
             messages: Vec::new(),
+            has_called: false,
+            attempt: None,
+            waiter: None,
+            waiters: Vec::new(),
             db: 0,
             is_first: true,
             is_over: false,
@@ -166,7 +195,7 @@ impl<'a> Batch<'a> {
         let (head, commands) = match format::decode(request) {
             Ok(decoded) => decoded,
             Err(reason) => {
-                replies.error(&format!("ERR a member of another version sent a request: {reason}"));
+                replies.error(&format!("{OTHER_VERSION}: {reason}"));
                 return Answer {
                     done: 1,
                     replies: replies.take(BytesMut::new()).into(),
@@ -176,10 +205,14 @@ impl<'a> Batch<'a> {
         };
         (replies.resp3, self.db) = (head.resp3, head.db.unwrap_or(0));
         let mut done = 0;
-        let mut watched = Watched::default();
+        let (mut watched, mut waiting) = (Watched::default(), None);
         match &head.kind {
             Kind::Each => {
                 for arguments in commands.iter(request) {
+                    // The member sends the rest when the waiters have been served.
+                    if self.has_called && !attempts::is_push(arguments.get(0)) {
+                        break;
+                    }
                     if !self.call(&mut replies, |context| dispatch::call(context, arguments)) {
                         break;
                     }
@@ -212,6 +245,11 @@ impl<'a> Batch<'a> {
                 }
                 done = 1;
             }
+            Kind::Attempt(asking) => {
+                let arguments = commands.iter(request).next().unwrap_or(Arguments::new(&[], &[]));
+                (done, waiting) = self.attempt(&mut replies, *asking, arguments);
+            }
+            Kind::Settle => done = 1,
             Kind::Sweep(sweeps) => {
                 let sweep = |context: &mut Context<'_>| {
                     let mut next = sweeps.clone();
@@ -224,8 +262,12 @@ impl<'a> Batch<'a> {
                 done = usize::from(!self.has_writes() && self.call(&mut replies, sweep));
             }
         }
+        if std::mem::take(&mut self.has_called) {
+            Notice::Held.add_to(&mut self.messages);
+        }
         Answer {
             done,
+            waiting,
             replies: replies.take(BytesMut::new()).into(),
             watched,
             messages: std::mem::take(&mut self.messages),
@@ -245,6 +287,7 @@ impl<'a> Batch<'a> {
         view.select(self.db);
         *view.effects() = Effects { is_sent: true, ..Effects::default() };
         let (mut session, tally) = (Session::default(), self.tally);
+        session.attempt = self.attempt.take();
         let mut context = Context {
             server: self.server,
             client: &self.server.clients.placeholder,
@@ -254,6 +297,7 @@ impl<'a> Batch<'a> {
             tally: &mut self.tally,
         };
         let mut result = run(&mut context);
+        self.attempt = session.attempt.take();
         // The entries of a build come before the answer, so only the first command of a batch may have one.
         let is_first = std::mem::take(&mut self.is_first);
         if matches!(result, Err(CommandError::Paused)) || view.has_builds() && !is_first {
@@ -281,7 +325,10 @@ impl<'a> Batch<'a> {
             replies.take_back();
             replies.error(&error.to_string());
         } else {
-            self.messages.append(&mut view.effects().messages);
+            let messages = &mut view.effects().messages;
+            self.has_called |=
+                !messages.is_empty() && self.server.clients.waiters.led.lock().wake(messages);
+            self.messages.append(messages);
         }
         session.inner_calls.count(&self.server.clients.slow_log);
         self.is_over = view.ends_batch() || self.tally.began() > self.began + BATCH_TIME;

@@ -5,6 +5,7 @@
 
 use crate::keyspace::tables::DATABASES;
 use crate::keyspace::view::Sweep;
+use crate::waiters::wire::{Asking, Waiting};
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 use slotcask_resp::Arguments;
@@ -35,6 +36,10 @@ pub enum Kind {
     Watch,
     /// Runs a step of the sweeper. The answer is such a head with the next states.
     Sweep(Vec<(u64, Sweep)>),
+    /// Runs one attempt of a blocking command.
+    Attempt(Asking),
+    /// Has no commands. The answer comes when the called waiters have been served.
+    Settle,
 }
 
 /// Versions of watched keys, as reported by one leader process.
@@ -57,13 +62,15 @@ pub struct Answer {
     pub watched: Watched,
     /// Messages that the commands have published, encoded as in `effects`. The client's member delivers them.
     pub messages: Vec<u8>,
+    /// For [`Kind::Attempt`]: set in place of a reply if the client goes on waiting.
+    pub waiting: Option<Waiting>,
 }
 
 impl Kind {
     /// Returns whether the request needs the versions of the leader's keys.
     pub fn watches(&self) -> bool {
         match self {
-            Self::Each | Self::Sweep(_) => false,
+            Self::Each | Self::Sweep(_) | Self::Attempt(_) | Self::Settle => false,
             Self::Exec(watched) => !watched.keys.is_empty(),
             Self::Watch => true,
         }
@@ -106,6 +113,8 @@ impl Head {
             Kind::Each => drop(out.u8(1)),
             Kind::Exec(watched) => watched.write(out.u8(2)),
             Kind::Watch => drop(out.u8(3)),
+            Kind::Attempt(asking) => asking.write(out.u8(6)),
+            Kind::Settle => drop(out.u8(7)),
             Kind::Sweep(sweeps) => {
                 out.u8(5).u32(sweeps.len() as u32);
                 sweeps.iter().for_each(|(id, sweep)| _ = out.u64(*id).u32(sweep.encode()));
@@ -178,6 +187,8 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
             let sweep = |_| Ok::<_, Reason>((reader.u64()?, Sweep::decode(reader.u32()?)));
             Kind::Sweep((0..count).map(sweep).collect::<Result<_, _>>()?)
         }
+        6 => Kind::Attempt(Asking::read(&mut reader)?),
+        7 => Kind::Settle,
         found => return Err(Reason::Unknown { what: "kind of a request", found: found.into() }),
     };
     let mut commands = Commands::default();
@@ -198,6 +209,7 @@ impl Answer {
         let mut out = Writer::new();
         out.u32(self.done as u32).bytes(&self.replies).bytes(&self.messages);
         self.watched.write(&mut out);
+        self.waiting.iter().for_each(|waiting| waiting.write(&mut out));
         out.finish()
     }
 
@@ -210,8 +222,9 @@ impl Answer {
         let (done, replies) = (reader.u32()? as usize, reader.bytes()?.to_vec());
         let messages = reader.bytes()?.to_vec();
         let watched = Watched::read(&mut reader)?;
+        let waiting = (reader.remaining() > 0).then(|| Waiting::read(&mut reader)).transpose()?;
         reader.finish()?;
-        Ok(Self { done, replies, watched, messages })
+        Ok(Self { done, replies, watched, messages, waiting })
     }
 }
 
@@ -240,7 +253,13 @@ mod tests {
             assert_eq!(words, [vec![&b"set"[..], b"k", b""], vec![b"ping"]]);
             assert!(decode(&request[..request.len() - 1]).is_err());
         }
-        let answer = Answer { done: 2, replies: b"+OK\r\n".to_vec(), watched, messages: vec![7] };
+        let answer = Answer {
+            done: 2,
+            replies: b"+OK\r\n".to_vec(),
+            watched,
+            messages: vec![7],
+            waiting: None,
+        };
         assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
     }
 }

@@ -3,21 +3,28 @@
 //! A connection collects these commands as it reads them, and sends them in one request. It runs no other command until
 //! the answers arrive, so all commands take effect in order.
 
-use crate::backend::format::{Answer, Head, Kind, Watched, add_command};
+use crate::backend::evaluate::OTHER_VERSION;
+use crate::backend::evaluate::attempts::is_push;
+use crate::backend::format::{self, Answer, Head, Kind, Watched, add_command};
 use crate::backend::reading::{self, Side};
 use crate::commands::command::{Flags, Route, Special};
 use crate::commands::queue::Queue;
+use crate::commands::waiting::{self, Wait};
 use crate::commands::{Command, Session, databases, gate, monitor};
 use crate::connection::client::Client;
 use crate::host::Deferred;
 use crate::server::Server;
+use crate::waiters::HOLD_MAX;
+use crate::waiters::wire::{Asking, Notice, Waiting};
 use bytes::Bytes;
-use slotcask_raft::Error;
+use slotcask_format::Reason;
+use slotcask_raft::{Cluster, Error};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 /// Maximum bytes of a command. An entry of the log has at most 24 MiB.
 pub const COMMAND_MAX: usize = 23 << 20;
@@ -50,6 +57,10 @@ pub struct Asked {
     watched: Watched,
     /// After `READONLY`: reads run on the client's member.
     is_local: bool,
+    /// The time of the last answer whose commands have called waiters, until a request has waited for these.
+    called_at: Option<Instant>,
+    /// All collected commands are [pushes](is_push).
+    only_pushes: bool,
     asking: Option<Pin<Box<dyn Future<Output = Replied> + Send>>>,
 }
 
@@ -60,18 +71,16 @@ pub struct Replied {
     pub bytes: Vec<u8>,
     /// The database that a transaction has selected.
     pub selected: Option<u8>,
+    /// Set in place of an answer if the client of a blocking command goes on waiting.
+    pub waiting: Option<Waiting>,
+    /// The answers come from the commands, not from a fault of the cluster.
+    pub has_run: bool,
+    has_called: bool,
     /// The cluster has no leader.
     is_lost: bool,
     watched: Option<Watched>,
     /// A request with the commands that have not run yet, and where each of them ends.
     rest: (Vec<u8>, Vec<usize>),
-}
-
-impl Replied {
-    /// An answer that the client's own member gives.
-    pub fn with(bytes: &[u8]) -> Self {
-        Self { bytes: bytes.to_vec(), ..Self::default() }
-    }
 }
 
 /// How a member handles a command.
@@ -153,9 +162,12 @@ pub fn take(
         }
         return Taken::No;
     };
-    if session.blocked.is_none() {
-        monitor::arrived(&server.clients.monitors, (client, session), command, arguments);
+    match &session.blocked {
+        Some(blocked) => (kind, session.attempt) = (Kind::Attempt(blocked.asking()), None),
+        None => monitor::arrived(&server.clients.monitors, (client, session), command, arguments),
     }
+    session.asked.only_pushes =
+        (!is_busy || session.asked.only_pushes) && is_push(arguments.get(0));
     let (asked, mut queue) = (&mut session.asked, None);
     let mut uses_others = session.db != 0;
     if let Kind::Exec(watched) = &mut kind {
@@ -181,10 +193,41 @@ pub fn take(
     Taken::Yes
 }
 
-/// Runs a request where its route says. Without a route, its commands are refused.
+/// Runs an attempt on the leader. A leader of an earlier release refuses that kind, and gets the plain command.
+async fn attempt(
+    cluster: &Cluster,
+    head: &Head,
+    request: &Bytes,
+) -> Result<Result<Answer, Reason>, Error> {
+    let answer = Answer::decode(&cluster.run(request.clone()).await?);
+    let is_refused = |it: &Answer| {
+        it.replies.get(1..).is_some_and(|it| it.starts_with(OTHER_VERSION.as_bytes()))
+    };
+    if !answer.as_ref().is_ok_and(is_refused) {
+        return Ok(answer);
+    }
+    let Ok((_, commands)) = format::decode(request) else { return Ok(answer) };
+    let Some(arguments) = commands.iter(request).next() else { return Ok(answer) };
+    let mut plain = Head { kind: Kind::Each, ..*head }.encode();
+    add_command(&mut plain, arguments);
+    Ok(Answer::decode(&cluster.run(plain).await?).map(|mut answer| {
+        // Such a leader knows only `BLPOP` and `BRPOP`.
+        if matches!(&answer.replies[..], b"*-1\r\n" | b"_\r\n")
+            && let Ok(timeout) = waiting::timeout(arguments.get(arguments.len() - 1))
+        {
+            let keys = arguments.from(1).take(arguments.len() - 2).map(<[u8]>::to_vec).collect();
+            let wait = Some(Wait { keys, timeout, takes: true, again: None });
+            answer.waiting = Some(Waiting { wait, ..Waiting::default() });
+        }
+        answer
+    }))
+}
+
+/// Runs a request where its route says. Without a route, its commands are refused. If `settles` is set, first waits until the
+/// called waiters have been served.
 async fn ask(
     server: Arc<Server>,
-    route: Option<Route>,
+    (route, settles): (Option<Route>, bool),
     head: Head,
     request: Bytes,
     mut ends: Vec<usize>,
@@ -193,6 +236,11 @@ async fn ask(
     let Some(cluster) = &server.cluster else { return replied };
     // If `WATCH` fails, an `EXEC` in the same pipeline must not run unguarded.
     replied.watched = (head.kind == Kind::Watch).then(Watched::broken);
+    if settles && route.is_some() {
+        let settle = cluster.run_read(Head { kind: Kind::Settle, ..Head::default() }.encode());
+        // After a failure, the commands only see the waiters unserved.
+        drop(tokio::time::timeout(HOLD_MAX, settle).await);
+    }
     let local = match route {
         Some(Route::Short | Route::Long) => {
             Some(reading::read(&server, Side::Client, &request).await)
@@ -202,6 +250,9 @@ async fn ask(
     let answer = match (local, route) {
         (_, None) => Err(Error::Stopped),
         (Some(answer @ (Ok(_) | Err(Error::NotLeader { .. }))), _) => answer.map(Ok),
+        (_, Some(Route::Batch)) if matches!(head.kind, Kind::Attempt(_)) => {
+            attempt(cluster, &head, &request).await
+        }
         (_, Some(Route::Batch)) => cluster.run(request.clone()).await.map(|it| Answer::decode(&it)),
         // The leader also answers the reads that this member cannot.
         _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),
@@ -212,7 +263,9 @@ async fn ask(
     });
     match answer {
         Ok(Ok(answer)) => {
+            (replied.waiting, replied.has_run) = (answer.waiting, true);
             if !answer.messages.is_empty() {
+                replied.has_called = Notice::all_in(&answer.messages).any(|it| it == Notice::Held);
                 server.clients.hear(&answer.messages);
                 cluster.broadcast(answer.messages);
             }
@@ -240,6 +293,10 @@ async fn ask(
             };
             replied.bytes = error.repeat(count).into_bytes();
         }
+        // A dry attempt has taken nothing, so the client goes on waiting.
+        Err(_) if matches!(head.kind, Kind::Attempt(Asking { is_dry: true, .. })) => {
+            replied.waiting = Some(Waiting::default());
+        }
         Ok(Err(_)) | Err(_) => {
             let count = if head.kind == Kind::Each { ends.len() } else { 1 };
             replied.bytes = UNKNOWN.repeat(count).into_bytes();
@@ -263,7 +320,9 @@ impl Asked {
                     (std::mem::take(&mut self.request), std::mem::take(&mut self.ends));
                 let head = Head { resp3, db: self.db, kind: std::mem::take(&mut self.kind) };
                 let route = Some(self.route).filter(|_| !self.is_lost);
-                Box::pin(ask(Arc::clone(server), route, head, request.into(), ends))
+                let called_at = self.called_at.take_if(|_| !self.only_pushes);
+                let settles = called_at.is_some_and(|at| at.elapsed() < HOLD_MAX);
+                Box::pin(ask(Arc::clone(server), (route, settles), head, request.into(), ends))
             }
         });
         true
@@ -285,6 +344,7 @@ impl Asked {
         asking.as_mut().poll(context).map(|mut replied| {
             self.asking = None;
             self.is_lost |= replied.is_lost;
+            self.called_at = replied.has_called.then(Instant::now).or(self.called_at);
             // A transaction that has run answers with an array. After an unknown outcome, the client expects its database too.
             let has_run = matches!(replied.bytes[..], [b'*', b'0'..=b'9', ..])
                 || replied.bytes == UNKNOWN.as_bytes();

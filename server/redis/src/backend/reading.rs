@@ -8,6 +8,7 @@ use crate::backend::evaluate::{ANSWER_MAX, ANSWERS, TOO_LONG, exec};
 use crate::backend::format::{self, Answer, Commands, Head, Kind};
 use crate::commands::command::{Route, Special};
 use crate::commands::options::is;
+use crate::commands::waiting::Attempt;
 use crate::commands::{CommandError, Context, Session, dispatch, find};
 use crate::keyspace::frozen::{Flaw, Frozen};
 use crate::keyspace::view::{Evaluation, View};
@@ -79,6 +80,8 @@ struct Run<'a> {
     done: usize,
     /// Number of snapshots that have ended.
     retries: usize,
+    /// The last run of a blocking command.
+    attempt: Option<Box<Attempt>>,
 }
 
 /// Runs a request that only reads. As in a batch, the answer may cover only its first commands.
@@ -91,7 +94,12 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<An
     let (head, commands) = format::decode(request).map_err(|_| unable("a malformed request"))?;
     let mut replies = Replies::new(ANSWER_MAX);
     replies.resp3 = head.resp3;
-    let mut run = Run { server, side, request, head, commands, replies, done: 0, retries: 0 };
+    let attempt = match (&head.kind, commands.iter(request).next()) {
+        (Kind::Attempt(asking), Some(arguments)) => Attempt::asked(*asking, None, arguments),
+        _ => None,
+    };
+    let mut run =
+        Run { server, side, request, head, commands, replies, done: 0, retries: 0, attempt };
     let mut lane = run.lane().filter(|_| side == Side::Leader);
     let mut reading = cluster.read().await?;
     loop {
@@ -111,6 +119,7 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<An
                 return Ok(Answer {
                     done: run.done,
                     replies: run.replies.take(BytesMut::new()).into(),
+                    waiting: run.attempt.and_then(|attempt| attempt.waiting),
                     ..Answer::default()
                 });
             }
@@ -141,7 +150,7 @@ impl Run<'_> {
         let (commands, request) = (std::mem::take(&mut self.commands), self.request);
         let mut tally = Tally::default();
         let mut stopped = Ok(());
-        if self.head.kind == Kind::Each {
+        if matches!(self.head.kind, Kind::Each | Kind::Attempt(_)) {
             for arguments in commands.iter(request).skip(self.done) {
                 stopped = self.call(&frozen, &mut tally, |it| dispatch::call(it, arguments));
                 self.done += usize::from(stopped.is_ok());
@@ -171,6 +180,7 @@ impl Run<'_> {
     ) -> Result<(), Need> {
         self.replies.begin();
         let (mut session, before) = (Session::default(), *tally);
+        session.attempt = self.attempt.take();
         let mut evaluation = Evaluation::of_frozen(Rc::clone(frozen), self.head.db.unwrap_or(0));
         let mut result = run(&mut Context {
             server: self.server,
@@ -180,6 +190,7 @@ impl Run<'_> {
             view: View::new(&self.server.keyspace, &mut evaluation),
             tally,
         });
+        self.attempt = session.attempt.take();
         let has_remedy = |flaw: &Flaw| match flaw {
             Flaw::Unsettled => true,
             Flaw::Outdated => self.retries < RETRIES_MAX,

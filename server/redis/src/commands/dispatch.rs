@@ -4,7 +4,7 @@
 use crate::commands::command::{Categories, Flags, Route, Special};
 use crate::commands::modes::Muted;
 use crate::commands::{
-    Command, CommandError, Context, gate, monitor, subcommands, table, transaction,
+    Command, CommandError, Context, gate, monitor, subcommands, table, transaction, waiting,
 };
 use crate::connection::answer_memory;
 use crate::keyspace::Touched;
@@ -32,7 +32,7 @@ pub enum Ran {
     MustBlock(Lane),
     /// There is no memory for the answer, which needs this number of bytes. The command had no effect.
     NeedsMemory(usize),
-    /// A blocking pop has found no item. It had no effect, and runs again after its pause.
+    /// A blocking command has found nothing. It has no answer yet, and runs again after its pause.
     Blocked,
 }
 
@@ -104,6 +104,7 @@ fn run_command(
                 Err(CommandError::AnswerMemory(size)) => Some(Ran::NeedsMemory(size)),
                 Err(CommandError::Paused) => Some(Ran::MustBlock(Lane::Pause)),
                 Err(CommandError::Blocked) => Some(Ran::Blocked),
+                Ok(_) if context.session.goes_on_waiting() => Some(Ran::Blocked),
                 _ => None,
             };
             if let Some(stop) = stop {
@@ -176,7 +177,8 @@ fn evaluate(
             true => None,
             false => answer_memory::take(context, command, arguments)?,
         };
-        match (command.run)(context, arguments).map_err(|error| context.view.explain(error)) {
+        match waiting::run(context, command, arguments).map_err(|error| context.view.explain(error))
+        {
             Ok(()) if context.replies.is_too_long() => {
                 return Err(CommandError::AnswerTooLong { max: server.settings.answer_max });
             }
@@ -194,7 +196,10 @@ fn evaluate(
                     }
                     conflicts += 1;
                 } else {
-                    match context.view.commit(command.is_write(), |it| server.clients.deliver(&it))
+                    let hold = &mut context.session.hold;
+                    match context
+                        .view
+                        .commit(command.is_write(), |it| server.clients.deliver(&it, hold))
                     {
                         Ok(Some(shards)) => {
                             context.session.select(context.client, context.view.db());
@@ -240,7 +245,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         if context.server.clients.pause.stops(command) {
             return Err(CommandError::Paused);
         }
-        (command.run)(context, arguments).map_err(|error| context.view.explain(error))
+        waiting::run(context, command, arguments).map_err(|error| context.view.explain(error))
     });
     if let Err(
         CommandError::ScriptEnded(_)
@@ -251,6 +256,16 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     {
         context.view.release(mark);
         return result;
+    }
+    // An attempt after which the client goes on waiting counts as no call.
+    if context.session.goes_on_waiting() {
+        if result.is_err() {
+            context.view.undo(mark);
+            context.view.effects().messages.clear();
+        }
+        context.replies.truncate(begin);
+        context.view.release(mark);
+        return Ok(());
     }
     context.view.check_memory()?;
     context.tally.commands += 1;

@@ -83,12 +83,15 @@ fn clients(server: &Server, text: &mut String) {
     let largest = |of: fn(&Memory) -> &AtomicUsize| {
         all.iter().map(|client| of(&client.memory).load(Ordering::Relaxed)).max().unwrap_or(0)
     };
+    let (blocking_keys, keys_of_groups) = server.clients.waiters.key_counts();
     fields!(text,
         "connected_clients": server.clients.count(),
         "maxclients": server.clients.max(),
         "client_recent_max_input_buffer": largest(|memory| &memory.room),
         "client_recent_max_output_buffer": largest(|memory| &memory.output),
         "blocked_clients": server.clients.blocked(),
+        "total_blocking_keys": blocking_keys,
+        "total_blocking_keys_on_nokey": keys_of_groups,
         "pubsub_clients": all.iter().filter(|client| client.is_subscriber()).count(),
     );
 }

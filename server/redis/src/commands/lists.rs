@@ -149,7 +149,7 @@ fn lmove(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut source = context.view.open_or_new::<List>(from)?;
     let may_take = timeout.is_none() || context.is_turn(from);
     let Some(item) = may_take.then(|| source.pop(from_end)).transpose()?.flatten() else {
-        let Some(timeout) = timeout.filter(|_| !context.view.is_in_transaction()) else {
+        let Some(timeout) = timeout.filter(|_| context.may_wait()) else {
             context.replies.null();
             return Ok(());
         };

@@ -42,14 +42,13 @@ mod subcommands;
 mod subscribe;
 pub mod table;
 mod transaction;
-mod waiting;
+pub mod waiting;
 
 pub use crate::error::{CommandError, store_error};
 pub use crate::glob::Pattern;
 pub use command::Command;
 pub use dispatch::{Ran, run};
 pub use table::{find, last_command};
-pub use waiting::block;
 
 use crate::backend::forward::Asked;
 use crate::backend::replicas::Count;
@@ -60,11 +59,12 @@ use crate::connection::client::Client;
 use crate::keyspace::view::View;
 use crate::lanes::may_block;
 use crate::monitor::Monitor;
-use crate::pubsub::blocked::Blocked;
 use crate::pubsub::feed::Feed;
 use crate::server::Server;
 use crate::stats::calls::InnerCalls;
 use crate::stats::counters::Tally;
+use crate::waiters::Hold;
+use crate::waiters::blocked::Blocked;
 use slotcask_resp::{Arguments, Replies};
 use std::sync::Arc;
 
@@ -77,8 +77,12 @@ pub struct Session {
     pub closing: bool,
     /// Pending answer to `WAIT`. Later commands wait for it.
     pub count: Option<Count>,
-    /// The blocking pop at the front of the input.
+    /// The blocking command at the front of the input.
     pub blocked: Option<Blocked>,
+    /// Set while a blocking command runs that may wait.
+    pub(crate) attempt: Option<Box<waiting::Attempt>>,
+    /// The last command has called waiters. Later commands wait until these are served.
+    pub(crate) hold: Option<Hold>,
     /// Commands for the leader of a cluster. Later commands wait for the answers.
     pub asked: Asked,
     /// Subscriptions of the client.
@@ -102,6 +106,11 @@ pub struct Session {
 }
 
 impl Session {
+    /// Returns whether the running attempt leaves its client waiting.
+    pub(crate) fn goes_on_waiting(&self) -> bool {
+        self.attempt.as_ref().is_some_and(|attempt| attempt.waiting.is_some())
+    }
+
     /// Bytes of queued commands and watched keys.
     pub fn size(&self) -> usize {
         self.queue.as_ref().map_or(0, Queue::size) + self.watched.size + self.asked.size()

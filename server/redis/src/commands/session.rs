@@ -216,6 +216,7 @@ pub const CLIENT: &[Subcommand] = subcommands! {
     "REPLY" 3 "REPLY (ON|OFF|SKIP)", "Turns answers on or off. SKIP suppresses only the next command's answer.";
     "SETINFO" 4 "SETINFO <option> <value>", "Name (LIB-NAME) or version (LIB-VER) of the client's library, for LIST.";
     "SETNAME" 3 "SETNAME <name>", "Gives this connection a name.";
+    "UNBLOCK" -3 "UNBLOCK <client-id> [TIMEOUT|ERROR]", "Ends the wait of a blocking command, with null or with an error.";
     "UNPAUSE" 2 "UNPAUSE", "Ends a pause.";
 };
 
@@ -240,6 +241,7 @@ pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         Some("NO-EVICT") => modes::switch(context, arguments, &client.is_never_evicted)?,
         Some("NO-TOUCH") => modes::switch(context, arguments, &client.touches_nothing)?,
         Some("PAUSE") => modes::pause(context, arguments)?,
+        Some("UNBLOCK") => super::waiting::unblock(context, arguments)?,
         Some("UNPAUSE") => {
             // Deferred like PAUSE, so that both keep their order within a transaction.
             context.view.effects().pauses.push(None);

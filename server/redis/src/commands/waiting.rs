@@ -1,17 +1,17 @@
 //! The parts that commands which pop or wait share.
 
 use crate::commands::command::{Command, Flags};
-use crate::commands::options::{at_least, is};
+use crate::commands::options::{at_least, integer, is};
 use crate::commands::{CommandError, Context, Done, doubles};
-use crate::pubsub::blocked::{Blocked, Waiters};
+use crate::types::value::Value;
+use crate::waiters::queues::{Class, Ticket};
+use crate::waiters::wire::{Asking, Waiting};
 use slotcask_resp::Arguments;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// What a blocking command waits for.
-#[derive(Debug)]
-#[expect(dead_code, reason = "the connection still derives these from the command")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wait {
     /// Keys of the selected database.
     pub keys: Vec<Vec<u8>>,
@@ -23,19 +23,137 @@ pub struct Wait {
     pub again: Option<Vec<Vec<u8>>>,
 }
 
+/// One run of a blocking command outside of transactions and scripts.
+#[derive(Debug)]
+pub struct Attempt {
+    pub class: Class,
+    /// The waiter's place in the queues of the server that runs the attempt.
+    pub ticket: Option<Ticket>,
+    /// As in [`Asking`].
+    pub is_again: bool,
+    pub is_dry: bool,
+    /// Set by the run if the client goes on waiting.
+    pub waiting: Option<Waiting>,
+}
+
+impl Attempt {
+    /// The attempt that a member asks for; `None` if the command cannot block.
+    pub fn asked(
+        asking: Asking,
+        ticket: Option<Ticket>,
+        arguments: Arguments<'_>,
+    ) -> Option<Box<Self>> {
+        let class = class_of(super::find(arguments.get(0))?, arguments)?;
+        let Asking { is_again, is_dry, .. } = asking;
+        Some(Box::new(Self { class, ticket, is_again, is_dry, waiting: None }))
+    }
+}
+
+/// Returns the items that a call may wait for; `None` if it cannot block.
+#[inline]
+pub fn class_of(command: &Command, arguments: Arguments<'_>) -> Option<Class> {
+    if !command.flags.contains(Flags::BLOCKING) || !command.takes(arguments.len()) {
+        return None;
+    }
+    if !command.name.starts_with("xread") {
+        return Some(if command.name.starts_with("bz") { Class::SortedSet } else { Class::List });
+    }
+    let (mut words, mut class, mut blocks) = (arguments.from(1), Class::Reader, false);
+    while let Some(word) = words.next().filter(|word| !is(word, "STREAMS")) {
+        blocks |= is(word, "BLOCK");
+        if is(word, "GROUP") {
+            class = Class::Group(words.next()?.to_vec());
+            words.next();
+        }
+    }
+    blocks.then_some(class)
+}
+
+/// Runs a command. For an attempt, sets [`Attempt::waiting`] if the client goes on waiting. It then returns
+/// [`CommandError::Blocked`], unless the writes of a first attempt must stay, such as a new consumer.
+#[inline]
+pub fn run(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_>) -> Done {
+    match context.session.attempt {
+        None => (command.run)(context, arguments),
+        Some(_) => attempt(context, command, arguments),
+    }
+}
+
+fn attempt(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_>) -> Done {
+    let Some(attempt) = &mut context.session.attempt else { return Ok(()) };
+    attempt.waiting = None;
+    let (is_again, is_dry) = (attempt.is_again, attempt.is_dry);
+    let outlasts_types = is_again && !matches!(attempt.class, Class::Group(_));
+    let mut ran = (command.run)(context, arguments);
+    if outlasts_types && matches!(ran, Err(CommandError::WrongType)) {
+        // The error counts only if the waiter could be served otherwise.
+        let count = if matches!(command.name, "blmove" | "brpoplpush") { 1 } else { usize::MAX };
+        let keys: Vec<_> = command.keys_of(arguments).take(count).map(<[u8]>::to_vec).collect();
+        let mut is_due = false;
+        for key in &keys {
+            is_due |= context.is_turn(key) && context.has_wanted_type(key)? == Some(true);
+        }
+        if !is_due {
+            ran =
+                context.wait(Wait { keys, timeout: None, takes: command.is_write(), again: None });
+        }
+    }
+    let Some(attempt) = &mut context.session.attempt else { return ran };
+    match ran {
+        Err(CommandError::Store(_) | CommandError::Collection(_)) => attempt.waiting = None,
+        _ if is_dry => _ = attempt.waiting.get_or_insert_default(),
+        _ => {}
+    }
+    if is_again && attempt.waiting.is_some() { Err(CommandError::Blocked) } else { ran }
+}
+
 impl Context<'_> {
+    /// Returns whether the running command may block.
+    pub(crate) const fn may_wait(&self) -> bool {
+        self.session.attempt.is_some()
+    }
+
     /// Ends an attempt that has found nothing, and has written the answer for a timeout. In a transaction or script, that
     /// answer stays.
-    pub(crate) fn wait(&mut self, _: Wait) -> Done {
-        match self.session.blocked.as_mut().is_some_and(Blocked::pause) {
-            true => Err(CommandError::Blocked),
-            false => Ok(()),
+    pub(crate) fn wait(&mut self, wait: Wait) -> Done {
+        let Some(attempt) = &self.session.attempt else { return Ok(()) };
+        // A stream exists without new entries, too.
+        let (is_again, has_items) = (attempt.is_again, !matches!(attempt.class, Class::Group(_)));
+        let mut is_behind = false;
+        for key in &wait.keys {
+            match (!self.is_turn(key)).then(|| self.has_wanted_type(key)).transpose()?.flatten() {
+                Some(true) => is_behind = has_items,
+                Some(false) if !is_again => return Err(CommandError::WrongType),
+                _ => {}
+            }
         }
+        if let Some(attempt) = &mut self.session.attempt {
+            attempt.waiting = Some(Waiting { since_us: 0, is_behind, wait: Some(wait) });
+        }
+        Ok(())
     }
 
     /// Returns whether a blocking command may take an item of a key: no other client has waited longer.
-    pub(crate) const fn is_turn(&self, _key: &[u8]) -> bool {
-        true
+    pub(crate) fn is_turn(&self, key: &[u8]) -> bool {
+        let Some(Attempt { class, ticket, .. }) = self.session.attempt.as_deref() else {
+            return true;
+        };
+        let (waiters, key) = (&self.server.clients.waiters, (self.view.db(), key));
+        match self.server.cluster {
+            _ if *class == Class::Reader => true,
+            Some(_) => waiters.led.lock().is_turn(key, class, *ticket),
+            None => waiters.is_turn(key, class, *ticket),
+        }
+    }
+
+    /// Returns whether a key has the type that the attempt wants; `None` if it is missing.
+    fn has_wanted_type(&mut self, key: &[u8]) -> Result<Option<bool>, CommandError> {
+        let wanted = match self.session.attempt.as_ref().map(|attempt| &attempt.class) {
+            Some(Class::List) => "list",
+            Some(Class::SortedSet) => "zset",
+            _ => "stream",
+        };
+        Ok(self.view.stored_with(key, |stored| Value::decode(stored).type_name() == wanted)?)
     }
 }
 
@@ -114,18 +232,19 @@ pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
     Err(CommandError::text(reason))
 }
 
-/// If the command is a valid blocking pop, registers it as a waiter for its keys. `len` is the size of the command in
-/// the input.
-pub fn block(
-    waiters: &Arc<Waiters>,
-    command: &Command,
-    arguments: Arguments<'_>,
-    len: usize,
-) -> Option<Blocked> {
-    if !command.flags.contains(Flags::BLOCKING) || !command.takes(arguments.len()) {
-        return None;
-    }
-    let at = if command.more_keys.is_some() { 1 } else { arguments.len() - 1 };
-    let keys = command.keys_of(arguments).map(<[u8]>::to_vec).collect();
-    Some(Blocked::new(waiters, keys, timeout(arguments.get(at)).ok()?, len))
+/// `CLIENT UNBLOCK id [TIMEOUT | ERROR]`.
+pub fn unblock(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let with_error = match arguments.get(3) {
+        _ if arguments.len() > 4 => return Err(CommandError::Syntax),
+        word if arguments.len() == 3 || is(word, "TIMEOUT") => false,
+        word if is(word, "ERROR") => true,
+        _ => {
+            return Err(CommandError::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
+        }
+    };
+    let waiters = &context.server.clients.waiters;
+    let was_waiting = waiters.unblock(integer(arguments.get(2))?.cast_unsigned(), with_error);
+    context.session.hold = was_waiting.then(|| waiters.hold()).flatten();
+    context.replies.count(was_waiting.into());
+    Ok(())
 }

@@ -30,7 +30,7 @@ pub enum Phase {
     Working = 2,
     /// The connection is sending answers.
     Sending = 3,
-    /// The connection waits for followers, a thread, a cluster's leader or an item of a list.
+    /// The connection waits for followers, a thread or a cluster's leader.
     Blocked = 4,
     /// The connection was idle when the server stopped. Its task never runs again, and the process exit closes it.
     Parked = 5,
@@ -142,6 +142,8 @@ pub struct Client {
     pub is_never_evicted: AtomicBool,
     /// `CLIENT NO-TOUCH`: the client's reads should not keep values in memory.
     pub touches_nothing: AtomicBool,
+    /// A blocking command of the client has found nothing, and has its place among the waiters.
+    pub is_waiting: AtomicBool,
     /// The client has started `SLOTCASK.WATCH`.
     pub has_watched: AtomicBool,
     /// The client has sent `MONITOR`.
@@ -185,6 +187,7 @@ impl Client {
             shard_channels: AtomicUsize::new(0),
             is_never_evicted: AtomicBool::new(false),
             touches_nothing: AtomicBool::new(false),
+            is_waiting: AtomicBool::new(false),
             has_watched: AtomicBool::new(false),
             is_monitor: AtomicBool::new(false),
             command: AtomicUsize::new(0),
@@ -242,6 +245,7 @@ impl Client {
         let flags = [
             (self.is_monitor.load(Ordering::Relaxed), "O"),
             (self.is_subscriber(), "P"),
+            (self.is_waiting.load(Ordering::Relaxed), "b"),
             (matches!(self.address, Address::Unix(_)), "U"),
             (self.is_never_evicted.load(Ordering::Relaxed), "e"),
             (self.touches_nothing.load(Ordering::Relaxed), "T"),

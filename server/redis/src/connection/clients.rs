@@ -11,12 +11,13 @@ use crate::effects::{self, Effects};
 use crate::keyspace::maxmemory::MaxMemory;
 use crate::monitor::Monitors;
 use crate::pause::Pause;
-use crate::pubsub::blocked::Waiters;
 use crate::pubsub::channels::Channels;
 use crate::pubsub::notifications::Notifications;
 use crate::settings::Settings;
 use crate::stats::counters::Counters;
 use crate::stats::slow_log::SlowLog;
+use crate::waiters::wire::Notice;
+use crate::waiters::{Hold, Waiters};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use slotcask_lua::Library;
@@ -95,7 +96,7 @@ pub struct Clients {
     pub scripts: Library,
     /// Channels of published messages.
     pub channels: Arc<Channels>,
-    /// Clients that wait for items of lists.
+    /// Clients that wait with a blocking command.
     pub waiters: Arc<Waiters>,
     /// Memory for the buffers of all connections.
     pub buffers: Buffers,
@@ -147,9 +148,11 @@ impl Clients {
         self.max.store(max, Ordering::Relaxed);
     }
 
-    /// Delivers the effects of commands whose writes are committed.
-    pub(crate) fn deliver(&self, effects: &Effects) {
-        self.hear(&effects.messages);
+    /// Delivers the effects of commands whose writes are committed. Sets `hold` if they have called waiters.
+    pub(crate) fn deliver(&self, effects: &Effects, hold: &mut Option<Hold>) {
+        if self.hear(&effects.messages) {
+            *hold = self.waiters.hold();
+        }
         for pause in &effects.pauses {
             match *pause {
                 Some((end, is_for_writes)) => self.pause.begin(end, is_for_writes),
@@ -158,14 +161,20 @@ impl Clients {
         }
     }
 
-    /// Passes published messages to the subscribers of this process, and wakes its blocking pops.
-    pub(crate) fn hear(&self, messages: &[u8]) {
+    /// Passes published messages to the subscribers of this process, and notices to its waiters. Returns whether a write has
+    /// called any.
+    pub(crate) fn hear(&self, messages: &[u8]) -> bool {
+        let mut has_called = false;
         for (kind, channel, text) in effects::messages(messages) {
             match kind {
                 Some(kind) => drop(self.channels.publish(kind, channel, text)),
-                None => self.waiters.wake(channel),
+                None => {
+                    has_called |=
+                        Notice::decode(channel, text).is_some_and(|it| self.waiters.hear(it))
+                }
             }
         }
+        has_called
     }
 
     /// Closes the connections that have subscribed or watched, so that their clients look for another server.
@@ -324,7 +333,10 @@ impl Clients {
 
     /// Number of connections whose command waits.
     pub fn blocked(&self) -> usize {
-        self.all.lock().iter().filter(|client| client.phase().0 == Phase::Blocked).count()
+        let is_blocked = |it: &&Arc<Client>| {
+            it.phase().0 == Phase::Blocked || it.is_waiting.load(Ordering::Relaxed)
+        };
+        self.all.lock().iter().filter(is_blocked).count()
     }
 
     /// Number of connections with TLS.

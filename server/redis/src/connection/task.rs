@@ -6,6 +6,7 @@
 //! While there is no store, the same loop passes commands to `loading`. Answers wait in `outbox`. Commands that can
 //! block run on the threads of `lanes`. For a client with TLS, `handshake` runs before this task begins.
 
+mod blocking;
 mod running;
 mod waiting;
 
@@ -56,7 +57,7 @@ enum Flow {
     Read(usize),
     /// Wait for a thread of this lane, because the next command may block.
     Enter(Lane),
-    /// Wait for `Session::count`, `Session::asked` or `Session::blocked`.
+    /// Wait for `Session::count`, `Session::asked`, `Session::blocked` or `Session::hold`.
     Count,
     /// Run no more commands, and close the connection after the answers.
     Close,
@@ -189,8 +190,8 @@ impl Connection {
         let unsent = std::mem::take(&mut outbox.sending);
         if is_there && stage.ending() != Ending::Not {
             session.closing = flow != Flow::Leave;
-            // A blocking pop is still in the input, and begins again.
-            session.blocked = None;
+            // A blocking command is still in the input, and begins again.
+            (session.blocked, session.attempt) = (None, None);
             let input = self.input;
             clients.transfer(Transfer { client, stream, input, unsent, session });
         } else {

@@ -8,6 +8,7 @@
 
 pub mod absent;
 pub mod build;
+mod feature;
 pub mod frozen;
 pub mod maxmemory;
 pub mod owners;
@@ -42,6 +43,7 @@ pub struct Keyspace {
     is_sole_writer: bool,
     mapping: AtomicU64,
     pub(crate) owners: Arc<Owners>,
+    pub(crate) feature: feature::Feature,
     /// Views record keyspace events.
     pub(crate) wants_events: AtomicBool,
     /// Held during the short writes that take turns, and the number of writes that still have to.
@@ -193,6 +195,7 @@ impl Keyspace {
             is_sole_writer: false,
             mapping: Mapping::INITIAL.0.into(),
             owners: Arc::default(),
+            feature: feature::Feature::default(),
             wants_events: false.into(),
             turn: Default::default(),
             only_shard,

@@ -8,7 +8,6 @@
 //!
 //! All but the first are created at their first write.
 
-use crate::error::CommandError;
 use crate::keyspace::Keyspace;
 use crate::lanes::may_block;
 use slotcask::{CaskOptions, CaskTable, Compression, Error, KeyPages, Placement};
@@ -180,6 +179,10 @@ impl Keyspace {
         for slot in Slot::all_of_keys().chain([Slot::PARTS, Slot::META]) {
             self.find(slot)?;
         }
+        // `slotcask load` may have brought the table of parts.
+        if self.find(Slot::PARTS)?.is_some() {
+            self.require_feature()?;
+        }
         self.note_mapping(self.mapping()?);
         self.is_sole_writer = true;
         Ok(())
@@ -195,13 +198,11 @@ impl Keyspace {
         if first.compression.is_some() {
             options = options.compression(Compression::Lz4);
         }
+        if slot == Slot::PARTS && self.is_sole_writer {
+            self.require_feature()?;
+        }
         let cask = self.store.cask_or_create(&self.names[at], options)?;
         Ok(self.tables[at].get_or_init(|| Table::new(cask)))
-    }
-
-    /// Returns whether the store may get the types and tables that older releases cannot serve.
-    pub(crate) const fn may_extend(&self) -> Result<(), CommandError> {
-        Ok(())
     }
 
     /// The current map of databases.

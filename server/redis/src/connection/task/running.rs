@@ -111,30 +111,25 @@ impl Connection {
                             continue;
                         }
                     };
+                    let mut again = None;
                     if let Some(command) = command
+                        && let Some(class) = commands::waiting::class_of(command, arguments)
                         && limits.trusted
-                        && self.session.blocked.is_none()
                         && self.session.queue.is_none()
-                        && let Some(blocked) =
-                            commands::block(&self.clients.waiters, command, arguments, len)
                     {
                         if self.session.asked.has_commands() {
                             break Flow::Run;
                         }
-                        let caller = (&*self.client, &self.session);
-                        commands::monitor::arrived(
-                            &self.clients.monitors,
-                            caller,
-                            command,
-                            arguments,
-                        );
-                        self.session.blocked = Some(blocked);
+                        let caller = (&*self.clients, &self.client);
+                        again =
+                            self.session.begin_attempt(caller, (command, arguments, len), class);
                     }
+                    let arguments = again.as_ref().map_or(arguments, |words| words.arguments());
                     if server.cluster.is_some() {
                         let begin = self.replies.len();
                         let caller = (&*self.client, &mut self.session);
                         match forward::take(server, caller, &mut self.replies, command, arguments) {
-                            // A blocking pop stays in the input, to be retried until the leader returns an item or the
+                            // A blocking command stays in the input, to be retried until the leader returns an item or the
                             // timeout passes.
                             Taken::Yes if self.session.blocked.is_some() => break Flow::Run,
                             Taken::Yes => {
@@ -174,13 +169,17 @@ impl Connection {
                     let shards = match commands::run(&mut context, command, arguments, has_memory) {
                         Ran::Done(shards) => shards,
                         Ran::MustBlock(lane) => break Flow::Enter(lane),
-                        Ran::Blocked => break Flow::Count,
+                        Ran::Blocked => {
+                            self.session.pause_attempts(server);
+                            break Flow::Count;
+                        }
                         Ran::NeedsMemory(size) => {
                             self.large_answer = size;
                             break Flow::Run;
                         }
                     };
-                    (self.large_answer, self.session.blocked) = (0, None);
+                    self.large_answer = 0;
+                    self.session.end_wait(true);
                     self.session.expects_short_scripts = true;
                     used += len;
                     let end = self.replies.len();
@@ -196,7 +195,7 @@ impl Connection {
                     if self.session.closing {
                         break Flow::Close;
                     }
-                    if self.session.count.is_some() {
+                    if self.session.count.is_some() || self.session.hold.is_some() {
                         break Flow::Count;
                     }
                 }

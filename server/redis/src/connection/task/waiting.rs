@@ -1,7 +1,6 @@
 //! Waiting for the socket, a thread, memory and events.
 
 use super::{AHEAD, Backing, Connection, Event, Flow, Gone, READ, SEND_AT, STALLED_AFTER};
-use crate::backend::forward::Replied;
 use crate::commands;
 use crate::connection::client::Phase;
 use bytes::{Buf, BytesMut};
@@ -55,16 +54,10 @@ impl Connection {
             self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
-        let replied = match self.flow {
-            Flow::Count if self.session.blocked.is_some() => self.poll_pop(context),
-            Flow::Count => self.session.asked.poll(context).map(Some),
-            _ => Poll::Pending,
-        };
-        if let Poll::Ready(replied) = replied {
-            let Some(replied) = replied else {
-                self.flow = Flow::Run;
-                return Poll::Ready(Ok(Event::Answered));
-            };
+        if self.flow == Flow::Count
+            && self.session.blocked.is_none()
+            && let Poll::Ready(replied) = self.session.asked.poll(context)
+        {
             replied.selected.inspect(|db| self.session.select(&self.client, *db));
             self.replies.begin();
             if !self.session.is_muted() {
@@ -107,6 +100,11 @@ impl Connection {
                 return Poll::Ready(read.map(Event::Received).map_err(|_| Gone));
             }
         }
+        // This follows the read, so that a client that has gone makes no further attempt.
+        if self.flow == Flow::Count && self.poll_blocking(context).is_ready() {
+            self.flow = Flow::Run;
+            return Poll::Ready(Ok(Event::Answered));
+        }
         if let Poll::Ready(goes_on) = self.poll_feed(context) {
             if !goes_on {
                 self.session.feed = None;
@@ -121,25 +119,6 @@ impl Connection {
             }
         }
         Poll::Pending
-    }
-
-    /// Completes with the answer to a blocking pop, or with `None` when the pop is due to run again.
-    fn poll_pop(&mut self, context: &mut task::Context<'_>) -> Poll<Option<Replied>> {
-        let Some(blocked) = &mut self.session.blocked else { return Poll::Pending };
-        let no_item: &[u8] = if self.replies.resp3 { b"_\r\n" } else { b"*-1\r\n" };
-        let answered = match self.session.asked.poll(context) {
-            Poll::Ready(replied) if replied.bytes != no_item || !blocked.pause() => Some(replied),
-            _ => None,
-        };
-        let replied = match answered {
-            Some(replied) => replied,
-            // A client that has gone must not take an item.
-            None if blocked.is_paused() && self.input_ended => Replied::with(no_item),
-            None => return blocked.poll(context).map(|()| None),
-        };
-        self.input.advance(blocked.len);
-        (self.session.blocked, self.begun_ms) = (None, None);
-        Poll::Ready(Some(replied))
     }
 
     /// Returns true once the feed has written events, and false once the feed has ended. Reads no events while earlier
@@ -180,6 +159,12 @@ impl Connection {
             // Subscribers are exempt from the idle timeout.
             (None, Flow::Read(_)) if self.session.feed.is_none() && self.outbox.is_empty() => {
                 (Phase::Idle, now_ms)
+            }
+            // A waiter counts as blocked once it has its place, by `Client::is_waiting`.
+            (None, Flow::Count)
+                if self.session.blocked.is_some() || self.session.hold.is_some() =>
+            {
+                (Phase::Working, now_ms)
             }
             (None, Flow::Count | Flow::Enter(_)) => (Phase::Blocked, now_ms),
             _ => (Phase::Working, now_ms),

@@ -2,8 +2,10 @@
 
 use super::{Scope, View};
 use crate::error::CommandError;
+use crate::keyspace::feature::PROBED_WITHIN;
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot, Table};
 use crate::lanes::may_block;
+use crate::waiters::wire::Notice;
 use slotcask::{Error, WriteOptions};
 
 impl<'a> View<'a> {
@@ -84,7 +86,7 @@ impl<'a> View<'a> {
     /// Creates a table. Other writers are excluded meanwhile, so none can commit a read that found the table missing.
     fn create(&mut self, slot: Slot) -> Result<&'a Table, CommandError> {
         match slot {
-            Slot::PARTS => self.keyspace.may_extend()?,
+            Slot::PARTS => self.keyspace.may_extend_within(PROBED_WITHIN)?,
             Slot::META => {}
             _ => drop(self.writable(Slot::PARTS)?),
         }
@@ -111,6 +113,9 @@ impl<'a> View<'a> {
         let mapping = self.mapping()?.swapped(one, other);
         self.stage(Slot::META, MAPPING_KEY, Some((&mapping.0.to_le_bytes(), WriteOptions::new())))?;
         self.evaluation.swapped = Some(mapping);
+        for db in [one, other] {
+            Notice::Wake(db, None).add_to(&mut self.evaluation.effects.messages);
+        }
         Ok(())
     }
 }

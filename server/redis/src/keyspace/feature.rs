@@ -1,0 +1,81 @@
+//! The required feature `redis_types`, which keeps earlier releases from the types and tables that they would misread.
+//!
+//! The store gets the feature before the table of parts, or in a cluster with the next entry. Followers and members of
+//! earlier releases stop at that point, so the server refuses new types while it knows of any.
+
+use crate::error::CommandError;
+use crate::host::Host;
+use crate::keyspace::Keyspace;
+use crate::keyspace::tables::Slot;
+use slotcask::{CaskOptions, Error};
+use slotcask_format::superblock::REDIS_TYPES_TABLE;
+use slotcask_raft::Cluster;
+use slotcask_raft::store::WriteSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Maximum wait for the first answers of members, before a new type is refused.
+pub(super) const PROBED_WITHIN: Duration = Duration::from_millis(500);
+
+/// The servers that copy the store, and whether it has the feature.
+#[derive(Debug, Default)]
+pub struct Feature {
+    pub host: Option<Arc<dyn Host>>,
+    pub cluster: Option<Arc<Cluster>>,
+    /// Once set, it stays.
+    is_set: AtomicBool,
+}
+
+impl Keyspace {
+    fn has_feature(&self) -> bool {
+        let is_set = &self.feature.is_set;
+        if !is_set.load(Ordering::Relaxed) && self.store.open_cask(REDIS_TYPES_TABLE).is_ok() {
+            is_set.store(true, Ordering::Relaxed);
+        }
+        is_set.load(Ordering::Relaxed)
+    }
+
+    /// Returns an error unless the store may get the types and tables that earlier releases cannot serve.
+    pub(crate) fn may_extend(&self) -> Result<(), CommandError> {
+        self.may_extend_within(Duration::ZERO)
+    }
+
+    /// As [`Keyspace::may_extend`]. Blocks for up to `within` until all members have been probed.
+    pub(super) fn may_extend_within(&self, within: Duration) -> Result<(), CommandError> {
+        let remedy = if let Some(cluster) = &self.feature.cluster {
+            let older = cluster.older_members(within).join(", ");
+            (!older.is_empty())
+                .then(|| format!("all members: upgrade and start, or remove, {older}"))
+        } else {
+            let older = self.feature.host.as_ref().and_then(|host| host.older_follower());
+            older.map(|at| format!("all followers: upgrade or stop the one at {}", at.ip()))
+        };
+        match remedy.filter(|_| !self.has_feature()) {
+            None => Ok(()),
+            Some(remedy) => Err(CommandError::Text(format!(
+                "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need this release on {remedy}"
+            ))),
+        }
+    }
+
+    /// Sets the feature of a store that only this server writes.
+    pub(super) fn require_feature(&self) -> Result<(), Error> {
+        self.store.cask_or_create(REDIS_TYPES_TABLE, CaskOptions::new()).map(drop)
+    }
+
+    /// Adds the feature to an entry of a cluster if the leader has the table of parts, until such an entry is applied.
+    pub(crate) fn add_feature(&self, writes: &mut WriteSet) {
+        let may_have_types = || !matches!(self.find(Slot::PARTS), Ok(None));
+        if !writes.is_empty() && may_have_types() && !self.has_feature() {
+            writes.require_redis_types();
+        }
+    }
+
+    /// Saves which members have this release, so that they need not be up when the first new type is written.
+    pub(crate) fn note_releases(&self) {
+        if let Some(cluster) = self.feature.cluster.as_ref().filter(|_| !self.has_feature()) {
+            drop(cluster.older_members(Duration::ZERO));
+        }
+    }
+}
