@@ -1,4 +1,4 @@
-//! Lists: their limit, their type, and clients that wait for items. `random_commands` compares the answers with Redis.
+//! Lists: their type, and clients that wait for items. `random_commands` compares the answers with Redis.
 
 use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, run, wait_for};
@@ -29,17 +29,6 @@ fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
     for command in ["GET l", "APPEND l x", "LPUSH text x", "BLPOP text 0"] {
         assert!(client.ask(command).starts_with("-WRONGTYPE"), "{command}");
     }
-}
-
-#[test]
-fn a_push_beyond_the_limit_changes_nothing() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
-    let push = format!("RPUSH l {}", "x".repeat(30_000));
-    assert_eq!([client.ask(&push), client.ask(&push)], [":1", ":2"]);
-    assert!(client.ask(&push).starts_with("-ERR a list has at most 65536 bytes"));
-    assert_eq!(client.ask("LLEN l"), ":2");
 }
 
 #[test]

@@ -1,0 +1,48 @@
+//! The 16 databases. `random_commands` compares their answers with Redis.
+
+use crate::common::{Client, Place, Server};
+
+/// Sends commands that are separated by commas, and joins their answers.
+fn ask_all(client: &mut Client, commands: &str) -> String {
+    commands.split(',').map(|command| client.ask(command)).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_flush_leaves_the_other_databases_alone() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    assert_eq!(ask_all(&mut client, "SET k 0,SELECT 1,FLUSHDB,GET k,DBSIZE,SET k 1"), "OK OK OK nil :0 OK");
+    let transaction = "MULTI,SET a 1,SELECT 2,SET b 2,SELECT 1,FLUSHDB,SET c 3,KEYS *,SELECT 2,EXEC,KEYS *";
+    assert!(ask_all(&mut client, transaction).ends_with("[OK OK OK OK OK OK ['c'] OK] ['b']"));
+    assert_eq!(ask_all(&mut client, "SELECT 1,KEYS *,RESET,GET k"), "OK ['c'] RESET '0'");
+    assert_eq!(ask_all(&mut client, "SELECT 16"), "-ERR DB index is out of range");
+}
+
+#[test]
+fn a_swap_survives_a_kill_and_ends_a_watch() {
+    let place = Place::new();
+    let mut server = Server::start(&place.db(), &[]);
+    let (mut client, mut watcher) = (server.client(), server.client());
+    assert_eq!(ask_all(&mut client, "SET k 0,SELECT 7,SET other 7"), "OK OK OK");
+    assert_eq!(ask_all(&mut watcher, "WATCH other,MULTI,SET new 1"), "OK OK QUEUED");
+    assert_eq!([client.ask("SWAPDB 0 7"), watcher.ask("EXEC")], ["OK", "nil"]);
+    server.child.kill().unwrap();
+    server.ended();
+    let server = Server::start(&place.db(), &[]);
+    assert_eq!(ask_all(&mut server.client(), "KEYS *,SELECT 7,KEYS *"), "['other'] OK ['k']");
+}
+
+#[test]
+fn one_of_several_first_writers_of_a_database_gets_a_lock() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--threads", "4"]);
+    let mut clients = [(); 4].map(|()| server.client());
+    for db in 1..16 {
+        clients.iter_mut().for_each(|client| assert_eq!(client.ask(&format!("SELECT {db}")), "OK"));
+        clients.iter_mut().for_each(|client| client.send("SETNX lock mine"));
+        let mut answers = clients.each_mut().map(|client| client.receive().unwrap());
+        answers.sort();
+        assert_eq!(answers, [":0", ":0", ":0", ":1"]);
+    }
+}
