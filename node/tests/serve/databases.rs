@@ -12,8 +12,12 @@ fn a_flush_leaves_the_other_databases_alone() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
-    assert_eq!(ask_all(&mut client, "SET k 0,SELECT 1,FLUSHDB,GET k,DBSIZE,SET k 1"), "OK OK OK nil :0 OK");
-    let transaction = "MULTI,SET a 1,SELECT 2,SET b 2,SELECT 1,FLUSHDB,SET c 3,KEYS *,SELECT 2,EXEC,KEYS *";
+    assert_eq!(
+        ask_all(&mut client, "SET k 0,SELECT 1,FLUSHDB,GET k,DBSIZE,SET k 1"),
+        "OK OK OK nil :0 OK"
+    );
+    let transaction =
+        "MULTI,SET a 1,SELECT 2,SET b 2,SELECT 1,FLUSHDB,SET c 3,KEYS *,SELECT 2,EXEC,KEYS *";
     assert!(ask_all(&mut client, transaction).ends_with("[OK OK OK OK OK OK ['c'] OK] ['b']"));
     assert_eq!(ask_all(&mut client, "SELECT 1,KEYS *,RESET,GET k"), "OK ['c'] RESET '0'");
     assert_eq!(ask_all(&mut client, "SELECT 16"), "-ERR DB index is out of range");

@@ -14,7 +14,9 @@ fn words(each: &str, numbers: Range<usize>) -> String {
 
 /// Writes a hash `h`, a set `s`, a sorted set `z` and a list `l` of `len` elements, and a long string `t`.
 fn fill(client: &mut Client, len: usize) {
-    for (command, each) in [("HSET h", "f# v#"), ("SADD s", "m#"), ("ZADD z", "1# m#"), ("RPUSH l", "i#")] {
+    for (command, each) in
+        [("HSET h", "f# v#"), ("SADD s", "m#"), ("ZADD z", "1# m#"), ("RPUSH l", "i#")]
+    {
         assert_eq!(client.ask(&format!("{command} {}", words(each, 0..len))), format!(":{len}"));
     }
     assert_eq!(client.ask(&format!("APPEND t {}", "t".repeat(30_000))), ":30000");
@@ -23,7 +25,9 @@ fn fill(client: &mut Client, len: usize) {
 /// Reads the last element of each value of [`fill`].
 fn assert_filled(client: &mut Client, len: usize) {
     let last = len - 1;
-    let questions = format!("HGET h f{last:06},SISMEMBER s m{last:06},ZRANK z m{last:06},LINDEX l {last},GETRANGE t -1 -1");
+    let questions = format!(
+        "HGET h f{last:06},SISMEMBER s m{last:06},ZRANK z m{last:06},LINDEX l {last},GETRANGE t -1 -1"
+    );
     let answers: Vec<_> = questions.split(',').map(|question| client.ask(question)).collect();
     assert_eq!(answers.join(" "), format!("'v{last:06}' :1 :{last} 'i{last:06}' 't'"));
 }
@@ -31,7 +35,11 @@ fn assert_filled(client: &mut Client, len: usize) {
 /// Bytes of all keys and parts.
 fn size(client: &mut Client) -> usize {
     let info = client.ask("INFO memory");
-    info.lines().find_map(|line| line.strip_prefix("used_memory_dataset:")).unwrap().parse().unwrap()
+    info.lines()
+        .find_map(|line| line.strip_prefix("used_memory_dataset:"))
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 fn await_size_below(client: &mut Client, max: usize) {
@@ -51,7 +59,9 @@ fn the_parts_of_a_key_go_however_the_key_goes() {
     let mut client = server.client();
     fill(&mut client, 2000);
     assert!(size(&mut client) > 150_000);
-    for command in ["DEL h", "SET s text", "PEXPIRE z 1", "RENAME l moved", "MOVE moved 5", "RENAME s t"] {
+    for command in
+        ["DEL h", "SET s text", "PEXPIRE z 1", "RENAME l moved", "MOVE moved 5", "RENAME s t"]
+    {
         assert!(!client.ask(command).starts_with('-'), "{command}");
     }
     await_size_below(&mut client, 30_000);
@@ -85,7 +95,8 @@ fn commands_and_transactions_write_more_than_a_transaction_holds() {
     // Each of these changes nearly all buckets.
     assert_eq!(client.ask(&format!("HSET h {}", words("f# w#", 0..19_999))), ":0");
     assert_eq!(client.ask("ZREMRANGEBYRANK z 0 8999"), ":9000");
-    let transaction = "MULTI,ZADD z 0 first,COPY z y,ZADD y 1 second,COPY y x,ZREM z first,ZRANGE x 0 2,EXEC";
+    let transaction =
+        "MULTI,ZADD z 0 first,COPY z y,ZADD y 1 second,COPY y x,ZREM z first,ZRANGE x 0 2,EXEC";
     let answers: Vec<_> = transaction.split(',').map(|command| client.ask(command)).collect();
     assert_eq!(answers[7], "[:1 :1 :1 :1 :1 ['first' 'second' 'm009000']]");
     assert_eq!(client.ask("ZINTERSTORE both 3 x y z"), ":11000");
@@ -110,9 +121,14 @@ fn a_small_change_of_a_large_value_logs_little() {
     };
     let changes = "APPEND t x,SETRANGE t 9 y,EXPIRE whole 999,SETBIT bits 7 1,EXPIRE z 999,RENAME z y,ZADD y 5 m,HDEL h f000007,LSET l 5000 x";
     let before = logged();
-    changes.split(',').for_each(|command| assert!(!client.ask(command).starts_with('-'), "{command}"));
+    changes
+        .split(',')
+        .for_each(|command| assert!(!client.ask(command).starts_with('-'), "{command}"));
     assert!(logged() - before < 9 * (16 << 10), "{}", logged() - before);
-    assert_eq!([client.ask("STRLEN whole"), client.ask("BITPOS bits 1 -9")], [":1048576", ":4294967295"]);
+    assert_eq!(
+        [client.ask("STRLEN whole"), client.ask("BITPOS bits 1 -9")],
+        [":1048576", ":4294967295"]
+    );
 }
 
 #[test]
@@ -126,8 +142,17 @@ fn readers_see_whole_commands_beside_writers() {
             let (mut client, is_over) = (server.client(), &is_over);
             scope.spawn(move || {
                 for round in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                    let (hash, set) = (words(&format!("f# {writer}-{round}"), 0..600), format!("{round} m{:06}", round * 7 % 600));
-                    assert_eq!([client.ask(&format!("HSET h {hash}")), client.ask(&format!("ZADD z {set}"))], [":0", ":0"]);
+                    let (hash, set) = (
+                        words(&format!("f# {writer}-{round}"), 0..600),
+                        format!("{round} m{:06}", round * 7 % 600),
+                    );
+                    assert_eq!(
+                        [
+                            client.ask(&format!("HSET h {hash}")),
+                            client.ask(&format!("ZADD z {set}"))
+                        ],
+                        [":0", ":0"]
+                    );
                 }
             });
         }
@@ -145,7 +170,8 @@ fn readers_see_whole_commands_beside_writers() {
 #[test]
 fn eviction_covers_all_databases_and_frees_parts() {
     let place = Place::new();
-    let server = Server::start(&place.db(), &["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
+    let server =
+        Server::start(&place.db(), &["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
     let mut client = server.client();
     for key in 0..60 {
         client.ask(&format!("SELECT {}", key % 2));
@@ -176,7 +202,8 @@ fn a_follower_has_the_values_and_the_sweeps() {
 fn a_cluster_builds_and_sweeps_also_under_a_new_leader() {
     let trio = Trio::new();
     let (leader, mut client) = (trio.leader(0), trio.client(0));
-    let transaction = ["MULTI", "SELECT 9", "SET k 9", "EXEC", "GET k"].map(|command| client.ask(command));
+    let transaction =
+        ["MULTI", "SELECT 9", "SET k 9", "EXEC", "GET k"].map(|command| client.ask(command));
     assert_eq!(transaction[3..], ["[OK OK]", "'9'"]);
     fill(&mut client, 2000);
     let filled = size(&mut trio.client(leader));

@@ -109,7 +109,7 @@ fn one_key_is_written_many_times(client: &mut Client) {
 
 /// The script would never end if only its commit were refused.
 fn a_script_ends_at_the_write_that_passes_the_limit(client: &mut Client, refusal: &str) {
-    let script = "for i = 1, 4 do redis.pcall('setrange', i, 1e7, 'x') end while true do end";
+    let script = "for i = 1, 4 do redis.pcall('set', i, ('x'):rep(1e7)) end while true do end";
     let answer = eval(client, script);
     assert!(answer.starts_with(refusal), "{answer}");
     assert_eq!(client.ask("EXISTS 1 2 3 4"), ":0");

@@ -276,7 +276,7 @@ fn a_script_that_is_too_large_does_not_remove_all_keys() {
     let server = Server::start(&place.db(), &["--script-time", "1h"]);
     let mut client = server.client();
     assert_eq!(client.ask("SET kept 1"), "OK");
-    let script = "redis.call('flushall') for i = 1, 3 do redis.call('setrange', i, 15e6, 'x') end";
+    let script = "redis.call('flushall') for i = 1, 3 do redis.call('set', i, ('x'):rep(15e6)) end";
     assert!(eval(&mut client, script, &[], &[]).starts_with("-ERR a batch or transaction of"));
     assert_eq!(client.ask("KEYS *"), "['kept']");
 }

@@ -171,7 +171,7 @@ fn a_new_version_of_the_protocol_holds_from_its_command_on() {
         client.ask(command);
     }
     let answer = client.ask("EXEC");
-    assert!(answer.starts_with("[{'databases' '1'} ['server' "), "{answer}");
+    assert!(answer.starts_with("[{'databases' '16'} ['server' "), "{answer}");
 }
 
 /// Every transaction increments two counters and moves an amount. It is atomic for readers, and across a kill of the

@@ -70,7 +70,7 @@ fn unknown_tags_and_incomplete_lists_are_refused_and_kept() {
     let place = Place::new();
     let (db, list) = (place.db(), list());
     let rows =
-        [(b"new", [MARK, b"\x40data"].concat()), (b"cut", list[..21].to_vec()), (b"old", list)];
+        [(b"new", [MARK, b"\x7fdata"].concat()), (b"cut", list[..21].to_vec()), (b"old", list)];
     let text: String =
         rows.iter().map(|(key, value)| format!("{}\t{}\n", hex(*key), hex(value))).collect();
     run(
@@ -88,7 +88,7 @@ fn unknown_tags_and_incomplete_lists_are_refused_and_kept() {
     );
     with_server(&db, &[], |client| {
         assert_eq!(client.ask("LRANGE old 0 -1"), "['a']");
-        for (key, reason) in [("new", "unknown type tag 0x40"), ("cut", "incomplete")] {
+        for (key, reason) in [("new", "unknown type tag 0x7f"), ("cut", "incomplete")] {
             for command in ["GET #", "APPEND # x", "SETBIT # 1 1", "DUMP #", "RPUSH # x", "LLEN #"]
             {
                 let answer = client.ask(&command.replace('#', key));

@@ -170,7 +170,8 @@ fn evaluate(
         let reads_directly = command.reads_one_key() && conflicts == 0 || before.is_some();
         let scope = if reads_directly { Scope::Read } else { Scope::Command };
         context.view.restart(context.session.db, scope, turn.is_some());
-        if conflicts > 1 && command.class == Class::Read {
+        // A snapshot of several shards may have only a part of a command's writes.
+        if conflicts > 1 && command.class == Class::Read && server.keyspace.only_shard.is_some() {
             context.view.begin_snapshot()?;
         }
         let reading = match has_memory {

@@ -201,7 +201,10 @@ impl Keyspace {
         if slot == Slot::PARTS && self.is_sole_writer {
             self.require_feature()?;
         }
-        let cask = self.store.cask_or_create(&self.names[at], options)?;
+        let cask = match self.is_sole_writer {
+            true => self.store.cask_or_create(&self.names[at], options)?,
+            false => self.store.cask(&self.names[at])?,
+        };
         Ok(self.tables[at].get_or_init(|| Table::new(cask)))
     }
 
