@@ -288,6 +288,7 @@ pub const TARGETS: &[Target] = &[
     listed!("resp", server::resp),
     listed!("restore", server::restore),
     listed!("stored_value", server::stored_value),
+    listed!("hyperloglog", server::hyperloglog),
     listed!("forwarded", server::forwarded),
     listed!("inspected", server::inspected),
     listed!("cjson", lua::cjson),

@@ -6,6 +6,7 @@ use crate::commands::dump;
 use crate::types::value::{self, Value};
 use crate::waiters::wire::Notice;
 use bytes::BytesMut;
+use slotcask_collections::hyperloglog::{HyperLogLog, Union};
 use slotcask_lua::{Guard, Library};
 use slotcask_resp::{Next, ProtocolError, Reader, Replies, RequestLimits};
 use std::sync::LazyLock;
@@ -63,6 +64,26 @@ pub fn stored_value(data: &[u8]) -> bool {
     assert_eq!(Value::decode(&value::encode_string(data)), Value::String(data));
     let Value::List(items) = Value::decode(data) else { return false };
     assert!(items.map(|item| item.len() + 4).sum::<usize>() < data.len());
+    true
+}
+
+/// A string that a client passes off as a HyperLogLog. It must stay valid, and count the same in both encodings.
+#[must_use]
+pub fn hyperloglog(data: &[u8]) -> bool {
+    // Mutations rarely reach the length of a dense string.
+    let len = if data.get(4) == Some(&0) { 12_304 } else { data.len() };
+    let string = data.iter().copied().cycle().take(len).collect();
+    let Ok(mut counter) = HyperLogLog::decode(string) else { return false };
+    let (mut dense, mut union) = (counter.clone(), Union::default());
+    dense.make_dense();
+    for element in data.chunks(5).take(20) {
+        assert_eq!(counter.add(element, 100), dense.add(element, 100));
+    }
+    assert_eq!(HyperLogLog::decode(counter.as_bytes().to_vec()).as_ref(), Ok(&counter));
+    assert!(counter.registers() == dense.registers() && counter.count() == dense.count());
+    union.add(&counter);
+    dense.merge(&union, 100);
+    assert_eq!(union.count(), dense.count());
     true
 }
 

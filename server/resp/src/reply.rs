@@ -190,6 +190,14 @@ impl Replies {
         self.number('*', len);
     }
 
+    /// Inserts the header that `write` writes at `at`, an earlier result of [`Replies::len`]. This suits an array or map
+    /// whose length is known only after its elements.
+    pub fn insert_header(&mut self, at: usize, write: impl FnOnce(&mut Self)) {
+        let end = self.bytes.len();
+        write(self);
+        self.bytes[at..].rotate_left(end - at);
+    }
+
     /// Writes the header of a map, or of an array in RESP2. `len` keys must follow, each with its value.
     pub fn map(&mut self, len: usize) {
         if self.resp3 { self.number('%', len) } else { self.number('*', 2 * len) }

@@ -71,6 +71,9 @@ pub mod columns {
     pub const HASH: Group = ("hash", C::HASH);
     pub const SET: Group = ("set", C::SET);
     pub const SORTED_SET: Group = ("sorted-set", C::SORTEDSET);
+    pub const STREAM: Group = ("stream", C::STREAM);
+    pub const HYPERLOGLOG: Group = ("hyperloglog", C::HYPERLOGLOG);
+    pub const GEO: Group = ("geo", C::GEO);
     pub const CONNECTION: Group = ("connection", C::CONNECTION);
     pub const CLUSTER: Group = ("cluster", C::CONNECTION);
     pub const TRANSACTIONS: Group = ("transactions", C::TRANSACTION);
@@ -88,6 +91,7 @@ pub mod columns {
     pub const BLOCKS_FAST: F = BLOCKS.union(F::FAST);
     pub const PUT_BLOCKS: F = PUT.union(F::BLOCKING);
     pub const READ_MOVABLE: F = READ_PART.union(F::MOVABLEKEYS);
+    pub const READ_BLOCKS: F = READ_MOVABLE.union(F::BLOCKING);
     pub const TAKE_MOVABLE: F = TAKE.union(F::MOVABLEKEYS);
     pub const PUT_MOVABLE: F = PUT.union(F::MOVABLEKEYS);
     pub const BLOCKS_MOVABLE: F = BLOCKS.union(F::MOVABLEKEYS);

@@ -1,5 +1,5 @@
-//! The settings with which Redis chooses its encodings. They have no effect here. `CONFIG` checks and keeps their values,
-//! because configurations and test suites set them.
+//! The settings with which Redis chooses its encodings. Only those of HyperLogLogs and streams have an effect here.
+//! `CONFIG` checks and keeps the values of the others, because configurations and test suites set them.
 
 use crate::commands::options::integer;
 use crate::keyspace::maxmemory::parse_redis_size;
@@ -62,6 +62,12 @@ impl Encodings {
         SETTINGS.into_iter().zip(&self.0).flat_map(|((names, ..), value)| {
             names.iter().map(|name| (*name, value.load(Ordering::Relaxed).to_string()))
         })
+    }
+
+    /// The value of a setting that is never negative.
+    pub fn limit(&self, name: &str) -> usize {
+        let at = SETTINGS.iter().position(|(names, ..)| names[0] == name);
+        self.0[at.expect("the setting exists")].load(Ordering::Relaxed) as usize
     }
 
     /// Checks a new value, and keeps it if `applies` is set. Returns `None` if `name` is another setting.

@@ -3,8 +3,8 @@
 use crate::commands::command::Command;
 use crate::commands::options::is;
 use crate::commands::{
-    bits, hashes, keys, lists, script, server, session, sets, sorted_sets, strings, subscribe,
-    transaction,
+    bits, geo, hashes, hyperloglog, keys, lists, script, server, session, sets, sort, sorted_sets,
+    streams, strings, subscribe, transaction,
 };
 use slotcask_resp::Arguments;
 use std::sync::LazyLock;
@@ -13,6 +13,8 @@ use std::sync::LazyLock;
 pub static COMMANDS: LazyLock<Vec<&Command>> = LazyLock::new(|| {
     let data = [strings::COMMANDS, keys::COMMANDS, lists::COMMANDS, bits::COMMANDS];
     let data = data.into_iter().chain([hashes::COMMANDS, sets::COMMANDS, sorted_sets::COMMANDS]);
+    let data =
+        data.chain([streams::COMMANDS, hyperloglog::COMMANDS, geo::COMMANDS, sort::COMMANDS]);
     let clients = [transaction::COMMANDS, script::COMMANDS, subscribe::COMMANDS, session::COMMANDS];
     data.chain(clients).chain([session::CLUSTER, server::COMMANDS]).flatten().collect()
 });
@@ -88,6 +90,9 @@ mod tests {
             ("object help", ""),
             ("zunionstore a 2 b c weights 1 2", "a b c"),
             ("blmpop 0 1 a left", "a"),
+            ("xreadgroup group streams c count 1 streams a b > 0", "a b"),
+            ("georadius a 0 0 1 m store b asc storedist c", "a c"),
+            ("sort a by store get store store b", "a b"),
             ("dbsize", ""),
             ("eval x 1 a", ""),
         ] {

@@ -104,7 +104,7 @@ pub struct Clients {
     pub slow_log: SlowLog,
     /// Clients that have sent `MONITOR`.
     pub(crate) monitors: Arc<Monitors>,
-    /// Settings of Redis that have no effect.
+    /// Settings of Redis's encodings.
     pub(crate) encodings: Encodings,
     /// Whether commands have to wait.
     pub pause: Arc<Pause>,

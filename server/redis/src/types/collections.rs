@@ -4,7 +4,7 @@ use crate::error::CommandError;
 use crate::keyspace::Until;
 use crate::keyspace::view::View;
 use crate::types::value::{Items, ListWrite, Value, encode_list};
-use slotcask_collections::{Collection, Error, Hash, List, Set, SortedSet};
+use slotcask_collections::{Collection, Error, Hash, List, Set, SortedSet, Stream};
 
 /// A type of collection.
 pub trait Type: Collection {
@@ -32,6 +32,10 @@ impl Type for Set {
 
 impl Type for SortedSet {
     const CLASS: u8 = b'z';
+}
+
+impl Type for Stream {
+    const CLASS: u8 = b't';
 }
 
 impl Type for List {
