@@ -271,8 +271,9 @@ fn gather(server: &Server, host: &Serving, restarting: &Restarting) {
     gauge!("slotcask_server_clients").set(server.clients.count() as f64);
     gauge!("slotcask_server_tls_clients").set(server.clients.with_tls() as f64);
     gauge!("slotcask_server_buffers_bytes").set(server.clients.buffers.size() as f64);
-    gauge!("slotcask_server_keys").set(server.keyspace.table().len() as f64);
-    gauge!("slotcask_server_keys_bytes").set(server.keyspace.table().size() as f64);
+    gauge!("slotcask_server_keys")
+        .set(server.keyspace.databases().map(|(_, table)| table.len()).sum::<u64>() as f64);
+    gauge!("slotcask_server_keys_bytes").set(server.keyspace.size() as f64);
     let Ok(stats) = server.keyspace.store().stats() else { return };
     for shard in stats.shards {
         let label = shard.shard.to_string();

@@ -74,7 +74,7 @@ const METRICS: &[(&str, Kind, &str)] = &[
         "End of the certificate for clients, Unix time.",
     ),
     ("slotcask_server_buffers_bytes", Gauge, "Memory of large command and reply buffers."),
-    ("slotcask_server_keys", Gauge, "Keys in the served table."),
+    ("slotcask_server_keys", Gauge, "Keys in all databases."),
     ("slotcask_server_keys_bytes", Gauge, "Size of the served keys, as --maxmemory counts it."),
     ("slotcask_evicted_total", LabelledCounter, "Rows evicted from caches, by shard."),
     ("slotcask_server_memory_bytes", Gauge, "Resident memory of the process."),

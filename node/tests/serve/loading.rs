@@ -129,6 +129,10 @@ fn a_connection_stays_when_the_store_has_been_opened() {
         assert!(client.ask("HELLO 3 AUTH default a~secret SETNAME me").starts_with('{'));
         assert!(client.ask("GET a").starts_with("-LOADING "));
     }
+    assert_eq!(
+        [sending.ask("SELECT 16"), sending.ask("SELECT 3")],
+        ["-ERR DB index is out of range", "OK"]
+    );
     // The second half of a command arrives after the store has opened.
     let command = encode(&[b"SET", b"b", &[b'x'; 100_000]]);
     let (first, second) = command.split_at(50_000);
@@ -137,6 +141,7 @@ fn a_connection_stays_when_the_store_has_been_opened() {
     ask_until_served(&mut asking, "a");
     sending.raw(second);
     assert_eq!(sending.text(), "OK");
+    assert_eq!([asking.ask("EXISTS b"), sending.ask("EXISTS b")], [":0", ":1"]);
     for client in [&mut asking, &mut sending] {
         // The connection also keeps its protocol version and its name.
         assert_eq!(client.ask("GET none"), "nil");

@@ -45,6 +45,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
         "EVAL redis.call('ping') 0",
         "EXEC",
         SLOW,
+        "SELECT 2",
         "BLPOP list 0.01",
     ] {
         client.ask(command);
@@ -61,7 +62,8 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
         "[0 client] EXEC",
         &format!("[0 client] {}", SLOW.replace('~', " ")),
         "[0 lua] incr n",
-        "[0 client] BLPOP list 0.01",
+        "[2 client] SELECT 2",
+        "[2 client] BLPOP list 0.01",
     ];
     assert_eq!(lines(&mut watcher, &mut client), expected);
     assert!(client.ask("CLIENT LIST").contains(" flags=O "));
@@ -156,6 +158,7 @@ fn commands_have_the_flags_keys_and_categories_of_redis() {
         client.ask("ACL CAT transaction"),
         client.ask("COMMAND LIST FILTERBY ACLCAT transaction")
     );
+    assert_eq!(client.ask("COMMAND GETKEYS ZUNIONSTORE a 2 b c WEIGHTS 1 2"), "['a' 'b' 'c']");
     assert_eq!(client.ask("COMMAND LIST FILTERBY PATTERN MSET*"), "['mset' 'msetnx']");
     assert_eq!([client.ask("SET a 1"), client.ask("WAITAOF 1 0 0")], ["OK", "[:1 :0]"]);
 }

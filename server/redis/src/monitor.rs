@@ -77,7 +77,7 @@ impl Monitors {
         Monitor { monitors: Arc::clone(self), client: Arc::clone(client) }
     }
 
-    /// Shows a command at once. `source` is `None` for a command of a script.
+    /// Shows a command at once.
     #[cold]
     pub fn show(&self, command: &Command, source: Source, arguments: Arguments<'_>) {
         if is_shown(command) {
@@ -147,7 +147,7 @@ impl Drop for Monitor {
 }
 
 /// The database of a command, and the address of its client; `None` for a command of a script.
-pub type Source = (usize, Option<Address>);
+pub type Source = (u8, Option<Address>);
 
 /// The lines of a running command, with those of its transaction or script.
 #[derive(Debug)]

@@ -134,6 +134,12 @@ impl<'a> Arguments<'a> {
         self.places.get(at).map_or(&[], |(begin, end)| &self.bytes[*begin..*end])
     }
 
+    /// Returns the arguments from `first` on as a command of their own.
+    #[must_use]
+    pub fn skip(self, first: usize) -> Self {
+        Self { bytes: self.bytes, places: self.places.get(first..).unwrap_or_default() }
+    }
+
     /// Returns all arguments from `first` on.
     pub fn from(self, first: usize) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone {
         let bytes = self.bytes;

@@ -23,7 +23,7 @@ pub fn memory(server: &Server, text: &mut String) {
         "mem_clients_normal": server.clients.buffers.size(),
         "client_buffers_bytes": server.clients.buffers.size(),
         "number_of_cached_scripts": server.clients.scripts.count(),
-        "used_memory_dataset": server.keyspace.table().size(),
+        "used_memory_dataset": server.keyspace.size(),
         "maxmemory": server.clients.maxmemory.size(),
         "maxmemory_human": display_size(server.clients.maxmemory.size()),
         "maxmemory_policy": server.clients.maxmemory.policy(),

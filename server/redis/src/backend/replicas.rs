@@ -140,11 +140,11 @@ impl Wait {
             ));
         }
         let at = 1 + usize::from(is_aof);
-        let count = match integer(arguments.get(at))? {
-            ..0 if is_aof => {
+        let count = match integer(arguments.get(at)) {
+            Ok(..0) | Err(_) if is_aof => {
                 return Err(CommandError::text("ERR value is out of range, must be positive"));
             }
-            count => usize::try_from(count).unwrap_or(0),
+            count => usize::try_from(count?).unwrap_or(0),
         };
         let timeout = match integer(arguments.get(at + 1)) {
             Err(_) => {

@@ -1,7 +1,7 @@
 //! `COMMAND` and `ACL`: describe the commands of the tables.
 
-use crate::commands::command::{Categories, Command, Flags, Route, Special, columns};
-use crate::commands::options::{integer, is, text};
+use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
+use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, Pattern, table};
 use crate::connection::loading;
@@ -104,7 +104,7 @@ pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
             }
         }
         Some("GETKEYS") => {
-            let keys = keys_in(&arguments.from(2).collect::<Vec<_>>())?;
+            let keys = keys_in(arguments.skip(2))?;
             replies.array(keys.len());
             keys.iter().for_each(|key| replies.bulk(key));
         }
@@ -150,21 +150,21 @@ fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
 }
 
 /// Returns the keys among the words of a command.
-fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
+fn keys_in<'a>(words: Arguments<'a>) -> Result<Vec<&'a [u8]>, CommandError> {
     let invalid = |what: &str| CommandError::Text(format!("ERR Invalid {what}"));
-    let command = table::find(words[0]).ok_or_else(|| invalid("command specified"))?;
+    let command = table::find(words.get(0)).ok_or_else(|| invalid("command specified"))?;
     let is_script = command.special == Special::Eval;
-    if !is_script && command.keys.0 == 0 {
+    if !is_script && command.keys.0 == 0 && command.more_keys.is_none() {
         return Err(CommandError::text("ERR The command has no key arguments"));
     }
     if !command.takes(words.len()) {
         return Err(invalid("number of arguments specified for command"));
     }
-    if !is_script {
-        return Ok(command.key_places(words.len()).map(|at| words[at]).collect());
+    if is_script {
+        return Ok(counted::<2>(words).into_iter().map(|at| words.get(at)).collect());
     }
-    let count = integer(words[2]).ok().and_then(|count| usize::try_from(count).ok());
-    Ok(count.and_then(|count| words[3..].get(..count)).unwrap_or_default().to_vec())
+    let keys: Vec<_> = command.keys_of(words).collect();
+    if keys.is_empty() { Err(invalid("arguments specified for command")) } else { Ok(keys) }
 }
 
 fn describe(command: &Command, replies: &mut Replies) {

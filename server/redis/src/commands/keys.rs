@@ -39,7 +39,7 @@ pub static COMMANDS: &[Command] = commands! { GENERIC:
         subcommands: object::OBJECT;
     "touch" -2 READ ALL exists, "Counts how many of the given keys exist";
     "randomkey" 1 READ_PART NONE randomkey, "Returns a random key";
-    "wait" 3 PLAIN NONE server::by_host, "Waits until replicas have all earlier writes, and counts them",
+    "wait" 3 SLOW NONE server::by_host, "Waits until replicas have all earlier writes, and counts them",
         special: Special::Host(Admin::Wait), categories: Categories::CONNECTION;
 };
 

@@ -8,9 +8,9 @@
 //! | any other | when it has run |
 
 use crate::commands::command::{Command, Special};
-use crate::commands::{Context, Done, Session, table};
+use crate::commands::{Context, Done, Session, databases, table};
 use crate::connection::client::Client;
-use crate::monitor::{Monitors, Source};
+use crate::monitor::Monitors;
 use slotcask_resp::Arguments;
 
 /// `MONITOR`.
@@ -19,10 +19,6 @@ pub fn monitor(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     context.session.monitor.get_or_insert_with(|| monitors.add(context.client));
     context.replies.ok();
     Ok(())
-}
-
-fn source(client: &Client, _session: &Session) -> Source {
-    (0, Some(client.address))
 }
 
 /// Records a command that has run.
@@ -47,9 +43,8 @@ pub fn script_begins(context: &mut Context<'_>, arguments: Arguments<'_>) {
 
 #[cold]
 fn record(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_>) {
-    let (clients, (db, address)) =
-        (&context.server.clients, source(context.client, context.session));
-    let address = address.filter(|_| !context.session.is_in_script);
+    let (clients, db) = (&context.server.clients, context.view.db());
+    let address = Some(context.client.address).filter(|_| !context.session.is_in_script);
     if address.is_none() || context.client.id != clients.placeholder.id {
         context.session.inner_calls.lines(&clients.monitors).add(command, (db, address), arguments);
     }
@@ -66,10 +61,12 @@ pub fn arrived(
     if !monitors.is_on() {
         return;
     }
+    let mut db = session.db;
     for queued in session.queue.iter().flat_map(|queue| queue.commands()) {
         if let Some(command) = table::find(queued.get(0)) {
-            monitors.show(command, source(client, session), queued);
+            db = databases::selected_by(queued).unwrap_or(db);
+            monitors.show(command, (db, Some(client.address)), queued);
         }
     }
-    monitors.show(command, source(client, session), arguments);
+    monitors.show(command, (db, Some(client.address)), arguments);
 }

@@ -1,7 +1,7 @@
 //! Commands that describe the server.
 
 use crate::commands::command::{Categories, Special, commands};
-use crate::commands::options::is;
+use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{
     Command, CommandError, Context, Done, config, databases, describe, info, keys, latency,
@@ -71,6 +71,12 @@ pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return Ok(());
     };
     if word == "LIST" {
+        let mut words = arguments.from(2);
+        while let Some(word) = words.next() {
+            if !(is(word, "WITHCODE") || is(word, "LIBRARYNAME") && words.next().is_some()) {
+                return Err(CommandError::Text(format!("ERR Unknown argument {}", text(word))));
+            }
+        }
         context.replies.array(0);
         return Ok(());
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub static COMMANDS: &[Command] = commands! { TRANSACTIONS:
     "multi" 1 OWN NONE multi, "Begins a transaction: the next commands are queued",
         special: Special::Multi;
-    "exec" 1 OWN NONE exec, "Runs the queued commands atomically",
+    "exec" 1 LOCAL NONE exec, "Runs the queued commands atomically",
         special: Special::Exec, lane: Some(Lane::Writes);
     "discard" 1 OWN NONE discard, "Discards the queued commands",
         special: Special::Discard;

@@ -5,7 +5,7 @@ use crate::backend::forward::Asked;
 use crate::commands::command::Special;
 use crate::commands::options::is;
 use crate::commands::queue::Queue;
-use crate::commands::{Command, CommandError, Session, describe, gate, server, session};
+use crate::commands::{Command, CommandError, Session, databases, describe, gate, server, session};
 use crate::connection::client::Client;
 use crate::connection::clients::{Clients, LOOK_EVERY};
 use crate::connection::stage::{Ending, Stage};
@@ -136,7 +136,9 @@ fn answer(
             *client.name.lock() = session::client_name(arguments.get(2))?;
         }
         (Special::Client, _) if is(word, "SETINFO") => {}
-        (Special::Select, _) if word == b"0" => {}
+        (Special::Select, _) if arguments.len() == 2 => {
+            session.select(client, databases::database(word)?)
+        }
         (Special::Command, _) => return describe::answer(replies, arguments),
         (Special::Echo, _) if arguments.len() == 2 => {
             replies.bulk(word);
