@@ -1,8 +1,10 @@
 //! Events of a watch as text and as JSON.
 
+use crate::rows::{append_value, insert_value};
 use crate::text::{Style, insert_stored, to_json};
 use serde_json::{Map, Value, json};
 use slotcask_redis::WatchEvent;
+use slotcask_redis::offline::type_of_head;
 
 /// The event as a JSON object.
 pub fn json(event: &WatchEvent, style: Style) -> String {
@@ -13,10 +15,18 @@ pub fn json(event: &WatchEvent, style: Style) -> String {
     }
     if let Some(value) = &event.value {
         let name = if event.what == "delete-range" { "end" } else { "value" };
-        insert_stored(&mut object, name, value, style);
+        insert_value(
+            &mut object,
+            name,
+            value,
+            type_of_head(value).filter(|_| name == "value"),
+            style,
+        );
     }
     match &event.previous {
-        Some(previous) => insert_stored(&mut object, "previous", previous, style),
+        Some(previous) => {
+            insert_value(&mut object, "previous", previous, type_of_head(previous), style)
+        }
         None if event.before == "absent" => {
             object.insert("previous".to_owned(), Value::Null);
         }
@@ -35,9 +45,11 @@ pub fn json(event: &WatchEvent, style: Style) -> String {
 /// The event as one line: kind, key and value, separated by tabs.
 pub fn line(event: &WatchEvent, style: Style) -> Vec<u8> {
     let mut line = event.what.clone().into_bytes();
-    for word in [&event.key, &event.value].into_iter().flatten() {
-        line.push(b'\t');
-        style.append(word, &mut line);
+    for (word, is_value) in [(&event.key, false), (&event.value, event.what == "put")] {
+        if let Some(word) = word {
+            line.push(b'\t');
+            append_value(word, type_of_head(word).filter(|_| is_value), style, &mut line);
+        }
     }
     if !event.is_change() {
         line.push(b'\t');

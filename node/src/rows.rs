@@ -104,14 +104,15 @@ impl<W: Write> RowWriter<W> {
         if unpad {
             (key, string) = (unpadded(key), string.map(unpadded));
         }
-        let (value, is_stored) = (string.unwrap_or(&row.value), string.is_none());
+        let kind = self.format.marks.head(&row.value);
+        let (value, is_stored) = (string.unwrap_or(&row.value), string.is_none() && kind.is_none());
         let line = &mut self.line;
         line.clear();
         match layout {
             Layout::Tsv => {
                 style.append(key, line);
                 line.push(b'\t');
-                style.append(value, line);
+                append_value(value, kind, style, line);
                 line.push(b'\n');
             }
             Layout::Csv => {
@@ -131,7 +132,7 @@ impl<W: Write> RowWriter<W> {
                 line.extend_from_slice(if self.written.rows == 0 { b"\n" } else { b",\n" });
                 let mut object = Map::new();
                 insert_stored(&mut object, "key", key, style);
-                insert_stored(&mut object, "value", value, style);
+                insert_value(&mut object, "value", value, kind, style);
                 append_object(object, row, is_stored, line);
             }
         }
@@ -188,6 +189,27 @@ impl<W: Write> RowWriter<W> {
         self.out.flush()?;
         Ok((self.written, self.out))
     }
+}
+
+/// Appends a value. For a head, appends its type `kind` in brackets.
+pub fn append_value(value: &[u8], kind: Option<&str>, style: Style, line: &mut Vec<u8>) {
+    match kind {
+        Some(kind) => line.extend_from_slice(format!("({kind})").as_bytes()),
+        None => style.append(value, line),
+    }
+}
+
+/// Inserts a value. For a head, inserts null, and its type `kind` under `type` or `NAME_type`.
+pub fn insert_value(
+    object: &mut Map<String, Value>,
+    name: &str,
+    value: &[u8],
+    kind: Option<&str>,
+    style: Style,
+) {
+    let Some(kind) = kind else { return insert_stored(object, name, value, style) };
+    let field = if name == "value" { "type".to_owned() } else { format!("{name}_type") };
+    object.extend([(name.to_owned(), Value::Null), (field, json!(kind))]);
 }
 
 fn csv_field(bytes: &[u8], style: Style, line: &mut Vec<u8>) {

@@ -1,10 +1,12 @@
 //! `clear`: removes all rows of a table.
 
 use crate::errors::{Exit, Failure};
+use crate::marks;
 use crate::opening::{self, AnyTable, TableArgs};
 use crate::output::Output;
 use crate::text::{count, shown};
 use serde_json::json;
+use slotcask_redis::offline::Family;
 
 const EXAMPLES: &str = "\
 Keeps the table with its lengths and options. The removal is durable when the command ends. The files of a fixed table \
@@ -29,9 +31,11 @@ pub struct ClearArgs {
 /// With `--yes`, removes the rows. Otherwise only counts them.
 pub fn run(args: &ClearArgs, output: &mut Output) -> Result<Exit, Failure> {
     let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
+    marks::check_change(&store, &args.at.table)?;
     let rows = AnyTable::open(&store, &args.at.table)?.len();
     if args.yes {
         store.clear_table(&args.at.table)?;
+        Family::of(&store, &args.at.table)?.map_or(Ok(()), |it| it.sweep(&args.at.table))?;
     }
     store.close()?;
     let (rows_text, table) = (count(rows, "row"), shown(&args.at.table));

@@ -1,6 +1,7 @@
 //! `cluster`: shows and changes the members of a cluster.
 
 use crate::errors::{Exit, Failure, raft_failure};
+use crate::marks::{COLLECTIONS, Heads};
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::remote::{ANSWER_WITHIN, Remote, SEE_THE_LOG, SecretArgs, ask_again};
@@ -243,13 +244,13 @@ fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, 
 fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64, Failure> {
     let store = opening::for_reading(&from.dir, output.wait())?;
     let table = AnyTable::open(&store, &from.table)?;
-    let interrupt = Interrupt::install();
+    let (heads, interrupt) = (Heads::of(&store, &table)?, Interrupt::install());
     let (mut rows, mut waiting, mut size) = (0, 0, 0);
     let receive = |remote: &mut Remote, waiting: &mut usize| {
         (0..std::mem::take(waiting)).try_for_each(|_| remote.receive().map(drop))
     };
     for row in table.rows() {
-        let row = row?;
+        let row = heads.row(row?)?;
         let (ttl, StoredRow { key, value, .. }) = (row.ttl_ms(), &row);
         let ttl = ttl.map(|ttl| ttl.to_string());
         let mut send = |command: &[&[u8]]| {
@@ -260,6 +261,9 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
             (StoredValue::String(text), None) => send(&[b"SET", key, text])?,
             (StoredValue::String(text), Some(ttl)) => {
                 send(&[b"SET", key, text, b"PX", ttl.as_bytes()])?
+            }
+            (StoredValue::Head(..), _) => {
+                return Err(Failure::usage("the table has the head of a collection", COLLECTIONS));
             }
             (StoredValue::Unreadable(reason), _) => {
                 let what = format!("key \"{}\": {reason}", key.escape_ascii());

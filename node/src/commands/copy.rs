@@ -1,6 +1,7 @@
 //! `copy`: copies a table within its store, or to another store.
 
 use crate::errors::{Exit, Failure};
+use crate::marks::Heads;
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::signals::Interrupt;
@@ -46,12 +47,13 @@ pub fn run(args: &CopyArgs, output: &mut Output) -> Result<Exit, Failure> {
     let other = args.to.as_deref().filter(|dir| !is_same(dir, &args.at.dir));
     let source = opening::for_change(&args.at.dir, other.is_none(), output.wait())?;
     let table = AnyTable::open(&source, &args.at.table)?;
+    let heads = Heads::of(&source, &table)?;
     let target = match other {
         Some(dir) => opening::for_loading(dir, true, output.wait())?,
         None => source.clone(),
     };
     let copy = table.create_like(&target, name)?;
-    let copied = copy_rows(&table, &copy, other.is_none(), &Interrupt::install());
+    let copied = copy_rows((&table, &heads), &copy, other.is_none(), &Interrupt::install());
     let copied = copied.and_then(|rows| target.sync().map(|()| rows).map_err(Failure::from));
     let rows = copied.map_err(|failure| without_copy(failure, &target, name))?;
     target.close()?;
@@ -79,7 +81,7 @@ fn without_copy(mut failure: Failure, target: &Store, name: &str) -> Failure {
 
 /// Copies all rows, and returns their number.
 fn copy_rows(
-    from: &AnyTable,
+    (from, heads): (&AnyTable, &Heads),
     to: &AnyTable,
     is_same_store: bool,
     interrupt: &Interrupt,
@@ -94,7 +96,7 @@ fn copy_rows(
                 "run the same copy again",
             ));
         }
-        let StoredRow { key, value, expiry } = row?;
+        let StoredRow { key, value, expiry } = heads.row(row?)?;
         if let Expiry::At { deadline_ms, left } = expiry {
             // The clocks of the stores may differ, so the remaining time is copied.
             let options = match is_same_store {

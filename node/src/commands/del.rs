@@ -3,6 +3,7 @@
 use super::put::{bytes, fitted_key};
 use crate::commands::scan::RangeArgs;
 use crate::errors::{Exit, Failure};
+use crate::marks;
 use crate::opening::{self, AnyTable, Selection, TableArgs};
 use crate::output::Output;
 use crate::text::count;
@@ -47,6 +48,7 @@ pub fn run(args: &DelArgs, output: &mut Output) -> Result<Exit, Failure> {
     let Some(key) = &args.key else { return run_range(args, output) };
     let key = bytes(key, output, "key")?;
     let store = opening::for_writing(&args.at.dir, output.wait())?;
+    marks::check_change(&store, &args.at.table)?;
     let table = AnyTable::open(&store, &args.at.table)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
     let deleted = table.delete(&key)?;

@@ -1,10 +1,12 @@
 //! `drop`: removes a table.
 
 use crate::errors::{Exit, Failure};
+use crate::marks;
 use crate::opening::{self, AnyTable, TableArgs};
 use crate::output::Output;
 use crate::text::{count, shown};
 use serde_json::json;
+use slotcask_redis::offline::Family;
 
 const EXAMPLES: &str = "\
 Removes the table with all its rows, and frees the space. This is durable when the command ends. Without --yes, the \
@@ -28,9 +30,11 @@ pub struct DropArgs {
 /// With `--yes`, removes the table. Otherwise only counts its rows.
 pub fn run(args: &DropArgs, output: &mut Output) -> Result<Exit, Failure> {
     let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
+    marks::check_change(&store, &args.at.table)?;
     let rows = AnyTable::open(&store, &args.at.table)?.len();
     if args.yes {
         store.drop_table(&args.at.table)?;
+        Family::of(&store, &args.at.table)?.map_or(Ok(()), |it| it.sweep(&args.at.table))?;
     }
     store.close()?;
     let what = format!("table {} with {}", shown(&args.at.table), count(rows, "row"));

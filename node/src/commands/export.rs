@@ -3,13 +3,12 @@
 use crate::errors::{Exit, Failure};
 use crate::formats::{Format, FormatArgs};
 use crate::logging::complain;
-use crate::marks::Marks;
+use crate::marks::{Heads, Marks};
 use crate::opening::{self, AnyTable, Rows, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::rows::{Layout, RowFormat, RowWriter, Written};
 use crate::signals::Interrupt;
 use crate::text::{Style, count};
-use crate::types::MapTypes;
 use serde_json::json;
 use std::fs::{File, Permissions};
 use std::io::{BufWriter, Error, ErrorKind, Write};
@@ -65,9 +64,9 @@ pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     let format = format(args, output)?;
     let store = opening::for_reading(&args.at.dir, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
-    let format =
-        RowFormat { marks: Marks::of(&table, &MapTypes::of(&store, &args.at.table)), ..format };
-    let mut rows = WholeRows::of(&table);
+    let heads = Heads::of(&store, &table)?;
+    let format = RowFormat { marks: heads.marks(), ..format };
+    let mut rows = WholeRows { rows: table.rows(), heads, damaged: 0, first: None };
     let written = match &args.output {
         Some(path) => to_file(&mut rows, path, format, output)?,
         None => write_rows(&mut rows, &mut *output, format, None, Failure::stdout)?.0,
@@ -129,21 +128,17 @@ fn format(args: &ExportArgs, output: &Output) -> Result<RowFormat, Failure> {
 /// Iterates over the rows of a table, skipping and counting damaged ones.
 struct WholeRows {
     rows: Rows,
+    heads: Heads,
     /// Number of damaged rows, and the error of the first.
     damaged: u64,
-    first: Option<slotcask::Error>,
+    first: Option<Failure>,
 }
 
 impl WholeRows {
-    fn of(table: &AnyTable) -> Self {
-        Self { rows: table.rows(), damaged: 0, first: None }
-    }
-
     /// # Errors
     /// Returns an error if any row was damaged.
     fn check(self) -> Result<(), Failure> {
-        let Some(first) = self.first else { return Ok(()) };
-        let failure = Failure::from(first);
+        let Some(failure) = self.first else { return Ok(()) };
         let what = format!(
             "{} damaged, the others are written: {}",
             count(self.damaged, "row"),
@@ -154,12 +149,16 @@ impl WholeRows {
 }
 
 impl Iterator for WholeRows {
-    type Item = Result<StoredRow, slotcask::Error>;
+    type Item = Result<StoredRow, Failure>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            match self.rows.next()? {
-                Err(error) if error.is_corruption() => {
+            let row = match self.rows.next()? {
+                Err(error) if !error.is_corruption() => return Some(Err(error.into())),
+                row => row.map_err(Failure::from).and_then(|row| self.heads.row(row)),
+            };
+            match row {
+                Err(error) if error.exit == Exit::Corrupt => {
                     self.damaged += 1;
                     self.first.get_or_insert(error);
                 }

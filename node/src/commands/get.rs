@@ -2,11 +2,10 @@
 
 use super::put::{bytes, fitted_key};
 use crate::errors::{Exit, Failure};
-use crate::marks::Marks;
+use crate::marks::Heads;
 use crate::opening::{self, AnyTable, TableArgs};
 use crate::output::Output;
 use crate::text::{Style, insert_stored, unpadded};
-use crate::types::MapTypes;
 use serde_json::{Map, Value};
 use std::ffi::OsString;
 
@@ -45,8 +44,8 @@ pub fn run(args: &GetArgs, output: &mut Output) -> Result<Exit, Failure> {
     let store = opening::for_reading(&args.at.dir, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
-    let value = table.get(&key)?;
-    let marks = Marks::of(&table, &MapTypes::of(&store, &args.at.table));
+    let heads = Heads::of(&store, &table)?;
+    let value = table.get(&key)?.map(|stored| heads.value(&key, stored)).transpose()?;
     store.close()?;
     let style = output.style();
     let Some(value) = value else {
@@ -55,7 +54,8 @@ pub fn run(args: &GetArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         return Ok(Exit::No);
     };
-    let string = marks.unescape(&value).map(|it| if args.unpad { unpadded(it) } else { it });
+    let string =
+        heads.marks().unescape(&value).map(|it| if args.unpad { unpadded(it) } else { it });
     let value = string.unwrap_or(&value);
     if args.raw {
         output.bytes(value)?;

@@ -1,7 +1,7 @@
 //! `put`: writes one row.
 
 use crate::errors::{Exit, Failure};
-use crate::marks::Marks;
+use crate::marks::{self, Marks};
 use crate::opening::{self, AnyTable, Lengths, TableArgs};
 use crate::output::Output;
 use crate::text::{argument, fit, parse_duration};
@@ -44,6 +44,7 @@ pub fn run(args: &PutArgs, output: &mut Output) -> Result<Exit, Failure> {
     let key = bytes(&args.key, output, "key")?;
     let value = bytes(&args.value, output, "value")?;
     let store = opening::for_writing(&args.at.dir, output.wait())?;
+    marks::check_change(&store, &args.at.table)?;
     let table = AnyTable::open(&store, &args.at.table)?;
     let types = MapTypes::of(&store, &args.at.table);
     types.check_pad(args.pad)?;

@@ -1,18 +1,21 @@
 //! `salvage`: creates a store from the readable records of a damaged one.
 
+use super::check::{describe, finding_object};
 use crate::backup;
 use crate::errors::{Exit, Failure};
-use crate::opening::{environment, patiently};
+use crate::opening::{self, environment, patiently};
 use crate::output::Output;
 use crate::text::{count, printable};
 use serde_json::json;
 use slotcask::tools::{self, Finding};
+use slotcask_redis::offline::{Family, Report};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
 For a damaged store without a recent backup. Writes all readable records to a new store, and does not change the \
 damaged one. The newest intact record of each key counts. If a newer record is damaged, an older value or a deleted \
-key may return. All damaged places are printed, and the exit code is 1 if there are any.
+key may return. All damaged places are printed, and the exit code is 1 if there are any. A collection of the server that lacks \
+a part is printed too, and stays until its key is deleted.
 
 Examples:
   slotcask salvage db db-saved
@@ -33,8 +36,15 @@ pub struct SalvageArgs {
 /// Salvages the store.
 pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
     let env = environment();
+    let mut values = Report::default();
     let report = backup::into_place(&args.to, |to| {
-        Ok(patiently(output.wait(), || tools::salvage(&env, &args.dir, to))?)
+        let report = patiently(output.wait(), || tools::salvage(&env, &args.dir, to))?;
+        if Family::may_be_in(&env, to) {
+            let store = opening::for_writing(to, output.wait())?;
+            Family::all(&store)?.iter().try_for_each(|family| family.check(true, &mut values))?;
+            store.close()?;
+        }
+        Ok(report)
     })?;
     let place = |found: &Finding| {
         let path = found.path.display().to_string();
@@ -43,7 +53,7 @@ pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
     let object = json!({
         "rows": report.rows,
         "dir": args.to.display().to_string(),
-        "damage": report.findings.iter().map(place).collect::<Vec<_>>(),
+        "damage": report.findings.iter().map(place).chain(values.findings.iter().map(|it| finding_object(it, &args.to))).collect::<Vec<_>>(),
     });
     let mut lines: Vec<String> = report
         .findings
@@ -51,9 +61,10 @@ pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
         .map(|found| {
             printable(&format!("{} at {}: {}", found.path.display(), found.at, found.reason))
         })
+        .chain(values.findings.iter().map(describe))
         .collect();
     let to = printable(&args.to.display().to_string());
     lines.push(format!("{} in {to}", count(report.rows, "row")));
     output.result(&object, &lines.join("\n"))?;
-    Ok(if report.findings.is_empty() { Exit::Done } else { Exit::No })
+    Ok(if report.findings.is_empty() && values.damage == 0 { Exit::Done } else { Exit::No })
 }

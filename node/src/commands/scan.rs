@@ -2,11 +2,11 @@
 
 use super::put::bytes;
 use crate::errors::{Exit, Failure};
-use crate::marks::Marks;
+use crate::marks::Heads;
 use crate::opening::{self, AnyTable, Bounds, Selection, TableArgs};
 use crate::output::Output;
 use crate::rows::{Layout, RowFormat, RowWriter};
-use crate::types::MapTypes;
+use slotcask_redis::offline::Plain;
 use std::ffi::OsString;
 use std::ops::Bound;
 
@@ -79,6 +79,7 @@ pub fn run(args: &ScanArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     let store = opening::for_reading(&args.at.dir, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
+    let heads = Heads::of(&store, &table)?;
     let layout = if output.is_json() { Layout::Array } else { Layout::Tsv };
     let format = RowFormat {
         layout,
@@ -86,7 +87,7 @@ pub fn run(args: &ScanArgs, output: &mut Output) -> Result<Exit, Failure> {
         style: output.style(),
         unpad: args.unpad,
         for_load: false,
-        marks: Marks::of(&table, &MapTypes::of(&store, &args.at.table)),
+        marks: heads.marks(),
     };
     let mut left = args.limit.unwrap_or(u64::MAX);
     let bounds = args.range.bounds(output)?;
@@ -101,8 +102,14 @@ pub fn run(args: &ScanArgs, output: &mut Output) -> Result<Exit, Failure> {
         if left == 0 {
             break;
         }
-        let row = row?;
+        let mut row = row?;
         if row.key.starts_with(&prefix) {
+            // The writer prints the type of a head that stays.
+            if heads.marks().head(&row.value).is_some()
+                && let Plain::Row(value) = heads.plain(&row.key, row.value.clone())?
+            {
+                row.value = value;
+            }
             rows.row(&row).map_err(|error| Failure::stdout(&error))?;
             left -= 1;
         }

@@ -2,6 +2,7 @@
 
 use super::put::{bytes, fitted_key};
 use crate::errors::{Exit, Failure};
+use crate::marks;
 use crate::opening::{self, AnyTable, TableArgs, Vanish};
 use crate::output::Output;
 use crate::text::{insert_stored, parse_duration};
@@ -61,6 +62,7 @@ pub fn run(args: &TtlArgs, output: &mut Output) -> Result<Exit, Failure> {
     let table = AnyTable::open(&store, &args.at.table)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
     if let Some(vanish) = change {
+        marks::check_change(&store, &args.at.table)?;
         table.set_expiry(&key, vanish)?;
     }
     let expiry = table.expiry(&key)?;

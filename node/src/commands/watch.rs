@@ -4,13 +4,13 @@ use super::put::bytes;
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable};
 use crate::output::Output;
-use crate::remote::SecretArgs;
+use crate::remote::{Place, SecretArgs};
 use crate::signals::Interrupt;
 use crate::watch_client;
 use slotcask::Error;
 use slotcask_redis::WatchEvent;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 const EXAMPLES: &str = "\
@@ -62,7 +62,7 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
     let prefix = args.prefix.as_ref().map(|prefix| bytes(prefix, output, "prefix")).transpose()?;
     let prefix = prefix.unwrap_or_default();
     let interrupt = Interrupt::install();
-    if let Some(address) = address_of(&args.at) {
+    if let Place::Server(address) = &Place::of(args.at.as_os_str()) {
         let mut words: Vec<&[u8]> = vec![b"SLOTCASK.WATCH", args.table.as_bytes()];
         words.extend([&b"PREFIX"[..], &prefix]);
         if let Some(from) = &args.from {
@@ -98,13 +98,6 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
         Ok(()) | Err(Error::Closed) => Ok(exit),
         Err(error) => Err(error.into()),
     }
-}
-
-/// Returns the argument if it is an address.
-fn address_of(at: &Path) -> Option<&str> {
-    let text = at.to_str().filter(|_| !at.exists())?;
-    let (host, port) = text.rsplit_once(':')?;
-    (!host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()).then_some(text)
 }
 
 fn print(

@@ -10,7 +10,7 @@ use crate::errors::{Exit, Failure};
 use crate::formats::Format;
 use crate::load::args::{LoadArgs, When};
 use crate::logging::complain;
-use crate::marks::Marks;
+use crate::marks::{self, COLLECTIONS, Marks};
 use crate::opening::{self, AnyTable, Lengths};
 use crate::output::Output;
 use crate::signals::Interrupt;
@@ -36,6 +36,7 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
     // Options that describe a table allow the creation of the table and of the store.
     let may_create = args.shape.is_given();
     let store = opening::for_loading(&args.at.dir, may_create, output.wait())?;
+    marks::check_change(&store, &args.at.table)?;
     let (table, mut table_created) = open_table(args, &store)?;
     let types = MapTypes::of(&store, &args.at.table);
     types.check_pad(args.pad)?;
@@ -305,6 +306,11 @@ impl Loader<'_> {
 
     /// Returns the reason if the table, or a program with the map's types, would refuse the row.
     fn misfit(&self, row: &Row) -> Option<String> {
+        if let Some(kind) = Marks::of(self.table, &self.types).head(&row.value) {
+            return Some(format!(
+                "the value is only the head of a {kind} in another store: {COLLECTIONS}"
+            ));
+        }
         match self.table.check_pair(&row.key, &row.value) {
             Ok(()) => self.types.misfit(&row.key, &row.value),
             Err(error) => Some(error.to_string()),

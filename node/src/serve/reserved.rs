@@ -2,7 +2,9 @@
 
 use crate::errors::Failure;
 use crate::serve::args::ServeArgs;
+use crate::text::shown;
 use slotcask::Store;
+use slotcask_redis::offline::Family;
 
 /// The tables that hold the keys of etcd's API.
 pub const ETCD: [&str; 3] = ["etcd.revisions", "etcd.latest", "etcd.meta"];
@@ -37,8 +39,16 @@ pub fn check_options(args: &ServeArgs) -> Result<(), Failure> {
 /// Checks `--table` against the store, which another command line may have served with `--etcd`.
 ///
 /// # Errors
-/// If the table holds the keys of etcd's API.
+/// If the table holds the keys of etcd's API, or belongs to the keys of another `--table`.
 pub fn check_store(table: &str, store: &Store) -> Result<(), Failure> {
+    // The store of a follower may have closed meanwhile.
+    if let Ok(Some(Family { first, .. })) = Family::of(store, table)
+        && first != table
+    {
+        let what =
+            format!("the table {} belongs to the keys of table {}", shown(table), shown(&first));
+        return Err(Failure::usage(what, "serve that table, and choose a database with SELECT"));
+    }
     let is_taken = ETCD.contains(&table) && ETCD.iter().all(|name| store.open_cask(name).is_ok());
     if is_taken { Err(refusal(table)) } else { Ok(()) }
 }

@@ -8,6 +8,7 @@ use crate::keyspace::owners::{owner_key, part_key};
 use crate::keyspace::tables::Slot;
 use slotcask::Error;
 use slotcask_collections::Extent;
+use slotcask_format::mutants;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -59,6 +60,7 @@ impl Building {
         let (mut rows, mut size) = (Vec::new(), 0);
         while let Some(build) = self.builds.get(self.next.0) {
             let row = match self.next.1.checked_sub(1).map(|at| build.extent.number(at)) {
+                None if mutants::active("build_without_owner") => None,
                 None => Some((Slot::META, owner_key(build.id).to_vec(), build.owner.clone())),
                 Some(Some(number)) => {
                     let part =

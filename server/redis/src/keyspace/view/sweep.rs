@@ -6,6 +6,7 @@ use crate::keyspace::build::RECORD_REST;
 use crate::keyspace::owners::{Owner, owner_key, part_key};
 use crate::keyspace::tables::Slot;
 use crate::types::value::Value;
+use slotcask_format::mutants;
 
 /// Maximum number of deletes in a step.
 const DELETES_MAX: usize = 2048;
@@ -66,6 +67,9 @@ impl View<'_> {
             }
             while let Some(number) = extent.number(at as usize) {
                 if deletes == 0 || looks == 0 {
+                    if mutants::active("sweep_owner_first") {
+                        self.stage(Slot::META, &owner_key(*id), None)?;
+                    }
                     *sweep = Sweep::From(at);
                     return Ok(());
                 }

@@ -1,0 +1,138 @@
+//! Finds the tables that belong together, and removes the parts of keys that a verb has removed.
+
+use crate::keyspace::owners::{Owner, owner_id, part_key};
+use crate::keyspace::tables::Slot;
+use slotcask::{CaskTable, Durability, Error, Store, WriteOptions};
+use slotcask_collections::{self as collections, Source};
+use slotcask_format::superblock::{FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
+use slotcask_io::Env;
+use std::path::Path;
+
+/// The tables of one `--table`: those of its databases, its parts and its owner rows. A table that has held only strings
+/// and short lists of database 0 has no family.
+#[derive(Debug, Clone)]
+pub struct Family {
+    pub(super) store: Store,
+    /// The name of the first table, which a verb may have dropped.
+    pub first: String,
+}
+
+impl Family {
+    /// Returns whether the store in `dir` may have a family. Reads only its superblock.
+    pub fn may_be_in(env: &Env, dir: &Path) -> bool {
+        let found = slotcask_directory::look(env, dir).and_then(|found| found.store(dir));
+        found.is_ok_and(|(superblock, _)| {
+            superblock.features_required.get() & FEATURE_REDIS_TYPES != 0
+        })
+    }
+
+    /// All families of a store.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    pub fn all(store: &Store) -> Result<Vec<Self>, Error> {
+        let (mut families, suffix) = (Vec::new(), Slot::PARTS.name(""));
+        if store.open_cask(REDIS_TYPES_TABLE).is_err() {
+            return Ok(families);
+        }
+        for table in store.tables()? {
+            let (Some(first), Ok(parts)) =
+                (table.name.strip_suffix(&suffix), store.open_cask(&table.name))
+            else {
+                continue;
+            };
+            // A program's own table may have such a name too.
+            let sample = parts.iter().next_key().unwrap_or_default();
+            if sample.is_none_or(|key| key.len() == part_key(0, 0).len()) {
+                families.push(Self { store: store.clone(), first: first.to_owned() });
+            }
+        }
+        Ok(families)
+    }
+
+    /// The family that has a table of this name, or would create it.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    pub fn of(store: &Store, table: &str) -> Result<Option<Self>, Error> {
+        Ok(Self::all(store)?.into_iter().find(|family| family.slot_of(table).is_some()))
+    }
+
+    fn slots() -> impl Iterator<Item = Slot> {
+        Slot::all_of_keys().chain([Slot::PARTS, Slot::META])
+    }
+
+    fn slot_of(&self, table: &str) -> Option<Slot> {
+        Self::slots().find(|slot| slot.name(&self.first) == table)
+    }
+
+    pub(super) fn table(&self, slot: Slot) -> Option<CaskTable> {
+        self.store.open_cask(&slot.name(&self.first)).ok()
+    }
+
+    /// The names of all tables, including those that do not exist yet.
+    pub fn names(&self) -> impl Iterator<Item = String> {
+        Self::slots().map(|slot| slot.name(&self.first))
+    }
+
+    /// Returns whether a table holds parts or owner rows, and a table of keys exists that may need them.
+    pub fn needs(&self, table: &str) -> bool {
+        matches!(self.slot_of(table), Some(Slot::PARTS | Slot::META))
+            && Slot::all_of_keys().any(|slot| self.table(slot).is_some())
+    }
+
+    /// Returns whether a value has parts, which must lie on the shard of its key.
+    pub fn has_parts(&self) -> bool {
+        [Slot::PARTS, Slot::META]
+            .into_iter()
+            .filter_map(|slot| self.table(slot))
+            .any(|it| !it.is_empty())
+    }
+
+    /// Deletes the parts of all keys of a table, which the caller has cleared or dropped. After a crash, the server's sweeper
+    /// deletes the rest.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    pub fn sweep(&self, table: &str) -> Result<(), Error> {
+        let (Some(parts), Some(meta)) = (self.table(Slot::PARTS), self.table(Slot::META)) else {
+            return Ok(());
+        };
+        let (slot, mut owners) = (self.slot_of(table), Vec::new());
+        for row in meta.iter() {
+            let (key, row) = row?;
+            let owner = Owner::decode(&row).filter(|owner| Some(owner.slot) == slot);
+            owners.extend(owner_id(&key).zip(owner).map(|(id, owner)| (key, id, owner.extent)));
+        }
+        for (key, id, extent) in owners {
+            for number in extent.numbers() {
+                parts.delete_with(part_key(id, number), &buffered())?;
+            }
+            meta.delete_with(key, &buffered())?;
+        }
+        self.store.sync()
+    }
+}
+
+pub(super) fn buffered() -> WriteOptions {
+    WriteOptions::new().durability(Durability::Buffered)
+}
+
+/// The stored parts, for reading.
+pub(super) struct StoredParts(pub Option<CaskTable>);
+
+impl Source for StoredParts {
+    fn read(&self, id: u64, number: u32) -> collections::Result<Option<Vec<u8>>> {
+        let part = self.0.as_ref().map_or(Ok(None), |parts| parts.get(part_key(id, number)));
+        part.map_err(|error| collections::Error::Source(error.into()))
+    }
+
+    fn may_split(&self) -> bool {
+        true
+    }
+
+    /// Only writes need a secret.
+    fn secret(&self) -> u64 {
+        0
+    }
+}

@@ -1,0 +1,9 @@
+//! The served keys in a store that no server has open, for the verbs of the command line.
+
+mod check;
+mod family;
+mod plain;
+
+pub use check::{Fault, Finding, Report};
+pub use family::Family;
+pub use plain::{Plain, type_of_head};
