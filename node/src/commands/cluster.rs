@@ -1,7 +1,7 @@
 //! `cluster`: shows and changes the members of a cluster.
 
 use crate::errors::{Exit, Failure, raft_failure};
-use crate::marks::{COLLECTIONS, Heads};
+use crate::marks::Heads;
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::remote::{ANSWER_WITHIN, Remote, SEE_THE_LOG, SecretArgs, ask_again};
@@ -261,9 +261,6 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
             (StoredValue::String(text), None) => send(&[b"SET", key, text])?,
             (StoredValue::String(text), Some(ttl)) => {
                 send(&[b"SET", key, text, b"PX", ttl.as_bytes()])?
-            }
-            (StoredValue::Head(..), _) => {
-                return Err(Failure::usage("the table has the head of a collection", COLLECTIONS));
             }
             (StoredValue::Unreadable(reason), _) => {
                 let what = format!("key \"{}\": {reason}", key.escape_ascii());

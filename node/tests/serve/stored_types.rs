@@ -145,3 +145,24 @@ fn check_names_each_fault_and_salvage_mends_all_but_damaged_values() {
     run(&["del", saved, "keys", "list"], 0);
     assert_eq!(json(&["check", saved], 0)["collections"], 2);
 }
+
+#[test]
+fn tables_of_a_program_with_the_names_of_the_server_stay_untouched() {
+    let place = Place::new();
+    let db = &place.db();
+    for table in ["keys.db1", "keys.meta", "keys.parts"] {
+        run(&["create", db, "--table", table, "--kind", "cask"], 0);
+        run(&["put", db, table, "a", "mine"], 0);
+    }
+    with_server(db, |client| {
+        assert_eq!([client.ask("SET a 1"), client.ask("RPUSH list a")], ["OK", ":1"]);
+        let answer = client.ask("HSET hash a 1");
+        assert!(answer.starts_with("-ERR") && answer.contains("keys.db1"), "{answer}");
+        assert_eq!(
+            [client.ask("SELECT 1"), client.ask("GET a"), client.ask("FLUSHALL")],
+            ["OK", "nil", "OK"]
+        );
+    });
+    assert_eq!(run(&["get", db, "keys.db1", "a"], 0), "mine\n");
+    run(&["check", db], 0);
+}

@@ -7,7 +7,7 @@ use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::Keyspace;
 use crate::keyspace::tables::Slot;
-use slotcask::{CaskOptions, Error};
+use slotcask::{CaskOptions, Error, Store};
 use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use slotcask_raft::Cluster;
 use slotcask_raft::store::WriteSet;
@@ -27,6 +27,16 @@ pub struct Feature {
     is_set: AtomicBool,
 }
 
+/// Finds a table among `names` that the server has not written: it writes none before the store has the feature. A
+/// cluster's leader may have created empty ones.
+pub(super) fn foreign_table(store: &Store, names: &[String]) -> Option<String> {
+    let is_used = |name: &&String| match store.open_cask(name) {
+        Ok(table) => !table.is_empty(),
+        Err(error) => matches!(error, Error::TableKind { .. }),
+    };
+    names.iter().find(is_used).filter(|_| store.open_cask(REDIS_TYPES_TABLE).is_err()).cloned()
+}
+
 impl Keyspace {
     fn has_feature(&self) -> bool {
         let is_set = &self.feature.is_set;
@@ -43,6 +53,11 @@ impl Keyspace {
 
     /// As [`Keyspace::may_extend`]. Blocks for up to `within` until all members have been probed.
     pub(super) fn may_extend_within(&self, within: Duration) -> Result<(), CommandError> {
+        if let Some(table) = &self.foreign {
+            return Err(CommandError::Text(format!(
+                "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need the name of the table {table}: stop the server, and move its rows with slotcask copy and slotcask drop"
+            )));
+        }
         let remedy = if let Some(cluster) = &self.feature.cluster {
             let older = cluster.older_members(within).join(", ");
             (!older.is_empty())

@@ -39,6 +39,8 @@ pub struct Keyspace {
     /// By [`Slot`].
     tables: [OnceLock<Table>; Slot::COUNT],
     names: Vec<String>,
+    /// A table of a program that has one of these names. The server then uses only the first table.
+    foreign: Option<String>,
     /// No leader and no cluster writes the store, so `tables` and `mapping` are always current.
     is_sole_writer: bool,
     mapping: AtomicU64,
@@ -185,13 +187,15 @@ impl Keyspace {
             _ => (store.shard_count() == 1).then_some(0),
         };
         let slots = Slot::all_of_keys().chain([Slot::PARTS, Slot::META]);
-        let names = slots.map(|slot| slot.name(table.name())).collect();
+        let names: Vec<_> = slots.map(|slot| slot.name(table.name())).collect();
+        let foreign = feature::foreign_table(&store, &names[1..]);
         let mut tables = [const { OnceLock::new() }; Slot::COUNT];
         tables[0] = Table::new(table).into();
         Self {
             store,
             tables,
             names,
+            foreign,
             is_sole_writer: false,
             mapping: Mapping::INITIAL.0.into(),
             owners: Arc::default(),

@@ -166,6 +166,9 @@ impl Keyspace {
     }
 
     fn open(&self, slot: Slot) -> Result<Option<&Table>, Error> {
+        if self.foreign.is_some() {
+            return Ok(None);
+        }
         let at = usize::from(slot.0);
         match self.store.open_cask(&self.names[at]) {
             Ok(cask) => Ok(Some(self.tables[at].get_or_init(|| Table::new(cask)))),
