@@ -2,8 +2,8 @@
 
 use crate::targets::{
     compressed, double_write, etcd, extension, file_name, flush, frame, hint, history, log_scan,
-    lua, manifest, page_map, raft, range_delete, reader, record, schema, segment, slot, slot_file,
-    slot_load, sorted, sorted_file, superblock, typed_key,
+    lua, manifest, page_map, raft, range_delete, rdb, reader, record, schema, segment, slot,
+    slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
 use slotcask_node::fuzzing as server;
@@ -286,7 +286,9 @@ pub const TARGETS: &[Target] = &[
         layout: None,
     },
     listed!("resp", server::resp),
-    listed!("restore", server::restore),
+    listed!("restore", rdb::payload),
+    listed!("rdb", rdb::file),
+    listed!("redis_stream", rdb::commands),
     listed!("stored_value", server::stored_value),
     listed!("hyperloglog", server::hyperloglog),
     listed!("forwarded", server::forwarded),

@@ -2,8 +2,8 @@
 
 use crate::commands::{
     aside, backup, check, clear, cluster, completions, copy, create, del, demo, drop, dump, etcd,
-    export, get, merge, promote, put, raft_check, raft_dump, repair, reshard, restore, salvage,
-    scan, stat, status, switchover, ttl, watch,
+    export, get, merge, promote, put, raft_check, raft_dump, redis, repair, reshard, restore,
+    salvage, scan, stat, status, switchover, ttl, watch,
 };
 use crate::output::Global;
 use crate::serve::args::ServeArgs;
@@ -193,6 +193,8 @@ pub enum Command {
     Switchover(switchover::SwitchoverArgs),
     /// Show, compare or change the members of a cluster
     Cluster(cluster::ClusterArgs),
+    /// Import the keys of Redis or Valkey, or export a dump for them
+    Redis(Box<redis::RedisArgs>),
     /// Import the keys of an etcd server, or benchmark a server of etcd's API
     Etcd(etcd::EtcdVerbArgs),
     /// Print the changes of a table

@@ -1,6 +1,9 @@
 //! Progress on a terminal. Shows nothing elsewhere.
 
+use crate::logging::complain;
+use crate::signals::Interrupt;
 use indicatif::{ProgressBar, ProgressStyle};
+use slotcask_import::{Progress, Stage};
 use std::time::Duration;
 
 /// A progress bar for bytes.
@@ -33,5 +36,50 @@ impl Bytes {
 impl Drop for Bytes {
     fn drop(&mut self) {
         self.0.finish_and_clear();
+    }
+}
+
+/// The stages of an import or export of Redis's keys.
+#[derive(Debug)]
+pub struct Stages {
+    /// The last stage that has begun.
+    pub stage: Option<Stage>,
+    bar: Option<Bytes>,
+    interrupt: Interrupt,
+}
+
+impl Stages {
+    /// Handles SIGINT and SIGTERM from now on.
+    pub fn new() -> Self {
+        Self { stage: None, bar: None, interrupt: Interrupt::install() }
+    }
+}
+
+impl Progress for Stages {
+    fn begin(&mut self, stage: Stage, total: Option<u64>) {
+        (self.stage, self.bar) = (Some(stage), None);
+        if stage == Stage::Follow {
+            self.notice("caught up: to cut over, stop the clients of the source, and press Ctrl-C");
+        }
+        let bar = self.bar.insert(Bytes::new(stage.label(), total.unwrap_or(0)));
+        if let (None, Ok(style)) = (total, ProgressStyle::with_template("{spinner} {msg} {bytes}"))
+        {
+            bar.0.set_style(style);
+        }
+    }
+
+    fn advance(&mut self, done: u64) {
+        self.bar.iter().for_each(|bar| bar.set(done));
+    }
+
+    fn notice(&mut self, text: &str) {
+        match &self.bar {
+            Some(bar) => bar.0.suspend(|| complain(text, "")),
+            None => complain(text, ""),
+        }
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.interrupt.is_requested()
     }
 }

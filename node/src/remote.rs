@@ -195,6 +195,11 @@ impl Remote {
         Err(unreachable(last))
     }
 
+    /// Returns the stream. No answer may be outstanding.
+    pub fn into_wire(self) -> Wire {
+        self.stream
+    }
+
     /// Changes the timeout for answers; `None` removes it.
     pub fn set_timeout(&self, timeout: Option<Duration>) {
         // If this fails, the old timeout still applies.

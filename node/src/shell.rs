@@ -63,6 +63,7 @@ pub fn dispatch(command: &Command, output: &mut Output) -> Result<Exit, Failure>
         Command::Status(args) => commands::status::run(args, output),
         Command::Promote(args) => commands::promote::run(args, output),
         Command::Switchover(args) => commands::switchover::run(args, output),
+        Command::Redis(args) => commands::redis::run(args, output),
         Command::Etcd(args) => commands::etcd::run(args, output),
         Command::Cluster(args) => commands::cluster::run(args, output),
         Command::Stat(args) => commands::stat::run(args, output),

@@ -36,6 +36,11 @@ pub struct TlsArgs {
 }
 
 impl TlsArgs {
+    /// Creates the options for a second server.
+    pub fn new(tls: bool, [ca_cert, cert, key]: [Option<PathBuf>; 3]) -> Self {
+        Self { tls, ca_cert, cert, key, config: OnceLock::new() }
+    }
+
     /// Returns whether TLS is used. Any TLS option turns it on, so that a forgotten `--tls` cannot send the secret in
     /// the clear.
     const fn is_on(&self) -> bool {
@@ -134,6 +139,18 @@ impl Wire {
             Self::Plain(stream) => stream.set_read_timeout(timeout),
             Self::Tls(stream) => stream.sock.set_read_timeout(timeout),
         }
+    }
+}
+
+impl slotcask_import::Wire for Wire {
+    fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
+        let socket = match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => &stream.sock,
+        };
+        socket.set_nodelay(true)?;
+        socket.set_write_timeout(Some(slotcask_import::ANSWER_WITHIN))?;
+        socket.set_read_timeout(Some(timeout))
     }
 }
 

@@ -15,6 +15,7 @@ pub mod manifest;
 pub mod page_map;
 pub mod raft;
 pub mod range_delete;
+pub mod rdb;
 pub mod reader;
 pub mod record;
 pub mod schema;

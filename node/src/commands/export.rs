@@ -197,6 +197,26 @@ fn to_file(
 ) -> Result<Written, Failure> {
     let name = path.display().to_string();
     let failed = |error: &Error| Failure::stream(&name, error);
+    let interrupt = Interrupt::install();
+    let written = write_new(path, |file| {
+        let file = BufWriter::new(file);
+        let (written, file) = write_rows(table, file, format, Some(&interrupt), failed)?;
+        file.into_inner().map(|_| written).map_err(|error| failed(error.error()))
+    })?;
+    let text = format!("wrote {} to {name}", count(written.rows, "row"));
+    output.result(&json!({ "rows": written.rows, "file": name }), &text)?;
+    Ok(written)
+}
+
+/// Creates a file, which gets its name only after `fill` has succeeded and its bytes are durable.
+///
+/// # Errors
+/// If the name is taken, and errors of `fill` and of the file.
+pub fn write_new<T>(
+    path: &Path,
+    fill: impl FnOnce(&File) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let failed = |error: &Error| Failure::stream(&path.display().to_string(), error);
     // Refuse an existing file before reading any row.
     if path.symlink_metadata().is_ok() {
         return Err(failed(&ErrorKind::AlreadyExists.into()));
@@ -205,22 +225,16 @@ fn to_file(
         Some(dir) if dir != Path::new("") => dir,
         _ => Path::new("."),
     };
-    let interrupt = Interrupt::install();
-    // Write to a temporary file, so that an incomplete export cannot be mistaken for a complete export.
     let unfinished = tempfile::Builder::new()
         .prefix(".slotcask-export-")
         .permissions(Permissions::from_mode(0o666))
         .tempfile_in(dir)
         .map_err(|error| failed(&error.kind().into()))?;
-    let file = BufWriter::new(unfinished.as_file());
-    let (written, file) = write_rows(table, file, format, Some(&interrupt), failed)?;
-    file.into_inner().map_err(|error| failed(error.error()))?;
+    let filled = fill(unfinished.as_file())?;
     unfinished.as_file().sync_all().map_err(|error| failed(&error))?;
     name_it(unfinished, path).map_err(|error| failed(&error))?;
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(|error| failed(&error))?;
-    let text = format!("wrote {} to {name}", count(written.rows, "row"));
-    output.result(&json!({ "rows": written.rows, "file": name }), &text)?;
-    Ok(written)
+    Ok(filled)
 }
 
 /// Renames the file to `path`, unless that name has been taken meanwhile.

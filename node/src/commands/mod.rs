@@ -20,6 +20,7 @@ pub mod promote;
 pub mod put;
 pub mod raft_check;
 pub mod raft_dump;
+pub mod redis;
 pub mod repair;
 pub mod reshard;
 pub mod restore;

@@ -52,7 +52,7 @@ fn explain_at(stream: TcpStream, address: &str) -> Option<String> {
     let errors = ["-ERR unknown command", "-NOAUTH", "-DENIED", "-LOADING"];
     if errors.iter().any(|error| answer.starts_with(error.as_bytes())) {
         return Some(format!(
-            "{address} is a Redis server, which cannot be followed: {FROM_REDIS}"
+            "{address} is a Redis server, which cannot be followed as a leader: {FROM_REDIS}"
         ));
     }
     if !answer.is_empty() && !answer.starts_with(b"HTTP/") {

@@ -31,6 +31,7 @@ mod loading;
 mod logs;
 mod messages;
 mod monitoring;
+mod migration;
 mod no_leader;
 mod one_evaluation;
 mod options;

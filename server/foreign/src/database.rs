@@ -11,9 +11,11 @@ const fn kind(name: &'static str, remedy: &'static str) -> Foreign {
 }
 
 /// How to copy the keys of a running Redis server.
-pub const FROM_REDIS: &str = "copy its strings to `slotcask serve` with Redis's MIGRATE: see \"Move from Redis\" in docs/operating/SERVING.md";
+pub const FROM_REDIS: &str = "`slotcask redis import REDIS_HOST:PORT HOST:PORT --follow` copies its keys and later writes to a writable server";
 
-const OPEN_REDIS: &str = "start redis-server on it, and copy its strings to `slotcask serve` with Redis's MIGRATE: see \"Move from Redis\" in docs/operating/SERVING.md";
+const IMPORT_RDB: &str = "import it: slotcask redis import FILE NEW_DIR";
+const OPEN_REDIS: &str =
+    "import its dump.rdb, or a running redis-server: slotcask redis import FILE|HOST:PORT NEW_DIR";
 const PIPE: &str = "send it to `slotcask serve`: redis-cli -p PORT --pipe < FILE";
 const OPEN_ETCD: &str = "start etcd on its data, and run: slotcask etcd import HOST:PORT NEW_DIR";
 const BOLT: &str = "for a snapshot of etcd: restore it with etcdutl, start that etcd, and run: slotcask etcd import HOST:PORT NEW_DIR";
@@ -21,7 +23,7 @@ const LDB: &str = "print its rows with RocksDB's `ldb scan`, convert them to TSV
 const MDB: &str = "print its rows with mdb_dump, convert them to TSV, and load that";
 const EXPORT: &str = "write its rows as CSV or NDJSON with the program that made it, and load that";
 
-const RDB: Foreign = kind("a Redis dump (RDB)", OPEN_REDIS);
+const RDB: Foreign = kind("a Redis dump (RDB)", IMPORT_RDB);
 const SORTED_TABLE: Foreign = kind("a table file of RocksDB or LevelDB", LDB);
 
 /// Signatures with their offsets.

@@ -35,7 +35,7 @@ const REDIS: Equivalents = &[
     (&["maxclients"], "use --clients-max N"),
     (&["timeout"], "use --idle-timeout TIME"),
     (&["io-threads"], "use --threads N"),
-    (&["databases"], "there is only database 0; --table NAME selects its table"),
+    (&["databases"], "leave it out: there are always 16 databases"),
     (&["lua-time-limit", "busy-reply-threshold"], "use --script-time TIME"),
     (&["proto-max-bulk-len", "client-query-buffer-limit"], "use --request-max SIZE"),
     (&["client-output-buffer-limit"], "use --answers-max SIZE"),

@@ -2,7 +2,6 @@
 //! if an accepted input violates a property.
 
 use crate::backend::format::{self, Answer, Kind};
-use crate::commands::dump;
 use crate::types::value::{self, Value};
 use crate::waiters::wire::Notice;
 use bytes::BytesMut;
@@ -46,16 +45,6 @@ pub fn resp(data: &[u8]) -> bool {
     let whole = commands(data, data.len());
     assert_eq!(whole, commands(data, 1 + data.len() / 256));
     whole.1 == Ok(true)
-}
-
-/// The payload of `RESTORE`. `DUMP` of the value must restore the same value.
-#[must_use]
-pub fn restore(data: &[u8]) -> bool {
-    let Some(value) = dump::decode(data, SIZE_MAX) else { return false };
-    assert!(value.len() <= SIZE_MAX.max(data.len()));
-    let dumped = dump::encode(&value);
-    assert!(dump::decode(&dumped[1..dumped.len() - dump::FOOTER], SIZE_MAX) == Some(value));
-    true
 }
 
 /// A list in the table. Any bytes, stored as a string, must stay that string.

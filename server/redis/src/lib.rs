@@ -14,6 +14,7 @@ mod direct;
 mod drain;
 mod effects;
 mod error;
+mod export;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod glob;
@@ -43,6 +44,7 @@ pub use connection::loading::Loading;
 pub use connection::stage::{Ending, Stage};
 pub use direct::Direct;
 pub use error::CommandError;
+pub use export::Export;
 pub use glob::Pattern;
 pub use host::{Admin, Deferred, Host, LoadingHost, Section};
 pub use keyspace::Keyspace;

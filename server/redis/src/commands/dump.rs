@@ -1,150 +1,62 @@
-//! `DUMP` and `RESTORE`, in the serialization format of Redis. Only strings are supported.
-//!
-//! | bytes | content |
-//! | --- | --- |
-//! | 1 | type: 0 for a string |
-//! | .. | length and bytes, or an integer, or bytes compressed by LZF |
-//! | 2 | version of the format |
-//! | 8 | CRC-64 of everything before |
+//! `DUMP`, `RESTORE` and `SLOTCASK.EXTEND`: single values in the format of Redis's dumps.
 
-#![expect(clippy::big_endian_bytes, reason = "lengths have this order in the format of Redis")]
-
+use crate::commands::elements::expect_work;
 use crate::commands::options::{Clock, integer, is};
 use crate::commands::{CommandError, Context, Done};
 use crate::keyspace::Until;
-use crc::{CRC_64_REDIS, Crc, Table};
+use crate::types::collections::Type;
+use crate::types::items::{Added, Any, Restorable};
+use slotcask_collections::{Hash, List, Set, SortedSet, Stream, UNSPLIT_MAX};
+use slotcask_rdb::{Cause, Item, Kind, Payload, PayloadWriter, Version};
 use slotcask_resp::Arguments;
 
-/// The CRC-64 of Redis, with tables that process 16 bytes at a time.
-static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
+/// An answer of this size is refused whatever `--answer-max` is, so that no node of a stream exceeds its limit.
+const PAYLOAD_MAX: usize = 2 << 30;
 
-/// Version that `DUMP` writes: that of Redis 7.0.
-const VERSION: u16 = 10;
+impl From<slotcask_rdb::Error> for CommandError {
+    /// Damage gets the errors of Redis. Other causes are named.
+    fn from(error: slotcask_rdb::Error) -> Self {
+        match error.cause {
+            Cause::Truncated | Cause::Damaged(_) | Cause::Trailing => bad_format(),
+            cause => Self::Text(format!("ERR Bad data format: {cause}")),
+        }
+    }
+}
 
-/// Highest known version in which strings have this format.
-const VERSION_MAX: u16 = 14;
-
-/// Bytes of version and checksum.
-pub const FOOTER: usize = 10;
-
-/// First bytes of lengths and integers.
-const LEN_32: u8 = 0x80;
-const LEN_64: u8 = 0x81;
-const INT_8: u8 = 0xc0;
-const INT_16: u8 = 0xc1;
-const INT_32: u8 = 0xc2;
-const COMPRESSED: u8 = 0xc3;
+fn bad_format() -> CommandError {
+    CommandError::text("ERR Bad data format")
+}
 
 /// `DUMP key`.
 pub fn dump(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let found = context.view.get_with(arguments.get(1), encode)?;
-    context.tally.read(found.is_some());
-    context.replies.bulk_or_null(found.as_deref());
-    Ok(())
-}
-
-/// Serializes a string, with its footer.
-pub fn encode(value: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![0];
-    match integer(value).ok().and_then(|number| i32::try_from(number).ok()) {
-        Some(number) => {
-            let (kind, len) = match number {
-                -0x80..=0x7f => (INT_8, 1),
-                -0x8000..=0x7fff => (INT_16, 2),
-                _ => (INT_32, 4),
-            };
-            bytes.push(kind);
-            bytes.extend_from_slice(&number.to_le_bytes()[..len]);
-        }
-        None => {
-            match value.len() {
-                len @ ..0x40 => bytes.push(len as u8),
-                len @ ..0x4000 => bytes.extend_from_slice(&(0x4000 | len as u16).to_be_bytes()),
-                len => {
-                    bytes.push(LEN_32);
-                    bytes.extend_from_slice(&(len as u32).to_be_bytes());
-                }
-            }
-            bytes.extend_from_slice(value);
-        }
-    }
-    bytes.extend_from_slice(&VERSION.to_le_bytes());
-    let checksum = CHECKSUM.checksum(&bytes);
-    bytes.extend_from_slice(&checksum.to_le_bytes());
-    bytes
-}
-
-/// Takes the first `len` bytes.
-fn take<'a>(bytes: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {
-    let (taken, rest) = bytes.split_at_checked(len)?;
-    *bytes = rest;
-    Some(taken)
-}
-
-fn number<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
-    take(bytes, N)?.try_into().ok()
-}
-
-/// Reads a length that begins with the byte `first`.
-fn len(first: u8, bytes: &mut &[u8]) -> Option<usize> {
-    match first {
-        ..0x40 => Some(first.into()),
-        0x40..0x80 => Some(usize::from(first & 0x3f) << 8 | usize::from(number::<1>(bytes)?[0])),
-        LEN_32 => Some(u32::from_be_bytes(number(bytes)?) as usize),
-        LEN_64 => usize::try_from(u64::from_be_bytes(number(bytes)?)).ok(),
-        _ => None,
-    }
-}
-
-/// Decodes the value that follows the type byte. Values over `max` bytes are refused.
-pub fn decode(mut bytes: &[u8], max: usize) -> Option<Vec<u8>> {
-    let [first] = number(&mut bytes)?;
-    let value = match first {
-        INT_8 => i8::from_le_bytes(number(&mut bytes)?).to_string().into_bytes(),
-        INT_16 => i16::from_le_bytes(number(&mut bytes)?).to_string().into_bytes(),
-        INT_32 => i32::from_le_bytes(number(&mut bytes)?).to_string().into_bytes(),
-        COMPRESSED => {
-            let mut next_len = || {
-                let [first] = number(&mut bytes)?;
-                len(first, &mut bytes)
-            };
-            let (packed, whole) = (next_len()?, next_len()?);
-            decompress(take(&mut bytes, packed)?, whole, max)?
-        }
-        first => {
-            let len = len(first, &mut bytes)?;
-            take(&mut bytes, len)?.to_vec()
-        }
+    let stored = context.view.stored(arguments.get(1))?;
+    context.tally.read(stored.is_some());
+    let Some(stored) = stored else {
+        context.replies.null();
+        return Ok(());
     };
-    bytes.is_empty().then_some(value)
-}
-
-/// Decompresses LZF: runs of plain bytes, and references to earlier ones. The result must have `len` bytes.
-fn decompress(mut bytes: &[u8], len: usize, max: usize) -> Option<Vec<u8>> {
-    if len > max {
-        return None;
-    }
-    let mut value = Vec::new();
-    while let Some((first, rest)) = bytes.split_first() {
-        bytes = rest;
-        let control = usize::from(*first);
-        if control < 0x20 {
-            value.extend_from_slice(take(&mut bytes, control + 1)?);
-        } else {
-            let mut count = control >> 5;
-            if count == 7 {
-                count += usize::from(number::<1>(&mut bytes)?[0]);
-            }
-            let back = (control & 0x1f) << 8 | usize::from(number::<1>(&mut bytes)?[0]);
-            let begin = value.len().checked_sub(back + 1)?;
-            // Copy byte by byte, because the source may overlap the bytes being appended.
-            (begin..begin + count + 2).for_each(|at| value.push(value[at]));
+    let (value, max) =
+        (Any::open(&context.view, &stored)?, context.server.settings.answer_max.min(PAYLOAD_MAX));
+    let (kind, len) = value.shape();
+    expect_work(len)?;
+    // Redis 7.0 reads version 10, which lacks only a time of consumers.
+    let version = match &value {
+        Any::Stream(stream) if stream.group_count() > 0 => Version::V11,
+        Any::LongString(string) if string.len() > max => {
+            return Err(CommandError::AnswerTooLong { max });
         }
-        if value.len() > len {
-            return None;
-        }
+        _ => Version::V10,
+    };
+    let mut writer = PayloadWriter::new(kind, version);
+    value.visit(|item| {
+        writer.push(item);
+        writer.size() <= max
+    })?;
+    if writer.size() > max {
+        return Err(CommandError::AnswerTooLong { max });
     }
-    (value.len() == len).then_some(value)
+    context.replies.bulk(&writer.finish());
+    Ok(())
 }
 
 /// `RESTORE key ttl value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`. The last two are checked, and have no
@@ -182,55 +94,122 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         ttl if is_absolute => Clock::UnixMillis.deadline(ttl, "restore")?,
         ttl => Clock::Millis.deadline(ttl, "restore")?,
     };
-    let wrong = || CommandError::text("ERR DUMP payload version or checksum are wrong");
-    let bytes = arguments.get(3);
-    let (content, footer) =
-        bytes.split_at_checked(bytes.len().wrapping_sub(FOOTER)).ok_or_else(wrong)?;
-    let (version, checksum) = footer.split_at(2);
-    let is_known = (1..=VERSION_MAX).contains(&u16::from_le_bytes([version[0], version[1]]));
-    let is_intact = CHECKSUM.checksum(&bytes[..bytes.len() - 8]).to_le_bytes() == checksum;
-    if !is_known || !is_intact {
-        return Err(wrong());
-    }
-    let value = match content {
-        [0, value @ ..] => decode(value, context.server.settings.request.size),
-        [_, ..] => {
-            return Err(CommandError::text("ERR Bad data format: this server stores only strings"));
+    let payload = payload(arguments.get(3))?;
+    if matches!(until, Until::At(at) if at <= context.view.now_ms()?) {
+        items(context, payload, |_| Ok(()))?;
+        if context.view.delete(key)? {
+            context.view.notify(b'g', "del", key);
         }
-        [] => None,
-    };
-    let value = value.ok_or_else(|| CommandError::text("ERR Bad data format"))?;
-    context.view.put(key, &value, until)?;
+    } else {
+        write(context, key, payload, Some(until))?;
+        context.view.notify(b'g', "restore", key);
+    }
     context.replies.ok();
     Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The expected bytes come from Redis 7.0.15.
-    #[test]
-    fn values_have_the_bytes_of_redis() {
-        assert_eq!(encode(b"123"), b"\x00\xc0{\n\x00H\xe2S\xe1\x00zg\xb9");
-        assert_eq!(encode(b"abc"), b"\x00\x03abc\n\x00\xd9\xac0=Ar\xa2\xe2");
-        let compressed = b"\xc3\t@L\x01aa\xe0?\x00\x01aa";
-        assert_eq!(decode(compressed, 100), Some(vec![b'a'; 76]));
-        assert_eq!(decode(compressed, 75), None);
-    }
-
-    #[test]
-    fn values_of_all_lengths_come_back() {
-        for len in [0, 1, 63, 64, 16_383, 16_384, 100_000] {
-            let value = vec![b'x'; len];
-            let bytes = encode(&value);
-            assert_eq!(decode(&bytes[1..bytes.len() - FOOTER], len), Some(value));
-            assert_eq!(decode(&bytes[1..bytes.len() - FOOTER - 1], len), None);
+/// `SLOTCASK.EXTEND key payload`. Adds the items to an existing key; a string is appended. With an empty payload, answers
+/// with the maximum bytes of a collection, or -1.
+pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let key = arguments.get(1);
+    if arguments.get(2).is_empty() {
+        if !context.server.is_writable {
+            // A copy refuses this with the error of any write.
+            context.server.keyspace.store().accepted(0)?;
         }
-        for number in [0, 127, -128, 128, 32_767, 32_768, -32_769, i64::from(i32::MAX), i64::MAX] {
-            let bytes = encode(number.to_string().as_bytes());
-            let value = decode(&bytes[1..bytes.len() - FOOTER], 20);
-            assert_eq!(value, Some(number.to_string().into_bytes()));
+        context.replies.integer(if context.view.may_split() { -1 } else { UNSPLIT_MAX as i64 });
+        return Ok(());
+    }
+    write(context, key, payload(arguments.get(2))?, None)?;
+    context.view.notify(b'g', "restore", key);
+    context.replies.ok();
+    Ok(())
+}
+
+fn payload(bytes: &[u8]) -> Result<Payload<'_>, CommandError> {
+    const WRONG: &str = "ERR DUMP payload version or checksum are wrong";
+    expect_work(bytes.len() / 16)?;
+    Payload::new(bytes).map_err(|error| match error.cause {
+        Cause::Truncated | Cause::Checksum { .. } => CommandError::text(WRONG),
+        Cause::Version(_) => CommandError::Text(format!("{WRONG}: {}", error.cause)),
+        _ => error.into(),
+    })
+}
+
+/// Passes the items to `each`. Together they may be as large as a command, however well they are compressed.
+fn items(
+    context: &Context<'_>,
+    payload: Payload<'_>,
+    mut each: impl FnMut(Item<'_>) -> Done,
+) -> Done {
+    let (max, mut size, mut len) = (context.server.settings.request.size, 0, 0);
+    payload.items(max, |item| {
+        (size, len) = (size + item.size().max(1), len + 1);
+        if size > max {
+            return Err(CommandError::Text(format!(
+                "ERR the value exceeds {max} bytes (--request-max): copy it with `slotcask redis import`"
+            )));
+        }
+        expect_work(len + size / 64)?;
+        each(item)
+    })
+}
+
+/// With `until`, replaces the key by a new value. Without, adds to its value.
+fn write(
+    context: &mut Context<'_>,
+    key: &[u8],
+    payload: Payload<'_>,
+    until: Option<Until>,
+) -> Done {
+    let missing = || CommandError::text("ERR no such key");
+    let stored =
+        until.is_none().then(|| context.view.stored(key)?.ok_or_else(missing)).transpose()?;
+    let stored = stored.as_deref();
+    match payload.kind() {
+        Kind::List => write_collection::<List>(context, (key, stored), payload, until),
+        Kind::Set => write_collection::<Set>(context, (key, stored), payload, until),
+        Kind::SortedSet => write_collection::<SortedSet>(context, (key, stored), payload, until),
+        Kind::Hash => write_collection::<Hash>(context, (key, stored), payload, until),
+        Kind::Stream => write_collection::<Stream>(context, (key, stored), payload, until),
+        Kind::String => {
+            let mut string = Vec::new();
+            items(context, payload, |item| {
+                let Item::String(bytes) = item else { return Err(bad_format()) };
+                string.extend_from_slice(bytes);
+                Ok(())
+            })?;
+            if let Some(until) = until {
+                return context.view.put_any(key, &string, until);
+            }
+            let mut text = context.view.text(key)?.ok_or_else(missing)?;
+            text.write(&context.view, text.len(), &string)?;
+            context.view.save_text(key, text, "append")
+        }
+    }
+}
+
+fn write_collection<C: Type + Restorable>(
+    context: &mut Context<'_>,
+    (key, stored): (&[u8], Option<&[u8]>),
+    payload: Payload<'_>,
+    until: Option<Until>,
+) -> Done {
+    let mut collection: C = match stored {
+        Some(stored) => context.view.open_stored(stored)?,
+        None => context.view.new_collection(),
+    };
+    items(context, payload, |item| match collection.add(item)? {
+        Added::New => Ok(()),
+        Added::Repeated if stored.is_some() => Ok(()),
+        Added::Repeated | Added::Invalid => Err(bad_format()),
+    })?;
+    match until {
+        _ if collection.is_gone() => Err(bad_format()),
+        Some(until) => context.view.store(key, collection, (until, "")),
+        None => {
+            context.view.wake(key)?;
+            context.view.save(key, collection, "")
         }
     }
 }

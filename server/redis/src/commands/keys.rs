@@ -35,6 +35,8 @@ pub static COMMANDS: &[Command] = commands! { GENERIC:
     "dump" 2 READ_PART ONE dump::dump, "Serializes a value for RESTORE";
     "restore" -4 PUT ONE dump::restore, "Creates a key from the output of DUMP",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
+    "slotcask.extend" 3 PUT ONE dump::extend, "Adds the output of DUMP to an existing key",
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
     "object" -2 READ_PART THIRD object::object, "Reports how a value is stored",
         subcommands: object::OBJECT;
     "touch" -2 READ ALL exists, "Counts how many of the given keys exist";

@@ -10,10 +10,11 @@ pub mod databases;
 pub mod describe;
 pub mod dispatch;
 mod doubles;
-pub mod dump;
+mod dump;
 mod elements;
 pub mod encodings;
 mod expiry;
+mod export;
 pub mod gate;
 mod geo;
 mod hashes;
@@ -95,6 +96,8 @@ pub struct Session {
     pub(crate) monitor: Option<Monitor>,
     /// A script has called the running command.
     pub(crate) is_in_script: bool,
+    /// The dump of `SLOTCASK.EXPORT`, until its end.
+    exporting: Option<export::Exporting>,
     /// Commands since `MULTI`.
     pub queue: Option<Queue>,
     /// Keys of `WATCH`.

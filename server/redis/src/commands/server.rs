@@ -55,6 +55,8 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
         special: Special::Host(Admin::LastSave), categories: Categories::ADMIN;
     "slotcask" -2 ALONE NONE by_host, "Manages replication, backups and the cluster",
         special: Special::Host(Admin::Slotcask), lane: Some(Lane::Statistics);
+    "slotcask.export" 2 ALONE NONE super::export::export, "Returns the next bytes of a dump of all keys",
+        lane: Some(Lane::Reads);
     "shutdown" -1 ALONE NONE by_host, "Stops the server; all acknowledged writes are kept",
         special: Special::Host(Admin::Shutdown);
 };

@@ -1,0 +1,78 @@
+//! Dumps of Redis, payloads of `RESTORE`, and the commands that an import receives.
+
+use slotcask_import::{Reply, replay};
+use slotcask_rdb::{Error, Item, Payload, PayloadWriter, Reader, Version, Writer};
+
+/// Limit for strings.
+const LEN_MAX: usize = 1 << 16;
+
+/// A value without its footer. Its encoding must decode to the same items.
+pub fn payload(data: &[u8]) -> bool {
+    let Ok(payload) = Payload::without_footer(data, false) else { return false };
+    let (mut writer, mut first) = (PayloadWriter::new(payload.kind(), Version::V11), Vec::new());
+    let read = payload.items(LEN_MAX, |item| {
+        first.push(format!("{item:?}"));
+        writer.push(item);
+        Ok::<(), Error>(())
+    });
+    if read.is_err() {
+        return false;
+    }
+    let (encoded, mut second) = (writer.finish(), Vec::new());
+    let read = Payload::new(&encoded).and_then(|payload| {
+        payload.items(usize::MAX, |item| {
+            second.push(format!("{item:?}"));
+            Ok(())
+        })
+    });
+    read.expect("an encoded value decodes");
+    assert_eq!(first, second);
+    true
+}
+
+/// Returns a description of each key and item, and the length of each value. Passes them to `copy`, if it is given with
+/// these lengths.
+fn read(
+    data: &[u8],
+    len_max: usize,
+    mut copy: Option<(&mut Writer<Vec<u8>>, &[u64])>,
+) -> Result<(Vec<String>, Vec<u64>), Error> {
+    let (mut reader, mut found, mut lens) = (Reader::new(data, len_max)?, Vec::new(), Vec::new());
+    while let Some(key) = reader.next_key()? {
+        found.push(format!("{key:?}"));
+        if let Some((writer, known)) = &mut copy {
+            writer.key(&key, known[lens.len()]).expect("the length is right");
+        }
+        let mut len = 0;
+        reader.items(|item| {
+            found.push(format!("{item:?}"));
+            len += u64::from(!matches!(item, Item::State(_) | Item::Group(_)));
+            if let Some((writer, _)) = &mut copy {
+                writer.item(item).expect("memory can be written");
+            }
+            Ok::<(), Error>(())
+        })?;
+        lens.push(len);
+    }
+    Ok((found, lens))
+}
+
+/// A file. A copy that the encoder writes must have the same keys and items.
+pub fn file(data: &[u8]) -> bool {
+    let Ok((found, lens)) = read(data, LEN_MAX, None) else { return false };
+    let mut writer = Writer::new(Vec::new(), Version::V11);
+    read(data, LEN_MAX, Some((&mut writer, &lens))).expect("it was read before");
+    let copy = writer.finish().expect("the lengths are right");
+    assert_eq!(read(&copy, usize::MAX, None).expect("the copy decodes").0, found);
+    true
+}
+
+/// An answer of a server. If it is a command, its translation must not grow by more than one expiry time.
+pub fn commands(mut data: &[u8]) -> bool {
+    let len = data.len();
+    let Ok(reply) = Reply::read(&mut data) else { return false };
+    if let Some(replay::Step::Write(words)) = reply.into_words().map(|it| replay::step(it, 1)) {
+        assert!(words.iter().map(Vec::len).sum::<usize>() < len + 32);
+    }
+    true
+}

@@ -1,0 +1,183 @@
+//! `redis`: imports the keys of Redis or Valkey, and exports a dump that they load.
+
+mod hosted;
+mod source;
+
+use crate::commands::export::write_new;
+use crate::errors::{Exit, Failure};
+use crate::opening;
+use crate::output::Output;
+use crate::progress::Stages;
+use crate::remote::{Place, Remote, SecretArgs};
+use crate::text::count;
+use clap::Subcommand;
+use serde_json::json;
+use slotcask_import::{Connection, Error, Existing, Imported, Progress, Side, Stage};
+use slotcask_rdb::{Cause, Version};
+use slotcask_redis::{Export, Keyspace};
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+const EXAMPLES: &str = "\
+docs/operating/MIGRATION.md has the steps.
+
+Examples:
+  slotcask redis import dump.rdb db
+  slotcask redis import old.example:6379 127.0.0.1:6380 --source-secret-file password --follow
+  slotcask redis export 127.0.0.1:6380 dump.rdb";
+
+/// Arguments of `redis`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub struct RedisArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Copy all databases of a dump (RDB), or of a running Redis or Valkey
+    Import {
+        #[command(flatten)]
+        source: source::SourceArgs,
+        #[command(flatten)]
+        ours: Ours,
+        /// Replay the source's later writes. To cut over, stop its clients, and press Ctrl-C
+        #[arg(long, conflicts_with = "merge")]
+        follow: bool,
+        /// Keep the keys that the target has, except those with the name of an imported one
+        #[arg(long, conflicts_with = "flush")]
+        merge: bool,
+        /// Remove all keys of the target, once the dump is verified
+        #[arg(long)]
+        flush: bool,
+    },
+    /// Write all databases, as they are at one moment, to a dump (RDB)
+    Export {
+        #[command(flatten)]
+        ours: Ours,
+        /// The new file
+        file: PathBuf,
+        /// 11 for Redis 7.2 and later, and for Valkey; 10 for Redis 7.0; 9 for Redis 5 and 6
+        #[arg(long, value_name = "N", default_value = "11", value_parser = parse_version)]
+        rdb_version: Version,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Ours {
+    /// Address of a slotcask server, or the directory of a store
+    #[arg(value_name = "HOST:PORT|DIR")]
+    of: OsString,
+    /// For a directory: the table of database 0, as for `serve`
+    #[arg(long, value_name = "NAME", default_value = "keys")]
+    table: String,
+    #[command(flatten)]
+    secret: SecretArgs,
+}
+
+fn parse_version(text: &str) -> Result<Version, &'static str> {
+    text.parse().ok().and_then(Version::of).ok_or("9, 10 or 11")
+}
+
+/// Runs the command.
+pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
+    let wait = output.wait();
+    match &args.action {
+        Action::Import { source, ours, follow, merge, flush } => {
+            let place = Place::of(&ours.of);
+            if *follow && matches!(place, Place::Dir(_)) {
+                let help = "start `slotcask serve` on the directory, and name its address";
+                return Err(Failure::usage("--follow needs a running server as its target", help));
+            }
+            let existing = match (merge, flush) {
+                (true, _) => Existing::Merge,
+                (_, true) => Existing::Flush,
+                _ => Existing::Refuse,
+            };
+            let (source, mut stages) = (source.open(*follow)?, Stages::new());
+            let (is_hosted, is_new) = match &place {
+                Place::Dir(dir) => (true, !dir.exists()),
+                Place::Server(_) => (false, false),
+            };
+            let import = move |target: Remote| {
+                let imported = Connection::new(Side::Target, Box::new(target.into_wire()))
+                    .and_then(|it| slotcask_import::import(source, it, existing, &mut stages));
+                // A signal also ends the server inside this process.
+                let is_stopped = is_hosted && stages.is_interrupted();
+                imported.map_err(|error| {
+                    let error = if is_stopped { Error::Interrupted } else { error };
+                    explain(&error, stages.stage.filter(|_| !is_new))
+                })
+            };
+            let imported = match &place {
+                Place::Server(address) => import(Remote::connect(address, &ours.secret)?),
+                Place::Dir(dir) => hosted::with_server(dir, &ours.table, wait, import),
+            };
+            report(imported?, *follow, output)
+        }
+        Action::Export { ours, file, rdb_version } => {
+            let mut stages = Stages::new();
+            let contents = write_new(file, |file| {
+                match Place::of(&ours.of) {
+                    Place::Server(address) => {
+                        let wire = Box::new(Remote::connect(&address, &ours.secret)?.into_wire());
+                        Connection::new(Side::Source, wire).and_then(|it| {
+                            slotcask_import::export(it, file, *rdb_version, &mut stages)
+                        })
+                    }
+                    Place::Dir(dir) => {
+                        let store = opening::for_reading(&dir, wait)?;
+                        let table = store.open_cask(&ours.table)?;
+                        let export = Export::begin(&Keyspace::new(store, table))?;
+                        slotcask_import::save(file, &mut stages, |it| {
+                            export.write(it, *rdb_version)
+                        })
+                    }
+                }
+                .and_then(|()| slotcask_import::verify(file, &mut stages))
+                .map_err(|error| explain(&error, None))
+            })?;
+            drop(stages);
+            let (keys, name) = (contents.keys, file.display().to_string());
+            let object = json!({ "keys": keys, "bytes": contents.size, "file": name });
+            output.result(&object, &format!("wrote {} to {name}", count(keys, "key")))?;
+            Ok(Exit::Done)
+        }
+    }
+}
+
+fn report(imported: Imported, follows: bool, output: &mut Output) -> Result<Exit, Failure> {
+    let Imported { keys, expired, writes, has_late_writes } = imported;
+    let mut text = format!("imported {}", count(keys, "key"));
+    if expired > 0 {
+        text += &format!("; {expired} more had expired");
+    }
+    if follows {
+        text += &format!(", and replayed {}", count(writes, "write"));
+    }
+    if has_late_writes {
+        text += "\nwarning: the source had writes after the cut-over, which the target lacks: stop its clients, and import again with --flush";
+    }
+    let object = json!({ "keys": keys, "expired": expired, "writes": writes, "late_writes": has_late_writes });
+    output.result(&object, &text)?;
+    Ok(if has_late_writes { Exit::No } else { Exit::Done })
+}
+
+/// `stage` is the last one that has begun, if its effects stay in the target.
+fn explain(error: &Error, stage: Option<Stage>) -> Failure {
+    let exit = match error {
+        Error::Dump(error) => match error.cause {
+            Cause::Truncated | Cause::Checksum { .. } | Cause::Damaged(_) => Exit::Corrupt,
+            Cause::Io(_) => Exit::Io,
+            _ => Exit::Usage,
+        },
+        Error::Repeated(_) => Exit::Corrupt,
+        Error::File(error) => Failure::stream("", error).exit,
+        Error::Interrupted => Exit::Interrupted,
+        Error::Refused { answer, .. } if answer.starts_with("NOAUTH") => Exit::Usage,
+        Error::Lost(..) | Error::Refused { .. } | Error::Gap => Exit::Io,
+        _ => Exit::Usage,
+    };
+    Failure::new(exit, error.to_string(), error.advice(stage))
+}

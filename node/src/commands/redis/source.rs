@@ -1,0 +1,110 @@
+//! The source of an import. It has its own options, so that it never gets the secret of the target.
+
+use crate::errors::Failure;
+use crate::remote::{ANSWER_WITHIN, Place, Remote};
+use crate::tls::TlsArgs;
+use slotcask_import::{Source, Wire};
+use slotcask_net::Secret;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The source, and the options for its connection.
+#[derive(Debug, clap::Args)]
+pub struct SourceArgs {
+    /// A dump, `-` for standard input, or a server: HOST:PORT, redis://HOST:PORT or rediss://HOST:PORT
+    source: OsString,
+    /// File with the password of the source
+    #[arg(long, value_name = "FILE")]
+    source_secret_file: Option<PathBuf>,
+    /// User for that password [default: default]
+    #[arg(long, value_name = "NAME", requires = "source_secret_file")]
+    source_user: Option<String>,
+    /// Connect to the source with TLS. rediss:// and the next options imply it
+    #[arg(long)]
+    source_tls: bool,
+    /// As --ca-cert, for the source
+    #[arg(long, value_name = "FILE")]
+    source_ca_cert: Option<PathBuf>,
+    /// As --cert, for the source
+    #[arg(long, value_name = "FILE", requires = "source_key")]
+    source_cert: Option<PathBuf>,
+    /// As --key, for the source
+    #[arg(long, value_name = "FILE", requires = "source_cert")]
+    source_key: Option<PathBuf>,
+}
+
+impl SourceArgs {
+    /// Opens the file, or checks that the server accepts a connection.
+    pub fn open(&self, follows: bool) -> Result<Source, Failure> {
+        let (address, is_secure) = match self.source.to_str().and_then(|it| it.split_once("://")) {
+            Some((scheme @ ("redis" | "rediss" | "valkey" | "valkeys"), rest)) => {
+                (address_of(rest)?, scheme == "rediss" || scheme == "valkeys")
+            }
+            _ => match Place::of(&self.source) {
+                Place::Server(address) => (address, false),
+                Place::Dir(_) if follows => {
+                    return Err(Failure::usage("a file cannot be followed", "leave out --follow"));
+                }
+                Place::Dir(path) => return file(&path).map(Source::File),
+            },
+        };
+        let files = [&self.source_ca_cert, &self.source_cert, &self.source_key].map(Clone::clone);
+        let (tls, user) =
+            (TlsArgs::new(self.source_tls || is_secure, files), self.source_user.clone());
+        let secret = self.source_secret_file.as_deref().map(|file| Secret::find(Some(file)));
+        let secret = secret.transpose()?.flatten();
+        let connect = move || {
+            let mut remote = Remote::open(&address, &tls, ANSWER_WITHIN)?;
+            if let Some(secret) = &secret {
+                let user = user.as_deref().map(str::as_bytes);
+                remote.ask(
+                    &[Some(&b"AUTH"[..]), user, Some(secret.bytes())]
+                        .into_iter()
+                        .flatten()
+                        .collect::<Vec<_>>(),
+                )?;
+            }
+            Ok::<Box<dyn Wire>, Failure>(Box::new(remote.into_wire()))
+        };
+        let help = "check the address of the source, and --source-secret-file, --source-user, --source-tls and --source-ca-cert";
+        connect().map_err(|failure| Failure { help: help.to_owned(), ..failure })?;
+        let connect = Arc::new(move || connect().map_err(|it| std::io::Error::other(it.what)));
+        Ok(Source::Server { connect, follows })
+    }
+}
+
+/// Returns the address in a URL without its scheme. Errors do not repeat the URL, which may have a password.
+fn address_of(rest: &str) -> Result<String, Failure> {
+    let address = rest.trim_end_matches('/');
+    if address.contains('@') {
+        let help = "other users can read a command line: give --source-user NAME and --source-secret-file FILE";
+        return Err(Failure::usage("the URL of the source has a user or password", help));
+    }
+    if address.contains(['/', '?']) {
+        let help = "end it after the port: all databases are imported";
+        return Err(Failure::usage("the URL of the source has a database or options", help));
+    }
+    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
+    Ok(if has_port { address.to_owned() } else { format!("{address}:6379") })
+}
+
+/// Opens a dump. A pipe is copied to a temporary file, because the import reads it twice.
+fn file(path: &Path) -> Result<File, Failure> {
+    let failed = |error: std::io::Error| Failure::stream(&path.display().to_string(), &error);
+    if path.is_dir() {
+        let what = format!("{} is a directory", path.display());
+        return Err(Failure::usage(
+            what,
+            "name a dump such as dump.rdb, or a running Redis server",
+        ));
+    }
+    let mut pipe: Box<dyn Read> = match (path != Path::new("-")).then(|| File::open(path)) {
+        Some(file) if path.is_file() => return file.map_err(failed),
+        Some(pipe) => Box::new(pipe.map_err(failed)?),
+        None => Box::new(std::io::stdin()),
+    };
+    slotcask_import::spool(&mut pipe).map_err(|error| super::explain(&error, None))
+}

@@ -1,0 +1,217 @@
+//! Keys move from the machine's Redis to slotcask and back, and bad dumps leave nothing behind.
+
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
+use crate::replies::Redis;
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
+use std::process::Stdio;
+
+/// Writes keys of all types in two databases. The large ones need several pieces.
+const FILL: &str = r"
+local c = redis.call
+c('set', 'string', string.rep('ab', 300000)); c('set', 'number', -70000); c('pfadd', 'hll', 'a', 'b')
+for _, n in ipairs{3, 2500} do
+  for i = 1, n do
+    c('rpush', 'list' .. n, i % 2 == 0 and i or 'item' .. i)
+    c('sadd', 'ints' .. n, i * 1000); c('sadd', 'set' .. n, 'm' .. i)
+    c('hset', 'hash' .. n, 'f' .. i, i == 2 and string.rep('v', 5000) or i)
+    c('zadd', 'zset' .. n, i == 1 and '-inf' or i / 4, 'm' .. i)
+    c('xadd', 'stream' .. n, i .. '-1', 'f' .. i % 2, i)
+  end
+  c('xgroup', 'create', 'stream' .. n, 'group', 0); c('xgroup', 'create', 'stream' .. n, 'idle', '$')
+  c('xreadgroup', 'group', 'group', 'ann', 'count', 1, 'streams', 'stream' .. n, '>')
+  c('xreadgroup', 'group', 'group', 'bob', 'count', n - 2, 'streams', 'stream' .. n, '>')
+  c('xgroup', 'createconsumer', 'stream' .. n, 'group', 'eve'); c('xdel', 'stream' .. n, '2-1')
+  c('pexpireat', 'hash' .. n, 4000000000000 + n)
+end
+c('xgroup', 'create', 'empty', 'group', '$', 'mkstream')
+c('select', 15); c('set', 'string', 'other', 'pxat', 4000000000001)";
+
+/// Returns the names, expiry times and a digest of the contents of all keys.
+const DESCRIBE: &str = r"
+local c, all = redis.call, {}
+local function sorted(list) table.sort(list) return list end
+for db = 0, 15 do
+  c('select', db)
+  for _, key in ipairs(sorted(c('keys', '*'))) do
+    local kind, value = c('type', key).ok, {}
+    if kind == 'string' then value = c('get', key)
+    elseif kind == 'list' then value = c('lrange', key, 0, -1)
+    elseif kind == 'set' then value = sorted(c('smembers', key))
+    elseif kind == 'zset' then value = c('zrange', key, 0, -1, 'withscores')
+    elseif kind == 'hash' then
+      for _, field in ipairs(sorted(c('hkeys', key))) do table.insert(value, {field, c('hget', key, field)}) end
+    else
+      local info = c('xinfo', 'stream', key)
+      value = {c('xrange', key, '-', '+'), info[8], info[10], info[12], c('xinfo', 'groups', key)}
+      for _, it in ipairs(c('xpending', key, 'group', '-', '+', 9999)) do table.insert(value, {it[1], it[2], it[4]}) end
+    end
+    local at = string.format('%d', c('pexpiretime', key))
+    table.insert(all, table.concat({db, key, kind, at, redis.sha1hex(cjson.encode(value))}, ':'))
+  end
+end
+return all";
+
+fn eval(address: SocketAddr, script: &str) -> String {
+    let mut client = Client::to(address);
+    client.raw(&encode(&[b"EVAL", script.as_bytes(), b"0"]));
+    let answer = client.text();
+    assert!(!answer.starts_with('-'), "{answer}");
+    answer
+}
+
+fn filled(place: &Place) -> Option<Redis> {
+    let redis = Redis::start(place)?;
+    assert_eq!(Client::to(redis.address).ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
+    eval(redis.address, FILL);
+    Some(redis)
+}
+
+fn path(place: &Place, name: &str) -> String {
+    place.path(name).to_str().unwrap().to_owned()
+}
+
+/// Runs the binary, asserts its exit code, and returns standard error.
+#[track_caller]
+fn complaint(arguments: &[&str], code: i32) -> String {
+    let output = slotcask(arguments).output().unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
+const PATIENT: [&str; 2] = ["--script-time", "100s"];
+
+#[test]
+fn a_dump_goes_into_a_directory_and_back_to_redis() {
+    let (place, other) = (Place::new(), Place::new());
+    let Some(redis) = filled(&place) else { return };
+    let expected = eval(redis.address, DESCRIBE);
+    assert_eq!(Client::to(redis.address).ask("SAVE"), "OK");
+    let imported = json(&["redis", "import", &path(&place, "redis/dump.rdb"), &place.db()], 0);
+    assert_eq!(imported["keys"], 17);
+    std::fs::create_dir(other.path("redis")).unwrap();
+    let dump = path(&other, "redis/dump.rdb");
+    assert_eq!(
+        json(&["redis", "export", &place.db(), &dump, "--rdb-version", "10"], 0)["keys"],
+        17
+    );
+    assert!(complaint(&["redis", "export", &place.db(), &dump], 2).contains("not overwritten"));
+    let second = Redis::start(&other).unwrap();
+    wait_for("the dump to load", || {
+        (Client::to(second.address).ask("PING") == "PONG").then_some(())
+    });
+    assert_eq!(eval(second.address, DESCRIBE), expected);
+}
+
+#[test]
+fn a_server_without_psync_goes_through_a_cluster_and_its_export() {
+    let place = Place::new();
+    let Some(redis) = filled(&place) else { return };
+    let (source, trio) = (redis.address.to_string(), Trio::new());
+    assert_eq!(
+        Client::to(redis.address).ask("ACL SETUSER reader on >word allkeys +@all -psync"),
+        "OK"
+    );
+    let (member, word) = (trio.servers[1].address.to_string(), place.file("word", "word"));
+    let import = [
+        "redis",
+        "import",
+        &source,
+        &member,
+        "--source-user",
+        "reader",
+        "--source-secret-file",
+        &word,
+    ];
+    assert!(complaint(&[&import[..], &["--follow"]].concat(), 2).contains("refused PSYNC"));
+    assert!(complaint(&import, 0).contains("one by one"));
+    let (dump, server) = (path(&place, "out.rdb"), Server::start(&place.db(), &PATIENT));
+    run(&["redis", "export", &member, &dump], 0);
+    run(&["redis", "import", &dump, &server.address.to_string()], 0);
+    assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
+}
+
+#[test]
+fn following_survives_a_broken_connection_and_postpones_expiry() {
+    let place = Place::new();
+    let Some(redis) = filled(&place) else { return };
+    let (server, mut source) = (Server::start(&place.db(), &PATIENT), Client::to(redis.address));
+    let [from, to] = [redis.address, server.address].map(|address| address.to_string());
+    let mut command = slotcask(&["redis", "import", &from, &to, "--follow"]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut notices = BufReader::new(child.stderr.take().unwrap()).lines();
+    let output = BufReader::new(child.stdout.take().unwrap());
+    let mut import = Server { child, address: server.address, output };
+    assert!(notices.any(|line| line.unwrap().contains("caught up")));
+    assert_ne!(server.client().ask("PEXPIRETIME hash3"), ":4000000000003");
+    assert_eq!(source.ask("CLIENT KILL TYPE replica"), ":1");
+    let writes = "SET new 1 EX 1000,RENAME hash3 moved,PERSIST hash2500,SPOP set2500 9,XADD stream3 * a b,\
+        XREADGROUP GROUP group eve STREAMS stream3 >,SELECT 3,MULTI,RPUSH l a,EXPIRE l 500,INCR n,EXEC,SWAPDB 3 4";
+    writes.split(',').for_each(|line| assert!(!source.ask(line).starts_with('-'), "{line}"));
+    eval(redis.address, "redis.call('restore', 'copy', 900000, redis.call('dump', 'zset2500'))");
+    import.signal("INT");
+    assert!(import.ended().success(), "{:?}", notices.collect::<Vec<_>>());
+    assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
+}
+
+#[test]
+fn payloads_go_in_both_directions() {
+    let place = Place::new();
+    let Some(redis) = filled(&place) else { return };
+    let (server, mut source) = (Server::start(&place.db(), &PATIENT), Client::to(redis.address));
+    let keys = source.ask("KEYS *").replace(['[', ']', '\''], "");
+    let migrate =
+        format!("MIGRATE 127.0.0.1 {} '' 0 60000 COPY KEYS {keys}", server.address.port());
+    eval(
+        redis.address,
+        "redis.call('persist', 'hash3') redis.call('persist', 'hash2500') redis.call('select', 15) redis.call('flushdb')",
+    );
+    assert_eq!(source.ask(&migrate), "OK");
+    let again = "for _, key in ipairs(redis.call('keys', '*')) do \
+        redis.call('restore', key, 0, redis.call('dump', key), 'replace') end";
+    eval(server.address, again);
+    assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
+}
+
+#[test]
+fn bad_dumps_and_wrong_targets_change_nothing() {
+    let place = Place::new();
+    let (leader, follower, _) = crate::common::leader_and_follower(&place.path(""));
+    let (to, file) = (leader.address.to_string(), path(&place, "dump.rdb"));
+    let write = |keys: &[u8]| {
+        std::fs::write(&file, [b"REDIS0011\x00\x01b\x01v", keys, b"\xff", &[0; 8]].concat())
+            .unwrap();
+    };
+    for (keys, code, cause) in [
+        (&b"\x00\x01k\x20cut"[..], 3, "truncated (key \"k\" of database 0"),
+        (b"\x02\x01k\x02\x01a\x01a", 3, "has a member twice"),
+        (b"\x07\x01\x1b\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03", 2, "ReJSON-RL belongs to a module"),
+        (b"\x16\x01k\x01\x01\x01f\x01v", 2, "HPERSIST"),
+        (b"\xfe\x10\x00\x01k\x01v", 2, "the last database is 15"),
+    ] {
+        write(keys);
+        for target in [&to, &place.db()] {
+            let text = complaint(&["redis", "import", &file, target, "--flush"], code);
+            assert!(text.contains(cause) && !text.contains('\x1b'), "{text}");
+        }
+        assert!(!place.path("db").exists() && !place.path("db.unfinished").exists());
+    }
+    // One key has expired, and one is an empty set.
+    write(b"\xfc\x01\0\0\0\0\0\0\0\x00\x01k\x01v\x02\x01e\x00");
+    assert!(complaint(&["redis", "import", &file, &to], 2).contains("not empty"));
+    let copy = follower.address.to_string();
+    assert!(complaint(&["redis", "import", &file, &copy, "--flush"], 2).contains("read-only"));
+    if let Some(redis) = Redis::start(&place) {
+        let swapped = ["redis", "import", &to, &redis.address.to_string(), "--flush"];
+        assert!(complaint(&swapped, 2).contains("is not `slotcask serve`"));
+    }
+    let mut client = leader.client();
+    assert_eq!(client.ask("KEYS *"), "['a']");
+    let imported = json(&["redis", "import", &file, &to, "--merge"], 0);
+    assert_eq!((&imported["keys"], &imported["expired"]), (&1.into(), &1.into()));
+    assert_eq!(client.ask("MGET a b k"), "['1' 'v' nil]");
+    run(&["redis", "import", &file, &to, "--flush"], 0);
+    assert_eq!(client.ask("KEYS *"), "['b']");
+}

@@ -1,0 +1,152 @@
+//! A connection to a server.
+
+use crate::reply::{self, Reply};
+use crate::{Error, Side};
+use std::io::{BufReader, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Timeout for an answer.
+pub const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+
+/// Number of keys that one `SCAN` asks for.
+const PAGE_LEN: &[u8] = b"1000";
+
+/// An authenticated stream to a server.
+pub trait Wire: Read + Write + Send {
+    /// Sets the timeout of reads.
+    ///
+    /// # Errors
+    /// If the socket refuses it.
+    fn set_timeout(&self, timeout: Duration) -> std::io::Result<()>;
+}
+
+/// Opens another stream to the source.
+pub type Connect = Arc<dyn Fn() -> std::io::Result<Box<dyn Wire>> + Send + Sync>;
+
+/// A connection that can pipeline commands.
+pub struct Connection {
+    side: Side,
+    pub(crate) input: BufReader<Box<dyn Wire>>,
+    /// Commands that are not sent yet.
+    pub(crate) output: Vec<u8>,
+}
+
+impl Connection {
+    /// Uses a stream on which no answer is outstanding.
+    ///
+    /// # Errors
+    /// If the stream has failed.
+    pub fn new(side: Side, wire: Box<dyn Wire>) -> Result<Self, Error> {
+        wire.set_timeout(ANSWER_WITHIN).map_err(|error| Error::Lost(side, error))?;
+        Ok(Self { side, input: BufReader::with_capacity(256 << 10, wire), output: Vec::new() })
+    }
+
+    pub(crate) fn to_source(connect: &Connect) -> Result<Self, Error> {
+        Self::new(Side::Source, connect().map_err(|error| Error::Lost(Side::Source, error))?)
+    }
+
+    pub(crate) fn lost(&self, error: std::io::Error) -> Error {
+        if is_late(&error) {
+            let reason = format!("no answer within {ANSWER_WITHIN:?}");
+            return Error::Lost(self.side, std::io::Error::new(error.kind(), reason));
+        }
+        Error::Lost(self.side, error)
+    }
+
+    pub(crate) fn foreign(&self) -> Error {
+        self.lost(reply::foreign())
+    }
+
+    pub(crate) fn queue(&mut self, words: &[impl AsRef<[u8]>]) {
+        // Writing to a vector cannot fail.
+        let _ = write!(self.output, "*{}\r\n", words.len());
+        for word in words.iter().map(AsRef::as_ref) {
+            let _ = write!(self.output, "${}\r\n", word.len());
+            self.output.extend_from_slice(word);
+            self.output.extend_from_slice(b"\r\n");
+        }
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<(), Error> {
+        let wire = self.input.get_mut();
+        let sent = wire.write_all(&self.output).and_then(|()| wire.flush());
+        self.output.clear();
+        sent.map_err(|error| self.lost(error))
+    }
+
+    /// Returns the next answer, or fails with the server's error. `what` describes the command.
+    pub(crate) fn receive(&mut self, what: impl FnOnce() -> String) -> Result<Reply, Error> {
+        match Reply::read(&mut self.input).map_err(|error| self.lost(error))? {
+            Reply::Error(answer) => Err(Error::Refused { side: self.side, what: what(), answer }),
+            reply => Ok(reply),
+        }
+    }
+
+    pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Result<Reply, Error> {
+        self.queue(words);
+        self.flush()?;
+        self.receive(|| words[0].escape_ascii().to_string())
+    }
+
+    /// Returns the names and values of a section of `INFO`.
+    pub(crate) fn info(&mut self, section: &str) -> Result<Vec<(String, String)>, Error> {
+        let Reply::Bulk(text) = self.ask(&[b"INFO", section.as_bytes()])? else {
+            return Err(self.foreign());
+        };
+        let text = String::from_utf8_lossy(&text);
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Ok(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// Returns the databases that have keys.
+    pub(crate) fn databases(&mut self) -> Result<Vec<Database>, Error> {
+        let parse = |(name, text): (String, String)| {
+            let count =
+                |name: &str| text.split(',').find_map(|it| it.strip_prefix(name)?.parse().ok());
+            let number = name.strip_prefix("db")?.parse().ok()?;
+            Some(Database {
+                number,
+                keys: count("keys=")?,
+                may_expire: count("expires=") != Some(0),
+            })
+        };
+        Ok(self.info("keyspace")?.into_iter().filter_map(parse).collect())
+    }
+
+    /// Selects a database, and calls `each` with pages of its keys. A key may appear twice.
+    pub(crate) fn scan(
+        &mut self,
+        database: u64,
+        mut each: impl FnMut(&mut Self, &[Vec<u8>]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.ask(&[b"SELECT", database.to_string().as_bytes()])?;
+        let mut cursor = b"0".to_vec();
+        loop {
+            let page = match self.ask(&[b"SCAN", &cursor, b"COUNT", PAGE_LEN])? {
+                Reply::Array(page) => <[Reply; 2]>::try_from(page).ok(),
+                _ => None,
+            };
+            let Some([Reply::Bulk(next), keys]) = page else { return Err(self.foreign()) };
+            let keys = keys.into_words().ok_or_else(|| self.foreign())?;
+            each(self, &keys)?;
+            if next == b"0" {
+                return Ok(());
+            }
+            cursor = next;
+        }
+    }
+}
+
+/// A line of `INFO keyspace`.
+#[derive(Debug, Clone, Copy)]
+pub struct Database {
+    pub number: u64,
+    pub keys: u64,
+    pub may_expire: bool,
+}
+
+/// True for the errors of a timeout.
+pub fn is_late(error: &std::io::Error) -> bool {
+    matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut)
+}

@@ -1,0 +1,30 @@
+//! Copies the keys of Redis or Valkey to a server of slotcask, as a client of both.
+//!
+//! Every source first becomes a dump in a local file (`download`). That file is verified (`check`) before its first key is
+//! written (`load`). To follow a server, a thread stores its later commands on disk (`feed`), and the caller's thread
+//! translates (`replay`) and sends them (`follow`). [`export`] fetches a dump from a server of slotcask.
+
+#![forbid(unsafe_code)]
+
+mod check;
+mod connection;
+mod download;
+mod error;
+mod export;
+mod feed;
+mod follow;
+mod import;
+mod load;
+mod progress;
+pub mod replay;
+mod reply;
+mod target;
+
+pub use check::{Contents, verify};
+pub use connection::{ANSWER_WITHIN, Connect, Connection, Wire};
+pub use download::spool;
+pub use error::{Error, Side};
+pub use export::{export, save};
+pub use import::{Existing, Imported, Source, import};
+pub use progress::{Progress, Stage};
+pub use reply::Reply;

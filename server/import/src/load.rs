@@ -1,0 +1,196 @@
+//! Writes values to the target.
+//!
+//! A value that fits one piece is one `RESTORE`. A larger one grows under a temporary name, by `SLOTCASK.EXTEND`, and is
+//! renamed when it is whole. That name expires, so a killed import leaves it only for a while.
+
+use crate::check::{self, PIECE_LEN};
+use crate::progress::step;
+use crate::target::Target;
+use crate::{Error, Progress, Stage, replay};
+use slotcask_rdb::{Consumer, Group, Item, Key, PayloadWriter, StreamState, Version};
+use std::fs::File;
+use std::sync::LazyLock;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// A piece ends when it has this many bytes.
+const PIECE_SIZE: usize = 256 << 10;
+
+/// Longest string that is one piece.
+const WHOLE_STRING_MAX: usize = 8 << 20;
+
+/// Time to live of an unfinished value, in milliseconds: one day.
+const UNFINISHED_TTL_MS: &[u8] = b"86400000";
+
+/// The temporary name.
+static UNFINISHED: LazyLock<Vec<u8>> =
+    LazyLock::new(|| format!("slotcask-import:{}:{}", now_ms(), std::process::id()).into_bytes());
+
+pub fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+}
+
+/// The numbers of keys that were written, and that had expired.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Loaded {
+    pub keys: u64,
+    pub expired: u64,
+}
+
+/// Writes the keys of a verified dump. With `postpones`, no key expires before the cut-over.
+pub fn load(
+    file: &File,
+    target: &mut Target,
+    postpones: bool,
+    progress: &mut dyn Progress,
+) -> Result<Loaded, Error> {
+    let (mut reader, mut loaded) = (check::open(file, Stage::Load, progress)?, Loaded::default());
+    while let Some(mut key) = reader.next_key()? {
+        if postpones {
+            key.expires_at_ms = key.expires_at_ms.map(replay::postponed);
+        }
+        if key.expires_at_ms.is_some_and(|at| at <= now_ms()) {
+            loaded.expired += 1;
+            continue;
+        }
+        target.select(key.database);
+        // The reader is busy during a value, so the items stand in for its offset.
+        let (mut offset, mut len) = (reader.offset(), 0);
+        loaded.keys += u64::from(write(target, &key, |value| {
+            reader.items(|item| {
+                (offset, len) = (offset + item.size() as u64, len + 1);
+                if len % check::STEP_LEN == 0 {
+                    step(progress, offset)?;
+                }
+                value.push(item)
+            })
+        })?);
+        if loaded.keys % 64 == 0 {
+            step(progress, reader.offset())?;
+        }
+    }
+    target.wait().map(|()| loaded)
+}
+
+/// Writes the value that `fill` pushes, to the selected database. Returns false if it is empty or has expired meanwhile.
+pub fn write(
+    target: &mut Target,
+    key: &Key,
+    fill: impl FnOnce(&mut Value<'_>) -> Result<(), Error>,
+) -> Result<bool, Error> {
+    let piece = PayloadWriter::new(key.kind, Version::V11);
+    let mut value = Value { target, key, piece, len: 0, state: None, is_large: false };
+    let written = fill(&mut value).and_then(|()| value.finish());
+    if value.is_large && !matches!(written, Ok(true) | Err(Error::Lost(..))) {
+        // If this fails, the name expires.
+        let _ = target.write(&[b"DEL", &UNFINISHED[..]]).and_then(|()| target.wait());
+    }
+    written
+}
+
+/// A value that is being written.
+pub struct Value<'a> {
+    target: &'a mut Target,
+    key: &'a Key,
+    piece: PayloadWriter,
+    /// Number of items in the piece.
+    len: usize,
+    /// The counters of a stream. All pieces after its entries repeat them.
+    state: Option<StreamState>,
+    /// A piece was sent to the temporary name.
+    is_large: bool,
+}
+
+impl Value<'_> {
+    pub fn push(&mut self, item: Item<'_>) -> Result<(), Error> {
+        match item {
+            Item::String(bytes) if bytes.len() > WHOLE_STRING_MAX => {
+                return bytes
+                    .chunks(PIECE_SIZE)
+                    .try_for_each(|it| self.add(Item::String(it), PIECE_LEN));
+            }
+            Item::Group(group) => return self.push_group(group),
+            Item::State(state) => {
+                self.state = Some(state);
+                self.piece.push(item);
+                self.len = self.len.max(1);
+            }
+            item => self.add(item, 1)?,
+        }
+        Ok(())
+    }
+
+    /// Adds an item that counts as `len`, after sending the piece if it is full.
+    fn add(&mut self, item: Item<'_>, len: usize) -> Result<(), Error> {
+        if self.len > 0
+            && (self.len + len > PIECE_LEN || self.piece.size() + item.size() > PIECE_SIZE)
+        {
+            self.send_piece()?;
+        }
+        self.piece.push(item);
+        self.len += len;
+        Ok(())
+    }
+
+    /// A large group is split. Each of its parts has its own piece, because a piece names a group only once.
+    fn push_group(&mut self, group: &Group) -> Result<(), Error> {
+        let len = group.consumers.iter().map(|it| 1 + it.pending.len()).sum::<usize>();
+        if len < PIECE_LEN {
+            return self.add(Item::Group(group), 1 + len);
+        }
+        for consumer in &group.consumers {
+            let none = consumer.pending.is_empty().then_some(&[][..]);
+            for pending in consumer.pending.chunks(PIECE_LEN).chain(none) {
+                let (name, pending) = (consumer.name.clone(), pending.to_vec());
+                let consumers = vec![Consumer { name, pending, ..*consumer }];
+                let part = Group { name: group.name.clone(), consumers, ..*group };
+                self.add(Item::Group(&part), PIECE_LEN)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take_piece(&mut self) -> Vec<u8> {
+        let mut next = PayloadWriter::new(self.key.kind, Version::V11);
+        self.state.into_iter().for_each(|state| next.push(Item::State(state)));
+        self.len = 0;
+        std::mem::replace(&mut self.piece, next).finish()
+    }
+
+    fn send_piece(&mut self) -> Result<(), Error> {
+        let (payload, name) = (self.take_piece(), &UNFINISHED[..]);
+        let words: &[&[u8]] = match std::mem::replace(&mut self.is_large, true) {
+            false => &[b"RESTORE", name, UNFINISHED_TTL_MS, &payload, b"REPLACE"],
+            true => &[b"SLOTCASK.EXTEND", name, &payload],
+        };
+        self.target.write_for(&self.key.name, words)
+    }
+
+    fn finish(&mut self) -> Result<bool, Error> {
+        let (name, expires_at_ms) = (&self.key.name[..], self.key.expires_at_ms);
+        let time = expires_at_ms.unwrap_or(0).to_string();
+        if self.len == 0 {
+            return Ok(false);
+        }
+        if !self.is_large {
+            let payload = self.take_piece();
+            let words = [b"RESTORE", name, time.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
+            return self.target.write(&words).map(|()| true);
+        }
+        self.send_piece()?;
+        match expires_at_ms {
+            Some(_) => {
+                self.target.write_for(name, &[b"PEXPIREAT", &UNFINISHED[..], time.as_bytes()])?
+            }
+            None => self.target.write_for(name, &[b"PERSIST", &UNFINISHED[..]])?,
+        }
+        // The key must not get its name unless every piece was accepted.
+        self.target.wait()?;
+        self.target.write_for(name, &[b"RENAME", &UNFINISHED[..], name])?;
+        match self.target.wait() {
+            Err(Error::Refused { .. }) if expires_at_ms.is_some_and(|at| at <= now_ms()) => {
+                Ok(false)
+            }
+            renamed => renamed.map(|()| true),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Translates the commands that Redis sends to its replicas.
+//!
+//! The target lags behind the source, so a key must not expire there by the clock: a command that extends its life may
+//! still be on its way. Expiry times are therefore *postponed* by a constant until the cut-over. They move with their
+//! keys through `RENAME`, `COPY` and `SWAPDB`. The source sends a `DEL` for each key that expires meanwhile.
+
+use crate::reply::number;
+
+/// About 2,230 years in milliseconds.
+const DELAY_MS: i64 = 1 << 46;
+
+/// Postpones an expiry time. Times after the year 4199 are moved out of the range of postponed ones instead.
+pub(crate) fn postponed(expires_at_ms: i64) -> i64 {
+    if expires_at_ms < DELAY_MS {
+        expires_at_ms.max(1) + DELAY_MS
+    } else {
+        expires_at_ms.max(2 * DELAY_MS)
+    }
+}
+
+/// Returns the original of a postponed time; `None` for any other time.
+pub(crate) fn original(expires_at_ms: i64) -> Option<i64> {
+    (DELAY_MS..2 * DELAY_MS).contains(&expires_at_ms).then(|| expires_at_ms - DELAY_MS)
+}
+
+/// The action for a command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// The command changes no key.
+    Ignore,
+    /// The command changes functions, which are not imported.
+    Function,
+    /// `MULTI`.
+    Begin,
+    /// `EXEC`.
+    Commit,
+    /// Later commands go to this database.
+    Select(u64),
+    /// `RESTORE`, whose value may need several commands.
+    Restore {
+        /// The key.
+        name: Vec<u8>,
+        /// The postponed expiry time.
+        expires_at_ms: Option<i64>,
+        /// The value.
+        payload: Vec<u8>,
+    },
+    /// The target runs these words.
+    Write(Vec<Vec<u8>>),
+}
+
+/// Returns the postponed time for a number in the unit of this option of `SET`. Before version 7, Redis sends relative
+/// times, which count from `now_ms`.
+fn time(unit: &[u8], digits: &[u8], now_ms: i64) -> Option<i64> {
+    let (factor, start) = match &unit.to_ascii_uppercase()[..] {
+        b"EX" => (1000, now_ms),
+        b"PX" => (1, now_ms),
+        b"EXAT" => (1000, 0),
+        b"PXAT" => (1, 0),
+        _ => return None,
+    };
+    Some(postponed(number::<i64>(digits)?.saturating_mul(factor).saturating_add(start)))
+}
+
+/// Translates a command. One with invalid arguments stays as it is, so that the target refuses it.
+#[must_use]
+pub fn step(mut words: Vec<Vec<u8>>, now_ms: i64) -> Step {
+    let Some(name) = words.first().map(|name| name.to_ascii_uppercase()) else {
+        return Step::Ignore;
+    };
+    let time = |unit: &[u8], digits: &[u8]| time(unit, digits, now_ms);
+    let text = |time: i64| time.to_string().into_bytes();
+    let unit: &[u8] = match &name[..] {
+        b"EXPIRE" | b"SETEX" => b"EX",
+        b"PEXPIRE" | b"PSETEX" => b"PX",
+        b"EXPIREAT" => b"EXAT",
+        _ => b"PXAT",
+    };
+    match (&name[..], &mut words[1..]) {
+        (b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH", _) => return Step::Ignore,
+        (b"FUNCTION", _) => return Step::Function,
+        (b"MULTI", _) => return Step::Begin,
+        (b"EXEC", _) => return Step::Commit,
+        (b"SELECT", [database]) => {
+            if let Some(database) = number(database) {
+                return Step::Select(database);
+            }
+        }
+        // The source sends only commands that took effect, so conditions such as `GT` are left out.
+        (b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT", [key, digits, ..]) => {
+            if let Some(at) = time(unit, digits) {
+                words = vec![b"PEXPIREAT".into(), std::mem::take(key), text(at)];
+            }
+        }
+        (b"SETEX" | b"PSETEX", [key, digits, value]) => {
+            if let Some(at) = time(unit, digits) {
+                let (key, value) = (std::mem::take(key), std::mem::take(value));
+                words = vec![b"SET".into(), key, value, b"PXAT".into(), text(at)];
+            }
+        }
+        (b"SET", [_, _, options @ ..]) => {
+            let found = |at: usize| Some((at, time(&options[at - 1], &options[at])?));
+            if let Some((at, time)) = (1..options.len()).find_map(found) {
+                (options[at - 1], options[at]) = (b"PXAT".into(), text(time));
+            }
+        }
+        (b"RESTORE" | b"RESTORE-ASKING", [key, digits, payload, options @ ..]) => {
+            let is_absolute = options.iter().any(|word| word.eq_ignore_ascii_case(b"ABSTTL"));
+            if let Some(at) = time(if is_absolute { b"PXAT" } else { b"PX" }, digits) {
+                let (name, payload) = (std::mem::take(key), std::mem::take(payload));
+                return Step::Restore {
+                    name,
+                    expires_at_ms: (digits != b"0").then_some(at),
+                    payload,
+                };
+            }
+        }
+        _ => {}
+    }
+    Step::Write(words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_expiry_time_is_postponed() {
+        let words = |line: &str| line.split(' ').map(Vec::from).collect::<Vec<_>>();
+        for (line, expected, at) in [
+            ("set EX 5 nx ex 2", "set EX 5 nx PXAT", 2100),
+            ("SET k v PXAT 7", "SET k v PXAT", 7),
+            ("SETEX k 2 v", "SET k v PXAT", 2100),
+            ("PSETEX k 2 v", "SET k v PXAT", 102),
+            ("EXPIRE k 2", "PEXPIREAT k", 2100),
+            ("PEXPIRE k 2", "PEXPIREAT k", 102),
+            ("EXPIREAT k 2", "PEXPIREAT k", 2000),
+            ("PEXPIREAT k 2 GT", "PEXPIREAT k", 2),
+        ] {
+            let expected = format!("{expected} {}", postponed(at));
+            assert_eq!(step(words(line), 100), Step::Write(words(&expected)), "{line}");
+            assert_eq!((original(postponed(at)), original(at)), (Some(at), None));
+        }
+        assert_eq!(step(words("SET k v KEEPTTL"), 100), Step::Write(words("SET k v KEEPTTL")));
+        for late in [DELAY_MS, i64::MAX] {
+            assert!(postponed(late) >= late && original(postponed(late)).is_none());
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Sends writes to the target in a pipeline.
+
+use crate::error::describe;
+use crate::{Connection, Error};
+use std::collections::VecDeque;
+
+/// A batch is sent when it has this many commands or bytes.
+const BATCH_LEN: usize = 1000;
+const BATCH_SIZE: usize = 256 << 10;
+
+/// Bytes of a command's name or first argument that are kept for an error message.
+const KEPT_LEN: usize = 100;
+
+/// The server that is written. An error may belong to an earlier command than the call that returns it.
+pub struct Target {
+    connection: Connection,
+    /// The database that commands go to.
+    database: u64,
+    /// The database that the connection has selected, if it is known.
+    selected: Option<u64>,
+    /// Database, name and first argument of the commands without an answer.
+    unanswered: VecDeque<(u64, Vec<u8>, Vec<u8>)>,
+    /// Number of these commands that are not sent yet.
+    unsent: usize,
+}
+
+impl Target {
+    pub const fn new(connection: Connection) -> Self {
+        Self { connection, database: 0, selected: None, unanswered: VecDeque::new(), unsent: 0 }
+    }
+
+    pub const fn database(&self) -> u64 {
+        self.database
+    }
+
+    pub const fn select(&mut self, database: u64) {
+        self.database = database;
+    }
+
+    /// Queues a command. Its errors name its first argument as the key.
+    pub fn write(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), Error> {
+        self.write_for(words.get(1).map_or(&[], AsRef::as_ref), words)
+    }
+
+    /// Queues a command whose errors name `key`.
+    pub fn write_for(&mut self, key: &[u8], words: &[impl AsRef<[u8]>]) -> Result<(), Error> {
+        if self.selected.replace(self.database) != Some(self.database) {
+            // The answer must be known before the next write, which would otherwise go to another database.
+            let number = self.database.to_string();
+            self.wait()?;
+            self.connection.ask(&[b"SELECT", number.as_bytes()])?;
+        }
+        let kept = |word: &[u8]| word[..word.len().min(KEPT_LEN)].to_vec();
+        self.unanswered.push_back((self.database, kept(words[0].as_ref()), kept(key)));
+        self.connection.queue(words);
+        self.unsent += 1;
+        if self.unsent >= BATCH_LEN || self.connection.output.len() >= BATCH_SIZE {
+            // The server works on this batch while the caller prepares the next one.
+            self.send(self.unsent)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all commands have succeeded.
+    pub fn wait(&mut self) -> Result<(), Error> {
+        self.send(0)
+    }
+
+    /// Returns the connection for commands that need their answer, or select a database.
+    pub fn connection(&mut self) -> Result<&mut Connection, Error> {
+        self.wait()?;
+        self.selected = None;
+        Ok(&mut self.connection)
+    }
+
+    /// Sends the queued commands, and reads answers until `left` remain. After a refusal it reads all of them, so that
+    /// the connection stays usable.
+    fn send(&mut self, mut left: usize) -> Result<(), Error> {
+        self.connection.flush()?;
+        self.unsent = 0;
+        let mut first_refusal = None;
+        while self.unanswered.len() > left {
+            let Some((database, name, key)) = self.unanswered.pop_front() else { break };
+            let what = || format!("{} for {}", name.escape_ascii(), describe(database, &key));
+            match self.connection.receive(what) {
+                Ok(_) => {}
+                Err(refusal @ Error::Refused { .. }) => {
+                    first_refusal.get_or_insert(refusal);
+                    left = 0;
+                }
+                Err(lost) => return Err(first_refusal.unwrap_or(lost)),
+            }
+        }
+        first_refusal.map_or(Ok(()), Err)
+    }
+}
