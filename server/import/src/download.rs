@@ -140,20 +140,27 @@ pub fn scan(
 ) -> Result<(), Error> {
     progress.begin(Stage::Download, None);
     let (mut writer, mut done) = (Writer::new(file, Version::V11), 0);
+    // Releases before 7.0 report only the remaining time.
+    let is_absolute = match source.ask(&[b"PEXPIRETIME", b""]) {
+        Err(Error::Refused { .. }) => false,
+        answer => answer.map(|_| true)?,
+    };
+    let expiry = if is_absolute { "PEXPIRETIME" } else { "PTTL" };
     for database in source.databases()?.iter().map(|it| it.number) {
         source.scan(database, |source, page| {
             for names in page.chunks(DUMPS_LEN) {
                 for name in names {
                     source.queue(&[b"DUMP", &name[..]]);
-                    source.queue(&[b"PTTL", &name[..]]);
+                    source.queue(&[expiry.as_bytes(), &name[..]]);
                 }
                 source.flush()?;
                 for name in names {
                     let what =
                         |command| move || format!("{command} for {}", describe(database, name));
                     let value = source.receive(what("DUMP"))?;
-                    let expires_at_ms = match source.receive(what("PTTL"))? {
+                    let expires_at_ms = match source.receive(what(expiry))? {
                         Reply::Integer(-1) => None,
+                        Reply::Integer(at @ 0..) if is_absolute => Some(at),
                         Reply::Integer(ttl @ 0..) => Some(now_ms().saturating_add(ttl)),
                         // The key was removed meanwhile.
                         _ => continue,

@@ -107,7 +107,10 @@ fn replay_all(
                     target.select(database);
                     continue;
                 }
-                Step::Write(words) => target.write(&words)?,
+                Step::Write(words) => {
+                    target.write(&words)?;
+                    replay::correction(&words).map_or(Ok(()), |words| target.write(&words))?;
+                }
                 Step::Restore { name, expires_at_ms, payload } => {
                     let database = target.database();
                     let (payload, _) = verified(&payload, (database, &name))?;

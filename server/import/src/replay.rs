@@ -120,6 +120,17 @@ pub fn step(mut words: Vec<Vec<u8>>, now_ms: i64) -> Step {
     Step::Write(words)
 }
 
+/// Returns a command that must follow a write. Redis sends a read of a consumer group as `XCLAIM`, and older releases omit
+/// the group's new count of read entries. The count is marked as unknown, so that the lag is not computed from a stale one.
+/// Newer releases then send the count.
+pub(crate) fn correction(words: &[Vec<u8>]) -> Option<[&[u8]; 5]> {
+    let [name, key, group, _, _, id, _, _, _, deliveries, _, _, _, last_id] = words else {
+        return None;
+    };
+    let is_read = name == b"XCLAIM" && deliveries == b"1" && id == last_id;
+    is_read.then_some([b"XGROUP", b"SETID", key, group, last_id])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

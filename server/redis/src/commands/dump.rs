@@ -115,7 +115,7 @@ pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if arguments.get(2).is_empty() {
         if !context.server.is_writable {
             // A copy refuses this with the error of any write.
-            context.server.keyspace.store().accepted(0)?;
+            context.server.keyspace.store().accepted(0).map(drop)?;
         }
         context.replies.integer(if context.view.may_split() { -1 } else { UNSPLIT_MAX as i64 });
         return Ok(());
