@@ -62,6 +62,7 @@ mod soak;
 mod sockets;
 mod status;
 mod stored_types;
+mod streams;
 mod switchover;
 mod tls;
 mod tls_files;

@@ -210,8 +210,9 @@ impl Stream {
 
     /// Moves a group past the next entry, which has this id. [`Stream::save_group`] stores the change.
     pub fn advance(&self, group: &mut Group, id: Id) {
+        let follows = group.last_id >= self.first_id && !self.has_gaps_from(group.last_id);
         group.entries_read = match group.entries_read {
-            Some(read) if !self.has_gaps_from(id) => Some(read.wrapping_add(1)),
+            Some(read) if follows => Some(read.wrapping_add(1)),
             read if self.progress.entries_added == 0 => read,
             _ => self.added_through(id),
         };
@@ -222,7 +223,10 @@ impl Stream {
     #[must_use]
     pub fn lag(&self, group: &Group) -> Option<i64> {
         let read = match group.entries_read {
-            _ if self.progress.entries_added == 0 => 0,
+            _ if self.progress.entries_added == 0 || self.is_empty() => return Some(0),
+            _ if group.last_id < self.first_id && !self.has_gaps_from(Id::MIN) => {
+                return Some(self.len() as i64);
+            }
             Some(read) if !self.has_gaps_from(group.last_id) => read,
             _ => self.added_through(group.last_id)?,
         };
@@ -234,10 +238,10 @@ impl Stream {
         !self.is_empty() && self.progress.max_deleted_id >= id.max(self.first_id)
     }
 
-    /// Number of entries that were ever added up to `id`, if the counters give it.
+    /// Number of entries that were ever added up to `id`, if the counters give it. The stream must have entries.
     fn added_through(&self, id: Id) -> Option<u64> {
         let Progress { last_id, entries_added, .. } = self.progress;
-        if id == last_id || id < last_id && self.is_empty() {
+        if id == last_id {
             return Some(entries_added);
         }
         let is_known = id < last_id && id <= self.first_id && !self.has_gaps_from(Id::MIN);

@@ -205,3 +205,47 @@ fn the_cost_of_a_change_does_not_follow_the_size() {
     assert_eq!(stored.change(|stream| stream.delete_consumer(&group, &consumer)), LEN as usize);
     stored.check();
 }
+
+/// Calls each method that reads or changes a stream, until one fails.
+fn use_all(stream: &mut Stream, rng: &mut Rng) -> Result<(), Error> {
+    let known = id(rng.u64(..300));
+    stream.visit(stream.positions(known..=Id::MAX)?, rng.bool(), |_, words| words.count() > 0)?;
+    for group in stream.groups()? {
+        let _ = stream.lag(&group);
+        stream.remove_pending(&group, known)?;
+        for consumer in stream.consumers(&group)? {
+            stream.visit_pending((&group, Some(&consumer)), ALL, false, |_| true)?;
+            stream.delete_consumer(&group, &consumer)?;
+        }
+        stream.destroy_group(&group)?;
+    }
+    append(stream, id(900), &[0; 600])?;
+    stream.delete(known)?;
+    stream.trim_blocks(Keep::From(id(rng.u64(..100))), 50)?;
+    stream.trim(Keep::Newest(rng.usize(..200))).map(drop)
+}
+
+#[test]
+fn damage_causes_no_panic_and_none_that_a_check_misses_causes_an_error() {
+    let (mut rng, mut sound, mut found) = (Rng::with_seed(1), Stored::new(), 0);
+    sound.change(|stream| {
+        let group = stream.create_group(b"7", Id::MIN, None)?.unwrap();
+        stream.create_consumer(&group, b"c", 0, None)?;
+        (1..300)
+            .try_for_each(|at| append(stream, id(at), b"v").and(deliver(stream, id(at))).map(drop))
+    });
+    for _ in 0..3000 {
+        let (mut head, memory) = (sound.head.clone(), Rc::new(Memory::default()));
+        let mut parts = sound.memory.parts.borrow().clone();
+        let choice = rng.usize(..2 * parts.len());
+        let bytes = parts.values_mut().nth(choice).unwrap_or(&mut head);
+        let at = rng.usize(..bytes.len());
+        bytes[at] = [rng.u8(..), bytes[at] ^ 1, 0][rng.usize(..3)];
+        *memory.parts.borrow_mut() = parts;
+        let Ok(mut stream) = Stream::open(memory, &head) else { continue };
+        let (checked, used) = (stream.check(), use_all(&mut stream, &mut rng));
+        assert!(checked.is_err() || used.is_ok(), "{used:?}");
+        found += usize::from(checked.is_err());
+    }
+    assert!(found > 1500, "{found}");
+}
