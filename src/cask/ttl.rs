@@ -15,6 +15,14 @@ impl CaskTable {
         Ok(self.find_checked(key.as_ref())?.map(|found| self.expiry_of(&found)))
     }
 
+    /// Estimates the number of values that have an expiry time. A value that was overwritten or deleted may count until its
+    /// former expiry time.
+    #[must_use]
+    pub fn expiring_len(&self) -> u64 {
+        let listed = self.store.shards.iter().map(|shard| shard.cask_deadlines(self.shared.id));
+        listed.sum::<u64>().min(self.len())
+    }
+
     pub(super) fn expiry_of(&self, found: &Found) -> Expiry {
         Expiry::of(found.record.deadline_ms(), || self.store.now_ms())
     }

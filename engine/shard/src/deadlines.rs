@@ -318,6 +318,12 @@ impl RecordDeadlines {
         self.tables.values().map(Deadlines::len).sum::<usize>() + exact
     }
 
+    /// As [`RecordDeadlines::len`], for one table.
+    pub(crate) fn len_of(&self, table: u32) -> usize {
+        let exact = self.exact.as_ref().map_or(0, |exact| exact.len_of(table));
+        self.tables.get(&table).map_or(0, Deadlines::len) + exact
+    }
+
     /// Memory in bytes.
     pub(crate) fn memory_bytes(&self) -> u64 {
         let exact = self.exact.as_ref().map_or(0, ExactDeadlines::memory_bytes);

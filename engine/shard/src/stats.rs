@@ -92,6 +92,11 @@ pub struct ShardStats {
 }
 
 impl Shard {
+    /// Returns one table's share of [`ShardStats::cask_deadlines`]. Briefly takes the shard's lock.
+    pub fn cask_deadlines(&self, table: u32) -> u64 {
+        self.lock().state().expiry.len_of(table) as u64
+    }
+
     /// Returns the statistics of the shard. Briefly takes its lock.
     pub fn stats(&self) -> ShardStats {
         let log = self.log.status();

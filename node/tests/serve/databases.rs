@@ -8,6 +8,18 @@ fn ask_all(client: &mut Client, commands: &str) -> String {
 }
 
 #[test]
+fn info_counts_the_expiring_keys_of_each_database() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for command in ["SET a 1", "SELECT 1", "SET a 1", "SET b 1 EX 1000"] {
+        assert_eq!(client.ask(command), "OK");
+    }
+    let lines = "db0:keys=1,expires=0,avg_ttl=0\r\ndb1:keys=2,expires=1,avg_ttl=0\r\n";
+    assert_eq!(client.ask("INFO keyspace"), format!("'# Keyspace\r\n{lines}'"));
+}
+
+#[test]
 fn a_flush_leaves_the_other_databases_alone() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);

@@ -104,6 +104,11 @@ impl ExactDeadlines {
         self.tables.values().map(Heap::len).sum::<usize>() + self.swept.map_or(0, |(_, len)| len)
     }
 
+    /// Number of a table's entries, without those that a sweep has taken out.
+    pub(crate) fn len_of(&self, table: u32) -> usize {
+        self.tables.get(&table).map_or(0, Heap::len)
+    }
+
     pub(crate) fn memory_bytes(&self) -> u64 {
         (self.tables.values().map(Heap::capacity).sum::<usize>() * size_of::<Entry>()) as u64
     }

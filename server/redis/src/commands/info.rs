@@ -141,10 +141,8 @@ fn latencystats(server: &Server, text: &mut String) {
 }
 
 fn keyspace(server: &Server, text: &mut String) {
-    let shards = server.keyspace.store().stats().map(|stats| stats.shards).unwrap_or_default();
-    let deadlines = shards.iter().map(|shard| shard.cask_deadlines).sum::<u64>();
     for (db, table) in server.keyspace.databases().filter(|(_, table)| !table.is_empty()) {
-        let (keys, expires) = (table.len(), deadlines.min(table.len()));
+        let (keys, expires) = (table.len(), table.expiring_len());
         // Redis also reports an unknown average as 0.
         let _ = write!(text, "db{db}:keys={keys},expires={expires},avg_ttl=0\r\n");
     }
