@@ -212,7 +212,7 @@ fn explore(seed: u64, cuts_max: usize) -> Result<(), String> {
 
 #[test]
 fn collections_are_whole_after_every_cut() {
-    assert_eq!(explore(times("SLOTCASK_SEED", 1) as u64, times("SLOTCASK_TEST_CUTS", 30)), Ok(()));
+    assert_eq!(explore(times("SLOTCASK_SEED", 1) as u64, times("SLOTCASK_TEST_CUTS", 150)), Ok(()));
 }
 
 #[cfg(slotcask_mutants)]
