@@ -1,7 +1,7 @@
 //! Blocking commands: the order of waiters on one server and in a cluster, and the ends of a wait.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode_line, leader_and_follower, wait_for};
+use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run, wait_for};
 
 fn blocked(server: &Server) -> usize {
     let info = server.client().ask("INFO clients");
@@ -84,9 +84,10 @@ fn a_waiter_outlasts_another_type_and_delays_no_other_class(servers: [&Server; 3
 }
 
 fn keys_that_arrive_whole_wake_their_waiters(servers: [&Server; 3]) {
-    let ways: [&[&str]; 4] = [
+    let ways: [&[&str]; 5] = [
         &["RPUSH other v", "RENAME other whole"],
         &["RPUSH other v", "COPY other whole", "DEL other"],
+        &["RPUSH other v", "SORT other ALPHA STORE whole", "DEL other"],
         &["SELECT 1", "RPUSH whole v", "MOVE whole 0", "SELECT 0"],
         &["SELECT 1", "RPUSH whole v", "SELECT 0", "SWAPDB 0 1"],
     ];
@@ -195,6 +196,19 @@ fn waiters_keep_their_order_and_their_timeout_when_the_leader_is_killed() {
         assert_eq!(answer(waiter), format!("['l' '{at}']"));
     }
     assert_eq!(answer(&mut timed), "nil");
+}
+
+#[test]
+fn a_short_timeout_does_not_hide_an_item_from_a_new_leader() {
+    let trio = Trio::new();
+    let heir = (trio.leader(0) + 1) % 3;
+    let mut client = trio.client(heir);
+    pipeline(&mut client, &["RPUSH l a", "XADD s 1-1 f v", "XGROUP CREATE s g 0"]);
+    run(&["switchover", &trio.servers[heir].address.to_string()], 0);
+    let mut consumer = trio.client(heir);
+    consumer.send("XREADGROUP GROUP g c BLOCK 1 STREAMS s >");
+    assert_eq!(client.ask("BLPOP l 0.001"), "['l' 'a']");
+    assert_eq!(answer(&mut consumer), "[['s' [['1-1' ['f' 'v']]]]]");
 }
 
 #[test]

@@ -117,12 +117,15 @@ impl Context<'_> {
     /// answer stays.
     pub(crate) fn wait(&mut self, wait: Wait) -> Done {
         let Some(attempt) = &self.session.attempt else { return Ok(()) };
-        // A stream exists without new entries, too.
-        let (is_again, has_items) = (attempt.is_again, !matches!(attempt.class, Class::Group(_)));
+        let (is_again, class) = (attempt.is_again, attempt.class.clone());
         let mut is_behind = false;
         for key in &wait.keys {
             match (!self.is_turn(key)).then(|| self.has_wanted_type(key)).transpose()?.flatten() {
-                Some(true) => is_behind = has_items,
+                // A stream exists without new entries, too.
+                Some(true) if matches!(class, Class::Group(_)) => {
+                    is_behind |= self.is_offered(key, &class)
+                }
+                Some(true) => is_behind = true,
                 Some(false) if !is_again => return Err(CommandError::WrongType),
                 _ => {}
             }
@@ -143,6 +146,15 @@ impl Context<'_> {
             _ if *class == Class::Reader => true,
             Some(_) => waiters.led.lock().is_turn(key, class, *ticket),
             None => waiters.is_turn(key, class, *ticket),
+        }
+    }
+
+    /// Returns whether a key may have items that its first waiter has not seen.
+    fn is_offered(&self, key: &[u8], class: &Class) -> bool {
+        let (waiters, key) = (&self.server.clients.waiters, (self.view.db(), key));
+        match self.server.cluster {
+            Some(_) => waiters.led.lock().is_offered(key, class),
+            None => waiters.is_offered(key, class),
         }
     }
 
@@ -222,7 +234,11 @@ impl<'a> Pop<'a> {
 
 /// Parses a timeout in seconds. Returns `None` for 0, which waits for ever.
 pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
-    let reason = match doubles::parse(text) {
+    let hexadecimal = || {
+        let digits = std::str::from_utf8(text.strip_prefix(b"0x")?).ok()?;
+        u64::from_str_radix(digits, 16).ok().map(|seconds| seconds as f64)
+    };
+    let reason = match doubles::parse(text).or_else(hexadecimal) {
         Some(0.0) => return Ok(None),
         Some(..0.0) => "ERR timeout is negative",
         Some(seconds @ ..9e15) => return Ok(Some(Duration::from_secs_f64(seconds))),

@@ -59,6 +59,9 @@ impl Keyspace {
             )));
         }
         let remedy = if let Some(cluster) = &self.feature.cluster {
+            if self.has_feature() {
+                return Ok(());
+            }
             let older = cluster.older_members(within).join(", ");
             (!older.is_empty())
                 .then(|| format!("all members: upgrade and start, or remove, {older}"))

@@ -39,6 +39,11 @@ impl Led {
         self.opens_at.is_none() && self.queues.is_turn(key, class, ticket)
     }
 
+    /// As [`Queues::is_offered`].
+    pub fn is_offered(&self, key: (u8, &[u8]), class: &Class) -> bool {
+        self.opens_at.is_some() || self.queues.is_offered(key, class)
+    }
+
     /// Notes that an attempt begins. Returns the waiter's ticket, if it has one.
     pub fn begin(&mut self, Asking { ticket, .. }: Asking) -> Option<Ticket> {
         // The client may have the place of an earlier wait, or of a batch that was not applied.

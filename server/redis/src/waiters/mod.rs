@@ -94,6 +94,11 @@ impl Waiters {
             || self.local.lock().queues.is_turn(key, class, ticket)
     }
 
+    /// As [`Queues::is_offered`], on a single server.
+    pub fn is_offered(&self, key: (u8, &[u8]), class: &Class) -> bool {
+        self.local.lock().queues.is_offered(key, class)
+    }
+
     /// Calls the local waiters of a key, or of a database. Returns whether there are any.
     fn wake(&self, key: (u8, Option<&[u8]>), wanted: impl Fn(&Class) -> bool) -> bool {
         // Either this sees a new waiter, or the waiter's second attempt sees the write.

@@ -110,11 +110,18 @@ impl Queues {
         })
     }
 
+    fn first(&self, (db, key): (u8, &[u8]), class: &Class) -> Option<Ticket> {
+        self.keys.get(&db)?.get(key)?.get(class)?.tickets.first().copied()
+    }
+
     /// Returns whether no waiter of `class` stands before `ticket`. A command without a ticket stands behind all.
-    pub fn is_turn(&self, (db, key): (u8, &[u8]), class: &Class, ticket: Option<Ticket>) -> bool {
-        let queue = self.keys.get(&db).and_then(|keys| keys.get(key)?.get(class));
-        let first = queue.and_then(|queue| queue.tickets.first());
-        *class == Class::Reader || first.is_none_or(|first| ticket.is_some_and(|own| own <= *first))
+    pub fn is_turn(&self, key: (u8, &[u8]), class: &Class, ticket: Option<Ticket>) -> bool {
+        self.first(key, class).is_none_or(|first| ticket.is_some_and(|own| own <= first))
+    }
+
+    /// Returns false if a queue's first waiter has seen all items, so that none is left for the others.
+    pub fn is_offered(&self, key: (u8, &[u8]), class: &Class) -> bool {
+        self.first(key, class).is_none_or(|first| self.is_called(first))
     }
 
     /// Notes that an attempt begins. It answers all earlier calls.
