@@ -275,6 +275,8 @@ mod tests {
     use super::*;
     use oneshot::error::TryRecvError;
 
+    const K: &[&str] = &["k"];
+
     fn ticket(number: u64) -> Ticket {
         Ticket { since_us: number, member: 1, client: number }
     }
@@ -339,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_silent_waiter_loses_its_turn_and_an_idle_one_leaves_without_a_call() {
-        let (mut queues, now) = (queues_of(&[const { (&["k"], Class::List) }; 4]), Instant::now());
+        let (mut queues, now) = (queues_of(&[const { (K, Class::List) }; 4]), Instant::now());
         queues.leave(ticket(1), now);
         assert_eq!(calls(&mut queues), [0; 0]);
         assert_eq!(wake(&mut queues, "k", now), [2]);
@@ -352,7 +354,7 @@ mod tests {
 
     #[test]
     fn the_calls_double_while_waiters_are_served() {
-        let (mut queues, now) = (queues_of(&[const { (&["k"], Class::List) }; 40]), Instant::now());
+        let (mut queues, now) = (queues_of(&[const { (K, Class::List) }; 40]), Instant::now());
         let (mut called, mut rounds) = (wake(&mut queues, "k", now), Vec::new());
         while !called.is_empty() {
             rounds.push(called.len());
