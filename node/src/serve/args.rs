@@ -124,9 +124,12 @@ pub struct ServeArgs {
     /// Directory for the backups of BGSAVE
     #[arg(long, env = "SLOTCASK_BACKUPS", value_name = "DIR")]
     pub backups: Option<PathBuf>,
-    /// Threads that run commands; default: one per core
+    /// Threads that run commands; default: one fewer than the cores
     #[arg(long, env = "SLOTCASK_THREADS", value_name = "N", value_parser = parse_count)]
     pub threads: Option<NonZeroUsize>,
+    /// Use epoll for sockets, even if the kernel has io_uring
+    #[arg(long, env = "SLOTCASK_NO_IO_URING")]
+    pub no_io_uring: bool,
     /// Memory for recently read values [default: 256M, less under a memory limit below 2G; 1G with --etcd]
     #[arg(long, env = "SLOTCASK_VALUE_CACHE", value_name = "SIZE", value_parser = parse_size)]
     pub value_cache: Option<u64>,

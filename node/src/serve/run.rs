@@ -18,6 +18,7 @@ use sd_notify::NotifyState;
 use serde_json::json;
 use slotcask::Error;
 use slotcask_foreign::database;
+use slotcask_net::Loops;
 use slotcask_net::secret::{Secret, VARIABLE};
 use slotcask_net::socket::bind;
 use slotcask_net::tls::Tls;
@@ -25,6 +26,7 @@ use slotcask_redis::{Backend, Clients, Ending, Keyspace, Replicas, Server};
 use socket2::{Domain, Socket, Type};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::thread::available_parallelism;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
@@ -90,8 +92,11 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
         .transpose()?;
     let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
-    let clients =
-        Arc::new(Clients::new(ports::settings(args, &listeners), secret.clone(), clients_max()));
+    // One core stays free for syncs, merges and the kernel.
+    let threads = args.threads.map_or(available_parallelism().map_or(1, usize::from) - 1, usize::from);
+    let loops = Loops::start(threads, !args.no_io_uring).map_err(no_threads)?;
+    let settings = ports::settings(args, &listeners);
+    let clients = Arc::new(Clients::new(settings, secret.clone(), clients_max()).on(loops));
     Box::leak(Box::new(Arc::clone(&clients)));
     // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.
@@ -275,7 +280,7 @@ fn runtime(args: &ServeArgs) -> Result<Runtime, Failure> {
     if let Some(threads) = args.threads {
         builder.worker_threads(threads.get());
     }
-    let runtime = builder.thread_name("serve").enable_all().build();
+    let runtime = builder.thread_name("serve-other").enable_all().build();
     runtime.map_err(|error| Failure::stream("the server's threads", &error))
 }
 

@@ -51,7 +51,8 @@ fn under_a_memory_limit_no_command_ends_the_server() {
     let mut client = server.client();
     assert_eq!(client.ask("SET key kept"), "OK");
     let script = "EVAL local~t={}~for~i=1,1e4~do~t[i]=string.rep('x',1e5)..i~end 0";
-    for command in [script, "SETRANGE long 150000000 x", "SETBIT long 1200000000 1"] {
+    assert_eq!(client.ask("SETRANGE long 150000000 x"), ":150000001");
+    for command in [script, "GET long", "BITOP NOT other long"] {
         let answer = client.ask(command);
         assert!(answer.starts_with("-OOM") && answer.contains("ulimit -d"), "{answer}");
     }

@@ -1,11 +1,13 @@
 //! Listening sockets, plain and TLS connections, certificates, and the secret of clients. The crate knows no protocol above
 //! TLS.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod address;
 mod error;
 mod listeners;
+mod loops;
+mod ring;
 pub mod secret;
 mod shell;
 pub mod socket;
@@ -16,6 +18,7 @@ pub mod unix;
 pub use address::Address;
 pub use error::Error;
 pub use listeners::{Accepting, Listeners};
+pub use loops::Loops;
 pub use secret::Secret;
 pub use shell::word as shell_word;
 pub use stream::Stream;

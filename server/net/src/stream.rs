@@ -1,5 +1,6 @@
-//! The connection to a client, with or without TLS. Without TLS, each call goes directly to the socket.
+//! The connection to a client, with or without TLS.
 
+use crate::ring::RingStream;
 use crate::socket::LINGER;
 use socket2::SockRef;
 use std::io::{self, ErrorKind};
@@ -13,32 +14,57 @@ use tokio_rustls::server::TlsStream;
 /// A plain or TLS connection.
 #[derive(Debug)]
 pub enum Stream {
-    /// A connection without TLS.
+    /// A connection without TLS. Each call goes directly to the socket.
     Plain(TcpStream),
+    /// A connection without TLS, on the ring of its thread.
+    Ring(RingStream),
     /// A connection whose handshake is complete.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Stream {
-    fn socket(&self) -> &TcpStream {
+    /// Moves a plain connection to the calling thread of [`Loops`](crate::Loops). Other connections are there already.
+    ///
+    /// # Errors
+    /// If the system refuses the socket, which is then closed.
+    pub fn settle(self) -> io::Result<Self> {
         match self {
-            Self::Plain(socket) => socket,
-            Self::Tls(stream) => stream.get_ref().0,
+            Self::Plain(socket) => match RingStream::new(socket.into_std()?) {
+                Ok(stream) => Ok(Self::Ring(stream)),
+                Err(socket) => TcpStream::from_std(socket).map(Self::Plain),
+            },
+            Self::Ring(mut stream) => {
+                stream.is_closing = false;
+                Ok(Self::Ring(stream))
+            }
+            tls => Ok(tls),
         }
     }
 
     /// Completes when the socket has room.
     pub fn poll_write_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.socket().poll_write_ready(context)
+        match self {
+            Self::Plain(socket) => socket.poll_write_ready(context),
+            Self::Ring(stream) => stream.poll_write_ready(context),
+            Self::Tls(stream) => stream.get_ref().0.poll_write_ready(context),
+        }
     }
 
-    /// Sends a part of `bytes`, and returns its length. If `bytes` is empty, flushes the TLS buffer instead.
+    /// Declares that the last answers follow. From now on, [`Stream::is_flushed`] also covers the ring's buffer.
+    pub const fn prepare_close(&mut self) {
+        if let Self::Ring(stream) = self {
+            stream.is_closing = true;
+        }
+    }
+
+    /// Sends a part of `bytes`, and returns its length. If `bytes` is empty, flushes the buffer instead.
     ///
     /// # Errors
     /// `WouldBlock` if the socket has no room, and errors of the socket.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => socket.try_write(bytes),
+            Self::Ring(stream) => stream.try_write(bytes),
             Self::Tls(stream) if bytes.is_empty() => {
                 now(|context| Pin::new(stream).poll_flush(context)).map(|()| 0)
             }
@@ -50,6 +76,7 @@ impl Stream {
     pub fn is_flushed(&self) -> bool {
         match self {
             Self::Plain(_) => true,
+            Self::Ring(stream) => stream.is_flushed(),
             Self::Tls(stream) => !stream.get_ref().1.wants_write(),
         }
     }
@@ -57,22 +84,25 @@ impl Stream {
     /// Closes the connection after the client has received all answers. Closing a socket with unread input would reset
     /// the connection, and answers in flight could be lost.
     pub async fn close(self) {
-        let mut socket = match self {
-            Self::Plain(socket) => socket,
+        let mut stream = match self {
             Self::Tls(mut stream) => {
                 // Send TLS `close_notify`, so that the client knows that no answer is missing. It may have disconnected
                 // already.
                 let _ = now(|context| Pin::new(&mut stream).poll_shutdown(context));
-                stream.into_inner().0
+                Self::Plain(stream.into_inner().0)
             }
+            plain => plain,
         };
         let mut bytes = [0; 4096];
-        if let Ok(1..) = socket.try_read(&mut bytes) {
-            // The client may have closed it already.
-            let _ = SockRef::from(&socket).shutdown(Shutdown::Write);
-            let to_its_end = async { while let Ok(1..) = socket.read(&mut bytes).await {} };
-            let _ = tokio::time::timeout(LINGER, to_its_end).await;
-        }
+        let socket = match &stream {
+            Self::Plain(socket) if matches!(socket.try_read(&mut bytes), Ok(1..)) => SockRef::from(socket),
+            Self::Ring(ring) if ring.has_input() => SockRef::from(ring.socket()),
+            _ => return,
+        };
+        // The client may have closed it already.
+        let _ = socket.shutdown(Shutdown::Write);
+        let to_its_end = async { while let Ok(1..) = stream.read(&mut bytes).await {} };
+        let _ = tokio::time::timeout(LINGER, to_its_end).await;
     }
 }
 
@@ -84,6 +114,7 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
+            Self::Ring(stream) => stream.poll_read(context, buffer),
             Self::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
                 // Many clients close the socket without a TLS `close_notify`. That is safe, because an incomplete
                 // command never runs.

@@ -8,6 +8,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinError;
 
 /// A pool of threads for commands that may block for the same reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +40,18 @@ pub fn may_block() -> bool {
     MAY_BLOCK.get()
 }
 
-/// Runs commands on a thread that may block. The runtime moves this thread's other tasks to another thread.
+/// Runs commands on another thread, which may block.
+pub async fn run_apart<T: Send + 'static>(commands: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(|| run(commands)).await.map_err(JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime ends.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+/// Runs commands on this thread, which may block meanwhile. It must not be one that owns connections. A runtime with several
+/// threads moves this thread's other tasks to another one.
 pub fn run<T>(commands: impl FnOnce() -> T) -> T {
     struct Leave;
     impl Drop for Leave {

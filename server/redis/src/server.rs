@@ -86,7 +86,7 @@ impl Server {
         keyspace.feature.host = Some(Arc::clone(&host));
         keyspace.feature.cluster.clone_from(&cluster);
         let server = Arc::new(Self {
-            commit: SyncQueue::start(keyspace.store(), runtime)?,
+            commit: SyncQueue::start(keyspace.store())?,
             keyspace,
             clients: Arc::clone(clients),
             stage: Stage::new(clients),

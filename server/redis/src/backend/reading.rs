@@ -15,7 +15,7 @@ use crate::keyspace::view::{Evaluation, View};
 use crate::lanes::{self, Lane};
 use crate::server::Server;
 use crate::stats::counters::Tally;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use slotcask_lua::{Script, Sha};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::Reading;
@@ -69,10 +69,10 @@ enum Need {
 }
 
 /// A running request.
-struct Run<'a> {
-    server: &'a Arc<Server>,
+struct Run {
+    server: Arc<Server>,
     side: Side,
-    request: &'a [u8],
+    request: Bytes,
     head: Head,
     commands: Commands,
     replies: Replies,
@@ -88,10 +88,11 @@ struct Run<'a> {
 ///
 /// # Errors
 /// Errors of [`slotcask_raft::Cluster::read`]. [`Error::NotReady`] if this member cannot answer now.
-pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<Answer, Error> {
+pub async fn read(server: &Arc<Server>, side: Side, request: &Bytes) -> Result<Answer, Error> {
     let unable = |reason: &str| Error::NotReady { reason: reason.to_owned() };
     let cluster = server.cluster.as_ref().ok_or(Error::Stopped)?;
     let (head, commands) = format::decode(request).map_err(|_| unable("a malformed request"))?;
+    let (own, request) = (Arc::clone(server), request.clone());
     let mut replies = Replies::new(ANSWER_MAX);
     replies.resp3 = head.resp3;
     let attempt = match (&head.kind, commands.iter(request).next()) {
@@ -99,7 +100,7 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<An
         _ => None,
     };
     let mut run =
-        Run { server, side, request, head, commands, replies, done: 0, retries: 0, attempt };
+        Run { server: own, side, request, head, commands, replies, done: 0, retries: 0, attempt };
     let mut lane = run.lane().filter(|_| side == Side::Leader);
     let mut reading = cluster.read().await?;
     loop {
@@ -111,7 +112,9 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<An
             Some(lane) => {
                 let permit = server.stage.lanes.enter(lane, &server.stage.drain).await;
                 let _permit = permit.ok_or_else(|| unable("it stops"))?;
-                lanes::run(|| run.go_on(&reading))
+                let need;
+                (need, run, reading) = lanes::run_apart(move || (run.go_on(&reading), run, reading)).await;
+                need
             }
         };
         match need {
@@ -134,10 +137,10 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &[u8]) -> Result<An
     }
 }
 
-impl Run<'_> {
+impl Run {
     /// The lane of the first remaining command that may run long.
     fn lane(&self) -> Option<Lane> {
-        self.commands.iter(self.request).skip(self.done).find_map(|arguments| {
+        self.commands.iter(&self.request).skip(self.done).find_map(|arguments| {
             let command = find(arguments.get(0))?;
             let is_script = command.special == Special::Eval;
             if is_script { Some(Lane::Scripts) } else { command.lane(|| false) }
@@ -147,7 +150,7 @@ impl Run<'_> {
     /// Runs the remaining commands until there are enough answers, or until one of them cannot run yet.
     fn go_on(&mut self, reading: &Reading) -> Option<Need> {
         let frozen = Rc::new(Frozen::new(reading));
-        let (commands, request) = (std::mem::take(&mut self.commands), self.request);
+        let (commands, request) = (std::mem::take(&mut self.commands), &self.request.clone());
         let mut tally = Tally::default();
         let mut stopped = Ok(());
         if matches!(self.head.kind, Kind::Each | Kind::Attempt(_)) {
@@ -183,7 +186,7 @@ impl Run<'_> {
         session.attempt = self.attempt.take();
         let mut evaluation = Evaluation::of_frozen(Rc::clone(frozen), self.head.db.unwrap_or(0));
         let mut result = run(&mut Context {
-            server: self.server,
+            server: &self.server,
             client: &self.server.clients.placeholder,
             session: &mut session,
             replies: &mut self.replies,

@@ -35,8 +35,8 @@ struct Queue {
 #[derive(Debug, Default)]
 struct State {
     waiting: Vec<Arc<Syncs>>,
-    /// The next sync can begin.
-    is_due: bool,
+    /// The runtime of the first waiting connection, once the next sync can begin.
+    runtime: Option<Handle>,
     ended: bool,
 }
 
@@ -106,15 +106,15 @@ impl SyncQueue {
     ///
     /// # Errors
     /// If the system cannot start another thread.
-    pub fn start(store: &Store, runtime: &Handle) -> std::io::Result<Self> {
+    pub fn start(store: &Store) -> std::io::Result<Self> {
         let commit = Self {
             queues: (0..store.shard_count()).map(|_| Arc::default()).collect(),
             threads: Mutex::default(),
         };
         for (shard, queue) in (0..).zip(&commit.queues) {
-            let (store, queue, runtime) = (store.clone(), Arc::clone(queue), runtime.clone());
+            let (store, queue) = (store.clone(), Arc::clone(queue));
             let thread = std::thread::Builder::new().name(format!("commit-{shard}"));
-            commit.threads.lock().push(thread.spawn(move || queue.run(&store, shard, &runtime))?);
+            commit.threads.lock().push(thread.spawn(move || queue.run(&store, shard))?);
         }
         Ok(commit)
     }
@@ -134,7 +134,7 @@ impl SyncQueue {
                     for _ in 0..TURNS {
                         yield_now().await;
                     }
-                    queue.state.lock().is_due = true;
+                    queue.state.lock().runtime = Some(Handle::current());
                     queue.bell.notify_one();
                 });
             }
@@ -156,8 +156,8 @@ impl SyncQueue {
 }
 
 impl Queue {
-    fn run(&self, store: &Store, shard: u32, runtime: &Handle) {
-        while let Some(waiting) = self.take() {
+    fn run(&self, store: &Store, shard: u32) {
+        while let Some((waiting, runtime)) = self.take() {
             let outcome = store.accepted(shard).and_then(slotcask::Ticket::wait).map_err(Arc::new);
             // Wake the connections from a task of the runtime. From this thread, each wakeup would have to lock the
             // runtime.
@@ -170,15 +170,14 @@ impl Queue {
     }
 
     /// Waits for the next round, and takes the waiting connections. Returns `None` when the server has stopped.
-    fn take(&self) -> Option<Vec<Arc<Syncs>>> {
+    fn take(&self) -> Option<(Vec<Arc<Syncs>>, Handle)> {
         let mut state = self.state.lock();
-        while !state.is_due {
+        while state.runtime.is_none() {
             if state.ended {
                 return None;
             }
             self.bell.wait(&mut state);
         }
-        state.is_due = false;
-        Some(std::mem::take(&mut state.waiting))
+        Some((std::mem::take(&mut state.waiting), state.runtime.take()?))
     }
 }

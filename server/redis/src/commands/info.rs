@@ -69,6 +69,7 @@ fn server(server: &Server, text: &mut String) {
         "redis_mode": "standalone",
         "os": std::env::consts::OS,
         "arch_bits": usize::BITS,
+        "multiplexing_api": server.clients.loops.as_ref().map_or("epoll", |it| it.interface()),
         "process_id": std::process::id(),
         "run_id": server.run_id,
         "tcp_port": server.settings.address.port(),

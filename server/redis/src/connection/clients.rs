@@ -22,7 +22,7 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use slotcask_lua::Library;
 use slotcask_net::tls::Tls;
-use slotcask_net::{Accepting, Address, Secret, Stream, socket};
+use slotcask_net::{Accepting, Address, Loops, Secret, Stream, socket};
 use slotcask_resp::{Buffers, ProtocolError};
 use socket2::SockRef;
 use std::collections::VecDeque;
@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 /// Interval between two checks of the timeouts.
@@ -73,6 +74,8 @@ pub struct Clients {
     now_ms: AtomicU64,
     next_id: AtomicU64,
     pub(crate) settings: Settings,
+    /// The threads that serve the connections.
+    pub(crate) loops: Option<Loops>,
     /// Maximum number of connections.
     max: AtomicUsize,
     /// A spare descriptor. It is closed to accept and refuse a connection when the process has run out of descriptors.
@@ -119,6 +122,7 @@ impl Clients {
             now_ms: 0.into(),
             next_id: 1.into(),
             settings,
+            loops: None,
             max: max.into(),
             spare: Mutex::default(),
             secret,
@@ -141,6 +145,17 @@ impl Clients {
             encodings: Encodings::default(),
             pause: Arc::default(),
         }
+    }
+
+    /// Serves the connections on these threads, instead of the runtime that accepts them.
+    #[must_use]
+    pub fn on(self, loops: Loops) -> Self {
+        Self { loops: Some(loops), ..self }
+    }
+
+    /// The runtime of a connection's task.
+    pub(crate) fn runtime_of(&self, client: &Client) -> Handle {
+        self.loops.as_ref().map_or_else(Handle::current, |loops| loops.of(client.id).clone())
     }
 
     /// Changes the maximum number of connections.

@@ -35,9 +35,14 @@ impl Clients {
     /// Completes the handshake of a new connection, which the current role of the server then serves.
     pub fn shake_hands(self: &Arc<Self>, client: Arc<Client>, stream: TcpStream, tls: &Arc<Tls>) {
         let (clients, tls) = (Arc::clone(self), Arc::clone(tls));
-        tokio::spawn(async move {
+        let stream = stream.into_std();
+        self.runtime_of(&client).spawn(async move {
             client.register_waker().await;
-            match within_its_time(&client, handshake(stream, &tls)).await {
+            let shaken = match stream.and_then(TcpStream::from_std) {
+                Ok(stream) => within_its_time(&client, handshake(stream, &tls)).await,
+                Err(error) => Err(Refusal::Failed(error)),
+            };
+            match shaken {
                 Ok(stream) => {
                     client.trusted.store(clients.secret.is_none(), Ordering::Relaxed);
                     clients.transfer(Transfer::new(client, stream));

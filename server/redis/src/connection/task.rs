@@ -16,7 +16,7 @@ use crate::connection::clients::{Clients, Transfer};
 use crate::connection::outbox::Outbox;
 use crate::connection::stage::{Ending, Stage};
 use crate::host::LoadingHost;
-use crate::lanes::{Lane, Permit};
+use crate::lanes::{self, Lane, Permit};
 use crate::server::Server;
 use bytes::BytesMut;
 use slotcask_net::Stream;
@@ -139,17 +139,22 @@ impl Server {
 /// Serves a client on a new task, until either side closes the connection or the next stage takes it over.
 pub fn spawn(stage: &Arc<Stage>, backing: Backing, transfer: Transfer) {
     stage.add();
-    tokio::spawn(serve(Arc::clone(stage), backing, transfer));
+    let runtime = stage.clients.runtime_of(&transfer.client);
+    runtime.spawn(serve(Arc::clone(stage), backing, transfer));
 }
 
 async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
     let Transfer { client, stream, input, unsent, mut session } = transfer;
+    let Ok(stream) = stream.settle() else {
+        stage.clients.remove(&client);
+        return stage.remove(1);
+    };
     session.expects_short_scripts = true;
     client.register_waker().await;
     let clients = Arc::clone(&stage.clients);
     let mut replies = Replies::new(clients.settings.answer_max).within(&clients.buffers);
     replies.resp3 = client.resp3.load(Ordering::Relaxed);
-    let mut connection = Connection {
+    let mut connection = Box::new(Connection {
         backing,
         stage,
         clients,
@@ -175,10 +180,22 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
         large_answer: 0,
         room: None,
         overdraft: None,
-    };
+    });
     connection.outbox.push(unsent);
-    // After an error, the client has already been sent the reason if that was possible.
-    let is_there = connection.run().await.is_ok();
+    let is_there = loop {
+        match connection.run().await {
+            Ok(Some((lane, permit))) => {
+                let answer = move || {
+                    connection.flow = connection.answer(Some(lane));
+                    drop(permit);
+                    connection
+                };
+                connection = lanes::run_apart(answer).await;
+            }
+            // After an error, the client has already been sent the reason if that was possible.
+            ended => break ended.is_ok(),
+        }
+    };
     connection.leave(is_there).await;
 }
 
@@ -201,14 +218,15 @@ impl Connection {
         stage.remove(1);
     }
 
-    async fn run(&mut self) -> Result<(), Gone> {
+    /// Serves the client until the connection ends, or until its next commands need a thread of this lane.
+    async fn run(&mut self) -> Result<Option<(Lane, Permit)>, Gone> {
         self.client.wake_up().await;
         loop {
             match self.flow {
                 Flow::Run if self.has_room() => self.flow = self.answer(None),
                 Flow::Enter(lane) if self.permit.is_none() && self.has_room() => {
                     match self.stage.lanes.try_enter(lane) {
-                        Some(permit) => self.enter(lane, permit),
+                        Some(permit) => return self.send().map(|()| Some((lane, permit))),
                         None => self.permit = Some(self.stage.lanes.enter(lane, &self.stage.drain)),
                     }
                 }
@@ -231,11 +249,13 @@ impl Connection {
             {
                 self.flow = self.flow_after_input();
             }
-            if matches!(self.flow, Flow::Close | Flow::Leave)
-                && self.outbox.is_empty()
-                && self.stream.is_flushed()
-            {
-                return Ok(());
+            if matches!(self.flow, Flow::Close | Flow::Leave) {
+                self.stream.prepare_close();
+                // This begins the timeout for the answers in the stream's buffer.
+                self.send()?;
+                if self.outbox.is_empty() && self.stream.is_flushed() {
+                    return Ok(None);
+                }
             }
             self.mark();
             let event = poll_fn(|context| self.poll(context)).await;
@@ -252,14 +272,14 @@ impl Connection {
                         self.flow = Flow::Run;
                     }
                 }
-                Event::Entered(lane, Some(permit)) => self.enter(lane, permit),
+                Event::Entered(lane, Some(permit)) => return Ok(Some((lane, permit))),
                 Event::Entered(_, None) => match self.flow_after_input() {
                     Flow::Leave => self.flow = Flow::Leave,
                     _ => self.refuse(NOT_RUN),
                 },
                 Event::Room(overdraft) => self.overdraft = overdraft,
                 Event::Stalled => self.is_stalled = true,
-                Event::Left => return Ok(()),
+                Event::Left => return Ok(None),
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::connection::loading;
 use crate::connection::outbox::{Batch, Claim};
 use crate::keyspace::Touched;
 use crate::keyspace::view::{Evaluation, View};
-use crate::lanes::{self, Lane, Permit};
+use crate::lanes::Lane;
 use crate::stats::counters::Tally;
 use bytes::Buf;
 use slotcask_resp::{KEPT, Next, RequestLimits};
@@ -22,12 +22,6 @@ use std::time::Instant;
 const LARGE: usize = 16 << 10;
 
 impl Connection {
-    /// Runs commands on a thread that may block. The runtime moves this thread's other tasks to another thread.
-    pub(super) fn enter(&mut self, lane: Lane, permit: Permit) {
-        self.flow = lanes::run(|| self.answer(Some(lane)));
-        drop(permit);
-    }
-
     /// Returns whether there may be a command to run.
     pub(super) fn may_run(&self) -> bool {
         match self.flow {

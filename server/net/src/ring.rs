@@ -1,0 +1,375 @@
+//! Sockets on io_uring: one system call sends and receives for all connections of a thread.
+//!
+//! Connections only change their [`Slot`], and list it as due. The thread's driver task runs after them, submits the
+//! operations of these slots, and wakes the connections with results. The kernel reads and writes only buffers of slots. A
+//! slot lives until its operations have ended, so a connection can be dropped at any time.
+
+#![expect(unsafe_code, reason = "the kernel uses buffers after the call that submits them")]
+
+use io_uring::{EnterFlags, IoUring, opcode, squeue, types};
+use parking_lot::Mutex;
+use rustix::event::{EventfdFlags, eventfd};
+use rustix::net::SendFlags;
+use std::cell::OnceCell;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use tokio::io::unix::AsyncFd;
+use tokio::io::{Interest, ReadBuf};
+
+/// Number of operations that one system call submits.
+const ENTRIES: u32 = 256;
+
+/// Bytes of a connection's buffer for input, and at most of its buffer for output. Longer data goes directly to the socket.
+const BUFFER: usize = 8 << 10;
+
+/// `IORING_RECVSEND_POLL_FIRST`: a client rarely sends before it has its answer, so do not try to receive at once.
+const POLL_FIRST: u16 = 1;
+
+/// The kinds of operations, in the lowest bits of their tags.
+const RECEIVE: u64 = 0;
+const SEND: u64 = 1;
+const CANCEL: u64 = 2;
+
+thread_local! {
+    static RING: OnceCell<Arc<Ring>> = const { OnceCell::new() };
+}
+
+/// The connections of a thread.
+#[derive(Debug, Default)]
+pub struct Ring(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    slots: Vec<Option<Slot>>,
+    free: Vec<usize>,
+    /// Slots that may need an operation.
+    due: Vec<usize>,
+    driver: Option<Waker>,
+}
+
+/// The state of a connection.
+#[derive(Debug)]
+struct Slot {
+    socket: Arc<TcpStream>,
+    /// The kernel writes to its spare capacity while `is_receiving` is set. Otherwise its bytes from `read` on are unread.
+    input: Vec<u8>,
+    read: usize,
+    wants_input: bool,
+    is_receiving: bool,
+    /// The client has closed its side.
+    has_ended: bool,
+    /// The kernel reads these bytes while `is_sending` is set.
+    output: Vec<u8>,
+    /// Bytes that follow `output`.
+    waiting: Vec<u8>,
+    is_sending: bool,
+    /// The code of the socket's error.
+    error: Option<i32>,
+    /// The stream was dropped.
+    is_dropped: bool,
+    waker: Option<Waker>,
+    /// The task waits for room or for a flush.
+    awaits_send: bool,
+}
+
+impl Slot {
+    fn check(&self) -> io::Result<()> {
+        self.error.map_or(Ok(()), |code| Err(io::Error::from_raw_os_error(code)))
+    }
+
+    fn unsent(&self) -> usize {
+        self.output.len() + self.waiting.len()
+    }
+
+    fn wake_with(&mut self, context: &Context<'_>) {
+        match &mut self.waker {
+            Some(waker) => waker.clone_from(context.waker()),
+            none => *none = Some(context.waker().clone()),
+        }
+    }
+
+    /// Adds the operations that this slot needs.
+    fn operations(&mut self, at: usize, entries: &mut Vec<squeue::Entry>) {
+        let (socket, tag) = (types::Fd(self.socket.as_raw_fd()), |kind| (at as u64) << 2 | kind);
+        if self.is_dropped {
+            for (_, kind) in [(self.is_receiving, RECEIVE), (self.is_sending, SEND)].iter().filter(|it| it.0) {
+                entries.push(opcode::AsyncCancel::new(tag(*kind)).build().user_data(CANCEL));
+            }
+            return;
+        }
+        if !self.is_sending && self.unsent() > 0 && self.error.is_none() {
+            self.output.append(&mut self.waiting);
+            let send = opcode::Send::new(socket, self.output.as_ptr(), self.output.len() as u32);
+            entries.push(send.flags(SendFlags::NOSIGNAL.bits() as i32).build().user_data(tag(SEND)));
+            self.is_sending = true;
+        }
+        if std::mem::take(&mut self.wants_input) && !self.is_receiving && self.input.is_empty() {
+            self.input.reserve_exact(BUFFER);
+            let receive = opcode::Recv::new(socket, self.input.as_mut_ptr(), BUFFER as u32);
+            entries.push(receive.ioprio(POLL_FIRST).build().user_data(tag(RECEIVE)));
+            self.is_receiving = true;
+        }
+    }
+
+    /// Notes the result of an operation. Returns whether the slot needs another one.
+    fn complete(&mut self, kind: u64, result: i32) -> bool {
+        let len = usize::try_from(result).ok();
+        let is_repeated = len.is_none() && is_transient(&io::Error::from_raw_os_error(-result));
+        self.error = self.error.or((len.is_none() && !is_repeated).then_some(-result));
+        if kind == SEND {
+            self.is_sending = false;
+            self.output.drain(..len.unwrap_or(0));
+        } else {
+            (self.is_receiving, self.wants_input, self.has_ended) = (false, is_repeated, len == Some(0));
+            // SAFETY: the kernel has written this many bytes, and at most `BUFFER`, to the start of the empty vector.
+            unsafe { self.input.set_len(len.unwrap_or(0)) };
+        }
+        if kind == RECEIVE || self.error.is_some() || std::mem::take(&mut self.awaits_send) {
+            self.waker.iter().for_each(Waker::wake_by_ref);
+        }
+        !self.is_dropped && (self.wants_input || self.unsent() > 0)
+    }
+}
+
+fn is_transient(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}
+
+impl State {
+    fn slot(&mut self, at: usize) -> &mut Slot {
+        self.slots[at].as_mut().expect("a slot outlives its stream and its operations")
+    }
+
+    fn set_due(&mut self, at: usize) {
+        self.due.push(at);
+        self.driver.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// Frees the slot of a dropped stream once the kernel has ended its operations.
+    fn free_if_over(&mut self, at: usize) {
+        if self.slots[at].take_if(|it| it.is_dropped && !it.is_receiving && !it.is_sending).is_some() {
+            self.free.push(at);
+        }
+    }
+}
+
+impl Ring {
+    /// Starts the driver of this thread, which must run a runtime with one thread until the process ends.
+    pub(crate) fn start() -> io::Result<()> {
+        let mut builder = IoUring::builder();
+        builder.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag().setup_submit_all();
+        let uring = builder.setup_cqsize(16 * ENTRIES).build(ENTRIES)?;
+        let bell = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        uring.submitter().register_eventfd(bell.as_raw_fd())?;
+        let bell = AsyncFd::with_interest(bell, Interest::READABLE)?;
+        let ring = RING.with(|ring| Arc::clone(ring.get_or_init(Arc::default)));
+        // The driver must not end while the kernel uses buffers, so its state is never freed.
+        tokio::spawn(Box::leak(Box::new(ring)).drive(Box::leak(Box::new(uring)), bell));
+        Ok(())
+    }
+
+    async fn drive(&self, uring: &mut IoUring, bell: AsyncFd<OwnedFd>) {
+        let (mut entries, mut due) = (Vec::new(), Vec::new());
+        loop {
+            poll_fn(|context| {
+                // Each signal wakes the task again, even if the counter is never read.
+                while let Poll::Ready(Ok(mut ready)) = bell.poll_read_ready(context) {
+                    ready.clear_ready();
+                }
+                let has_results = uring.submission().taskrun() || uring.submission().cq_overflow();
+                let mut state = self.0.lock();
+                if has_results || !state.due.is_empty() || !uring.completion().is_empty() {
+                    return Poll::Ready(());
+                }
+                state.driver = Some(context.waker().clone());
+                Poll::Pending
+            })
+            .await;
+            let mut state = self.0.lock();
+            std::mem::swap(&mut state.due, &mut due);
+            for at in due.drain(..) {
+                state.slots[at].iter_mut().for_each(|slot| slot.operations(at, &mut entries));
+                state.free_if_over(at);
+            }
+            // Results of this call need no signal. The flags that are read above show those that arrive meanwhile.
+            uring.completion().disable_eventfd();
+            let mut left = &entries[..];
+            loop {
+                let mut queue = uring.submission();
+                let (now, later) = left.split_at(left.len().min(queue.capacity() - queue.len()));
+                // SAFETY: each entry points into a buffer of a slot. Until its result arrives, the flags of the slot keep
+                // the slot, its socket and that buffer unchanged.
+                unsafe { queue.push_multiple(now) }.expect("the queue has room");
+                let count = queue.len() as u32;
+                drop(queue);
+                // SAFETY: the call has no further arguments. After an error, the entries stay queued for the next call.
+                let _ = unsafe { uring.submitter().enter::<()>(count, 0, EnterFlags::GETEVENTS.bits(), None) };
+                for result in uring.completion().filter(|result| result.user_data() != CANCEL) {
+                    let at = (result.user_data() >> 2) as usize;
+                    if state.slot(at).complete(result.user_data() & 3, result.result()) {
+                        state.due.push(at);
+                    }
+                    state.free_if_over(at);
+                }
+                left = later;
+                if left.is_empty() && uring.submission().is_empty() {
+                    break;
+                }
+            }
+            entries.clear();
+            uring.completion().enable_eventfd();
+            std::sync::atomic::fence(std::sync::atomic::Ordering::SeqCst);
+            drop(state);
+            after_others().await;
+        }
+    }
+}
+
+/// Lets the woken tasks run first. Unlike `yield_now`, it does not make the runtime look for ready sockets.
+async fn after_others() {
+    let mut has_waited = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// A connection on the ring of a thread. Like a socket, it accepts some bytes before it has sent the earlier ones.
+#[derive(Debug)]
+pub struct RingStream {
+    ring: Arc<Ring>,
+    at: usize,
+    socket: Arc<TcpStream>,
+    /// The last input filled its buffer, so more is probably waiting.
+    has_more: bool,
+    /// [`RingStream::is_flushed`] waits for the kernel.
+    pub(crate) is_closing: bool,
+}
+
+impl RingStream {
+    /// Adds a socket that does not block to this thread's ring. Returns the socket if the thread has none.
+    pub(crate) fn new(socket: TcpStream) -> Result<Self, TcpStream> {
+        let Some(ring) = RING.with(|ring| ring.get().cloned()) else { return Err(socket) };
+        let socket = Arc::new(socket);
+        let slot = Slot {
+            socket: Arc::clone(&socket),
+            input: Vec::new(),
+            read: 0,
+            wants_input: false,
+            is_receiving: false,
+            has_ended: false,
+            output: Vec::new(),
+            waiting: Vec::new(),
+            is_sending: false,
+            error: None,
+            is_dropped: false,
+            waker: None,
+            awaits_send: false,
+        };
+        let mut state = ring.0.lock();
+        let at = state.free.pop().unwrap_or(state.slots.len());
+        if at == state.slots.len() {
+            state.slots.push(None);
+        }
+        state.slots[at] = Some(slot);
+        drop(state);
+        Ok(Self { ring, at, socket, has_more: false, is_closing: false })
+    }
+
+    pub(crate) fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+
+    pub(crate) fn poll_read(&mut self, context: &Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.ring.0.lock();
+        let slot = state.slot(self.at);
+        if !slot.is_receiving && !slot.input.is_empty() {
+            let len = buffer.remaining().min(slot.input.len() - slot.read);
+            buffer.put_slice(&slot.input[slot.read..][..len]);
+            (slot.read, self.has_more) = (slot.read + len, slot.input.len() == BUFFER);
+            if slot.read == slot.input.len() {
+                slot.input.clear();
+                slot.read = 0;
+            }
+            return Poll::Ready(Ok(()));
+        }
+        if slot.has_ended || slot.error.is_some() {
+            return Poll::Ready(slot.check());
+        }
+        if std::mem::take(&mut self.has_more) && !slot.is_receiving {
+            let room = buffer.remaining().min(32 * BUFFER);
+            match (&*self.socket).read(buffer.initialize_unfilled_to(room)) {
+                Err(error) if is_transient(&error) => {}
+                read => {
+                    self.has_more = read.as_ref().is_ok_and(|len| *len == room);
+                    return Poll::Ready(read.map(|len| buffer.advance(len)));
+                }
+            }
+        }
+        slot.wake_with(context);
+        if !slot.is_receiving && !std::mem::replace(&mut slot.wants_input, true) {
+            state.set_due(self.at);
+        }
+        Poll::Pending
+    }
+
+    /// Accepts a part of `bytes`. If there are none, fails with `WouldBlock` until all earlier ones are sent.
+    pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        let mut state = self.ring.0.lock();
+        let slot = state.slot(self.at);
+        slot.check()?;
+        if slot.unsent() > 0 && (bytes.is_empty() || slot.unsent() + bytes.len() > BUFFER) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        if bytes.len() > BUFFER {
+            match (&*self.socket).write(bytes) {
+                // Sending the first bytes through the ring waits for room.
+                Err(error) if is_transient(&error) => {}
+                written => return written,
+            }
+        }
+        let len = bytes.len().min(BUFFER);
+        let buffer = if slot.is_sending || !slot.waiting.is_empty() { &mut slot.waiting } else { &mut slot.output };
+        buffer.extend_from_slice(&bytes[..len]);
+        state.set_due(self.at);
+        Ok(len)
+    }
+
+    /// Completes when all accepted bytes are sent.
+    pub(crate) fn poll_write_ready(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.ring.0.lock();
+        let slot = state.slot(self.at);
+        if slot.unsent() == 0 || slot.error.is_some() {
+            return Poll::Ready(slot.check());
+        }
+        slot.wake_with(context);
+        slot.awaits_send = true;
+        Poll::Pending
+    }
+
+    pub(crate) fn is_flushed(&self) -> bool {
+        !self.is_closing || self.ring.0.lock().slot(self.at).unsent() == 0
+    }
+
+    /// Returns whether the client has sent bytes that were not read.
+    pub(crate) fn has_input(&self) -> bool {
+        let has_received = |slot: &mut Slot| !slot.is_receiving && !slot.input.is_empty();
+        has_received(self.ring.0.lock().slot(self.at)) || matches!(self.socket.peek(&mut [0]), Ok(1..))
+    }
+}
+
+impl Drop for RingStream {
+    fn drop(&mut self) {
+        let mut state = self.ring.0.lock();
+        state.slot(self.at).is_dropped = true;
+        state.set_due(self.at);
+    }
+}
