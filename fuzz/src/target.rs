@@ -291,6 +291,7 @@ pub const TARGETS: &[Target] = &[
     listed!("redis_stream", rdb::commands),
     listed!("stored_value", server::stored_value),
     listed!("hyperloglog", server::hyperloglog),
+    listed!("collection", slotcask_collections::fuzzing::collection),
     listed!("forwarded", server::forwarded),
     listed!("inspected", server::inspected),
     listed!("cjson", lua::cjson),

@@ -93,7 +93,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .transpose()?;
     let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
     // One core stays free for syncs, merges and the kernel.
-    let threads = args.threads.map_or(available_parallelism().map_or(1, usize::from) - 1, usize::from);
+    let threads =
+        args.threads.map_or(available_parallelism().map_or(1, usize::from) - 1, usize::from);
     let loops = Loops::start(threads, !args.no_io_uring).map_err(no_threads)?;
     let settings = ports::settings(args, &listeners);
     let clients = Arc::new(Clients::new(settings, secret.clone(), clients_max()).on(loops));

@@ -1,5 +1,6 @@
 //! The fuzz target: damages a stored collection, and then reads and changes it.
 
+use crate::stream::{BlockLimits, Id, Keep, Pending, Stream};
 use crate::{Collection, End, Hash, Kind, List, LongString, Memory, Result, SortedSet, Source};
 use std::rc::Rc;
 
@@ -56,7 +57,30 @@ pub fn collection(data: &[u8]) -> bool {
             string.write(at * 3000, &word(at))?;
             string.read(at * 2000..at * 2000 + 9000).map(drop)
         }),
-        @STREAM@
+        Kind::Stream => run(len, damage, |stream: &mut Stream, at| {
+            let id = |ms: usize| Id { ms: ms as u64 + 1, sequence: 0 };
+            stream.append(
+                id(2 * at),
+                [&b"field"[..], &word(at)],
+                BlockLimits { entries: 9, size: 0 },
+            )?;
+            stream.delete(id(at))?;
+            stream.trim_blocks(Keep::Newest(100), 1000)?;
+            stream.create_group(&word(at % 4), Id::MIN, None)?;
+            let Some(group) = stream.group(&word(at % 4))? else { return Ok(()) };
+            stream.create_consumer(&group, &word(at % 9), 0, None)?;
+            for consumer in stream.consumers(&group)?.into_iter().take(1) {
+                let pending = Pending {
+                    id: id(at),
+                    consumer: consumer.number(),
+                    delivered_at: 0,
+                    deliveries: 1,
+                };
+                stream.put_pending(&group, &pending)?;
+            }
+            stream.remove_pending(&group, id(at / 3))?;
+            stream.visit(0..at, false, |_, mut words| words.all(|word| !word.is_empty()))
+        }),
     }
 }
 

@@ -20,6 +20,7 @@ mod buckets;
 mod collection;
 pub mod encoding;
 mod error;
+pub mod fuzzing;
 pub mod geo;
 mod hash;
 pub mod hyperloglog;

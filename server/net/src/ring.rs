@@ -96,7 +96,9 @@ impl Slot {
     fn operations(&mut self, at: usize, entries: &mut Vec<squeue::Entry>) {
         let (socket, tag) = (types::Fd(self.socket.as_raw_fd()), |kind| (at as u64) << 2 | kind);
         if self.is_dropped {
-            for (_, kind) in [(self.is_receiving, RECEIVE), (self.is_sending, SEND)].iter().filter(|it| it.0) {
+            for (_, kind) in
+                [(self.is_receiving, RECEIVE), (self.is_sending, SEND)].iter().filter(|it| it.0)
+            {
                 entries.push(opcode::AsyncCancel::new(tag(*kind)).build().user_data(CANCEL));
             }
             return;
@@ -104,7 +106,8 @@ impl Slot {
         if !self.is_sending && self.unsent() > 0 && self.error.is_none() {
             self.output.append(&mut self.waiting);
             let send = opcode::Send::new(socket, self.output.as_ptr(), self.output.len() as u32);
-            entries.push(send.flags(SendFlags::NOSIGNAL.bits() as i32).build().user_data(tag(SEND)));
+            entries
+                .push(send.flags(SendFlags::NOSIGNAL.bits() as i32).build().user_data(tag(SEND)));
             self.is_sending = true;
         }
         if std::mem::take(&mut self.wants_input) && !self.is_receiving && self.input.is_empty() {
@@ -124,7 +127,8 @@ impl Slot {
             self.is_sending = false;
             self.output.drain(..len.unwrap_or(0));
         } else {
-            (self.is_receiving, self.wants_input, self.has_ended) = (false, is_repeated, len == Some(0));
+            (self.is_receiving, self.wants_input, self.has_ended) =
+                (false, is_repeated, len == Some(0));
             // SAFETY: the kernel has written this many bytes, and at most `BUFFER`, to the start of the empty vector.
             unsafe { self.input.set_len(len.unwrap_or(0)) };
         }
@@ -151,7 +155,10 @@ impl State {
 
     /// Frees the slot of a dropped stream once the kernel has ended its operations.
     fn free_if_over(&mut self, at: usize) {
-        if self.slots[at].take_if(|it| it.is_dropped && !it.is_receiving && !it.is_sending).is_some() {
+        if self.slots[at]
+            .take_if(|it| it.is_dropped && !it.is_receiving && !it.is_sending)
+            .is_some()
+        {
             self.free.push(at);
         }
     }
@@ -165,7 +172,8 @@ impl Ring {
         let uring = builder.setup_cqsize(16 * ENTRIES).build(ENTRIES)?;
         let bell = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         uring.submitter().register_eventfd(bell.as_raw_fd())?;
-        let bell = AsyncFd::with_interest(bell, Interest::READABLE)?;
+        // SAFETY: the `AsyncFd` owns the descriptor, and nothing replaces it.
+        let bell = unsafe { AsyncFd::register_with_interest(bell, Interest::READABLE) }?;
         let ring = RING.with(|ring| Arc::clone(ring.get_or_init(Arc::default)));
         // The driver must not end while the kernel uses buffers, so its state is never freed.
         tokio::spawn(Box::leak(Box::new(ring)).drive(Box::leak(Box::new(uring)), bell));
@@ -173,7 +181,7 @@ impl Ring {
     }
 
     async fn drive(&self, uring: &mut IoUring, bell: AsyncFd<OwnedFd>) {
-        let (mut entries, mut due) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
         loop {
             poll_fn(|context| {
                 // Each signal wakes the task again, even if the counter is never read.
@@ -189,43 +197,50 @@ impl Ring {
                 Poll::Pending
             })
             .await;
-            let mut state = self.0.lock();
-            std::mem::swap(&mut state.due, &mut due);
-            for at in due.drain(..) {
-                state.slots[at].iter_mut().for_each(|slot| slot.operations(at, &mut entries));
-                state.free_if_over(at);
-            }
-            // Results of this call need no signal. The flags that are read above show those that arrive meanwhile.
-            uring.completion().disable_eventfd();
-            let mut left = &entries[..];
-            loop {
-                let mut queue = uring.submission();
-                let (now, later) = left.split_at(left.len().min(queue.capacity() - queue.len()));
-                // SAFETY: each entry points into a buffer of a slot. Until its result arrives, the flags of the slot keep
-                // the slot, its socket and that buffer unchanged.
-                unsafe { queue.push_multiple(now) }.expect("the queue has room");
-                let count = queue.len() as u32;
-                drop(queue);
-                // SAFETY: the call has no further arguments. After an error, the entries stay queued for the next call.
-                let _ = unsafe { uring.submitter().enter::<()>(count, 0, EnterFlags::GETEVENTS.bits(), None) };
-                for result in uring.completion().filter(|result| result.user_data() != CANCEL) {
-                    let at = (result.user_data() >> 2) as usize;
-                    if state.slot(at).complete(result.user_data() & 3, result.result()) {
-                        state.due.push(at);
-                    }
-                    state.free_if_over(at);
-                }
-                left = later;
-                if left.is_empty() && uring.submission().is_empty() {
-                    break;
-                }
-            }
-            entries.clear();
-            uring.completion().enable_eventfd();
-            std::sync::atomic::fence(std::sync::atomic::Ordering::SeqCst);
-            drop(state);
+            self.turn(uring, &mut entries);
             after_others().await;
         }
+    }
+
+    /// Submits the operations of the due slots, and handles all results. `entries` is a spare buffer.
+    fn turn(&self, uring: &mut IoUring, entries: &mut Vec<squeue::Entry>) {
+        let mut state = self.0.lock();
+        for index in 0..state.due.len() {
+            let at = state.due[index];
+            state.slots[at].iter_mut().for_each(|slot| slot.operations(at, entries));
+            state.free_if_over(at);
+        }
+        state.due.clear();
+        // Results of this call need no signal. The flags that are read above show those that arrive meanwhile.
+        uring.completion().disable_eventfd();
+        let mut left = &entries[..];
+        loop {
+            let mut queue = uring.submission();
+            let (now, later) = left.split_at(left.len().min(queue.capacity() - queue.len()));
+            // SAFETY: each entry points into a buffer of a slot. Until its result arrives, the flags of the slot keep
+            // the slot, its socket and that buffer unchanged.
+            unsafe { queue.push_multiple(now) }.expect("the queue has room");
+            let count = queue.len() as u32;
+            drop(queue);
+            // SAFETY: the call has no further arguments. After an error, the entries stay queued for the next call.
+            let _ = unsafe {
+                uring.submitter().enter::<()>(count, 0, EnterFlags::GETEVENTS.bits(), None)
+            };
+            for result in uring.completion().filter(|result| result.user_data() != CANCEL) {
+                let at = (result.user_data() >> 2) as usize;
+                if state.slot(at).complete(result.user_data() & 3, result.result()) {
+                    state.due.push(at);
+                }
+                state.free_if_over(at);
+            }
+            left = later;
+            if left.is_empty() && uring.submission().is_empty() {
+                break;
+            }
+        }
+        entries.clear();
+        uring.completion().enable_eventfd();
+        std::sync::atomic::fence(std::sync::atomic::Ordering::SeqCst);
     }
 }
 
@@ -288,7 +303,11 @@ impl RingStream {
         &self.socket
     }
 
-    pub(crate) fn poll_read(&mut self, context: &Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_read(
+        &mut self,
+        context: &Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let mut state = self.ring.0.lock();
         let slot = state.slot(self.at);
         if !slot.is_receiving && !slot.input.is_empty() {
@@ -337,7 +356,11 @@ impl RingStream {
             }
         }
         let len = bytes.len().min(BUFFER);
-        let buffer = if slot.is_sending || !slot.waiting.is_empty() { &mut slot.waiting } else { &mut slot.output };
+        let buffer = if slot.is_sending || !slot.waiting.is_empty() {
+            &mut slot.waiting
+        } else {
+            &mut slot.output
+        };
         buffer.extend_from_slice(&bytes[..len]);
         state.set_due(self.at);
         Ok(len)
@@ -362,7 +385,8 @@ impl RingStream {
     /// Returns whether the client has sent bytes that were not read.
     pub(crate) fn has_input(&self) -> bool {
         let has_received = |slot: &mut Slot| !slot.is_receiving && !slot.input.is_empty();
-        has_received(self.ring.0.lock().slot(self.at)) || matches!(self.socket.peek(&mut [0]), Ok(1..))
+        has_received(self.ring.0.lock().slot(self.at))
+            || matches!(self.socket.peek(&mut [0]), Ok(1..))
     }
 }
 

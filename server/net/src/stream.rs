@@ -95,7 +95,9 @@ impl Stream {
         };
         let mut bytes = [0; 4096];
         let socket = match &stream {
-            Self::Plain(socket) if matches!(socket.try_read(&mut bytes), Ok(1..)) => SockRef::from(socket),
+            Self::Plain(socket) if matches!(socket.try_read(&mut bytes), Ok(1..)) => {
+                SockRef::from(socket)
+            }
             Self::Ring(ring) if ring.has_input() => SockRef::from(ring.socket()),
             _ => return,
         };

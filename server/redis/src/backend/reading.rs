@@ -95,7 +95,7 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &Bytes) -> Result<A
     let (own, request) = (Arc::clone(server), request.clone());
     let mut replies = Replies::new(ANSWER_MAX);
     replies.resp3 = head.resp3;
-    let attempt = match (&head.kind, commands.iter(request).next()) {
+    let attempt = match (&head.kind, commands.iter(&request).next()) {
         (Kind::Attempt(asking), Some(arguments)) => Attempt::asked(*asking, None, arguments),
         _ => None,
     };
@@ -111,9 +111,10 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &Bytes) -> Result<A
             None => run.go_on(&reading),
             Some(lane) => {
                 let permit = server.stage.lanes.enter(lane, &server.stage.drain).await;
-                let _permit = permit.ok_or_else(|| unable("it stops"))?;
+                let permit = permit.ok_or_else(|| unable("it stops"))?;
                 let need;
-                (need, run, reading) = lanes::run_apart(move || (run.go_on(&reading), run, reading)).await;
+                (need, run, reading, _) =
+                    lanes::run_apart(move || (run.go_on(&reading), run, reading, permit)).await;
                 need
             }
         };
