@@ -9,7 +9,7 @@ fn version_3_has_maps_and_its_own_nothing() {
     let mut client = server.client();
     let hello = client.ask("HELLO 3 SETNAME me");
     assert!(hello.starts_with('{') && hello.contains("'proto' :3"), "{hello}");
-    assert_eq!(client.ask("CONFIG GET databases"), "{'databases' '1'}");
+    assert_eq!(client.ask("CONFIG GET databases"), "{'databases' '16'}");
     assert_eq!(client.ask("GET none"), "nil");
     let list = client.ask("CLIENT LIST");
     assert!(list.contains("name=me") && list.contains("resp=3"), "{list}");
