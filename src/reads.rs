@@ -3,11 +3,11 @@
 use crate::cask::{CaskRoute, CaskTable};
 use crate::table::Table;
 use crate::view::TableView;
-use slotcask_cask::Location;
+use slotcask_cask::{CacheKey, Location};
 use slotcask_format::mutants;
 use slotcask_log::Guard;
 use slotcask_shard::scan::{Cursor, Source};
-use slotcask_shard::{KeySpan, ReadSet, Result, ShardState};
+use slotcask_shard::{Error, KeySpan, ReadSet, Result, ShardState};
 
 /// A read to compare at the commit.
 #[derive(Debug)]
@@ -144,6 +144,37 @@ impl CaskTable {
             expires_ms: deadline_ms,
             read: Read(What::Record { table: self.clone(), route, at, deadline_ms }),
         })
+    }
+}
+
+impl CaskTable {
+    /// As [`CaskTable::see`], but returns [`Error::WouldBlock`] instead of reading the disk.
+    pub(crate) fn see_cached<T>(
+        &self,
+        key: &[u8],
+        mut f: impl FnMut(&[u8]) -> T,
+    ) -> Result<Seen<T>> {
+        let route = self.route(key);
+        let keydir = self.keydir(route.shard);
+        if keydir.ordered().is_some() {
+            self.get_cached_with(key, |_| ())?.ok_or(Error::WouldBlock)?;
+            return self.see(key, f);
+        }
+        self.check_readable()?;
+        let (at, mut found) = (keydir.get(route.hash), None);
+        if let Some(at) = at {
+            let cache_key = CacheKey::new(self.shared.id, route.hash);
+            let cached = self.store.shelves[route.shard].in_memory(cache_key, at, |record| {
+                let is_visible =
+                    self.is_of(route, key, at, record)? && self.is_live(record.deadline_ms());
+                Ok::<_, Error>(is_visible.then(|| (f(record.value()), record.deadline_ms())))
+            });
+            found = cached.ok_or(Error::WouldBlock)??;
+            keydir.note_read(route.hash);
+        }
+        let (value, deadline_ms) = found.map_or((None, None), |(value, at)| (Some(value), at));
+        let read = Read(What::Record { table: self.clone(), route, at, deadline_ms });
+        Ok(Seen { value, expires_ms: deadline_ms, read })
     }
 }
 

@@ -12,7 +12,6 @@ use crate::expiry::Expiry;
 use crate::options::{Durability, WriteOptions};
 use crate::reads::Read;
 use crate::reentry::{Closure, ReentryGuard};
-use crate::snapshot::Snapshot;
 use crate::store::Store;
 use conflicts::Conflicts;
 use slotcask_format::mutants;
@@ -34,8 +33,7 @@ pub struct TransactionBackend {
     options: WriteOptions,
     /// The time by which all reads judge expiry, in milliseconds since 1970; `None` until it is needed.
     now_ms: Option<u64>,
-    /// The state at which cask tables are read, if it is not the current one.
-    snapshot: Option<Snapshot>,
+    reading: reads::Reading,
     /// The runs of deleted and expired keys that ranges have stepped over, by table.
     skipped: BTreeMap<u32, KeySpans>,
     /// The last key that was read has no value.
@@ -190,7 +188,7 @@ impl Store {
             batch: self.batch().of_transaction(options),
             options: *options,
             now_ms: None,
-            snapshot: None,
+            reading: reads::Reading::default(),
             skipped: BTreeMap::new(),
             found_nothing: false,
             conflicts: Conflicts::default(),

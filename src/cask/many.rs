@@ -20,6 +20,23 @@ struct Wanted {
 }
 
 impl CaskTable {
+    /// Prefetches the index entries of up to 16 keys into the processor's cache, and the records of those with a set flag. For
+    /// the server, which knows the next commands of a pipeline.
+    #[doc(hidden)]
+    pub fn prefetch_keys<'a>(&self, keys: impl Iterator<Item = (&'a [u8], bool)>) {
+        let mut reads = [None; 16];
+        for (read, (key, is_read)) in reads.iter_mut().zip(keys) {
+            let route = self.route(key);
+            self.prefetch(route);
+            *read = is_read.then_some(route);
+        }
+        for route in reads.into_iter().flatten() {
+            if let Some(at) = self.keydir(route.shard).get(route.hash) {
+                self.store.shelves[route.shard].prefetch(at);
+            }
+        }
+    }
+
     /// Returns the values of `keys` in the same order. Faster than single gets: records that lie near each other are
     /// read together.
     ///

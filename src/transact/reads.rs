@@ -6,59 +6,93 @@ use crate::cask::CaskTable;
 use crate::expiry::Expiry;
 use crate::options::{Expiration, WriteOptions};
 use crate::ordered::sources;
-use crate::reads::Read;
+use crate::reads::{Read, Seen};
+use crate::snapshot::Snapshot;
 use crate::table::Table;
-use crate::view::TableView;
+use slotcask_cask::KeyHash;
 use slotcask_format::LeaseId;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, Writes};
 
+/// The way in which a server's transaction reads cask tables.
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    /// The state that is read, if it is not the current one.
+    pub snapshot: Option<Snapshot>,
+    /// Reads fail with [`Error::WouldBlock`] instead of reading the disk.
+    pub is_cached_only: bool,
+    /// The last such read: its table, its key's hash, and the expiry time of its value if there is one.
+    last: Option<(u32, KeyHash, Option<Option<u64>>)>,
+}
+
 impl Table {
-    /// Fixed tables are always read in their current state.
-    const fn view_in(&self, _: &TransactionBackend) -> Option<TableView<CaskTable>> {
-        None
+    /// Reads a key for a transaction, without the transaction's writes.
+    fn see_in<T>(&self, _: &mut Reading, key: &[u8], f: impl FnMut(&[u8]) -> T) -> Result<Seen<T>> {
+        self.see(key, f)
+    }
+
+    /// The commit looks up the expiry times of fixed tables.
+    const fn kept_in(
+        &self,
+        _: &TransactionBackend,
+        _: &[u8],
+        _: &WriteOptions,
+    ) -> Result<Option<WriteOptions>> {
+        Ok(None)
     }
 }
 
 impl CaskTable {
-    /// The view through which a transaction reads this table, if it has a snapshot.
-    fn view_in(&self, backend: &TransactionBackend) -> Option<TableView<Self>> {
-        backend.snapshot.as_ref().map(|snapshot| self.at(snapshot))
-    }
-}
-
-impl TransactionBackend {
-    /// If a put keeps the expiry time of a value at the snapshot, returns options that state this time. The commit could
-    /// not look it up, because the store may have removed the value by then.
-    fn kept_at_snapshot(
+    /// Reads a key for a transaction, without the transaction's writes.
+    fn see_in<T>(
         &self,
-        view: impl FnOnce() -> Option<TableView<CaskTable>>,
+        reading: &mut Reading,
         key: &[u8],
-        options: Option<&WriteOptions>,
-    ) -> Result<Option<WriteOptions>> {
-        let keeping = options.filter(|options| options.keeps_ttl);
-        let Some((options, view)) = keeping.and_then(|it| Some((it, view()?))) else {
-            return Ok(None);
-        };
-        if self.batch.staged(&view.table.store, view.table.shared.id, key).is_some() {
-            return Ok(None);
+        f: impl FnMut(&[u8]) -> T,
+    ) -> Result<Seen<T>> {
+        match &reading.snapshot {
+            Some(snapshot) => {
+                if reading.is_cached_only {
+                    self.get_cached_with(key, |_| ())?.ok_or(Error::WouldBlock)?;
+                }
+                self.at(snapshot).see(key, f)
+            }
+            None if reading.is_cached_only => {
+                let seen = self.see_cached(key, f)?;
+                let left = seen.value.as_ref().map(|_| seen.expires_ms);
+                reading.last = Some((self.shared.id, self.route(key).hash, left));
+                Ok(seen)
+            }
+            None => self.see(key, f),
         }
-        view.table.check_key(key)?;
-        let seen = view.see(key, |_| ())?;
+    }
+
+    /// For a put that keeps an expiry time, returns options that state this time, if the transaction knows it. The commit
+    /// could not look up that of a snapshot, because the store may have removed the value by then.
+    fn kept_in(
+        &self,
+        backend: &TransactionBackend,
+        key: &[u8],
+        options: &WriteOptions,
+    ) -> Result<Option<WriteOptions>> {
+        let is_staged = || backend.batch.staged(&self.store, self.shared.id, key).is_some();
+        let left = match (&backend.reading.snapshot, backend.reading.last) {
+            (Some(snapshot), _) if !is_staged() => {
+                self.check_key(key)?;
+                let seen = self.at(snapshot).see(key, |_| ())?;
+                seen.value.map(|()| seen.expires_ms)
+            }
+            (None, Some((table, hash, left)))
+                if (table, hash) == (self.shared.id, self.route(key).hash) && !is_staged() =>
+            {
+                left
+            }
+            _ => return Ok(None),
+        };
         let end = |at| LeaseId::of_deadline(at).map_or(Expiration::At(at), Expiration::With);
-        let vanish = seen.value.map_or(options.vanish, |()| seen.expires_ms.map(end));
+        let vanish = left.map_or(options.vanish, |expires_ms| expires_ms.map(end));
         Ok(Some(WriteOptions { vanish, keeps_ttl: false, ..*options }))
     }
-}
-
-/// Reads a key of a table for a transaction, without the transaction's writes.
-macro_rules! see {
-    ($table:expr, $backend:expr, $key:expr, $f:expr) => {
-        match $table.view_in($backend) {
-            Some(view) => view.see($key, $f),
-            None => $table.see($key, $f),
-        }
-    };
 }
 
 macro_rules! transacted {
@@ -104,8 +138,9 @@ macro_rules! transacted {
             ) -> Result<(Option<Vec<u8>>, Read)> {
                 self.check_key(key)?;
                 backend.enter(|batch| batch.join(&self.store, self.route(key).shard))?;
-                let seen =
-                    backend.at_own_time(|backend| see!(self, backend, key, <[u8]>::to_vec))?;
+                let seen = backend.at_own_time(|backend| {
+                    self.see_in(&mut backend.reading, key, <[u8]>::to_vec)
+                })?;
                 backend.conflicts.note_expiry(seen.expires_ms);
                 backend.found_nothing = seen.value.is_none();
                 Ok((seen.value, seen.read))
@@ -121,7 +156,7 @@ macro_rules! transacted {
                 let (id, mut read) = (self.shared.id, None);
                 let expiry = backend.at_own_time(|backend| {
                     let left = backend.batch.left((id, key), &backend.options, || {
-                        let seen = see!(self, backend, key, |_| ())?;
+                        let seen = self.see_in(&mut backend.reading, key, |_| ())?;
                         read = Some((seen.read, seen.expires_ms));
                         Ok(seen.value.map(|_| seen.expires_ms))
                     })?;
@@ -159,7 +194,9 @@ macro_rules! transacted {
                 options: Option<&WriteOptions>,
             ) -> Result<()> {
                 backend.at_own_time(|backend| {
-                    let kept = backend.kept_at_snapshot(|| self.view_in(backend), key, options)?;
+                    let keeping = options.filter(|options| options.keeps_ttl);
+                    let kept =
+                        keeping.map_or(Ok(None), |options| self.kept_in(backend, key, options))?;
                     let options = kept.as_ref().or(options);
                     backend.enter(|batch| BatchTable::stage(self, batch, key, value, options))
                 })

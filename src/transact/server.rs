@@ -29,7 +29,7 @@ impl Store {
         *now_ms = Some(time_ms.unwrap_or_else(|| self.inner.now_ms()));
         transaction.with_backend(|backend| {
             (backend.now_ms, backend.batch.now_ms) = (*now_ms, *now_ms);
-            backend.snapshot = view.map(|view| view.snapshot);
+            backend.reading.snapshot = view.map(|view| view.snapshot);
         });
         Ok(transaction)
     }
@@ -37,6 +37,11 @@ impl Store {
 
 #[doc(hidden)]
 impl TransactionBackend {
+    /// Makes reads of cask tables fail with [`Error::WouldBlock`](crate::Error::WouldBlock) instead of reading the disk.
+    pub const fn read_cached_only(&mut self) {
+        self.reading.is_cached_only = true;
+    }
+
     /// The last write to a key: `Some(None)` for a delete, `None` if there is no write.
     #[must_use]
     pub fn staged(&self, table: &CaskTable, key: &[u8]) -> Option<Option<&[u8]>> {

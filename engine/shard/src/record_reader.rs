@@ -97,6 +97,14 @@ impl RecordReader {
         in_log.flatten().or_else(|| self.cache.get_with(key, at, f))
     }
 
+    /// Prefetches the start of a record into the processor's cache, if the log's memory has it.
+    #[inline]
+    pub fn prefetch(&self, at: Location) {
+        self.files.images().read(at.generation(), at.offset(), |bytes| {
+            bytes.iter().step_by(64).take(3).for_each(slotcask_io::prefetch);
+        });
+    }
+
     /// Pins the record at `at` in the log's memory. Returns `None` unless the record is in a buffer
     /// that no longer changes.
     pub fn pin(&self, at: Location) -> Option<Pinned> {

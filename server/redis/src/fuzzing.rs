@@ -43,6 +43,9 @@ fn commands(stream: &[u8], step: usize) -> (Commands, Result<bool, ProtocolError
 #[must_use]
 pub fn resp(data: &[u8]) -> bool {
     let whole = commands(data, data.len());
+    for (hint, words) in slotcask_resp::peek(data).zip(&whole.0) {
+        assert_eq!(hint, words[..2]);
+    }
     assert_eq!(whole, commands(data, 1 + data.len() / 256));
     whole.1 == Ok(true)
 }

@@ -10,7 +10,9 @@ mod request;
 
 pub use buffers::{Buffers, KEPT, Overdraft};
 pub use reply::Replies;
-pub use request::{Arguments, FOLLOWER, NAMED_PORT, Next, ProtocolError, Reader, RequestLimits};
+pub use request::{
+    Arguments, FOLLOWER, NAMED_PORT, Next, ProtocolError, Reader, RequestLimits, peek,
+};
 
 /// The Redis version whose commands and errors the server matches. Clients select features by it.
 pub const REDIS_VERSION: &str = "7.2.11";

@@ -2,8 +2,6 @@
 
 use crate::buffers::{Buffers, KEPT};
 use bytes::BytesMut;
-use std::fmt::Display;
-use std::io::Write;
 
 /// Written answers that were not sent yet.
 #[derive(Debug)]
@@ -128,7 +126,7 @@ impl Replies {
 
     /// Writes an integer.
     pub fn integer(&mut self, number: i64) {
-        self.number(':', number);
+        self.number(b':', number);
     }
 
     /// Writes a count as an integer.
@@ -145,7 +143,7 @@ impl Replies {
         if !self.reserve(bytes.len() + LINE) {
             return;
         }
-        self.number('$', bytes.len());
+        self.number(b'$', bytes.len());
         self.bytes.extend_from_slice(bytes);
         self.bytes.extend_from_slice(b"\r\n");
     }
@@ -153,7 +151,7 @@ impl Replies {
     /// Writes a verbatim string, or a bulk string in RESP2.
     pub fn text(&mut self, text: &str) {
         if self.resp3 {
-            self.number('=', text.len() + 4);
+            self.number(b'=', text.len() + 4);
             self.bytes.extend_from_slice(b"txt:");
             self.bytes.extend_from_slice(text.as_bytes());
             self.bytes.extend_from_slice(b"\r\n");
@@ -187,7 +185,7 @@ impl Replies {
 
     /// Writes the header of an array. `len` elements must follow.
     pub fn array(&mut self, len: usize) {
-        self.number('*', len);
+        self.number(b'*', len);
     }
 
     /// Inserts the header that `write` writes at `at`, an earlier result of [`Replies::len`]. This suits an array or map
@@ -200,17 +198,17 @@ impl Replies {
 
     /// Writes the header of a map, or of an array in RESP2. `len` keys must follow, each with its value.
     pub fn map(&mut self, len: usize) {
-        if self.resp3 { self.number('%', len) } else { self.number('*', 2 * len) }
+        if self.resp3 { self.number(b'%', len) } else { self.number(b'*', 2 * len) }
     }
 
     /// Writes the header of a set, or of an array in RESP2.
     pub fn set(&mut self, len: usize) {
-        self.number(if self.resp3 { '~' } else { '*' }, len);
+        self.number(if self.resp3 { b'~' } else { b'*' }, len);
     }
 
     /// Writes the header of a push message for subscribers, or of an array in RESP2.
     pub fn push(&mut self, len: usize) {
-        self.number(if self.resp3 { '>' } else { '*' }, len);
+        self.number(if self.resp3 { b'>' } else { b'*' }, len);
     }
 
     fn line(&mut self, kind: u8, text: &str) {
@@ -219,13 +217,13 @@ impl Replies {
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    fn number(&mut self, kind: char, number: impl Display) {
-        let mut line = [0; LINE];
-        let mut rest = &mut line[..];
+    fn number(&mut self, kind: u8, number: impl itoa::Integer) {
+        let (mut digits, mut line) = (itoa::Buffer::new(), [kind; LINE]);
         // A 64-bit number has at most 20 characters.
-        let _ = write!(rest, "{kind}{number}\r\n");
-        let left = rest.len();
-        self.bytes.extend_from_slice(&line[..LINE - left]);
+        let digits = digits.format(number).as_bytes();
+        line[1..=digits.len()].copy_from_slice(digits);
+        line[digits.len() + 1..][..2].copy_from_slice(b"\r\n");
+        self.bytes.extend_from_slice(&line[..digits.len() + 3]);
     }
 
     /// Reserves memory for a part of the answer. Returns false if none is available.

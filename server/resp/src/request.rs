@@ -257,6 +257,26 @@ impl Reader {
     }
 }
 
+/// Returns the name and the first argument of the commands at the start of `bytes`, as a hint for prefetching. It ends at a
+/// command that is incomplete, is a line of text, or has no argument or more than 8.
+pub fn peek(mut bytes: &[u8]) -> impl Iterator<Item = [&[u8]; 2]> {
+    std::iter::from_fn(move || {
+        let (count @ 2..=9, mut at) = number(bytes, 1).filter(|_| bytes.starts_with(b"*"))?? else {
+            return None;
+        };
+        let mut words = [&bytes[..0]; 2];
+        for word in 0..count as usize {
+            let (len, begin) = number(bytes, at + 1)??;
+            let end = begin.checked_add(usize::try_from(len).ok()?)?;
+            let found = bytes.get(begin..end)?;
+            words.get_mut(word).into_iter().for_each(|word| *word = found);
+            at = end + 2;
+        }
+        bytes = bytes.get(at..)?;
+        Some(words)
+    })
+}
+
 /// Parses the number from `at` to the end of its line. Returns it with the position of the next line, `Some(None)` if
 /// the line is incomplete, and `None` if the line is not a number.
 fn number(bytes: &[u8], at: usize) -> Option<Option<(i64, usize)>> {

@@ -29,6 +29,7 @@ use crate::keyspace::frozen::Frozen;
 use crate::keyspace::owners::Hint;
 use crate::keyspace::tables::{Mapping, Slot, Slots};
 use crate::keyspace::{Keyspace, Quiet, Touched, Until};
+use crate::lanes::may_block;
 use crate::types::value::encode_string;
 use slotcask::{CaskTable, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
 use std::cell::{Cell, OnceCell};
@@ -411,7 +412,6 @@ impl<'a> View<'a> {
         if self.has_removed(slot, &table.cask, key) {
             return Ok(None);
         }
-        table.check_cached(key)?;
         let part = self.part(key)?;
         part.has_reads = true;
         Ok(Some(&part.transaction))
@@ -436,6 +436,9 @@ impl<'a> View<'a> {
             return Err(Error::BatchOverShards { first: first.shard, second: shard });
         }
         let transaction = Rc::new(self.keyspace.store().begin_at(now_ms, past)?);
+        if !may_block() {
+            transaction.with_backend(|all| all.read_cached_only());
+        }
         let (has_reads, has_writes, has_deletes) = (false, false, false);
         parts.push(Part { shard, transaction, has_reads, has_writes, has_deletes });
         let last = parts.len() - 1;

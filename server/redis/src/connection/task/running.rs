@@ -3,6 +3,7 @@
 use super::{AHEAD, Backing, Connection, Flow, READ, SEND_AT};
 use crate::backend::forward::{self, Taken};
 use crate::backend::replicas;
+use crate::commands::options::is;
 use crate::commands::{self, Context, Ran};
 use crate::connection::client::Phase;
 use crate::connection::loading;
@@ -12,7 +13,7 @@ use crate::keyspace::view::{Evaluation, View};
 use crate::lanes::Lane;
 use crate::stats::counters::Tally;
 use bytes::Buf;
-use slotcask_resp::{KEPT, Next, RequestLimits};
+use slotcask_resp::{KEPT, Next, RequestLimits, peek};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -20,6 +21,9 @@ use std::time::Instant;
 /// Writes of at least this size may block even if the log has room, because they may wait for earlier writes to reach
 /// the disk.
 const LARGE: usize = 16 << 10;
+
+/// Number of commands whose keys are prefetched together.
+const PREFETCHED: usize = 16;
 
 impl Connection {
     /// Returns whether there may be a command to run.
@@ -78,10 +82,15 @@ impl Connection {
         self.client.mark(Phase::Working, self.clients.now_ms());
         let (mut used, mut tally) = (0, Tally::default());
         let (mut claims, mut writes) = (Vec::new(), Vec::new());
+        let mut prefetched = 0;
         let flow = loop {
             if self.replies.len() >= SEND_AT {
                 break Flow::Run;
             }
+            if prefetched == 0 && used > 0 && used < self.input.len() {
+                prefetched = self.prefetch(used);
+            }
+            prefetched = prefetched.saturating_sub(1);
             let limits = match self.client.trusted.load(Ordering::Relaxed) {
                 true => self.clients.settings.request,
                 false => RequestLimits::STRANGER,
@@ -223,6 +232,25 @@ impl Connection {
             }
             _ => flow,
         }
+    }
+
+    /// Prefetches the keys of the next commands in a pipeline, so that their cache misses overlap. Returns the number of
+    /// commands until the next call.
+    fn prefetch(&self, at: usize) -> usize {
+        if let Backing::Store(server) = &self.backing
+            && server.cluster.is_none()
+            && let Ok(Some(table)) = server
+                .keyspace
+                .mapping()
+                .and_then(|it| server.keyspace.find(it.slot(self.session.db)))
+        {
+            let mut last = &[][..];
+            let keys = peek(&self.input[at..])
+                .take(PREFETCHED)
+                .filter(|[_, key]| std::mem::replace(&mut last, key) != *key);
+            table.cask.prefetch_keys(keys.map(|[name, key]| (key, !is(name, "SET"))));
+        }
+        PREFETCHED
     }
 
     /// Queues the written answers. Answers with `claims` are sent only after their shards are synced and followers have
