@@ -155,6 +155,7 @@ fn following_survives_a_broken_connection_and_postpones_expiry() {
     assert!(import.ended().success(), "{:?}", notices.collect::<Vec<_>>());
     // Redis 7.0 does not replicate a group's count of read entries, so only the lag can be compared.
     for mut client in [source, server.client()] {
+        assert_eq!(client.ask("SELECT 0"), "OK");
         let groups = client.ask("XINFO GROUPS stream3");
         assert!(groups.contains("'lag' :0] ['name' 'idle'"), "{groups}");
         assert_eq!(client.ask("XGROUP SETID stream3 group $"), "OK");

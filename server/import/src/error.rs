@@ -121,6 +121,11 @@ impl Error {
             Self::Refused { answer, .. } if answer.starts_with("NOAUTH") => {
                 "give the server's secret: --secret-file FILE, or SLOTCASK_SECRET"
             }
+            Self::Refused { side: Side::Target, answer, .. }
+                if answer.starts_with("ERR unknown") =>
+            {
+                "change the client of Redis that uses this command"
+            }
             Self::Lost(..) | Self::Refused { .. } => "see the log of that server",
             Self::NoReplication(_) => {
                 "allow PSYNC and REPLCONF for this user; or stop the clients of the source, and leave out --follow"

@@ -56,8 +56,10 @@ pub fn with_server<T>(
             remote = connect().and_then(|mut it| it.ask(&[b"DBSIZE"]).map(|_| it)).ok();
         }
         let done = remote.ok_or_else(|| super::explain(&Error::Interrupted, None)).and_then(work);
-        while !server.is_finished() {
-            let _ = connect().and_then(|mut remote| remote.ask(&[b"SHUTDOWN"]));
+        // `SHUTDOWN` has no answer, and the server leaves its connections open until the process ends.
+        let mut stopper = None;
+        while stopper.is_none() && !server.is_finished() {
+            stopper = connect().and_then(|mut it| it.send(&[b"SHUTDOWN"]).map(|()| it)).ok();
             std::thread::sleep(POLL_EVERY);
         }
         server.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
