@@ -82,15 +82,27 @@ impl SortedSet {
         Ok(self.tree.rank(&self.parts, &key)?.0)
     }
 
-    /// Number of members with lower bytes, if all have the same score. With `or_equal`, this member counts too.
+    /// Number of members with lower bytes, if their bytes ascend, as they do with equal scores. With `or_equal`, this member
+    /// counts too.
     pub fn count_before(&self, member: &[u8], or_equal: bool) -> Result<usize> {
-        let mut first = 0.0;
-        self.visit(0..1, false, |_, score| {
-            first = score;
-            false
-        })?;
-        let (rank, is_found) = self.tree.rank(&self.parts, &key_of(sortable(first), member))?;
-        Ok(rank + usize::from(is_found && or_equal))
+        let probe = |at: usize| {
+            let mut found = (false, 0.0);
+            let mut compare = |name: &[u8], score| {
+                found = (name < member || or_equal && name == member, score);
+                false
+            };
+            self.visit(at..at + 1, false, &mut compare).map(|()| found)
+        };
+        let (mut low, mut high, first) = (0, self.len(), probe(0)?.1);
+        if probe(high.saturating_sub(1))?.1 == first {
+            let (rank, is_found) = self.tree.rank(&self.parts, &key_of(sortable(first), member))?;
+            return Ok(rank + usize::from(is_found && or_equal));
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            if probe(middle)?.0 { low = middle + 1 } else { high = middle }
+        }
+        Ok(low)
     }
 
     /// Calls `f` with the member and score at each of the positions, until it returns false.

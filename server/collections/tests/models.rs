@@ -203,6 +203,21 @@ fn a_sorted_set_equals_its_model() {
 }
 
 #[test]
+fn names_are_found_if_their_scores_are_equal_or_ascend() {
+    for step in [0.0, 0.5] {
+        let mut set = Stored::default().open::<SortedSet>();
+        let name = |number: usize| format!("{number:04}").into_bytes();
+        for number in 0..500 {
+            set.put(&name(2 * number), step * (number / 3) as f64).unwrap();
+        }
+        for number in 0..1000 {
+            assert_eq!(set.count_before(&name(number), false).unwrap(), number.div_ceil(2));
+            assert_eq!(set.count_before(&name(number), true).unwrap(), number / 2 + 1);
+        }
+    }
+}
+
+#[test]
 fn a_long_string_equals_its_model() {
     let (mut stored, mut model, mut rng) = (Stored::default(), vec![7; 9000], Rng::with_seed(1));
     let whole = LongString::of_whole(stored.memory.clone(), model.clone()).unwrap();
