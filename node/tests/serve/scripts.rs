@@ -355,3 +355,36 @@ fn info_counts_errors_by_their_code() {
     assert_eq!(client.ask("CONFIG RESETSTAT"), "OK");
     assert!(!client.ask("INFO errorstats").contains("errorstat_"));
 }
+
+#[test]
+fn an_error_in_a_script_or_transaction_counts_once() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for command in [
+        "SET text a",
+        "EVAL return~redis.call('llen','text') 0",
+        "EVAL redis.pcall('llen','text')~return~1 0",
+        "EVAL_RO return~redis.pcall('del','text') 0",
+        "EVAL return~redis.error_reply('OWN~error') 0",
+        "EVALSHA none 0",
+        "MULTI",
+        "LLEN text",
+        "EXEC",
+    ] {
+        client.ask(command);
+    }
+    let info = client.ask("INFO errorstats stats commandstats");
+    for count in [
+        "WRONGTYPE:count=3",
+        "ERR:count=1",
+        "OWN:count=1",
+        "NOSCRIPT:count=1",
+        "total_error_replies:6",
+    ] {
+        assert!(info.contains(count), "{count}: {info}");
+    }
+    let line = |name| info.lines().find(|line| line.starts_with(name)).expect("it was called");
+    assert!(line("cmdstat_eval:").ends_with("failed_calls=2"), "{info}");
+    assert!(line("cmdstat_del:").ends_with("rejected_calls=1,failed_calls=0"), "{info}");
+}

@@ -98,6 +98,11 @@ impl Replies {
         matches!(self.bytes.get(self.begin), Some(b'+' | b'-'))
     }
 
+    /// The text of the answer at this position, if it is an error.
+    pub fn error_at(&self, position: usize) -> Option<&[u8]> {
+        self.bytes.get(position..)?.strip_prefix(b"-")?.strip_suffix(b"\r\n")
+    }
+
     /// The first word of the current answer, if it is an error.
     pub fn error_code(&self) -> Option<&[u8]> {
         let error = self.bytes.get(self.begin..)?.strip_prefix(b"-")?;

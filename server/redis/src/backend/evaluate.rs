@@ -330,7 +330,7 @@ impl<'a> Batch<'a> {
                 !messages.is_empty() && self.server.clients.waiters.led.lock().wake(messages);
             self.messages.append(messages);
         }
-        session.inner_calls.count(&self.server.clients.slow_log);
+        session.inner_calls.count(&self.server.clients.slow_log, &self.server.counters.error_codes);
         self.is_over = view.ends_batch() || self.tally.began() > self.began + BATCH_TIME;
         true
     }

@@ -220,7 +220,7 @@ impl Run {
             self.replies.take_back();
             self.replies.error(&error.to_string());
         }
-        session.inner_calls.count(&self.server.clients.slow_log);
+        session.inner_calls.count(&self.server.clients.slow_log, &self.server.counters.error_codes);
         Ok(())
     }
 }

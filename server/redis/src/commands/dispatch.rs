@@ -53,7 +53,8 @@ pub fn run(
     if let Ran::Done(touched) = &mut ran
         && context.session.count.is_none()
     {
-        if let Some(code) = context.replies.error_code() {
+        // The error of a script is among its inner calls.
+        if let Some(code) = context.replies.error_code().filter(|_| !is_script(command)) {
             context.server.counters.error_codes.count(code);
         }
         // A muted client still gets subscription confirmations, but no errors and no QUEUED.
@@ -69,6 +70,10 @@ pub fn run(
         }
     }
     ran
+}
+
+fn is_script(command: Option<&Command>) -> bool {
+    command.is_some_and(|command| command.special == Special::Eval)
 }
 
 fn run_command(
@@ -125,7 +130,13 @@ fn run_command(
     };
     context.tally.commands += 1;
     let call = finish(context, command, arguments, tally.began(), &result, is_rejected);
-    context.session.inner_calls.count(&context.server.clients.slow_log);
+    if let Err(error) = &result
+        && is_script(command)
+    {
+        context.session.inner_calls.add_error(error.to_string().as_bytes());
+    }
+    let server = context.server;
+    context.session.inner_calls.count(&server.clients.slow_log, &server.counters.error_codes);
     if let Some(call) = call {
         call.stats.count(call.outcome, call.took);
         call.slow.into_iter().for_each(|entry| context.server.clients.slow_log.add(entry));
@@ -277,9 +288,11 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         call.slow.into_iter().for_each(|entry| calls.add_slow(entry, slow_log.len_max()));
     }
     if let Err(error) = result {
+        let text = error.to_string();
         context.view.undo(mark);
         context.replies.truncate(begin);
-        context.replies.error(&error.to_string());
+        context.replies.error(&text);
+        context.session.inner_calls.add_error(text.as_bytes());
     }
     context.view.release(mark);
     Ok(())
@@ -311,6 +324,9 @@ fn finish(
     context.tally.errors += u64::from(result.is_err());
     let command = command?;
     let outcome = match result {
+        Ok(()) if std::mem::take(&mut context.session.inner_calls.has_script_failed) => {
+            Outcome::Failed
+        }
         Ok(()) => Outcome::Done,
         Err(_) if is_rejected => Outcome::Rejected,
         Err(_) => Outcome::Failed,

@@ -5,6 +5,7 @@ use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{self, CommandError, Context, Done, dispatch, monitor, server};
 use crate::lanes::{Lane, may_block};
+use crate::stats::calls::Outcome;
 use bytes::BytesMut;
 use slotcask::Error;
 use slotcask_lua::{Guard, Library, Script, Sha, Stop};
@@ -102,16 +103,21 @@ fn run(
     if is_long {
         context.view.begin_snapshot()?;
     }
-    let (mut failed, db) = (None, context.view.db());
+    let (mut failed, mut last_error, db) = (None, None, context.view.db());
     context.session.is_in_script = true;
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
         let answer = call(context, arguments, resp3, (is_read_only, &mut is_full));
-        answer.map_err(|error| failed = Some(error)).ok()
+        let answer = answer.map_err(|error| failed = Some(error)).ok()?;
+        if let Some(text) = answer.strip_prefix(b"-") {
+            last_error = Some(text.trim_ascii_end().to_vec());
+        }
+        Some(answer)
     });
     context.session.is_in_script = false;
     // `SELECT` holds only within the script.
     context.view.select(db);
     let (max, memory_max) = (server.settings.answer_max, interpreter.memory_max());
+    let begin = context.replies.len();
     let is_whole = outcome.and_then(|outcome| outcome.write(context.replies, max, &guard));
     let is_whole = is_whole.map_err(|stop| match stop {
         Stop::Time if !is_long => Error::WouldBlock.into(),
@@ -135,7 +141,18 @@ fn run(
     if !is_long && matches!(is_whole, Err(CommandError::Store(Error::WouldBlock))) {
         context.session.expects_short_scripts = false;
     }
-    if is_whole? { Ok(()) } else { Err(CommandError::AnswerTooLong { max }) }
+    if !is_whole? {
+        return Err(CommandError::AnswerTooLong { max });
+    }
+    if let Some(error) = context.replies.error_at(begin) {
+        context.session.inner_calls.has_script_failed = true;
+        // The error of a command counts once, even if the script passes it on.
+        if !last_error.is_some_and(|last| error.starts_with(&last)) {
+            context.session.inner_calls.add_error(error);
+            context.tally.errors += 1;
+        }
+    }
+    Ok(())
 }
 
 /// Runs a command for a script. A command error is returned as an answer. If the script began above `maxmemory`
@@ -148,7 +165,8 @@ fn call(
 ) -> Result<BytesMut, CommandError> {
     let mut replies = Replies::new(context.server.settings.answer_max);
     replies.resp3 = resp3;
-    let refusal = match commands::find(arguments.get(0)) {
+    let command = commands::find(arguments.get(0));
+    let refusal = match command {
         None => Some("ERR Unknown Redis command called from script"),
         Some(command) if !command.takes(arguments.len()) => {
             Some("ERR Wrong number of args calling Redis command from script")
@@ -173,6 +191,10 @@ fn call(
     };
     if let Some(refusal) = refusal {
         replies.error(refusal);
+        context.tally.errors += 1;
+        let calls = &mut context.session.inner_calls;
+        calls.add_error(refusal.as_bytes());
+        command.inspect(|command| calls.add(command.stats, Outcome::Rejected, Duration::ZERO));
     } else {
         match dispatch::call(&mut context.with_replies(&mut replies), arguments) {
             Ok(()) if replies.is_too_long() => {

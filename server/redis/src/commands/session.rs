@@ -39,7 +39,7 @@ pub static CLUSTER: &[Command] = commands! { CLUSTER:
         special: Special::ReadOnly;
     "readwrite" 1 OWN NONE readonly, "Runs later reads on the cluster's leader again",
         special: Special::ReadWrite;
-    "cluster" -2 SLOW NONE readonly, "Refused: one server has all keys";
+    "cluster" -2 LOCAL NONE readonly, "Refused: one server has all keys";
     "asking" 1 PLAIN NONE readonly, "Refused: one server has all keys";
 };
 

@@ -12,14 +12,19 @@ const MAX: usize = 128;
 pub struct ErrorCodes(Mutex<BTreeMap<String, u64>>);
 
 impl ErrorCodes {
-    /// Counts an answer. Characters that would break a line of `INFO` become `_`.
+    /// Counts an answer.
     pub fn count(&self, code: &[u8]) {
+        self.add(code, 1);
+    }
+
+    /// Counts several answers. Characters that would break a line of `INFO` become `_`.
+    pub fn add(&self, code: &[u8], count: u64) {
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#:".contains(&byte);
         let plain = |byte: &u8| if is_plain(*byte) { char::from(*byte) } else { '_' };
         let code: String = code.iter().take(MAX).map(plain).collect();
         let mut counts = self.0.lock();
         if counts.len() < MAX || counts.contains_key(&code) {
-            *counts.entry(code).or_default() += 1;
+            *counts.entry(code).or_default() += count;
         }
     }
 
