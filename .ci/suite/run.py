@@ -32,10 +32,9 @@ COMMANDS = {
     "sync|psync": "Redis's replication stream",
     "save|bgrewriteaof": "Redis's own files (SAVE, AOF)",
     "fcall|fcall_ro": "FUNCTION, which the server lacks",
-    "acl": "ACL, which the server lacks",
 }
-UNIT_SECONDS = int(os.environ.get("SLOTCASK_SUITE_UNIT_SECONDS", 900))
-TEST_SECONDS = int(os.environ.get("SLOTCASK_SUITE_TEST_SECONDS", 120))
+UNIT_SECONDS = int(os.environ.get("SLOTCASK_SUITE_UNIT_SECONDS", 1800))
+TEST_SECONDS = int(os.environ.get("SLOTCASK_SUITE_TEST_SECONDS", 30))
 
 
 def run(unit, server, suite):
@@ -50,13 +49,15 @@ def run(unit, server, suite):
     with open(log, "wb") as output:
         environment = os.environ | {"SUITE_REASONS": str(HERE / "reasons.tsv")}
         tests = subprocess.Popen(command, cwd=suite, env=environment, stdout=output, stderr=output, start_new_session=True)
-    start = freed = time.time()
+    start = moved = time.time()
+    commands = 0
     try:
         while tests.poll() is None and time.time() < start + UNIT_SECONDS:
-            if time.time() > max(freed, log.stat().st_mtime) + TEST_SECONDS:
-                for kind in ("normal", "pubsub"):
+            if time.time() > max(moved, log.stat().st_mtime) + TEST_SECONDS:
+                found = re.search(r"total_commands_processed:(\d+)", ask(server.port, "INFO stats"))
+                before, commands, moved = commands, int(found[1]) if found else 0, time.time()
+                for kind in ("normal", "pubsub") if 0 <= commands - before < 10 else ():
                     ask(server.port, f"CLIENT KILL TYPE {kind}")
-                freed = time.time()
             time.sleep(0.1)
     finally:
         if tests.poll() is None:
@@ -108,7 +109,7 @@ def main(source, binary, *units):
                     bad.append(f"the server failed:\n{server.log()[-1000:]}")
             shutil.rmtree(server.directory)
             for text in bad:
-                print("WRONG:", "\n    ".join(line[:300] for line in text.strip().split("\n")[:6]))
+                print("WRONG:", "\n    ".join(line[:300] for line in text.split("    while executing")[0].strip().split("\n")[:6]))
             print(f"{unit:20} {good:4} passed {len(bad):3} wrong {time.time() - start:5.0f} s", flush=True)
             passed, wrong = passed + good, wrong + len(bad)
     for reason in sorted({reason for reason, _ in skipped}, key=lambda reason: -skipped[reason, False]):
