@@ -293,6 +293,7 @@ pub const TARGETS: &[Target] = &[
     listed!("hyperloglog", server::hyperloglog),
     listed!("collection", slotcask_collections::fuzzing::collection),
     listed!("forwarded", server::forwarded),
+    listed!("notes", server::notes),
     listed!("inspected", server::inspected),
     listed!("cjson", lua::cjson),
     listed!("cmsgpack", lua::cmsgpack),

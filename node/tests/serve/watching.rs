@@ -21,10 +21,10 @@ fn keyspace_and_expired_events() {
         writer.ask(command);
     }
     assert_eq!(writer.ask("SET c 3 PX 1"), "OK");
-    let mut told: Vec<String> = (0..5).map(|_| all.receive().unwrap()).collect();
+    let mut told: Vec<String> = (0..6).map(|_| all.receive().unwrap()).collect();
     // Keys of different shards arrive in any order.
     told.sort();
-    let expected = ["a' 'set", "b' 'del", "b' 'set", "c' 'expired", "c' 'set"]
+    let expected = ["a' 'set", "b' 'del", "b' 'set", "c' 'expire", "c' 'expired", "c' 'set"]
         .map(|text| format!("['pmessage' '__keyspace@0__:*' '__keyspace@0__:{text}']"));
     assert_eq!(told, expected);
     let mut told: Vec<String> = (0..3).map(|_| one.receive().unwrap()).collect();

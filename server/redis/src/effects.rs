@@ -23,7 +23,7 @@ pub enum Kind {
 }
 
 /// A keyspace event.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Event {
     pub db: u8,
     /// The letter of its class in `notify-keyspace-events`.

@@ -2,6 +2,7 @@
 //! if an accepted input violates a property.
 
 use crate::backend::format::{self, Answer, Kind};
+use crate::pubsub::notes;
 use crate::types::value::{self, Value};
 use crate::waiters::wire::Notice;
 use bytes::BytesMut;
@@ -48,6 +49,15 @@ pub fn resp(data: &[u8]) -> bool {
     }
     assert_eq!(whole, commands(data, 1 + data.len() / 256));
     whole.1 == Ok(true)
+}
+
+/// A row of keyspace events. Encoding its events must give the same events.
+#[must_use]
+pub fn notes(data: &[u8]) -> bool {
+    let Some(events) = notes::decode(data) else { return false };
+    let encoded = notes::encode(events.iter().copied(), data.len()).expect("the row does not grow");
+    assert!(notes::decode(&encoded) == Some(events));
+    true
 }
 
 /// A list in the table. Any bytes, stored as a string, must stay that string.

@@ -28,6 +28,7 @@ mod pubsub;
 mod server;
 mod settings;
 mod stats;
+mod tracking;
 mod types;
 mod waiters;
 

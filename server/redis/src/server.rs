@@ -9,6 +9,7 @@ use crate::effects::{Kind, add_message};
 use crate::host::Host;
 use crate::keyspace::{Keyspace, sweeper};
 use crate::lanes::Lane;
+use crate::pubsub::listener::Listener;
 use crate::settings::Settings;
 use crate::stats::counters::Counters;
 use parking_lot::Mutex;
@@ -54,6 +55,8 @@ pub struct Server {
     pub(crate) commit: SyncQueue,
     /// Followers that must have a write before it is answered.
     pub(crate) replicas: Option<Replicas>,
+    /// Watches the keys for subscribers and trackers.
+    pub(crate) listener: Listener,
     /// Random id of this run.
     pub(crate) run_id: String,
     /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
@@ -96,10 +99,12 @@ impl Server {
             is_writable,
             cluster,
             replicas,
+            listener: Listener::new(runtime),
             run_id: run_id(),
             backpressure_from: u64::MAX.into(),
             sweeper: Mutex::default(),
         });
+        server.keyspace.audience.configure(&server);
         if is_writable {
             let ((stop, stopped), own, runtime) = (channel(), Arc::clone(&server), runtime.clone());
             let thread = std::thread::Builder::new().name("sweeper".to_owned());

@@ -100,7 +100,7 @@ impl Application for Evaluator {
             batch.serve_called(requests, &mut answers, ANSWERS.saturating_sub(len));
             let mut view = View::new(&server.keyspace, &mut batch.evaluation);
             building = view.has_builds().then(|| view.take_builds());
-            view.take_writes()
+            view.take_writes(room)
         });
         server.counters.add(&batch.tally);
         // If a value cannot be read to keep its expiry time, answer nothing, so that the requests run again.

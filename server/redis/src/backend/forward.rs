@@ -269,6 +269,9 @@ async fn ask(
                 server.clients.hear(&answer.messages);
                 cluster.broadcast(answer.messages);
             }
+            if route == Some(Route::Batch) && server.keyspace.tracking.is_on() {
+                server.listener.wait_for_writes(&server).await;
+            }
             replied.bytes = answer.replies;
             replied.watched = (head.kind == Kind::Watch).then_some(answer.watched);
             let done = answer.done.max(1);
@@ -331,6 +334,11 @@ impl Asked {
     /// Returns whether commands were collected.
     pub fn has_commands(&self) -> bool {
         !self.ends.is_empty() || self.deferred.is_some() || matches!(self.kind, Kind::Exec(_))
+    }
+
+    /// Returns whether commands were collected or sent, and have no answers yet.
+    pub fn is_busy(&self) -> bool {
+        self.asking.is_some() || self.has_commands()
     }
 
     /// Returns whether the connection must close after the commands that it has received.

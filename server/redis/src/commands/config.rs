@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 /// Subcommands of `CONFIG`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "GET" -3 "GET <pattern>", "Settings whose names match the pattern, and their values.";
-    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events and the settings of SLOWLOG, LATENCY and encodings. Other settings accept only their current value.";
+    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events, tracking-table-max-keys and the settings of SLOWLOG, LATENCY and encodings. Other settings accept only their current value.";
     "RESETSTAT" 2 "RESETSTAT", "Resets the counters of INFO.";
     "REWRITE" 2 "REWRITE", "Refused: settings are options of the command line.";
 };
@@ -21,6 +21,7 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
 // The settings that can change while the server runs.
 const NOTIFY: &str = "notify-keyspace-events";
 const MAXMEMORY: &str = "maxmemory";
+const TRACKED: &str = "tracking-table-max-keys";
 const POLICY: &str = "maxmemory-policy";
 const THRESHOLD: &str = "latency-monitor-threshold";
 const PERCENTILES: &str = "latency-tracking-info-percentiles";
@@ -55,6 +56,7 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
             PERCENTILES,
             server.counters.percentiles().iter().map(f64::to_string).collect::<Vec<_>>().join(" "),
         ),
+        (TRACKED, clients.tracked_keys_max.load(Ordering::Relaxed).to_string()),
     ]);
     settings.extend(clients.encodings.all());
     let slow_log = slow_log::SETTINGS.into_iter().zip(clients.slow_log.settings());
@@ -86,7 +88,17 @@ fn change(
                 *clients.counters.percentiles.lock() = Some(percentiles);
             }
         }
-        NOTIFY if applies => clients.notifications.set(value)?,
+        TRACKED => {
+            let max = encodings::number(value, &(0..=i64::MAX))? as usize;
+            if applies {
+                clients.tracked_keys_max.store(max, Ordering::Relaxed);
+                keyspace.tracking.shrink(max);
+            }
+        }
+        NOTIFY if applies => {
+            clients.notifications.set(value)?;
+            keyspace.audience.configure(context.server);
+        }
         NOTIFY => Notifications::default().set(value)?,
         name if slow_log::SETTINGS.contains(&name) => {
             let unused = SlowLog::default();

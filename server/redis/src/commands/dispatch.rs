@@ -181,6 +181,7 @@ fn evaluate(
         let reads_directly = command.reads_one_key() && conflicts == 0 || before.is_some();
         let scope = if reads_directly { Scope::Read } else { Scope::Command };
         context.view.restart(context.session.db, scope, turn.is_some());
+        context.view.set_writer(context.client.id);
         // A snapshot of several shards may have only a part of a command's writes.
         if conflicts > 1 && command.class == Class::Read && server.keyspace.only_shard.is_some() {
             context.view.begin_snapshot()?;
@@ -257,6 +258,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         if context.server.clients.pause.stops(command) {
             return Err(CommandError::Paused);
         }
+        context.track_inner(command, arguments);
         waiting::run(context, command, arguments).map_err(|error| context.view.explain(error))
     });
     if let Err(

@@ -94,6 +94,7 @@ fn clients(server: &Server, text: &mut String) {
         "total_blocking_keys": blocking_keys,
         "total_blocking_keys_on_nokey": keys_of_groups,
         "pubsub_clients": all.iter().filter(|client| client.is_subscriber()).count(),
+        "tracking_clients": server.keyspace.tracking.counts()[0],
     );
 }
 
@@ -103,6 +104,7 @@ fn stats(server: &Server, text: &mut String) {
     let [per_second, input, output] =
         server.counters.rates.each_ref().map(|it| it.load(Ordering::Relaxed));
     let channels = &server.clients.channels;
+    let [_, tracked_keys, tracked_items, tracked_prefixes] = server.keyspace.tracking.counts();
     fields!(text,
         "total_connections_received": connections,
         "total_commands_processed": commands,
@@ -120,6 +122,9 @@ fn stats(server: &Server, text: &mut String) {
         "pubsub_channels": channels.len(Kind::Channel),
         "pubsub_patterns": channels.len(Kind::Pattern),
         "pubsubshard_channels": channels.len(Kind::Shard),
+        "tracking_total_keys": tracked_keys,
+        "tracking_total_items": tracked_items,
+        "tracking_total_prefixes": tracked_prefixes,
     );
 }
 

@@ -46,6 +46,7 @@ mod strings;
 mod subcommands;
 mod subscribe;
 pub mod table;
+mod tracking;
 mod transaction;
 pub mod waiting;
 
@@ -68,6 +69,7 @@ use crate::pubsub::feed::Feed;
 use crate::server::Server;
 use crate::stats::calls::InnerCalls;
 use crate::stats::counters::Tally;
+use crate::tracking::mode::Mode;
 use crate::waiters::Hold;
 use crate::waiters::blocked::Blocked;
 use slotcask_resp::{Arguments, Replies};
@@ -98,6 +100,8 @@ pub struct Session {
     pub(crate) is_in_script: bool,
     /// The dump of `SLOTCASK.EXPORT`, until its end.
     exporting: Option<export::Exporting>,
+    /// The options of `CLIENT TRACKING`, while it is on.
+    pub tracking: Option<Box<Mode>>,
     /// Commands since `MULTI`.
     pub queue: Option<Queue>,
     /// Keys of `WATCH`.

@@ -5,7 +5,7 @@ use crate::commands::kill::{client_type, has_type, kill};
 use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Session, databases, gate};
+use crate::commands::{CommandError, Context, Done, Session, databases, gate, tracking};
 use crate::connection::client::Client;
 use crate::connection::clients::Clients;
 use slotcask_net::Secret;
@@ -85,7 +85,7 @@ pub fn start_over(
     (clients, client, session): (&Clients, &Client, &mut Session),
     replies: &mut Replies,
 ) {
-    (session.feed, session.monitor) = (None, None);
+    (session.feed, session.monitor, session.tracking) = (None, None, None);
     session.muted = Muted::Nothing;
     session.end_transaction();
     client.is_never_evicted.store(false, Ordering::Relaxed);
@@ -205,7 +205,9 @@ pub fn client_name(name: &[u8]) -> Result<String, CommandError> {
 
 /// Subcommands of `CLIENT`.
 pub const CLIENT: &[Subcommand] = subcommands! {
+    "CACHING" 3 "CACHING (YES|NO)", "Tracks the keys of the next command in the mode OPTIN, or leaves them out in OPTOUT.";
     "GETNAME" 2 "GETNAME", "The name of this connection.";
+    "GETREDIR" 2 "GETREDIR", "The id of the connection that gets the invalidations; 0 for this one, -1 without tracking.";
     "ID" 2 "ID", "The id of this connection.";
     "INFO" 2 "INFO", "Information about this connection.";
     "KILL" -3 "KILL <ip:port> | <option> <value> ...", "Closes connections. Options: ID, TYPE, ADDR, LADDR, USER, SKIPME (yes).";
@@ -217,6 +219,8 @@ pub const CLIENT: &[Subcommand] = subcommands! {
     "SETINFO" 4 "SETINFO <option> <value>", "Name (LIB-NAME) or version (LIB-VER) of the client's library, for LIST.";
     "SETNAME" 3 "SETNAME <name>", "Gives this connection a name.";
     "UNBLOCK" -3 "UNBLOCK <client-id> [TIMEOUT|ERROR]", "Ends the wait of a blocking command, with null or with an error.";
+    "TRACKING" -3 "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]", "Sends invalidations for the keys that this connection has read, or for prefixes.";
+    "TRACKINGINFO" 2 "TRACKINGINFO", "The options of tracking for this connection.";
     "UNPAUSE" 2 "UNPAUSE", "Ends a pause.";
 };
 
@@ -236,6 +240,10 @@ pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             context.replies.ok();
         }
         Some("SETINFO") => modes::set_info(context, arguments)?,
+        Some("TRACKING") => tracking::tracking(context, arguments)?,
+        Some("CACHING") => tracking::caching(context, arguments)?,
+        Some("GETREDIR") => tracking::redirect(context),
+        Some("TRACKINGINFO") => tracking::info(context),
         Some("KILL") => kill(context, arguments)?,
         Some("REPLY") => modes::reply(context, arguments)?,
         Some("NO-EVICT") => modes::switch(context, arguments, &client.is_never_evicted)?,

@@ -1,5 +1,6 @@
 //! State of a connection that is shared with other tasks, and its timeouts.
 
+use crate::tracking::pushes::Pushes;
 use parking_lot::Mutex;
 use slotcask_net::Address;
 use slotcask_resp::KEPT;
@@ -152,6 +153,8 @@ pub struct Client {
     pub command: AtomicUsize,
     /// Name and version of the client's library.
     pub library: Mutex<[String; 2]>,
+    /// Invalidations of `CLIENT TRACKING`.
+    pub pushes: Pushes,
     /// Sizes of the buffers.
     pub memory: Memory,
     /// Name that the client has set.
@@ -192,6 +195,7 @@ impl Client {
             is_monitor: AtomicBool::new(false),
             command: AtomicUsize::new(0),
             library: Mutex::default(),
+            pushes: Pushes::default(),
             memory: Memory::default(),
             name: Mutex::default(),
         }
@@ -211,9 +215,14 @@ impl Client {
 
     /// Asks the task of the connection to close it.
     pub fn end(&self, reason: Ended) {
-        if self.ended.fetch_max(reason as u8, Ordering::AcqRel) < reason as u8
-            && let Some(waker) = &*self.waker.lock()
-        {
+        if self.ended.fetch_max(reason as u8, Ordering::AcqRel) < reason as u8 {
+            self.wake();
+        }
+    }
+
+    /// Wakes the task of the connection.
+    pub fn wake(&self) {
+        if let Some(waker) = &*self.waker.lock() {
             waker.wake_by_ref();
         }
     }
@@ -247,6 +256,9 @@ impl Client {
             (self.is_subscriber(), "P"),
             (self.is_waiting.load(Ordering::Relaxed), "b"),
             (matches!(self.address, Address::Unix(_)), "U"),
+            (self.pushes.is_tracking(), "t"),
+            (self.pushes.is_broken.load(Ordering::Relaxed), "R"),
+            (self.pushes.is_broadcast.load(Ordering::Relaxed), "B"),
             (self.is_never_evicted.load(Ordering::Relaxed), "e"),
             (self.touches_nothing.load(Ordering::Relaxed), "T"),
         ];

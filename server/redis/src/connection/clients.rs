@@ -16,6 +16,7 @@ use crate::pubsub::notifications::Notifications;
 use crate::settings::Settings;
 use crate::stats::counters::Counters;
 use crate::stats::slow_log::SlowLog;
+use crate::tracking::registry::KEYS_MAX_DEFAULT;
 use crate::waiters::wire::Notice;
 use crate::waiters::{Hold, Waiters};
 use bytes::BytesMut;
@@ -93,6 +94,8 @@ pub struct Clients {
     bell: Notify,
     /// Setting for keyspace notifications.
     pub notifications: Notifications,
+    /// The setting `tracking-table-max-keys`.
+    pub(crate) tracked_keys_max: AtomicUsize,
     /// The `maxmemory` settings: the size limit and the eviction policy.
     pub maxmemory: MaxMemory,
     /// Scripts that clients have sent.
@@ -133,6 +136,7 @@ impl Clients {
             transfers: Mutex::default(),
             bell: Notify::new(),
             notifications: Notifications::default(),
+            tracked_keys_max: KEYS_MAX_DEFAULT.into(),
             maxmemory: MaxMemory::new(settings.maxmemory, settings.maxmemory_policy),
             scripts: Library::new(settings.script_time, settings.script_memory, |name| {
                 find(name).is_some()
@@ -192,11 +196,12 @@ impl Clients {
         has_called
     }
 
-    /// Closes the connections that have subscribed or watched, so that their clients look for another server.
+    /// Closes the connections that have subscribed, watched or track keys, so that their clients look for another server.
     pub fn end_subscribers(&self) {
         let all = self.all.lock();
-        let listens =
-            |it: &&Arc<Client>| it.is_subscriber() || it.has_watched.load(Ordering::Relaxed);
+        let listens = |it: &&Arc<Client>| {
+            it.is_subscriber() || it.pushes.is_tracking() || it.has_watched.load(Ordering::Relaxed)
+        };
         all.iter().filter(listens).for_each(|client| client.end(Ended::Answer));
     }
 
@@ -339,6 +344,12 @@ impl Clients {
     /// Removes a closed connection.
     pub fn remove(&self, client: &Client) {
         self.all.lock().remove(client.id);
+        client.close_pushes();
+    }
+
+    /// The connection with this id.
+    pub(crate) fn find(&self, id: u64) -> Option<Arc<Client>> {
+        self.all.lock().get(id).cloned()
     }
 
     /// Number of connections.
@@ -427,7 +438,7 @@ impl Clients {
         let (output, library) = (output + messages, client.library.lock());
         let _ = writeln!(
             text,
-            "id={} addr={} laddr={local} name={} age={} idle={idle} flags={} db={db} sub={} psub={} ssub={} multi=-1 qbuf={input} qbuf-free={} argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={output} tot-mem={} cmd={} user=default redir=-1 resp={} lib-name={} lib-ver={}",
+            "id={} addr={} laddr={local} name={} age={} idle={idle} flags={} db={db} sub={} psub={} ssub={} multi=-1 qbuf={input} qbuf-free={} argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={output} tot-mem={} cmd={} user=default redir={} resp={} lib-name={} lib-ver={}",
             client.id,
             client.address,
             client.name.lock(),
@@ -439,6 +450,7 @@ impl Clients {
             room.saturating_sub(input),
             room + output,
             last_command(client.command.load(Ordering::Relaxed)),
+            client.pushes.redirect.load(Ordering::Relaxed),
             if client.resp3.load(Ordering::Relaxed) { 3 } else { 2 },
             library[0],
             library[1],

@@ -25,6 +25,11 @@ impl Registry {
         self.clients.values()
     }
 
+    /// The connection with this id.
+    pub fn get(&self, id: u64) -> Option<&Arc<Client>> {
+        self.clients.get(&id)
+    }
+
     /// Adds a connection.
     pub fn insert(&mut self, client: &Arc<Client>) {
         if !client.trusted.load(Ordering::Relaxed) {

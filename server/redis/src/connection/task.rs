@@ -7,6 +7,7 @@
 //! block run on the threads of `lanes`. For a client with TLS, `handshake` runs before this task begins.
 
 mod blocking;
+mod pushes;
 mod running;
 mod waiting;
 
@@ -209,6 +210,8 @@ impl Connection {
             session.closing = flow != Flow::Leave;
             // A blocking command is still in the input, and begins again.
             (session.blocked, session.attempt) = (None, None);
+            // These belong to the old role, and their connections close.
+            (session.feed, session.tracking) = (None, None);
             let input = self.input;
             clients.transfer(Transfer { client, stream, input, unsent, session });
         } else {
@@ -233,6 +236,7 @@ impl Connection {
                 _ => {}
             }
             self.send()?;
+            self.release_pushes();
             self.count_buffers();
             let ended = self.client.ended();
             if ended != self.ended {
@@ -313,8 +317,9 @@ impl Connection {
     fn flow_after_input(&self) -> Flow {
         let is_transferred = matches!(self.stage.ending(), Ending::Exit | Ending::Renew)
             && !self.is_half_closed
-            // Subscribers must notice that they may have missed events, so their connection closes.
+            // Subscribers and trackers must notice that they may have missed events, so their connection closes.
             && self.session.feed.is_none()
+            && self.session.tracking.is_none()
             // Otherwise the next role would answer later commands before the ones forwarded to the leader.
             && !self.session.asked.has_commands();
         if is_transferred { Flow::Leave } else { Flow::Close }

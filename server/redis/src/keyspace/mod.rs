@@ -20,9 +20,11 @@ use crate::keyspace::absent::AbsentKeys;
 use crate::keyspace::owners::Owners;
 use crate::keyspace::tables::{Mapping, Slot, Table};
 use crate::lanes::may_block;
+use crate::pubsub::audience::Audience;
+use crate::tracking::registry::Tracking;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use slotcask::{CaskTable, Error, Expiry, Placement, Store, WriteOptions};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -46,8 +48,12 @@ pub struct Keyspace {
     mapping: AtomicU64,
     pub(crate) owners: Arc<Owners>,
     pub(crate) feature: feature::Feature,
-    /// Views record keyspace events.
-    pub(crate) wants_events: AtomicBool,
+    /// Tells views whether to record keyspace events.
+    pub(crate) audience: Audience,
+    /// The key of each shard's row of notes.
+    keys_of_notes: OnceLock<Vec<Option<Vec<u8>>>>,
+    /// The clients that cache answers.
+    pub(crate) tracking: Tracking,
     /// Held during the short writes that take turns, and the number of writes that still have to.
     turn: (Mutex<()>, AtomicU32),
     /// The shard that holds all keys; `None` if they are spread over several.
@@ -200,7 +206,9 @@ impl Keyspace {
             mapping: Mapping::INITIAL.0.into(),
             owners: Arc::default(),
             feature: feature::Feature::default(),
-            wants_events: false.into(),
+            audience: Audience::default(),
+            keys_of_notes: OnceLock::new(),
+            tracking: Tracking::default(),
             turn: Default::default(),
             only_shard,
             writers: RwLock::new(()),

@@ -177,6 +177,16 @@ impl Keyspace {
         }
     }
 
+    /// The name of a table, which need not exist.
+    pub(crate) fn name(&self, slot: Slot) -> &str {
+        &self.names[usize::from(slot.0)]
+    }
+
+    /// The table with this name, if it belongs to the keyspace.
+    pub(crate) fn slot_named(&self, name: &str) -> Option<Slot> {
+        self.names.iter().position(|known| known == name).map(|at| Slot(at as u8))
+    }
+
     /// Declares that only this server writes the store, so that it need not look for new tables or a new map.
     pub(crate) fn become_sole_writer(&mut self) -> Result<(), Error> {
         for slot in Slot::all_of_keys().chain([Slot::PARTS, Slot::META]) {

@@ -14,6 +14,7 @@
 
 mod commit;
 mod databases;
+mod events;
 mod listing;
 mod marks;
 mod parts;
@@ -21,7 +22,7 @@ mod sweep;
 
 pub use sweep::Sweep;
 
-use crate::effects::{Effects, Event};
+use crate::effects::Effects;
 use crate::error::CommandError;
 use crate::keyspace::absent::AbsentKey;
 use crate::keyspace::build::Build;
@@ -36,7 +37,6 @@ use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The reads and pending writes of a command, transaction or script.
 #[derive(Default)]
@@ -65,7 +65,9 @@ pub struct Evaluation {
     builds: Vec<Arc<Build>>,
     hints: Vec<Hint>,
     /// Keyspace events, in the order of the writes.
-    events: Vec<Event>,
+    events: events::Events,
+    /// The client whose commands these are, on a single server.
+    writer: Option<u64>,
     scope: Scope,
     /// True if other writers are locked out until the commit, so that reads need no validation.
     is_exclusive: bool,
@@ -199,14 +201,6 @@ impl<'a> View<'a> {
         Ok(self.evaluation.now_ms.unwrap_or_default())
     }
 
-    /// Records a keyspace event for a key of the selected database. `class` is its letter in `notify-keyspace-events`.
-    #[inline]
-    pub fn notify(&mut self, class: u8, name: &'static str, key: &[u8]) {
-        if self.keyspace.wants_events.load(Ordering::Relaxed) {
-            self.evaluation.events.push(Event { db: self.db(), class, name, key: key.to_vec() });
-        }
-    }
-
     /// Records that the clients which wait for a key of the selected database must wake up.
     pub fn wake(&mut self, key: &[u8]) -> Result<(), CommandError> {
         self.evaluation.effects.wake(self.evaluation.db, key)
@@ -308,9 +302,10 @@ impl<'a> View<'a> {
         value: &[u8],
         until: Until,
     ) -> Result<(), CommandError> {
+        let is_new = self.is_new(key)?;
         match self.stage(self.slot()?, key, Some((value, until.options()))) {
             Err(CommandError::Store(Error::Deadline { .. })) => self.delete(key).map(drop),
-            result => result,
+            result => result.map(|()| self.note_put(key, value, Some(until), is_new)),
         }
     }
 
@@ -324,7 +319,8 @@ impl<'a> View<'a> {
         let is_alone = evaluation.scope == Scope::Command
             && evaluation.parts.is_empty()
             && evaluation.missing.get().is_empty()
-            && evaluation.events.is_empty()
+            && evaluation.events.len() == 0
+            && !keyspace.audience.wants_new_keys()
             && !evaluation.is_exclusive;
         // An absolute expiry time may have passed, in which case `put` deletes the key.
         if is_alone && !matches!(until, Until::At(_)) {
@@ -334,7 +330,11 @@ impl<'a> View<'a> {
                 let _writing = keyspace.writing();
                 keyspace.absent.count(slot, key);
                 evaluation.written.add(keyspace.shard_of(key));
-                return Ok(table.cask.put_with(key, encode_string(value), &until.options())?);
+                let put = table.cask.put_with(key, encode_string(value), &until.options());
+                if keyspace.tracking.is_on() {
+                    keyspace.tracking.changed(std::iter::once(key), evaluation.writer);
+                }
+                return Ok(put?);
             }
         }
         self.put_stored(key, &encode_string(value), until)
@@ -354,7 +354,9 @@ impl<'a> View<'a> {
             // The expiry time comes from the snapshot, and another writer may change it.
             self.expiry(key)?;
         }
+        let is_new = self.is_new(key)?;
         self.stage(slot, key, Some((value, WriteOptions::new().keep_ttl())))?;
+        self.note_put(key, value, None, is_new);
         // Keeping the expiry time counts as a read, which the commit must validate.
         self.part(key)?.has_reads = true;
         Ok(())
@@ -370,7 +372,9 @@ impl<'a> View<'a> {
             Ok(true) | Err(Error::Corrupt { .. }) => {}
             other => return Ok(other?),
         }
-        self.stage(self.slot()?, key, None).map(|()| true)
+        self.stage(self.slot()?, key, None)?;
+        self.note_delete();
+        Ok(true)
     }
 
     /// Adds a put, or a delete if there is no value.

@@ -1,9 +1,9 @@
 //! The changes of a table, read from a store's log or from a cluster's Raft log.
 
+use crate::keyspace::tables::Slot;
 use crate::pubsub::event::WatchEvent;
 use crate::server::Server;
-use crate::types::value;
-use slotcask::watch::{Event, EventKind, Watcher};
+use slotcask::watch::{Event, Watcher};
 use slotcask_raft::cluster::watch as cluster;
 use std::task::{Context, Poll};
 
@@ -46,6 +46,11 @@ impl Changes {
         name: &str,
         wanted: &Wanted<'_>,
     ) -> Result<Self, Box<dyn std::error::Error>> {
+        if server.keyspace.slot_named(name).is_some_and(|slot| slot >= Slot::PARTS) {
+            let reason =
+                "belongs to the server, and cannot be watched: watch the table of a database";
+            return Err(format!("the table {name} {reason}").into());
+        }
         let watch = server.host.watch(name)?;
         macro_rules! start {
             ($watch:expr) => {{
@@ -92,28 +97,5 @@ impl Change {
             Self::Store(event) => WatchEvent::of(event),
             Self::Cluster(event) => WatchEvent::of_cluster(event),
         }
-    }
-
-    /// Class, name and key of the event as a keyspace notification, if it is one.
-    pub fn notification(&self) -> Option<(u8, &'static [u8], &[u8])> {
-        use cluster::EventKind as Replicated;
-        let delete = (b'g', &b"del"[..]);
-        let (expire, evict) = ((b'x', &b"expired"[..]), (b'e', &b"evicted"[..]));
-        let ((class, name), key) = match self {
-            Self::Store(event) => match &event.kind {
-                EventKind::Put { key, value, .. } => (value::notification(value), key),
-                EventKind::Delete { key, .. } => (delete, key),
-                EventKind::Expire { key, .. } => (expire, key),
-                EventKind::Evict { key, .. } => (evict, key),
-                _ => return None,
-            },
-            Self::Cluster(event) => match &event.kind {
-                Replicated::Put { key, value, .. } => (value::notification(value), key),
-                Replicated::Delete { key, .. } => (delete, key),
-                Replicated::Expire { key, .. } => (expire, key),
-                _ => return None,
-            },
-        };
-        Some((class, name, key))
     }
 }

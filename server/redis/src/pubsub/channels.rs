@@ -6,7 +6,7 @@
 
 use crate::effects::Kind;
 use crate::glob::Pattern;
-use crate::pubsub::mailbox::{Letter, Mailbox, Message};
+use crate::pubsub::mailbox::{Letter, Mailbox, Message, Stamp};
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -65,6 +65,23 @@ impl Channels {
     /// Sends a message to the subscribers of a channel, and returns how often it was sent: a client with several
     /// matching subscriptions gets it several times.
     pub fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) -> u64 {
+        self.send(kind, channel, text, Mailbox::push)
+    }
+
+    /// Sends a keyspace event to the subscribers of its channel.
+    pub fn notify(&self, channel: &[u8], text: &[u8], stamp: Stamp<'_>) {
+        self.send(Kind::Channel, channel, text, |mailbox, letter, is_full| {
+            mailbox.push_event(letter, is_full, stamp);
+        });
+    }
+
+    fn send(
+        &self,
+        kind: Kind,
+        channel: &[u8],
+        text: &[u8],
+        push: impl Fn(&Mailbox, Letter, bool),
+    ) -> u64 {
         let names = self.names.read();
         let (mut message, mut count) = (None, 0);
         let mut send = |pattern: Option<&Arc<[u8]>>, subscribers: &Subscribers| {
@@ -73,7 +90,7 @@ impl Channels {
             let is_full = self.unread.load(Ordering::Relaxed) > self.unread_max;
             for mailbox in subscribers.mailboxes.values() {
                 let (pattern, message) = (pattern.cloned(), Arc::clone(message));
-                mailbox.push(Letter { kind, pattern, message }, is_full);
+                push(mailbox, Letter { kind, pattern, message }, is_full);
             }
             count += subscribers.mailboxes.len() as u64;
         };

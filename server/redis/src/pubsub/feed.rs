@@ -1,31 +1,31 @@
 //! Events for subscribed clients: published messages with keyspace notifications of Redis, or all events of a watch.
 //!
-//! A client that does not read notifications costs only the bounded queue of its watch; the watch later catches up from
-//! the log. Events that have left the log by then are skipped without an error. As in Redis, notifications are
-//! delivered at most once.
+//! Notifications come from the server's `listener` through the mailbox. A client that lags gets a watch of its own, which
+//! catches up from the log. Events that have left the log by then are skipped without an error. As in Redis,
+//! notifications are delivered at most once.
 
 use crate::connection::client::Client;
 use crate::effects::Kind;
 use crate::glob::Pattern;
 use crate::pubsub::changes::{Change, Changes};
 use crate::pubsub::channels::Channels;
+use crate::pubsub::journal::{Commit, Journal};
+use crate::pubsub::listener::{Listening, Purpose};
 use crate::pubsub::mailbox::Mailbox;
-use crate::pubsub::notifications::Notifications;
+use crate::pubsub::notifications::{KEYEVENT, KEYSPACE};
 use crate::server::Server;
 use slotcask_resp::Replies;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 /// Maximum bytes of events to write at once.
 const AT_ONCE: usize = 64 << 10;
 
-/// Prefix of channels for keys.
-const KEYSPACE: &[u8] = b"__keyspace@0__:";
-/// Prefix of channels for events.
-const KEYEVENT: &[u8] = b"__keyevent@0__:";
+/// Number of commits after which a client that reads the log yields.
+const COMMITS_AT_ONCE: usize = 1024;
 
 /// Subscriptions of a client.
 #[derive(Debug)]
@@ -45,8 +45,10 @@ pub struct Subscriptions {
     names: [BTreeMap<Vec<u8>, Option<Pattern>>; 3],
     /// Number of subscriptions that may match keyspace notifications.
     notified: usize,
-    /// Watches the keys while `notified` is not zero.
-    watcher: Option<Changes>,
+    /// Keeps the server's watch running while `notified` is not zero.
+    listening: Option<Listening>,
+    /// The client's own watch, once it has lagged.
+    journal: Option<Box<Journal>>,
 }
 
 impl Feed {
@@ -82,7 +84,8 @@ impl Subscriptions {
             mailbox: Arc::new(Mailbox::new(Arc::clone(client))),
             names: Default::default(),
             notified: 0,
-            watcher: None,
+            listening: None,
+            journal: None,
         }
     }
 
@@ -108,12 +111,15 @@ impl Subscriptions {
     }
 
     /// Adds a subscription. The client gets everything that happens after this call.
-    pub fn add(&mut self, kind: Kind, name: &[u8], server: &Server) {
+    pub fn add(&mut self, kind: Kind, name: &[u8], server: &Arc<Server>) {
         let pattern = (kind == Kind::Pattern).then(|| Pattern::new(name));
         if self.names[kind as usize].insert(name.to_vec(), pattern).is_none() {
-            self.channels.subscribe(kind, name, &self.mailbox);
             self.notified += usize::from(may_notify(kind, name));
-            self.listen(server);
+            if self.notified > 0 && self.listening.is_none() {
+                self.listening = Some(Listening::new(server, Purpose::Events));
+                self.begin_events(server);
+            }
+            self.channels.subscribe(kind, name, &self.mailbox);
             self.show();
         }
     }
@@ -130,7 +136,7 @@ impl Subscriptions {
             self.channels.unsubscribe(kind, name, &self.mailbox);
             self.notified -= usize::from(may_notify(kind, name));
             if self.notified == 0 {
-                self.watcher = None;
+                (self.listening, self.journal) = (None, None);
             }
             self.show();
         }
@@ -140,18 +146,6 @@ impl Subscriptions {
     fn show(&self) {
         let [channels, patterns, shards] = &self.names;
         self.mailbox.client.listens_to(channels.len(), patterns.len(), shards.len());
-    }
-
-    /// Starts watching the keys if a subscription needs notifications and no watch is running.
-    fn listen(&mut self, server: &Server) {
-        if self.watcher.is_none() && self.notified > 0 {
-            let table = server.keyspace.table();
-            self.watcher = match server.cluster.as_ref().map(|cluster| cluster.watch(table.name()))
-            {
-                Some(watch) => watch.start().ok().map(|watcher| Changes::Cluster(watcher.into())),
-                None => table.watch().start().ok().map(Changes::Store),
-            };
-        }
     }
 
     /// Completes once messages or notifications were written to `replies`.
@@ -164,46 +158,58 @@ impl Subscriptions {
         if self.mailbox.poll(context, replies, AT_ONCE).is_ready() {
             return Poll::Ready(());
         }
-        while replies.is_empty() {
-            // If no watch can start, the store is being closed. The connection ends too.
-            let Some(watcher) = &mut self.watcher else { return Poll::Pending };
-            match ready!(watcher.poll_recv(context)) {
-                Some(event) => self.write(&event, &server.clients.notifications, replies),
-                None => {
-                    self.watcher = None;
-                    self.listen(server);
+        if let Some(bookmark) = self.mailbox.take_bookmark().filter(|_| self.notified > 0) {
+            self.journal = Journal::start(server, Some(bookmark)).map(Box::new);
+            self.rejoin_if_lost(server);
+        }
+        for _ in 0..COMMITS_AT_ONCE {
+            match self.journal.as_mut().map(|journal| journal.poll_next(server, context)) {
+                Some(Poll::Ready(Some(commit))) => self.write(&commit, server, replies),
+                Some(Poll::Ready(None)) => {
+                    self.journal = None;
+                    self.rejoin_if_lost(server);
                 }
+                _ if replies.is_empty() => return Poll::Pending,
+                _ => break,
+            }
+            if replies.len() >= AT_ONCE {
+                break;
             }
         }
-        while replies.len() < AT_ONCE
-            && let Some(event) = self.watcher.as_mut().and_then(|at| at.try_next())
-        {
-            self.write(&event, &server.clients.notifications, replies);
+        if replies.is_empty() {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
         }
         Poll::Ready(())
     }
 
-    fn write(&self, event: &Change, notifications: &Notifications, replies: &mut Replies) {
-        let Some((class, name, key)) = event.notification() else { return };
-        if !notifications.has(class) {
-            return;
+    /// Returns to the server's watch if the log no longer has the client's next events.
+    fn rejoin_if_lost(&self, server: &Server) {
+        if self.journal.is_none() {
+            self.begin_events(server);
         }
+    }
+
+    fn begin_events(&self, server: &Server) {
+        // The watch of a single server may lag behind acknowledged writes. That of a member has caught up.
+        let shards =
+            0..if server.cluster.is_none() { server.keyspace.store().shard_count() } else { 0 };
+        let since = shards.map_while(|shard| Some(server.last_sequence(shard)?.1));
+        self.mailbox.begin_events(since.collect());
+    }
+
+    fn write(&self, commit: &Commit, server: &Server, replies: &mut Replies) {
         let [channels, patterns, _] = &self.names;
-        for (kind, channel, message) in
-            [(b'K', [KEYSPACE, key].concat(), name), (b'E', [KEYEVENT, name].concat(), key)]
-        {
-            if !notifications.has(kind) {
-                continue;
-            }
-            if channels.contains_key(&channel) {
-                write_words(&[b"message", &channel, message], replies);
+        commit.messages(&server.clients.notifications, |channel, message| {
+            if channels.contains_key(channel) {
+                write_words(&[b"message", channel, message], replies);
             }
             for (text, pattern) in patterns {
-                if pattern.as_ref().is_some_and(|pattern| pattern.matches(&channel)) {
-                    write_words(&[b"pmessage", text, &channel, message], replies);
+                if pattern.as_ref().is_some_and(|pattern| pattern.matches(channel)) {
+                    write_words(&[b"pmessage", text, channel, message], replies);
                 }
             }
-        }
+        });
     }
 }
 

@@ -2,7 +2,8 @@
 
 use crate::connection::client::{Client, Ended};
 use crate::effects::Kind;
-use parking_lot::Mutex;
+use crate::pubsub::journal::{Bookmark, Commit};
+use parking_lot::{Mutex, MutexGuard};
 use slotcask_resp::{KEPT, Replies};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,6 +12,28 @@ use std::task::{Context, Poll, Waker};
 
 /// A subscriber with more unread bytes than this is disconnected at the next message. Redis has the same limit.
 const UNREAD_MAX: usize = 32 << 20;
+
+/// A subscriber with more unread bytes than this gets no more keyspace events here, and reads them from the log.
+const EVENTS_MAX: usize = 4 << 20;
+
+/// The origin of a keyspace event.
+#[derive(Debug, Clone, Copy)]
+pub struct Stamp<'a> {
+    /// Counts the commits of the server's watch, from 1.
+    pub number: u64,
+    pub commit: &'a Commit,
+}
+
+/// The keyspace events that a mailbox takes.
+#[derive(Debug, Default)]
+enum Events {
+    #[default]
+    None,
+    /// Those after the sequence in `since` for their shard. `last` is the [`Stamp::number`] of the newest one.
+    Live { since: Vec<u64>, last: u64 },
+    /// The subscriber has to read the log from here.
+    Behind(Bookmark),
+}
 
 /// A published message.
 #[derive(Debug)]
@@ -83,6 +106,7 @@ pub struct Mailbox {
 struct Queue {
     letters: VecDeque<Letter>,
     waker: Option<Waker>,
+    events: Events,
     /// The client is being disconnected, and gets no more messages.
     is_closed: bool,
 }
@@ -111,11 +135,43 @@ impl Mailbox {
             return self.client.end(Ended::Answer);
         }
         queue.letters.push_back(letter);
-        let waker = queue.waker.take();
-        drop(queue);
-        if let Some(waker) = waker {
-            waker.wake();
+        wake(queue);
+    }
+
+    /// Begins to take keyspace events. `since` has the last sequence of each shard, or none to take all events.
+    pub fn begin_events(&self, since: Vec<u64>) {
+        self.queue.lock().events = Events::Live { since, last: 0 };
+    }
+
+    /// Adds a keyspace event. A client that lags too far is left behind before the next commit, and loses nothing.
+    pub fn push_event(&self, letter: Letter, is_full: bool, stamp: Stamp<'_>) {
+        let mut queue = self.queue.lock();
+        let Queue { events: Events::Live { since, last }, is_closed: false, .. } = &mut *queue
+        else {
+            return;
+        };
+        let is_old = |(shard, sequence)| since.get(shard).is_some_and(|last| sequence <= *last);
+        if stamp.commit.place.is_some_and(is_old) {
+            return;
         }
+        let memory = &self.client.memory.messages;
+        let lags = memory.load(Ordering::Relaxed) > if is_full { KEPT / 2 } else { EVENTS_MAX };
+        if std::mem::replace(last, stamp.number) != stamp.number && lags {
+            queue.events = Events::Behind(stamp.commit.before.clone());
+        } else {
+            memory.fetch_add(letter.size(), Ordering::Relaxed);
+            queue.letters.push_back(letter);
+        }
+        wake(queue);
+    }
+
+    /// Returns where the keyspace events continue in the log, once the client has taken those before.
+    pub fn take_bookmark(&self) -> Option<Bookmark> {
+        let mut queue = self.queue.lock();
+        let Events::Behind(bookmark) = &queue.events else { return None };
+        let bookmark = queue.letters.is_empty().then(|| bookmark.clone())?;
+        queue.events = Events::None;
+        Some(bookmark)
     }
 
     /// Waits for messages, and writes about `enough` bytes of them at most.
@@ -142,6 +198,12 @@ impl Mailbox {
             letter.write(replies);
         }
     }
+}
+
+fn wake(mut queue: MutexGuard<'_, Queue>) {
+    let waker = queue.waker.take();
+    drop(queue);
+    waker.into_iter().for_each(Waker::wake);
 }
 
 #[cfg(test)]

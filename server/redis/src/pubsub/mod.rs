@@ -1,8 +1,12 @@
 //! Messages and events for subscribers, and wake-ups for blocking pops.
 
+pub mod audience;
 pub mod changes;
 pub mod channels;
 pub mod event;
 pub mod feed;
+pub mod journal;
+pub mod listener;
 pub mod mailbox;
+pub mod notes;
 pub mod notifications;

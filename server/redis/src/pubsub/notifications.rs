@@ -3,12 +3,16 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Classes of events; `A` means all of them. The classes for modules and for data types other than strings never occur
-/// on this server.
+/// Prefix of the channels for keys, up to the number of the database.
+pub const KEYSPACE: &[u8] = b"__keyspace@";
+/// Prefix of the channels for events.
+pub const KEYEVENT: &[u8] = b"__keyevent@";
+
+/// Classes of events; `A` means all of them. The class for modules never occurs on this server.
 const CLASSES: &[u8] = b"g$lshzxetd";
 
-/// Types of channels: for keys, and for events.
-const CHANNELS: &[u8] = b"KE";
+/// The letters that `A` does not include: the class of new keys, and the types of channels for keys and for events.
+const OTHERS: &[u8] = b"nKE";
 
 /// The setting of a new server.
 const DEFAULT: &[u8] = b"g$xeKE";
@@ -24,7 +28,7 @@ impl Default for Notifications {
 }
 
 fn letters() -> impl Iterator<Item = u8> {
-    CLASSES.iter().chain(CHANNELS).copied()
+    CLASSES.iter().chain(OTHERS).copied()
 }
 
 fn bits(letter: u8) -> u16 {
@@ -43,7 +47,7 @@ impl Notifications {
         let mut all = 0;
         for letter in events {
             all |= match (bits(*letter), letter) {
-                (0, b'm' | b'n') => return Err("there are no events for misses and new keys"),
+                (0, b'm') => return Err("there are no events for misses"),
                 (0, _) => {
                     return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
                 }
@@ -82,7 +86,9 @@ mod tests {
     fn the_setting_is_shown_as_redis_shows_it() {
         let notifications = Notifications::default();
         assert_eq!(notifications.to_string(), "g$xeKE");
-        for (set, shown) in [("", ""), ("EA", "AE"), ("KEg$lshzxetd", "AKE"), ("Kx", "xK")] {
+        for (set, shown) in
+            [("", ""), ("EA", "AE"), ("KEg$lshzxetd", "AKE"), ("EnA", "AnE"), ("Kx", "xK")]
+        {
             notifications.set(set.as_bytes()).unwrap();
             assert_eq!(notifications.to_string(), shown);
         }

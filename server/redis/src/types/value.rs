@@ -78,11 +78,15 @@ impl ListWrite {
     }
 }
 
-/// Returns the class and the name of the keyspace notification for a put of these bytes.
-pub fn notification(stored: &[u8]) -> (u8, &'static [u8]) {
-    let command = stored.strip_prefix(MARK).and_then(|rest| rest.first()?.checked_sub(1));
-    let known = command.and_then(|command| NOTIFICATIONS.get(usize::from(command)));
-    known.map_or((b'$', b"set"), |(class, name)| (*class, name.as_bytes()))
+/// Returns the class and the name of the keyspace notification for a put of these bytes without notes. The head of a
+/// collection implies none.
+pub fn notification(stored: &[u8]) -> Option<(u8, &'static [u8])> {
+    match stored.strip_prefix(MARK).and_then(|rest| rest.first()?.checked_sub(1)) {
+        None => Some((b'$', b"set")),
+        Some(command) => {
+            NOTIFICATIONS.get(usize::from(command)).map(|(class, name)| (*class, name.as_bytes()))
+        }
+    }
 }
 
 /// A value of the table.
@@ -215,8 +219,8 @@ mod tests {
     #[test]
     fn a_string_with_the_bytes_of_a_list_stays_a_string() {
         let list = encode_list(ListWrite::Rpop, [&b"a"[..], b"", b"bc"]).unwrap();
-        assert_eq!(notification(&list), (b'l', &b"rpop"[..]));
-        assert_eq!(notification(&encode_string(&list)), (b'$', &b"set"[..]));
+        assert_eq!(notification(&list), Some((b'l', &b"rpop"[..])));
+        assert_eq!(notification(&encode_string(&list)), Some((b'$', &b"set"[..])));
         let Value::List(items) = Value::decode(&list) else { panic!("a list") };
         assert_eq!(items.collect::<Vec<_>>(), [&b"a"[..], b"", b"bc"]);
         for string in [&list[..], MARK, b"plain", b""] {

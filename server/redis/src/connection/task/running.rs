@@ -91,6 +91,9 @@ impl Connection {
                 prefetched = self.prefetch(used);
             }
             prefetched = prefetched.saturating_sub(1);
+            if self.has_pushes() {
+                self.write_pushes();
+            }
             let limits = match self.client.trusted.load(Ordering::Relaxed) {
                 true => self.clients.settings.request,
                 false => RequestLimits::STRANGER,
@@ -128,6 +131,7 @@ impl Connection {
                             self.session.begin_attempt(caller, (command, arguments, len), class);
                     }
                     let arguments = again.as_ref().map_or(arguments, |words| words.arguments());
+                    self.session.track(command, arguments);
                     if server.cluster.is_some() {
                         let begin = self.replies.len();
                         let caller = (&*self.client, &mut self.session);
@@ -140,6 +144,7 @@ impl Connection {
                                 if self.replies.len() > begin && self.session.is_muted() {
                                     self.replies.take_back();
                                 }
+                                self.session.tracked(command);
                                 used += len;
                                 continue;
                             }
@@ -184,6 +189,7 @@ impl Connection {
                     self.large_answer = 0;
                     self.session.end_wait(true);
                     self.session.expects_short_scripts = true;
+                    self.session.tracked(command);
                     used += len;
                     let end = self.replies.len();
                     // Without an answer, nothing waits for the sync.

@@ -105,6 +105,9 @@ impl Connection {
             self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
+        if self.queue_pushes() {
+            return Poll::Ready(Ok(Event::Answered));
+        }
         if let Poll::Ready(goes_on) = self.poll_feed(context) {
             if !goes_on {
                 self.session.feed = None;

@@ -48,6 +48,9 @@ impl View<'_> {
         if is_write || self.evaluation.has_write_commands {
             parts.iter().for_each(|part| shards.add(part.shard));
         }
+        if !self.stage_notes()? {
+            return Ok(None);
+        }
         if self.evaluation.builds.is_empty() {
             return Ok(self.apply(deliver)?.then_some(shards));
         }
@@ -70,7 +73,22 @@ impl View<'_> {
         }
     }
 
+    /// Commits, and tells trackers before any other client hears of the writes.
     fn apply(&mut self, deliver: impl FnOnce(Effects)) -> Result<bool, Error> {
+        let (keyspace, writer, keys) =
+            (self.keyspace, self.evaluation.writer, self.tracked_writes());
+        let applied = self.write_all(|effects| {
+            keyspace.invalidate(keys.as_deref(), writer);
+            deliver(effects);
+        });
+        if applied.as_ref().is_err_and(|it| !matches!(it, Error::WouldBlock | Error::Conflict)) {
+            // A clear, or the writes to one shard, may have taken effect.
+            keyspace.invalidate(keys.as_deref(), None);
+        }
+        applied
+    }
+
+    fn write_all(&mut self, deliver: impl FnOnce(Effects)) -> Result<bool, Error> {
         let (mut parts, effects) = (
             std::mem::take(&mut self.evaluation.parts),
             std::mem::take(&mut self.evaluation.effects),
@@ -155,11 +173,11 @@ impl View<'_> {
     }
 
     /// Takes the pending writes for an entry of a cluster's log, instead of committing them. Of the writes to a part or to
-    /// the head of a collection, only the last one is kept.
+    /// the head of a collection, only the last one is kept. Notes are added if the set stays within `room` bytes.
     ///
     /// # Errors
     /// If a value cannot be read whose expiry time is kept.
-    pub fn take_writes(&mut self) -> Result<WriteSet, Error> {
+    pub fn take_writes(&mut self, room: usize) -> Result<WriteSet, Error> {
         self.send_hints();
         let (evaluation, mut writes) = (std::mem::take(&mut *self.evaluation), WriteSet::new());
         for slot in evaluation.cleared.iter() {
@@ -202,6 +220,7 @@ impl View<'_> {
                 None => writes.delete(table, key),
             }
         })?;
+        evaluation.events.add_notes(self.keyspace, &mut writes, room);
         Ok(writes)
     }
 }

@@ -162,6 +162,7 @@ impl View<'_> {
             let own = std::mem::take(self.index_own_keys(slot)?);
             for (key, _) in own.iter().filter(|(_, has_value)| **has_value) {
                 self.stage(slot, key, None)?;
+                self.note_delete();
             }
             self.evaluation.own.insert(slot, OwnKeys::new());
         }

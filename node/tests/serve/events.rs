@@ -1,0 +1,143 @@
+//! Keyspace events by command name, in all databases and on every kind of server.
+
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run};
+
+/// Commands, and the events that Redis 7.2 sends for them, as `database:key name`.
+const SCRIPT: &[(&str, &[&str])] = &[
+    ("SET s 1", &["0:s set"]),
+    ("INCR s", &["0:s incrby"]),
+    ("SET s 1 EX 100", &["0:s set", "0:s expire"]),
+    ("SET s 2 KEEPTTL", &["0:s set"]),
+    ("APPEND s x", &["0:s append"]),
+    ("PERSIST s", &["0:s persist"]),
+    ("HSET h f 1", &["0:h hset"]),
+    ("HDEL h none", &[]),
+    ("HDEL h f", &["0:h hdel", "0:h del"]),
+    ("SELECT 3", &[]),
+    ("SADD t a", &["3:t sadd"]),
+    ("MOVE t 15", &["3:t move_from", "15:t move_to"]),
+    ("SET s 1", &["3:s set"]),
+    ("SWAPDB 3 4", &[]),
+    ("SELECT 4", &[]),
+    ("DEL s", &["4:s del"]),
+    ("MULTI", &[]),
+    ("RPUSH l a", &[]),
+    ("INCR l", &[]),
+    ("RPOP l", &[]),
+    ("EXEC", &["4:l rpush", "4:l rpop", "4:l del"]),
+    (
+        "EVAL redis.call('zadd',KEYS[1],1,'m')~redis.call('pexpire',KEYS[1],1) 1 z",
+        &["4:z zadd", "4:z expire", "4:z expired"],
+    ),
+];
+
+const PATTERN: &str = "__keyspace@*";
+
+fn subscribe(server: &Server, classes: &str) -> Client {
+    let mut client = server.client();
+    assert_eq!(client.ask(&format!("CONFIG SET notify-keyspace-events {classes}")), "OK");
+    client.ask(&format!("PSUBSCRIBE {PATTERN}"));
+    client
+}
+
+#[track_caller]
+fn expect(subscriber: &mut Client, event: &str) {
+    let (database, rest) = event.split_once(':').unwrap();
+    let (key, name) = rest.split_once(' ').unwrap();
+    let message = format!("['pmessage' '{PATTERN}' '__keyspace@{database}__:{key}' '{name}']");
+    assert_eq!(subscriber.text(), message);
+}
+
+fn run_script(writer: &Server, listeners: &[&Server]) {
+    let mut subscribers: Vec<Client> = listeners.iter().map(|it| subscribe(it, "KA")).collect();
+    let mut client = writer.client();
+    for (command, events) in SCRIPT {
+        let answer = client.ask(command);
+        assert!(!answer.starts_with('-'), "{command}: {answer}");
+        for subscriber in &mut subscribers {
+            events.iter().for_each(|event| expect(subscriber, event));
+        }
+    }
+}
+
+#[test]
+fn events_have_the_names_of_redis_on_any_number_of_shards() {
+    for shards in ["1", "4"] {
+        let place = Place::new();
+        run(&["create", &place.db(), "--shards", shards, "--table", "keys", "--kind", "cask"], 0);
+        let server = Server::start(&place.db(), &[]);
+        run_script(&server, &[&server]);
+        for table in ["keys.meta", "keys.parts"] {
+            let answer = server.client().ask(&format!("SLOTCASK.WATCH {table}"));
+            assert!(answer.contains("belongs to the server"), "{answer}");
+        }
+    }
+}
+
+#[test]
+fn a_follower_has_the_events_of_a_leader_without_subscribers() {
+    let dir = tempfile::tempdir().unwrap();
+    let (leader, follower, _) = leader_and_follower(dir.path());
+    run_script(&leader, &[&follower]);
+}
+
+#[test]
+fn every_member_has_the_events() {
+    let trio = Trio::new();
+    let writer = &trio.servers[(trio.leader(0) + 1) % 3];
+    run_script(writer, &Vec::from_iter(&trio.servers));
+}
+
+#[test]
+fn only_events_that_are_heard_and_not_implied_are_written() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let has_notes = |server: Server| {
+        drop(server);
+        run(&["stat", &place.db(), "--json"], 0).contains("keys.meta")
+    };
+    let mut client = server.client();
+    assert_eq!(client.ask("INCR unheard"), ":1");
+    let mut subscriber = subscribe(&server, "KA");
+    for command in ["SET a 1 NX", "MSET b 1", "SET c 1 EX 100 GET", "DEL a"] {
+        client.ask(command);
+    }
+    for event in ["0:a set", "0:b set", "0:c set", "0:c expire", "0:a del"] {
+        expect(&mut subscriber, event);
+    }
+    assert!(!has_notes(server));
+    let server = Server::start(&place.db(), &[]);
+    let mut subscriber = subscribe(&server, "Kn$");
+    for command in ["INCR b", "SET a 1", "SET a 2"] {
+        server.client().ask(command);
+    }
+    for event in ["0:b incrby", "0:a new", "0:a set", "0:a set"] {
+        expect(&mut subscriber, event);
+    }
+    assert!(has_notes(server));
+}
+
+/// The events exceed the limit for unread messages, at which a subscriber of `PUBLISH` is disconnected.
+#[test]
+fn a_subscriber_that_lags_catches_up_and_delays_no_other() {
+    const COUNT: usize = 1500;
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let (mut slow, mut quick) = (subscribe(&server, "KA"), server.client());
+    // Each pattern adds a message with the long key.
+    let patterns: Vec<String> =
+        (1..8).map(|stars| format!("{PATTERN}{}", "*".repeat(stars))).collect();
+    patterns.iter().for_each(|pattern| drop(slow.ask(&format!("PSUBSCRIBE {pattern}"))));
+    quick.ask("SUBSCRIBE __keyspace@0__:last");
+    let (mut client, filler) = (server.client(), "k".repeat(4000));
+    let commands = (0..COUNT).flat_map(|at| encode_line(&format!("SET {filler}{at} 1")));
+    client.raw(&commands.collect::<Vec<u8>>());
+    (0..COUNT).for_each(|_| assert_eq!(client.text(), "OK"));
+    assert_eq!(client.ask("INCR last"), ":1");
+    assert_eq!(quick.text(), "['message' '__keyspace@0__:last' 'incrby']");
+    for at in (0..COUNT).flat_map(|at| [at; 8]) {
+        assert!(slow.text().ends_with(&format!("k{at}' 'set']")), "{at}");
+    }
+    assert!(slow.text().ends_with("last' 'incrby']"));
+}
