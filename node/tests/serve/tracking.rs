@@ -123,6 +123,15 @@ fn a_member_invalidates_before_it_answers_the_next_command() {
         ask_all(&mut other, &["INCR own"]);
         assert_eq!((client.ask("PING"), client.text()), (stale("own"), "PONG".to_owned()));
     }
+    for options in ["NOLOOP", "NOLOOP BCAST"] {
+        let mut client = tracker(first, options);
+        ask_all(
+            &mut client,
+            &["GET own", "SET own 1", "INCR own", "MULTI", "DEL own", "EXEC", "PING"],
+        );
+        ask_all(&mut tracker(second, "NOLOOP"), &["SET own 2"]);
+        assert_eq!(client.text(), stale("own"));
+    }
 }
 
 #[test]

@@ -203,6 +203,8 @@ impl<'a> Batch<'a> {
                 };
             }
         };
+        View::new(&self.server.keyspace, &mut self.evaluation)
+            .begin_request(format::writer(request));
         (replies.resp3, self.db) = (head.resp3, head.db.unwrap_or(0));
         let mut done = 0;
         let (mut watched, mut waiting) = (Watched::default(), None);

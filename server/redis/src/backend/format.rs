@@ -13,6 +13,21 @@ use slotcask_resp::Arguments;
 /// Precedes the selected database and the real kind.
 const WITH_DATABASE: u8 = 4;
 
+/// Precedes the token of a client that tracks with `NOLOOP`, and then the database or the real kind.
+const WITH_WRITER: u8 = 0x40;
+
+/// Adds the token of its client to a request. A leader of an earlier release refuses the result.
+pub fn with_writer(request: &[u8], token: u64) -> Vec<u8> {
+    let (resp3, rest) = request.split_at(1);
+    [resp3, &[WITH_WRITER], &token.to_le_bytes(), rest].concat()
+}
+
+/// The token that [`with_writer`] has added.
+pub fn writer(request: &[u8]) -> Option<u64> {
+    let [_, WITH_WRITER, rest @ ..] = request else { return None };
+    rest.first_chunk().copied().map(u64::from_le_bytes)
+}
+
 /// The header of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Head {
@@ -158,6 +173,7 @@ impl Commands {
 
 /// Returns the name of the first command of a request of [`Kind::Each`], without decoding the others.
 pub fn first_name(request: &[u8]) -> Option<&[u8]> {
+    let request = &request[writer(request).map_or(0, |_| 1 + size_of::<u64>())..];
     let ([_, 1, command @ ..] | [_, WITH_DATABASE, _, 1, command @ ..]) = request else {
         return None;
     };
@@ -171,6 +187,9 @@ pub fn first_name(request: &[u8]) -> Option<&[u8]> {
 pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
     let mut reader = Reader::new(request);
     let resp3 = reader.u8()? != 0;
+    if writer(request).is_some() {
+        reader.raw(1 + size_of::<u64>())?;
+    }
     let (db, kind) = match reader.u8()? {
         WITH_DATABASE => (Some(reader.u8()?), reader.u8()?),
         kind => (None, kind),

@@ -53,6 +53,8 @@ pub struct Asked {
     is_lost: bool,
     /// A command of the host. It waits on its own, without other commands.
     deferred: Option<Deferred>,
+    /// Identifies a client that tracks with `NOLOOP`.
+    writer: Option<u64>,
     /// Keys of `WATCH`.
     watched: Watched,
     /// After `READONLY`: reads run on the client's member.
@@ -168,6 +170,7 @@ pub fn take(
     }
     session.asked.only_pushes =
         (!is_busy || session.asked.only_pushes) && is_push(arguments.get(0));
+    session.asked.writer = session.tracking.as_ref().and_then(|mode| mode.token());
     let (asked, mut queue) = (&mut session.asked, None);
     let mut uses_others = session.db != 0;
     if let Kind::Exec(watched) = &mut kind {
@@ -193,6 +196,26 @@ pub fn take(
     Taken::Yes
 }
 
+/// Returns whether the leader could not decode the request, and ran nothing.
+fn is_refused(answer: &Answer) -> bool {
+    answer.replies.get(1..).is_some_and(|it| it.starts_with(OTHER_VERSION.as_bytes()))
+}
+
+/// Runs a request in a batch of the leader. A leader of an earlier release gets it again without the token of its `writer`.
+async fn write(
+    cluster: &Cluster,
+    request: &Bytes,
+    writer: Option<u64>,
+) -> Result<Result<Answer, Reason>, Error> {
+    if let Some(token) = writer {
+        let answer = Answer::decode(&cluster.run(format::with_writer(request, token)).await?);
+        if !answer.as_ref().is_ok_and(is_refused) {
+            return Ok(answer);
+        }
+    }
+    Ok(Answer::decode(&cluster.run(request.clone()).await?))
+}
+
 /// Runs an attempt on the leader. A leader of an earlier release refuses that kind, and gets the plain command.
 async fn attempt(
     cluster: &Cluster,
@@ -200,9 +223,6 @@ async fn attempt(
     request: &Bytes,
 ) -> Result<Result<Answer, Reason>, Error> {
     let answer = Answer::decode(&cluster.run(request.clone()).await?);
-    let is_refused = |it: &Answer| {
-        it.replies.get(1..).is_some_and(|it| it.starts_with(OTHER_VERSION.as_bytes()))
-    };
     if !answer.as_ref().is_ok_and(is_refused) {
         return Ok(answer);
     }
@@ -227,7 +247,7 @@ async fn attempt(
 /// called waiters have been served.
 async fn ask(
     server: Arc<Server>,
-    (route, settles): (Option<Route>, bool),
+    (route, settles, writer): (Option<Route>, bool, Option<u64>),
     head: Head,
     request: Bytes,
     mut ends: Vec<usize>,
@@ -253,7 +273,7 @@ async fn ask(
         (_, Some(Route::Batch)) if matches!(head.kind, Kind::Attempt(_)) => {
             attempt(cluster, &head, &request).await
         }
-        (_, Some(Route::Batch)) => cluster.run(request.clone()).await.map(|it| Answer::decode(&it)),
+        (_, Some(Route::Batch)) => write(cluster, &request, writer).await,
         // The leader also answers the reads that this member cannot.
         _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),
     };
@@ -325,7 +345,13 @@ impl Asked {
                 let route = Some(self.route).filter(|_| !self.is_lost);
                 let called_at = self.called_at.take_if(|_| !self.only_pushes);
                 let settles = called_at.is_some_and(|at| at.elapsed() < HOLD_MAX);
-                Box::pin(ask(Arc::clone(server), (route, settles), head, request.into(), ends))
+                Box::pin(ask(
+                    Arc::clone(server),
+                    (route, settles, self.writer),
+                    head,
+                    request.into(),
+                    ends,
+                ))
             }
         });
         true

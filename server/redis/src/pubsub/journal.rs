@@ -9,7 +9,7 @@ use crate::server::Server;
 use crate::types::value;
 use slotcask::watch::{self as store, EventKind};
 use slotcask_raft::cluster::watch as cluster;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -218,10 +218,21 @@ impl Commit {
         }
     }
 
-    /// The keys that expired or were evicted, and also the written ones if `has_writes` is set.
-    pub fn keys(&self, has_writes: bool) -> impl Iterator<Item = &[u8]> {
-        let is_wanted = move |row: &&Row| has_writes || matches!(row.action, Action::Remove(..));
-        self.rows.iter().filter(is_wanted).map(|row| &*row.key)
+    /// The keys that expired or were evicted, and also the written ones if `has_writes` is set. A key is listed under the
+    /// token of a writer if no one else has changed it in this commit.
+    pub fn keys_by_writer(&self, has_writes: bool) -> BTreeMap<Option<u64>, Vec<&[u8]>> {
+        let notes = self.notes.as_deref().filter(|_| has_writes).and_then(notes::decode);
+        let (writers, mut keys) =
+            (notes::sole_writers(&notes.unwrap_or_default()), BTreeMap::new());
+        for Row { key, action, .. } in &self.rows {
+            let writer = match action {
+                Action::Remove(..) => None,
+                _ if has_writes => writers.get(&**key).copied().flatten(),
+                _ => continue,
+            };
+            keys.entry(writer).or_insert_with(Vec::new).push(&**key);
+        }
+        keys
     }
 
     /// Calls `send` with the channel and the text of each keyspace event that the setting allows.

@@ -7,6 +7,7 @@ use crate::pubsub::mailbox::Stamp;
 use crate::server::Server;
 use parking_lot::Mutex;
 use std::future::poll_fn;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -36,6 +37,8 @@ pub enum Purpose {
 pub struct Listener {
     state: Mutex<State>,
     runtime: Handle,
+    /// A random number, by which the tokens of writers differ from the ids of clients, and from those on other members.
+    pub salt: u64,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +100,8 @@ impl std::fmt::Debug for Listening {
 impl Listener {
     /// Creates the listener without users. Its task will run on `runtime`.
     pub fn new(runtime: &Handle) -> Self {
-        Self { state: Mutex::default(), runtime: runtime.clone() }
+        let salt = RandomState::new().hash_one(0);
+        Self { state: Mutex::default(), runtime: runtime.clone(), salt }
     }
 
     /// Passes on the commits that are available now. On a member of a cluster, these are all applied entries.
@@ -156,8 +160,11 @@ impl State {
             let has_writes = !server.is_writable || server.cluster.is_some();
             if commit.has_unnamed_removals || has_writes && commit.replaces_database {
                 tracking.all_changed();
-            } else if commit.keys(has_writes).next().is_some() {
-                tracking.changed(commit.keys(has_writes), None);
+            } else {
+                for (token, keys) in commit.keys_by_writer(has_writes) {
+                    let writer = token.map(|token| token ^ server.listener.salt);
+                    tracking.changed(keys.into_iter(), writer);
+                }
             }
         }
         if self.users[Purpose::Events as usize] > 0 {

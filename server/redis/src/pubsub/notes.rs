@@ -12,15 +12,20 @@
 //! | class | 1: its letter in `notify-keyspace-events` |
 //! | name | its length in 1 byte, then the text |
 //! | key | its length (`u32`, little endian), then the bytes; omitted after [`SAME_KEY`] |
+//!
+//! The class [`WRITER`] marks no event. Its name is the token of the client that caused the following events, or empty.
 
 use slotcask_format::bytes::{Reader, Writer};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// The key of a row is a number (`u16`, little endian) that places it on its shard, and this suffix.
 const SUFFIX: &[u8] = b".notes";
 
 const VERSION: u8 = 1;
 const SAME_KEY: u8 = 0x80;
+
+/// The class of the notes that name a writer. No setting has it.
+pub const WRITER: u8 = 0;
 
 /// A keyspace event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -42,14 +47,14 @@ pub fn keys() -> impl Iterator<Item = Vec<u8>> {
     (0..=u16::MAX).map(|number| [&number.to_le_bytes(), SUFFIX].concat())
 }
 
-/// Encodes events in at most `room` bytes. If they do not fit, leaves out repeated ones; `None` if the rest is still too
-/// large.
+/// Encodes events in at most `room` bytes. If they do not fit, leaves out repeated ones and the writers; `None` if the
+/// rest is still too large.
 pub fn encode<'a>(notes: impl Iterator<Item = Note<'a>> + Clone, room: usize) -> Option<Vec<u8>> {
     encode_all(notes.clone(), room).or_else(|| {
         // Keep the last of equal events, so that the final event of each key stays its last.
         let (mut notes, mut seen) = (Vec::from_iter(notes), HashSet::new());
         notes.reverse();
-        notes.retain(|note| seen.insert(*note));
+        notes.retain(|note| note.class != WRITER && seen.insert(*note));
         encode_all(notes.into_iter().rev(), room)
     })
 }
@@ -87,6 +92,22 @@ pub fn decode(value: &[u8]) -> Option<Vec<Note<'_>>> {
     Some(notes)
 }
 
+/// For each key with events, the token of its writer if all of them have the same one. Empty if no writer is named.
+pub fn sole_writers<'a>(notes: &[Note<'a>]) -> HashMap<&'a [u8], Option<u64>> {
+    let (mut writers, mut current) = (HashMap::new(), None);
+    if notes.iter().any(|note| note.class == WRITER) {
+        for note in notes {
+            if note.class == WRITER {
+                current = note.name.try_into().ok().map(u64::from_le_bytes);
+            } else {
+                let writer = writers.entry(note.key).or_insert(current);
+                *writer = writer.filter(|token| Some(*token) == current);
+            }
+        }
+    }
+    writers
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,6 +123,20 @@ mod tests {
         let whole = (0..value.len()).filter(|len| decode(&value[..*len]).is_some());
         assert_eq!(whole.collect::<Vec<_>>(), [1, 17]);
         assert_eq!((decode(b"\x02"), decode(b"\x01\x8fg\x03del")), (None, None));
+    }
+
+    #[test]
+    fn a_key_with_two_writers_has_no_sole_one() {
+        let writer = |name| Note { database: 0, class: WRITER, name, key: b"" };
+        let (own, nobody) = (writer(b"\x07\0\0\0\0\0\0\0"), writer(b""));
+        let cases: [(&[Note<'_>], _); 3] = [
+            (&[own, PUSH, DELETE], Some(7)),
+            (&[PUSH, own, PUSH], None),
+            (&[own, PUSH, nobody, PUSH], None),
+        ];
+        for (notes, expected) in cases {
+            assert_eq!(sole_writers(notes)[PUSH.key], expected);
+        }
     }
 
     #[test]

@@ -91,6 +91,11 @@ impl Mode {
         (self.scope, self.ignores_own, self.is_exception) = (scope, ignores_own, false);
     }
 
+    /// With `NOLOOP`: the number by which the notes of a cluster name this client as a writer.
+    pub fn token(&self) -> Option<u64> {
+        self.ignores_own.then(|| self.client.id ^ self.listening.server.listener.salt)
+    }
+
     /// Notes that the connection has sent all answers.
     pub fn answered(&mut self) {
         if std::mem::take(&mut self.owes_answers) {

@@ -25,6 +25,8 @@ pub(super) struct Events {
     size: usize,
     /// The events since `size` has reached [`REPEATED_MAX`].
     seen: Option<HashSet<Event>>,
+    /// In a cluster's batch: each change of the writer, as the index of its first event and its token.
+    writers: Vec<(usize, Option<[u8; 8]>)>,
     /// No one listened when a command had an event.
     has_skipped: bool,
     /// Number of events that the records of the writes imply.
@@ -64,6 +66,7 @@ impl Events {
             _ => false,
         };
         self.is_irregular
+            || !self.writers.is_empty()
             || self.implied != self.list.len()
             || self.list.iter().enumerate().filter(|it| !is_plain(*it)).count() != self.of_lists
     }
@@ -75,12 +78,24 @@ impl Events {
         shard: u32,
         room: usize,
     ) -> Option<(&'a [u8], Vec<u8>)> {
-        let own = self.list.iter().filter(|event| keyspace.shard_of(&event.key) == shard);
-        let notes = own.map(|Event { db, class, name, key }| Note {
-            database: *db,
-            class: *class,
-            name: name.as_bytes(),
-            key,
+        // Without the repeated events, a key may seem to have only one writer.
+        let writers = if self.seen.is_none() { &self.writers[..] } else { &[] };
+        let own =
+            self.list.iter().enumerate().filter(|(_, it)| keyspace.shard_of(&it.key) == shard);
+        let notes = own.flat_map(|(at, Event { db, class, name, key })| {
+            let change = writers[..writers.partition_point(|(first, _)| *first <= at)].last();
+            let writer = change.filter(|(first, _)| *first == at).map(|(_, token)| Note {
+                database: 0,
+                class: notes::WRITER,
+                name: token.as_ref().map_or(&[], |token| token),
+                key,
+            });
+            writer.into_iter().chain([Note {
+                database: *db,
+                class: *class,
+                name: name.as_bytes(),
+                key,
+            }])
         });
         let room = room.checked_sub(ROW_REST + keyspace.name(Slot::META).len())?;
         Some((keyspace.key_of_notes(shard)?, notes::encode(notes, room)?))
@@ -127,6 +142,14 @@ impl View<'_> {
     /// Names the client whose commands the evaluation runs, for `NOLOOP`.
     pub const fn set_writer(&mut self, id: u64) {
         self.evaluation.writer = Some(id);
+    }
+
+    /// In a cluster's batch: names the client of the next commands, if it tracks with `NOLOOP`.
+    pub fn begin_request(&mut self, token: Option<u64>) {
+        let (events, token) = (&mut self.evaluation.events, token.map(u64::to_le_bytes));
+        if events.writers.last().and_then(|(_, last)| *last) != token {
+            events.writers.push((events.list.len(), token));
+        }
     }
 
     /// Returns whether reads may miss commits that were made after the evaluation began.
