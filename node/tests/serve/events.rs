@@ -116,6 +116,23 @@ fn only_events_that_are_heard_and_not_implied_are_written() {
         expect(&mut subscriber, event);
     }
     assert!(has_notes(server));
+    // The rows of events are not taken for those of a program, which would keep the new types out.
+    assert_eq!(Server::start(&place.db(), &[]).client().ask("HSET h f 1"), ":1");
+}
+
+#[test]
+fn a_table_of_a_program_gets_no_events() {
+    let place = Place::new();
+    run(&["create", &place.db(), "--table", "keys.meta", "--kind", "cask"], 0);
+    run(&["put", &place.db(), "keys.meta", "a", "mine"], 0);
+    let before = run(&["scan", &place.db(), "keys.meta"], 0);
+    let server = Server::start(&place.db(), &[]);
+    let mut subscriber = subscribe(&server, "KA");
+    assert_eq!(server.client().ask("INCR n"), ":1");
+    expect(&mut subscriber, "0:n set");
+    assert_eq!(server.client().ask("SLOTCASK.WATCH keys.meta"), "OK");
+    drop(server);
+    assert_eq!(run(&["scan", &place.db(), "keys.meta"], 0), before);
 }
 
 /// The events exceed the limit for unread messages, at which a subscriber of `PUBLISH` is disconnected.

@@ -7,6 +7,7 @@ use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::Keyspace;
 use crate::keyspace::tables::Slot;
+use crate::pubsub::notes;
 use slotcask::{CaskOptions, Error, Store};
 use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use slotcask_raft::Cluster;
@@ -27,14 +28,15 @@ pub struct Feature {
     is_set: AtomicBool,
 }
 
-/// Finds a table among `names` that the server has not written: it writes none before the store has the feature. A
+/// Finds a table among `names` that the server has not written: before the store has the feature, it writes only notes. A
 /// cluster's leader may have created empty ones.
 pub(super) fn foreign_table(store: &Store, names: &[String]) -> Option<String> {
     let is_used = |name: &&String| match store.open_cask(name) {
-        Ok(table) => !table.is_empty(),
+        Ok(table) => notes::has_other_rows(&table),
         Err(error) => matches!(error, Error::TableKind { .. }),
     };
-    names.iter().find(is_used).filter(|_| store.open_cask(REDIS_TYPES_TABLE).is_err()).cloned()
+    store.open_cask(REDIS_TYPES_TABLE).err()?;
+    names.iter().find(is_used).cloned()
 }
 
 impl Keyspace {

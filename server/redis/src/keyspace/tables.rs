@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `NAME`, `NAME.db1` to `NAME.db15` | the keys of a database |
 //! | `NAME.parts` | the parts of large values. It exists before any of the other new tables or types is written |
-//! | `NAME.meta` | an owner row for each large value, and the map of databases after a `SWAPDB` |
+//! | `NAME.meta` | an owner row for each large value, the map of databases after a `SWAPDB`, and notes of keyspace events |
 //!
 //! All but the first are created at their first write.
 
@@ -184,7 +184,8 @@ impl Keyspace {
 
     /// The table with this name, if it belongs to the keyspace.
     pub(crate) fn slot_named(&self, name: &str) -> Option<Slot> {
-        self.names.iter().position(|known| known == name).map(|at| Slot(at as u8))
+        let at = self.names.iter().position(|known| known == name)?;
+        (at == 0 || self.foreign.is_none()).then_some(Slot(at as u8))
     }
 
     /// Declares that only this server writes the store, so that it need not look for new tables or a new map.

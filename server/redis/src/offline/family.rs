@@ -2,6 +2,7 @@
 
 use crate::keyspace::owners::{Owner, owner_id, part_key};
 use crate::keyspace::tables::Slot;
+use crate::pubsub::notes;
 use slotcask::{CaskTable, Durability, Error, Store, WriteOptions};
 use slotcask_collections::{self as collections, Source};
 use slotcask_format::superblock::{FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
@@ -86,7 +87,7 @@ impl Family {
         [Slot::PARTS, Slot::META]
             .into_iter()
             .filter_map(|slot| self.table(slot))
-            .any(|it| !it.is_empty())
+            .any(|it| notes::has_other_rows(&it))
     }
 
     /// Deletes the parts of all keys of a table, which the caller has cleared or dropped. After a crash, the server's sweeper

@@ -15,6 +15,7 @@
 //!
 //! The class [`WRITER`] marks no event. Its name is the token of the client that caused the following events, or empty.
 
+use slotcask::CaskTable;
 use slotcask_format::bytes::{Reader, Writer};
 use std::collections::{HashMap, HashSet};
 
@@ -40,6 +41,13 @@ pub struct Note<'a> {
 /// Returns whether a key of the table `meta` belongs to notes.
 pub fn is_key(key: &[u8]) -> bool {
     key.get(size_of::<u16>()..) == Some(SUFFIX)
+}
+
+/// Returns whether a table has other rows than notes, or cannot be read.
+pub fn has_other_rows(table: &CaskTable) -> bool {
+    let mut rows = table.iter();
+    let mut keys = std::iter::from_fn(|| rows.next_key().transpose());
+    keys.any(|key| !key.is_ok_and(|key| is_key(&key)))
 }
 
 /// The keys that the rows may have, in the order in which each shard chooses its own.

@@ -213,7 +213,7 @@ impl View<'_> {
     pub(super) fn stage_notes(&mut self) -> Result<bool, Error> {
         let keyspace = self.keyspace;
         let events = &self.evaluation.events;
-        if events.implied == 0 || !keyspace.audience.may_listen() {
+        if events.implied == 0 || !keyspace.audience.may_listen() || keyspace.foreign.is_some() {
             return Ok(true);
         }
         if events.has_skipped || !events.need_notes() {
@@ -261,6 +261,7 @@ impl Events {
     /// Adds notes to the writes of a cluster's entry, if they need any and stay within `room` bytes.
     pub(super) fn add_notes(&self, keyspace: &Keyspace, writes: &mut WriteSet, room: usize) {
         if self.implied > 0
+            && keyspace.foreign.is_none()
             && self.need_notes()
             && let Some((key, value)) = self.row(keyspace, 0, room.saturating_sub(writes.size()))
         {
