@@ -14,7 +14,7 @@ fn version_3_has_maps_and_its_own_nothing() {
     let list = client.ask("CLIENT LIST");
     assert!(list.contains("name=me") && list.contains("resp=3"), "{list}");
     assert!(client.ask("HELLO 2").starts_with('['));
-    assert_eq!(client.ask("CONFIG GET databases"), "['databases' '1']");
+    assert_eq!(client.ask("CONFIG GET databases"), "['databases' '16']");
 }
 
 #[test]
