@@ -6,9 +6,14 @@ use crate::commands::{CommandError, Context, Done, doubles};
 use crate::types::value::Value;
 use crate::waiters::queues::{Class, Ticket};
 use crate::waiters::wire::{Asking, Waiting};
+use slotcask_collections::{List, SortedSet};
 use slotcask_resp::Arguments;
 use std::ops::Range;
 use std::time::Duration;
+
+/// In a cluster, turns count only until a key has this many more items than waiters. Each turn costs a round trip, so
+/// busy workers would otherwise never leave the queue.
+const PLENTY: usize = 64;
 
 /// What a blocking command waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +37,8 @@ pub struct Attempt {
     /// As in [`Asking`].
     pub is_again: bool,
     pub is_dry: bool,
+    /// Keys with so many items that the attempt need not wait for its turn.
+    pub plentiful: Vec<Vec<u8>>,
     /// Set by the run if the client goes on waiting.
     pub waiting: Option<Waiting>,
 }
@@ -45,7 +52,14 @@ impl Attempt {
     ) -> Option<Box<Self>> {
         let class = class_of(super::find(arguments.get(0))?, arguments)?;
         let Asking { is_again, is_dry, .. } = asking;
-        Some(Box::new(Self { class, ticket, is_again, is_dry, waiting: None }))
+        Some(Box::new(Self {
+            class,
+            ticket,
+            is_again,
+            is_dry,
+            plentiful: Vec::new(),
+            waiting: None,
+        }))
     }
 }
 
@@ -84,6 +98,10 @@ fn attempt(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_
     attempt.waiting = None;
     let (is_again, is_dry) = (attempt.is_again, attempt.is_dry);
     let outlasts_types = is_again && !matches!(attempt.class, Class::Group(_));
+    // A command with a count may take all items.
+    if context.server.cluster.is_some() && command.more_keys.is_none() {
+        context.find_plentiful(command.keys_of(arguments))?;
+    }
     let mut ran = (command.run)(context, arguments);
     if outlasts_types && matches!(ran, Err(CommandError::WrongType)) {
         // The error counts only if the waiter could be served otherwise.
@@ -138,15 +156,35 @@ impl Context<'_> {
 
     /// Returns whether a blocking command may take an item of a key: no other client has waited longer.
     pub(crate) fn is_turn(&self, key: &[u8]) -> bool {
-        let Some(Attempt { class, ticket, .. }) = self.session.attempt.as_deref() else {
+        let Some(Attempt { class, ticket, plentiful, .. }) = self.session.attempt.as_deref() else {
             return true;
         };
         let (waiters, key) = (&self.server.clients.waiters, (self.view.db(), key));
         match self.server.cluster {
-            _ if *class == Class::Reader => true,
+            _ if *class == Class::Reader || plentiful.iter().any(|it| it == key.1) => true,
             Some(_) => waiters.led.lock().is_turn(key, class, *ticket),
             None => waiters.is_turn(key, class, *ticket),
         }
+    }
+
+    /// Sets [`Attempt::plentiful`].
+    fn find_plentiful<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Done {
+        let Some(attempt) = &mut self.session.attempt else { return Ok(()) };
+        for key in keys {
+            let led = &self.server.clients.waiters.led;
+            let waiters = led.lock().count((self.view.db(), key), &attempt.class);
+            let stored = (waiters > 0).then(|| self.view.stored(key)).transpose()?.flatten();
+            let Some(stored) = stored else { continue };
+            let len = match Value::decode(&stored).type_name() {
+                "list" => self.view.open_stored::<List>(&stored)?.len(),
+                "zset" => self.view.open_stored::<SortedSet>(&stored)?.len(),
+                _ => 0,
+            };
+            if len > waiters + PLENTY {
+                attempt.plentiful.push(key.to_vec());
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether a key may have items that its first waiter has not seen.

@@ -187,6 +187,7 @@ impl Blocked {
             ticket: self.is_waiting().then_some(self.ticket),
             is_again: self.is_waiting(),
             is_dry: false,
+            plentiful: Vec::new(),
             waiting: None,
         };
         (Box::new(attempt), self.again.clone())

@@ -39,6 +39,11 @@ impl Led {
         self.opens_at.is_none() && self.queues.is_turn(key, class, ticket)
     }
 
+    /// Number of waiters in a queue; 0 while the members still register them.
+    pub fn count(&self, key: (u8, &[u8]), class: &Class) -> usize {
+        self.queues.tickets(key, class).filter(|_| self.opens_at.is_none()).map_or(0, BTreeSet::len)
+    }
+
     /// As [`Queues::is_offered`].
     pub fn is_offered(&self, key: (u8, &[u8]), class: &Class) -> bool {
         self.opens_at.is_some() || self.queues.is_offered(key, class)

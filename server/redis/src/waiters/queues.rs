@@ -110,8 +110,13 @@ impl Queues {
         })
     }
 
-    fn first(&self, (db, key): (u8, &[u8]), class: &Class) -> Option<Ticket> {
-        self.keys.get(&db)?.get(key)?.get(class)?.tickets.first().copied()
+    /// The waiters of a queue, if it has any.
+    pub fn tickets(&self, (db, key): (u8, &[u8]), class: &Class) -> Option<&BTreeSet<Ticket>> {
+        Some(&self.keys.get(&db)?.get(key)?.get(class)?.tickets)
+    }
+
+    fn first(&self, key: (u8, &[u8]), class: &Class) -> Option<Ticket> {
+        self.tickets(key, class)?.first().copied()
     }
 
     /// Returns whether no waiter of `class` stands before `ticket`. A command without a ticket stands behind all.
