@@ -38,7 +38,8 @@ impl Stored {
 
     /// Returns the parts read and the bytes written by one change, on average.
     fn cost<C: Collection>(&mut self, mut f: impl FnMut(&mut C, usize)) -> (usize, usize) {
-        (self.memory.reads.take(), self.memory.written.take());
+        self.memory.reads.set(0);
+        self.memory.written.set(0);
         (0..1000).for_each(|round| self.change(|collection| f(collection, round)));
         (self.memory.reads.take() / 1000, self.memory.written.take() / 1000)
     }
@@ -77,13 +78,11 @@ fn a_list_equals_its_model() {
         Box::new(move |rng, (adds, is_mixed), compares| {
             let (item, at) = (word(rng.usize(..99_999), is_mixed), rng.usize(..=model.len()));
             stored.change(|list: &mut List| match (adds, rng.usize(..20)) {
-                (true, 0..6) => {
-                    (model.push_front(item.clone()), list.push(End::Head, &item).unwrap()).1
+                (true, choice) => {
+                    let at = [0, model.len(), at][choice / 8];
+                    list.insert(at, &item).unwrap();
+                    model.insert(at, item);
                 }
-                (true, 6..16) => {
-                    (model.push_back(item.clone()), list.push(End::Tail, &item).unwrap()).1
-                }
-                (true, _) => (model.insert(at, item.clone()), list.insert(at, &item).unwrap()).1,
                 (false, 0..10) => assert_eq!(list.pop(End::Head).unwrap(), model.pop_front()),
                 (false, 10..16) => assert_eq!(list.pop(End::Tail).unwrap(), model.pop_back()),
                 (false, 16..19) if at < model.len() => {
@@ -141,7 +140,8 @@ fn a_hash_equals_its_model_and_keeps_the_order_of_few_fields() {
                 let (hash, mut found, mut expected) =
                     (stored.open::<Hash>(), Vec::new(), model.clone());
                 hash.visit(true, |field, value| {
-                    (found.push((field.to_vec(), value.to_vec())), true).1
+                    found.push((field.to_vec(), value.to_vec()));
+                    true
                 })
                 .unwrap();
                 if !hash.is_ordered() {
@@ -193,7 +193,10 @@ fn a_sorted_set_equals_its_model() {
             });
             if compares {
                 let mut found = Vec::new();
-                let add = |member: &[u8], score| (found.push((score, member.to_vec())), true).1;
+                let add = |member: &[u8], score| {
+                    found.push((score, member.to_vec()));
+                    true
+                };
                 stored.open::<SortedSet>().visit(0..usize::MAX, false, add).unwrap();
                 assert_eq!(found, model);
                 stored.check::<SortedSet>();
