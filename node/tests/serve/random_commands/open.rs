@@ -1,0 +1,86 @@
+//! Removes from answers what Redis leaves open: orders, times, and figures of its own structures.
+
+use super::generate::FAR_FUTURE;
+use super::wire::Answer;
+
+/// Fields of `XINFO` with such values.
+const OPEN_FIELDS: [&str; 6] =
+    ["radix-tree-keys", "radix-tree-nodes", "idle", "inactive", "seen-time", "active-time"];
+
+fn blank(answer: &mut Answer) {
+    if let Answer::One(b':', number) = answer {
+        number.clear();
+    }
+}
+
+fn blank_fields(answer: &mut Answer) {
+    let items = answer.items_mut();
+    for at in 1..items.len() {
+        if OPEN_FIELDS.iter().any(|field| field.as_bytes() == items[at - 1].bytes()) {
+            blank(&mut items[at]);
+        } else if items[at - 1].bytes() == b"pending" {
+            // The time of delivery is the last but one.
+            for entry in items[at].items_mut() {
+                entry.items_mut().iter_mut().rev().nth(1).map(blank);
+            }
+        }
+    }
+    items.iter_mut().for_each(blank_fields);
+}
+
+fn settle_number(answer: &mut Answer) {
+    if let Answer::One(_, text) = answer
+        && let Ok(number) = String::from_utf8_lossy(text).parse::<f64>()
+    {
+        *text = format!("{:e}", number + 0.0).into_bytes();
+    }
+}
+
+pub fn settle(command: &[Vec<u8>], answer: &mut Answer) {
+    match &command[0][..] {
+        b"KEYS"
+        | b"HKEYS"
+        | b"HVALS"
+        | b"SMEMBERS"
+        | b"SINTER"
+        | b"SUNION"
+        | b"SDIFF"
+        | b"GEORADIUS"
+        | b"GEORADIUSBYMEMBER_RO"
+        | b"GEOSEARCH" => answer.items_mut().sort(),
+        b"HGETALL" => answer.items_mut().as_chunks_mut::<2>().0.sort(),
+        // Redis prints these scores with 17 digits if the sorted set is large.
+        b"ZSCAN" => answer.items_mut().iter_mut().skip(1).step_by(2).for_each(settle_number),
+        b"XINFO" => blank_fields(answer),
+        b"XPENDING" if command.len() > 3 => {
+            for entry in answer.items_mut() {
+                entry.items_mut().get_mut(2).map(blank);
+            }
+        }
+        b"PEXPIRETIME" => {
+            let time = String::from_utf8_lossy(answer.bytes()).parse();
+            if time.is_ok_and(|time: usize| time < FAR_FUTURE) {
+                blank(answer);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Makes the texts of numbers and errors comparable.
+///
+/// Redis keeps the sign of a zero score only in large sorted sets. Redis 7.0 prints scores with 17 digits, and words
+/// some errors differently.
+pub fn settle_texts(answer: &mut Answer, is_old_redis: bool) {
+    match answer {
+        Answer::Many(_, items) => {
+            items.iter_mut().for_each(|item| settle_texts(item, is_old_redis))
+        }
+        Answer::One(b'-', text) if is_old_redis => {
+            text.truncate(text.iter().position(|byte| *byte == b' ').unwrap_or(text.len()));
+        }
+        Answer::One(b'$' | b',', text) if text == b"-0" && !is_old_redis => *text = b"0".to_vec(),
+        Answer::One(b'$' | b',', text) if is_old_redis && text.len() < 30 => settle_number(answer),
+        _ => {}
+    }
+}

@@ -1,0 +1,112 @@
+//! Templates of commands, by type. A semicolon or a line break ends each.
+//!
+//! | placeholder | meaning |
+//! | --- | --- |
+//! | `K` `L` `H` `S` `Z` `X` | the key of a string, list, hash, set, sorted set or stream; rarely that of another type |
+//! | `A` | any of these keys |
+//! | `B` `Y` `G` `U` | the key of a short string, a sorted set with equal scores, places, or a HyperLogLog |
+//! | `V` `W` `M` | a string's value, a short value, an element |
+//! | `N` `Q` `P` `O` `F` | a small number, a count, a position in a string, a position of a bit, a score |
+//! | `R` `E` `T` | a bound of scores, a bound of elements, a time to expire |
+//! | `I` `J` `D` `C` | a new id of an entry, an earlier one, a group, a consumer |
+//! | `LON` `LAT` | coordinates |
+//! | `a\|b` | one of the words; `_` is none |
+//! | `a,b+` | the words, a few or hundreds of times |
+//!
+//! A template may begin with marks: `!` is never given wrong arguments, `@` runs only outside of transactions and
+//! scripts, `?` runs a tenth as often, and `^` is new or changed in Redis 7.2.
+
+pub const TYPES: [(&str, &str); 11] = [
+    ("string", STRINGS),
+    ("key", KEYS),
+    ("list", LISTS),
+    ("hash", HASHES),
+    ("set", SETS),
+    ("zset", SORTED_SETS),
+    ("lex", EQUAL_SCORES),
+    ("stream", STREAMS),
+    ("geo", PLACES),
+    ("hyperloglog", HYPERLOGLOGS),
+    ("sort", SORT),
+];
+
+const STRINGS: &str = "
+    GET K; SET K V; SET K V NX|XX|_ GET|_ KEEPTTL|_; !SET K V EX 10000; SET K V PXAT T; SETNX K V; GETSET K V
+    GETDEL K; GETEX K PERSIST; !GETEX K EX 20000; GETEX K PXAT T; APPEND K V; APPEND K V; STRLEN K; MGET K K K
+    MSET K V K V; MSETNX K V K V; INCR K; DECR K; INCRBY K N; DECRBY K N; INCRBYFLOAT K N
+    !SETRANGE K P V; GETRANGE K N|P N|P; SUBSTR K N N; SETBIT K O 0|1; SETBIT K O 1; GETBIT K O
+    BITCOUNT K; BITCOUNT K N|P N|P; BITCOUNT K N|O N|O BIT
+    BITPOS K 0|1 N|P|_; BITPOS K 0|1 N|P N|P; BITPOS K 0|1 N|O N|O BIT
+    BITOP AND|OR|XOR K K K K|_; BITOP NOT K K; BITFIELD K GET u8 O INCRBY i5 O N; BITFIELD_RO K GET u63 O
+    BITFIELD K OVERFLOW SAT SET u7 O N INCRBY u3 O N GET i64 O; BITFIELD K OVERFLOW FAIL INCRBY i4 O N SET i9 #0|#3|#8 N
+    !SET B W; !APPEND B W; ?DEL B; LCS B B LEN|_; LCS B B IDX WITHMATCHLEN";
+
+const KEYS: &str = "
+    DEL A A|_; UNLINK A; EXISTS A A A; TYPE A; TOUCH A A; ?RENAME A A; ?RENAMENX A A; ?COPY A A REPLACE|_
+    !EXPIRE A 10000; EXPIRE A -1 NX|XX; PEXPIREAT A T NX|XX|GT|LT|_; PEXPIRETIME A; PERSIST A; MOVE A 0|1|9
+    DBSIZE; KEYS *|l*|?1; @RANDOMKEY; !@SCAN 0 COUNT 1|10|1000; !@SCAN 0 MATCH *0 TYPE string|list|hash|set|zset|stream
+    SELECT 0|0|0|1|9|16; ?SWAPDB 0|1 1|9; ?OBJECT REFCOUNT none; ?nonsense; ?@EXEC; ?@DISCARD; ?@UNWATCH";
+
+const LISTS: &str = "
+    LPUSH L M+; RPUSH L M+; RPUSH L M+; LPUSHX L M+; RPUSHX L M+; LPOP L Q|_; RPOP L Q|_; LLEN L; LINDEX L N|Q
+    LRANGE L N|Q N|Q; LRANGE L 0 -1; LTRIM L N N|Q|-1; LSET L N|Q M; LREM L N|0 M; LINSERT L BEFORE|AFTER M M
+    LPOS L M; LPOS L M RANK N COUNT Q MAXLEN Q; LMOVE L L LEFT|RIGHT LEFT|RIGHT; RPOPLPUSH L L
+    LMPOP 2 L L LEFT|RIGHT; LMPOP 1 L LEFT|RIGHT COUNT Q
+    !BLPOP L L 0.001|0.001|-1|x; !BRPOP L L 0.001; !BLMOVE L L LEFT|RIGHT LEFT|RIGHT 0.001; !BRPOPLPUSH L L 0.001
+    !BLMPOP 0.001 2 L L LEFT|RIGHT COUNT Q; ?RENAME L L; ?COPY L L REPLACE; ?COPY L L DB 0|1|9";
+
+const HASHES: &str = "
+    HSET H M,M+; HSET H M,W+; HMSET H M,N+; HSETNX H M M; HGET H M; HMGET H M+; HDEL H M+; HDEL H M+; HLEN H
+    HSTRLEN H M; HEXISTS H M; HKEYS H; HVALS H; HGETALL H; HINCRBY H M N; HINCRBYFLOAT H M N|0.5|-1.25
+    @HRANDFIELD H N|Q|_; @HRANDFIELD H N|Q WITHVALUES; !@HSCAN H 0 COUNT 1|10|1000; !@HSCAN H 0 MATCH m1*
+    ?RENAME H H; ?COPY H H REPLACE; ?COPY H H DB 0|1|9";
+
+const SETS: &str = "
+    SADD S M+; SADD S M+; SADD S N+; SREM S M+; SREM S M+; SCARD S; SISMEMBER S M; SMISMEMBER S M+; SMEMBERS S
+    SMOVE S S M; SINTER S S S|_; SUNION S S S|_; SDIFF S S S|_; SINTERCARD 2 S S; SINTERCARD 2 S S LIMIT Q
+    SINTERSTORE S S S; SUNIONSTORE S S S S|_; SDIFFSTORE S S S; @SPOP S Q|_; @SRANDMEMBER S N|Q|_
+    !@SSCAN S 0 COUNT 1|10|1000; !@SSCAN S 0 MATCH *1*; ?RENAME S S; ?COPY S S REPLACE; ?COPY S S DB 0|1|9";
+
+const SORTED_SETS: &str = "
+    ZADD Z F,M+; ZADD Z F,M+; ZADD Z F,M+; ZADD Z NX|XX|_ GT|LT|_ CH|_ F,M+; ZADD Z NX|XX|GT|LT|_ INCR F M; ZINCRBY Z F M
+    ZREM Z M+; ZCARD Z; ZSCORE Z M; ZMSCORE Z M+; !ZRANK Z M; !ZREVRANK Z M; ^ZRANK Z M WITHSCORE; ^ZREVRANK Z M WITHSCORE
+    ZCOUNT Z R R; ZRANGE Z N|Q N|Q REV|_ WITHSCORES|_; ZRANGE Z R R BYSCORE REV|_ WITHSCORES|_
+    ZRANGE Z R R BYSCORE REV|_ LIMIT N|Q N|Q; ZREVRANGE Z N N WITHSCORES|_; ZRANGEBYSCORE Z R R WITHSCORES|_
+    ZREVRANGEBYSCORE Z R R WITHSCORES|_ LIMIT Q N; ZRANGESTORE Z Z N|0 N|Q REV|_; ZRANGESTORE Z Z R R BYSCORE LIMIT 0|1 Q
+    ZREMRANGEBYRANK Z N|Q N|Q; ZREMRANGEBYSCORE Z R R; ZPOPMIN Z Q|_; ZPOPMAX Z Q|_; ZMPOP 2 Z Z MIN|MAX; ZMPOP 1 Z MIN|MAX COUNT Q
+    !BZPOPMIN Z Z 0.001; !BZPOPMAX Z Z 0.001|0.001|-1; !BZMPOP 0.001 2 Z Z MIN|MAX COUNT Q
+    ZUNION 2 Z Z|S WITHSCORES|_; ZINTER 2 Z Z|S AGGREGATE SUM|MIN|MAX WITHSCORES; ZDIFF 2 Z Z|S WITHSCORES|_
+    ZINTERCARD 2 Z Z|S LIMIT Q; ZUNIONSTORE Z 2 Z Z|S WEIGHTS N 1|0.5 AGGREGATE SUM|MIN|MAX; ZUNIONSTORE Z 3 Z Z S AGGREGATE MAX
+    ZINTERSTORE Z 2 Z Z|S WEIGHTS 1|2 N; ZDIFFSTORE Z 2 Z Z|S; @ZRANDMEMBER Z N|Q|_; @ZRANDMEMBER Z N|Q WITHSCORES
+    !@ZSCAN Z 0 COUNT 1|10|1000; ?RENAME Z Z; ?COPY Z Z REPLACE; ?COPY Z Z DB 0|1|9";
+
+/// Ranges of elements are defined only if all scores are equal.
+const EQUAL_SCORES: &str = "
+    !ZADD Y 0,M+; !ZADD Y 0,M+; ZREM Y M+; ZLEXCOUNT Y E E; ZRANGEBYLEX Y E E; ZREVRANGEBYLEX Y E E LIMIT Q N
+    ZRANGE Y E E BYLEX REV|_ LIMIT N|Q N|Q; ZREMRANGEBYLEX Y E E; ZRANGESTORE Y Y E E BYLEX; !ZRANK Y M";
+
+/// Approximate trimming is missing: its result depends on Redis's nodes.
+const STREAMS: &str = "
+    XADD X I M M; XADD X I W W; XADD X I W,M+; XADD X I W M; XADD X I W M; XADD X NOMKSTREAM I|J W W; XADD X MAXLEN =|_ Q I W M
+    XADD X MINID J I W W; XLEN X; XRANGE X J|- J|+; XRANGE X J|- + COUNT Q; XREVRANGE X J|+ J|- COUNT Q; XDEL X J+
+    XTRIM X MAXLEN Q; XTRIM X MINID =|_ J; XREAD COUNT Q STREAMS X X J|0 J|$; ?XSETID X I|J; ?DEL X; ?RENAME X X; ?COPY X X REPLACE
+    XGROUP CREATE X D 0|$|J MKSTREAM|_; XGROUP CREATE X D 0; ?XGROUP DESTROY X D; XGROUP SETID X D 0|$|J
+    ?XGROUP SETID X D J ENTRIESREAD Q; XGROUP CREATECONSUMER X D C; XGROUP DELCONSUMER X D C
+    ^XREADGROUP GROUP D C COUNT Q NOACK|_|_ STREAMS X >; ^XREADGROUP GROUP D C STREAMS X X > >
+    XREADGROUP GROUP D C COUNT Q STREAMS X 0|J; XACK X D J+; XPENDING X D; XPENDING X D J|- J|+ Q C|_
+    ^XCLAIM X D C 0 J J J FORCE|_ JUSTID|_; ^XCLAIM X D C 0 J RETRYCOUNT Q; ^XAUTOCLAIM X D C 0 J|0 COUNT Q JUSTID|_
+    XINFO STREAM X; ^XINFO STREAM X FULL COUNT Q; ^XINFO GROUPS X; ^XINFO CONSUMERS X D";
+
+const PLACES: &str = "
+    !GEOADD G LON,LAT,M+; !GEOADD G NX|XX|_ CH|_ LON,LAT,M+; ?GEOADD G 181 LAT M; GEOPOS G M M; GEOHASH G M M
+    GEODIST G M M m|km|mi|ft|_; ZREM G M+; ZSCORE G M; GEORADIUS G LON LAT Q km WITHDIST|_ WITHHASH|_ WITHCOORD|_
+    GEORADIUSBYMEMBER_RO G M Q mi WITHDIST|_; GEOSEARCH G FROMMEMBER M BYBOX Q Q km WITHCOORD|_
+    GEOSEARCH G FROMLONLAT LON LAT BYRADIUS Q km COUNT 1|5 WITHHASH|_
+    !GEOSEARCHSTORE G G FROMLONLAT LON LAT BYBOX 300 200 km; !GEOSEARCHSTORE nearest G FROMLONLAT LON LAT BYRADIUS 99 km DESC COUNT 3";
+
+const HYPERLOGLOGS: &str =
+    "PFADD U M+; PFADD U I+; PFCOUNT U U|_; PFCOUNT U; !PFMERGE U U U|_; ?DEL U; ?PFCOUNT K";
+
+const SORT: &str = "
+    SORT L|S|Z ALPHA|_ DESC|_; SORT_RO L|S|Z ALPHA LIMIT N|Q N|Q; SORT L|S|Z ALPHA DESC|_ STORE L; RPUSH digits 0|1|2|1.5 0|1|2
+    SORT digits DESC|_ GET # GET k* GET h*->1; SORT digits BY k*|h*->1|nosort LIMIT 0|1 Q; ?DEL digits";
