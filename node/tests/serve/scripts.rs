@@ -388,3 +388,13 @@ fn an_error_in_a_script_or_transaction_counts_once() {
     assert!(line("cmdstat_eval:").ends_with("failed_calls=2"), "{info}");
     assert!(line("cmdstat_del:").ends_with("rejected_calls=1,failed_calls=0"), "{info}");
 }
+
+#[test]
+fn a_wrong_subcommand_gets_the_error_of_a_wrong_command() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let call =
+        |words| eval(&mut server.client(), &format!("return redis.pcall({words})"), &[], &[]);
+    assert_eq!(call("'object', 'none', 'key'"), call("'none'"));
+    assert_eq!(call("'object', 'encoding'"), call("'get'"));
+}

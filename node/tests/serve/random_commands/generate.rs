@@ -132,7 +132,12 @@ impl Generator {
             0 => Step::Alone(words("FLUSHDB")),
             1..=80 => Step::Transaction(Vec::new(), self.commands(count, |_| true)),
             81..=100 => {
-                let between = self.commands(1, |command| command.len() > 1).remove(0);
+                // Unlike in Redis, the change of a consumer group ends a watch, and PFCOUNT does not.
+                let differs = |name: &[u8]| {
+                    name == b"PFCOUNT"
+                        || name.starts_with(b"X") && !matches!(name, b"XADD" | b"XDEL" | b"XTRIM")
+                };
+                let between = self.commands(1, |it| it.len() > 1 && !differs(&it[0])).remove(0);
                 let watch = vec![b"WATCH".to_vec(), between[1].clone(), self.word("A", None)];
                 Step::Transaction(vec![watch, between], self.commands(count, |_| true))
             }

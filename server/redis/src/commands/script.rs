@@ -166,9 +166,14 @@ fn call(
     let mut replies = Replies::new(context.server.settings.answer_max);
     replies.resp3 = resp3;
     let command = commands::find(arguments.get(0));
+    let subcommand = command
+        .filter(|command| !command.subcommands.is_empty() && arguments.len() > 1)
+        .map(|command| subcommands::check(command.name, command.subcommands, arguments));
+    let is_known = !matches!(subcommand, Some(Err(CommandError::Subcommand { .. })));
+    let command = command.filter(|_| is_known);
     let refusal = match command {
         None => Some("ERR Unknown Redis command called from script"),
-        Some(command) if !command.takes(arguments.len()) => {
+        Some(command) if !command.takes(arguments.len()) || matches!(subcommand, Some(Err(_))) => {
             Some("ERR Wrong number of args calling Redis command from script")
         }
         Some(command) if command.flags.contains(Flags::NOSCRIPT) => {

@@ -112,8 +112,9 @@ enum Weight {
     Text(Option<Vec<u8>>),
 }
 
-/// Parses a weight. As with `strtod`, it may begin with spaces, and an empty one is 0.
+/// Parses a weight. As with `strtod`, it may begin with spaces, it ends at a zero byte, and an empty one is 0.
 fn number(text: &[u8]) -> Result<f64, CommandError> {
+    let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let number = if text.is_empty() { Ok(0.0) } else { double(text.trim_ascii_start()) };
     number.map_err(|_| CommandError::text("ERR One or more scores can't be converted into double"))
 }
