@@ -79,8 +79,12 @@ pub fn reject(
     command: Option<&Command>,
     error: CommandError,
 ) -> CommandError {
-    let Some(queue) = &mut session.queue else { return error };
-    if command.is_none_or(|command| command.special != Special::Exec) {
+    let is_exec = command.is_some_and(|command| command.special == Special::Exec);
+    if session.queue.is_none() && !(is_exec && matches!(error, CommandError::ArgumentCount { .. }))
+    {
+        return error;
+    }
+    if let Some(queue) = session.queue.as_mut().filter(|_| !is_exec) {
         queue.abort();
         return error;
     }
