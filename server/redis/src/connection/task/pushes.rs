@@ -26,9 +26,13 @@ impl Connection {
         is_due
     }
 
-    /// Releases the invalidations for another connection once all answers were sent.
+    /// Releases the invalidations for another connection once all answers were sent. A closing connection takes no more.
     #[inline]
     pub(super) fn release_pushes(&mut self) {
+        if self.flow == Flow::Close {
+            // The socket may linger, and clients that redirect to it must not wait for that.
+            self.client.close_pushes();
+        }
         if let Some(mode) = &mut self.session.tracking
             && self.outbox.is_empty()
             && !self.session.asked.is_busy()
