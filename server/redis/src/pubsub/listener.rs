@@ -191,6 +191,6 @@ async fn run(server: Arc<Server>) {
         () = server.keyspace.tracking.keep_time() => {}
         () = server.stage.drain.begun() => {}
     }
-    // The trackers are disconnected, but the receivers of their invalidations may stay.
+    // No further change is reported, although trackers may still have answers to send.
     server.keyspace.tracking.all_changed();
 }

@@ -139,7 +139,9 @@ impl Mode {
 
 impl Drop for Mode {
     fn drop(&mut self) {
-        self.listening.server.keyspace.tracking.end(self.id, &self.prefixes);
+        let server = &self.listening.server;
+        // The receiver of the invalidations may stay connected to the next role, which knows none of these keys.
+        server.keyspace.tracking.end(self.id, &self.prefixes, server.stage.is_changing_role());
         self.client.pushes.redirect.store(-1, Ordering::Relaxed);
         self.client.pushes.is_broadcast.store(false, Ordering::Relaxed);
         self.client.pushes.is_broken.store(false, Ordering::Relaxed);

@@ -114,9 +114,13 @@ impl Tracking {
         }
     }
 
-    /// Removes a tracker. Its keys stay in the table until they change, are evicted, or the last tracker ends.
-    pub fn end(&self, id: u64, prefixes: &BTreeSet<Key>) {
+    /// Removes a tracker. Its keys stay in the table until they change, are evicted, or the last tracker ends. If
+    /// `invalidates` is set, it first gets an invalidation of all keys.
+    pub fn end(&self, id: u64, prefixes: &BTreeSet<Key>, invalidates: bool) {
         let mut state = self.state.lock();
+        if invalidates {
+            state.send(id, Stale::All);
+        }
         state.release(id);
         state.trackers.remove(&id);
         prefixes.iter().for_each(|prefix| state.prefixes.remove(prefix, id));
