@@ -204,14 +204,14 @@ impl Connection {
     /// Closes the connection, or passes it to the next role of the server.
     async fn leave(mut self, is_there: bool) {
         let Self { stage, clients, client, stream, mut outbox, mut session, flow, .. } = self;
+        // These end now, although the socket may linger or wait for the next role to close it.
+        (session.feed, session.tracking) = (None, None);
         clients.buffers.count(&mut self.counted, 0);
         let unsent = std::mem::take(&mut outbox.sending);
         if is_there && stage.ending() != Ending::Not {
             session.closing = flow != Flow::Leave;
             // A blocking command is still in the input, and begins again.
             (session.blocked, session.attempt) = (None, None);
-            // These belong to the old role, and their connections close.
-            (session.feed, session.tracking) = (None, None);
             let input = self.input;
             clients.transfer(Transfer { client, stream, input, unsent, session });
         } else {
