@@ -173,7 +173,7 @@ fn a_receiver_hears_of_evictions_and_its_loss_is_reported() {
     assert_eq!(receiver.text(), "['message' '__redis__:invalidate' ['b']]");
     ask_all(&mut client, &["CONFIG SET maxmemory-policy allkeys-lru maxmemory 1", "SET newer 1"]);
     assert_eq!(receiver.text(), "['message' '__redis__:invalidate' ['b']]");
-    drop(receiver);
+    assert_eq!((receiver.ask("QUIT"), receiver.receive()), ("OK".to_owned(), None));
     await_answer(server.address, &format!("CLIENT LIST ID {}", &id[1..]), "''");
     ask_all(&mut client, &["CONFIG SET maxmemory 0", "SET c 1"]);
     assert_eq!(client.text(), format!(">['tracking-redir-broken' {id}]"));

@@ -18,6 +18,10 @@ impl Connection {
     /// Waits for the next event. Sending answers has priority over reading commands.
     pub(super) fn poll(&mut self, context: &mut task::Context<'_>) -> Poll<Result<Event, Gone>> {
         if self.outbox.sending.is_empty() && self.stream.is_flushed() {
+            // A ring sends the last answers while the task waits.
+            if matches!(self.flow, Flow::Close | Flow::Leave) && self.outbox.is_empty() {
+                return Poll::Ready(Ok(Event::Answered));
+            }
             if self.outbox.poll_ready(context).is_ready() {
                 return Poll::Ready(Ok(Event::Send));
             }
