@@ -10,6 +10,14 @@ use crate::view::TableView;
 use slotcask_shard::Result;
 
 impl Store {
+    /// A number that is odd while the shard applies a batch, and changes with each batch. Takes no lock.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn batch_mark(&self, shard: u32) -> u64 {
+        self.inner.shards.get(shard as usize).map_or(0, |shard| shard.batch_mark.get())
+    }
+
     /// As [`Store::begin`], for a transaction whose reads and times to live all use the time `now_ms`. If that is `None`,
     /// it is set to the current time.
     ///

@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod batch_mark;
 mod catalogue;
 mod change;
 #[doc(hidden)]

@@ -10,6 +10,7 @@
 //! | corrected forward, then the store is opened again | values put since the correction expire early by the difference |
 //! | more than a day behind the recorded time | each opening warns, as do `check` and `stat`. Either time may be wrong, so the operator decides: `Options::reset_time` discards the recorded time, and takes a checkpoint so that no segment still holds it |
 
+use crate::batch_mark::BatchMark;
 use crate::context::{ShardContext, threads_within_limits};
 use crate::error::Result;
 use crate::log_memory::EvictToCache;
@@ -111,6 +112,7 @@ pub fn serve_shard(
         figures: Mutex::default(),
         removals: Mutex::default(),
         loading: parking_lot::RwLock::default(),
+        batch_mark: BatchMark::default(),
         pause_owed_us: AtomicU64::new(0),
         pause_late: AtomicBool::new(false),
         bell: Arc::default(),

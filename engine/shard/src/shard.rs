@@ -1,6 +1,7 @@
 //! A running shard: its log, its tables and its upkeep.
 
 use crate::apply::Posts;
+use crate::batch_mark::BatchMark;
 use crate::error::{Error, Result};
 use crate::expiry::{Freeing, Passes};
 use crate::helper::Helper;
@@ -72,6 +73,8 @@ pub struct Shard {
     pub(crate) desk: Arc<Desk>,
     /// The puts that wait for the holder of the shard lock.
     pub(crate) posts: Posts,
+    /// Changes with each batch of several records.
+    pub batch_mark: BatchMark,
     /// Remaining pause time that writers owe for the last flush-sized amount of log, in
     /// microseconds.
     pub pause_owed_us: AtomicU64,

@@ -184,6 +184,74 @@ fn eviction_covers_all_databases_and_frees_parts() {
 }
 
 #[test]
+fn eviction_keeps_its_share_of_more_keys_than_one_look_covers() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let mut client = server.client();
+    for first in [0, 8000, 16_000] {
+        let script =
+            format!("for~i={first},{first}+7999~do~redis.call('rpush',i,('x'):rep(2100))~end");
+        assert_eq!(client.ask(&format!("EVAL {script} 0")), "nil");
+    }
+    let half = size(&mut client) / 2;
+    assert_eq!(
+        client.ask(&format!("CONFIG SET maxmemory-policy allkeys-lru maxmemory {half}")),
+        "OK"
+    );
+    await_size_below(&mut client, half + 1);
+    let kept: usize = client.ask("DBSIZE")[1..].parse().unwrap();
+    assert!(kept > 11_000, "{kept}");
+}
+
+#[test]
+fn a_read_of_one_key_never_sees_the_middle_of_a_script() {
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let script = "EVAL for~i=1,200~do~redis.call('set','a',i)~end~redis.call('set','a',1) 0";
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for mut reader in [leader.client(), follower.client()] {
+            let is_over = &is_over;
+            scope.spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    reader.raw(&b"GET a\r\n".repeat(500));
+                    (0..500).for_each(|_| assert_eq!(reader.receive().unwrap(), "'1'"));
+                }
+            });
+        }
+        let (mut writer, _stop) = (leader.client(), Stop(&is_over));
+        (0..100).for_each(|_| assert_eq!(writer.ask(script), "nil"));
+    });
+}
+
+#[test]
+fn a_build_shares_no_answers_with_a_watch_before_it() {
+    let trio = Trio::new();
+    let leader = trio.leader(0);
+    let [mut slow, mut watcher, mut builder, mut other] = [(); 4].map(|()| trio.client(leader));
+    assert_eq!(other.ask(&format!("RPUSH long {}", words(&"#".repeat(500), 0..5000))), ":5000");
+    // The next three commands wait behind this script, and then form one batch.
+    slow.send(
+        "EVAL local~ends=redis.call('time')[1]+2~repeat~until~redis.call('time')[1]+0>=ends 0",
+    );
+    let await_blocked = |count: usize| {
+        let list = || trio.client(leader).ask("CLIENT LIST");
+        wait_for("a request", || (list().matches("qbuf=0 ").count() > count).then_some(()));
+    };
+    await_blocked(3);
+    watcher.send("WATCH w");
+    builder.send("PING");
+    builder.send("COPY long copy");
+    await_blocked(3);
+    let size_before = size(&mut trio.client(leader));
+    other.send("SADD mine x y z");
+    wait_for("the build", || (size(&mut trio.client(leader)) > size_before).then_some(()));
+    // The unread PONG makes this a reset.
+    drop(builder);
+    assert_eq!(other.receive().unwrap(), ":3");
+}
+
+#[test]
 fn a_follower_has_the_values_and_the_sweeps() {
     let place = Place::new();
     let (leader, follower, _) = leader_and_follower(&place.path(""));

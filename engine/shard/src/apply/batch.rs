@@ -116,6 +116,8 @@ impl ShardGuard<'_> {
     /// Applies planned changes as one batch, and returns the sequence of the last one. The caller
     /// has reserved their slots and log space.
     fn apply_all(&mut self, planned: &[(Row<'_>, &Change<'_>)]) -> u64 {
+        let mark = (planned.len() > 1).then_some(&self.shard.batch_mark);
+        mark.inspect(|mark| mark.advance());
         let mut next = 0;
         while let Some((row, change)) = planned.get(next) {
             if next > 0 && mutants::active("split_batch") {
@@ -129,6 +131,7 @@ impl ShardGuard<'_> {
             }
             next += count.max(1);
         }
+        mark.inspect(|mark| mark.advance());
         self.last_sequence()
     }
 

@@ -87,6 +87,7 @@ impl Application for Evaluator {
         let writes = lanes::run(|| {
             for request in requests {
                 let answer = batch.answer(request);
+                batch.is_first = false;
                 if answer.done == 0 {
                     break;
                 }

@@ -194,6 +194,7 @@ pub fn bitop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut result: Option<Vec<u8>> = None;
     for key in arguments.from(3) {
         let value = context.view.value(key)?.unwrap_or_default();
+        expect_work(value.len().max(result.as_ref().map_or(0, Vec::len)) / 256 * arguments.len())?;
         result = Some(match (result, join) {
             (None, Some(_)) => value,
             (Some(mut result), Some(join)) => {

@@ -178,7 +178,13 @@ fn evaluate(
         let reads_all = command.reads_keys() && conflicts == 0;
         let shard = if reads_all { server.keyspace.only_shard } else { None };
         let before = shard.and_then(|shard| server.last_sequence(shard));
-        let reads_directly = command.reads_one_key() && conflicts == 0 || before.is_some();
+        // Without a commit, nothing validates the reads. They must then not overlap a batch, whose middle they could see.
+        let batch_mark =
+            || server.keyspace.store().batch_mark(server.keyspace.shard_of(arguments.get(1)));
+        let mark = (command.keys.0 == 1 && command.runs_again() && turn.is_none()).then(batch_mark);
+        let is_torn = || mark.is_some_and(|mark| mark % 2 == 1 || mark != batch_mark());
+        let reads_one = command.reads_one_key() && conflicts == 0;
+        let reads_directly = reads_one || before.is_some();
         let scope = if reads_directly { Scope::Read } else { Scope::Command };
         context.view.restart(context.session.db, scope, turn.is_some());
         context.view.set_writer(context.client.id);
@@ -192,6 +198,12 @@ fn evaluate(
         };
         match waiting::run(context, command, arguments).map_err(|error| context.view.explain(error))
         {
+            _ if reads_one && is_torn() => conflicts += 1,
+            Err(CommandError::WrongType | CommandError::NotAnInteger | CommandError::Text(_))
+                if conflicts < 2 && is_torn() =>
+            {
+                conflicts += 1
+            }
             Ok(()) if context.replies.is_too_long() => {
                 return Err(CommandError::AnswerTooLong { max: server.settings.answer_max });
             }

@@ -17,6 +17,9 @@ const NO_EVICTION: &str = "noeviction";
 /// Size of a row without key and value.
 const ROW_MIN: u64 = 40;
 
+/// Maximum number of times that [`MaxMemory::settle`] asks a table to evict. Each time removes up to 256 keys.
+const EVICTIONS_MAX: usize = 4096;
+
 /// Units of Redis.
 const UNITS: [(&str, u64); 8] = [
     ("", 1),
@@ -70,12 +73,14 @@ pub struct MaxMemory {
     /// Maximum size of the keys; 0 for no limit.
     size: AtomicU64,
     policy: Mutex<Policy>,
+    /// Number of times that the tables have got their limits.
+    divisions: AtomicU64,
 }
 
 impl MaxMemory {
     /// Begins with the settings of the command line.
     pub fn new(size: u64, policy: Policy) -> Self {
-        Self { size: size.into(), policy: policy.into() }
+        Self { size: size.into(), policy: policy.into(), divisions: 0.into() }
     }
 
     /// Maximum size of the keys; 0 for no limit.
@@ -100,18 +105,35 @@ impl MaxMemory {
         self.apply(keyspace, true);
     }
 
-    /// Gives each table its share of `maxmemory`, if that is set. Call it several times a second, while no parts wait for the
-    /// sweeper.
+    /// Gives each table its share of `maxmemory`, if that is set.
     pub fn divide(&self, keyspace: &Keyspace) {
         if self.size() > 0 {
             self.apply(keyspace, false);
         }
     }
 
+    /// Evicts keys until each table is within its share, or has none to evict. Returns the number of the current shares.
+    ///
+    /// Divide again only after the parts of these keys are deleted. They would count as live, and cost further keys.
+    pub fn settle(&self, keyspace: &Keyspace) -> u64 {
+        let division = self.division();
+        for (_, table) in keyspace.databases().filter(|_| self.size() > 0) {
+            let is_over = || table.limits().size_max.is_some_and(|max| table.size() > max);
+            (0..EVICTIONS_MAX).all(|_| is_over() && table.make_room());
+        }
+        division
+    }
+
+    /// The number of the current shares.
+    pub fn division(&self) -> u64 {
+        self.divisions.load(Ordering::Relaxed)
+    }
+
     /// Sets the limits of the tables. Each may fill the free room, or must shrink in proportion to the excess. Without
     /// `maxmemory`, they lose their limits unless `keeps_own` is set.
     fn apply(&self, keyspace: &Keyspace, keeps_own: bool) {
         let policy = self.policy.lock();
+        self.divisions.fetch_add(1, Ordering::Relaxed);
         let (Policy(eviction), max) = (*policy, self.size());
         let sizes: Vec<_> = keyspace.databases().map(|(_, table)| (table, table.size())).collect();
         let all = sizes.iter().map(|(_, size)| size).sum::<u64>() + keyspace.size_of_parts();
@@ -136,12 +158,16 @@ impl MaxMemory {
     /// Returns whether the keys exceed the limit and none may be evicted.
     pub fn is_exceeded(&self, keyspace: &Keyspace) -> bool {
         let max = self.size();
-        let is_stuck = || keyspace.databases().all(|(_, it)| it.is_empty() || !it.make_room());
-        // A limit below the smallest row leaves no room in an empty table either.
-        max > 0
-            && keyspace.size().max(ROW_MIN) > max
-            && (self.policy().0.is_none()
-                || keyspace.databases().any(|(_, it)| !it.is_empty()) && is_stuck())
+        if max == 0 || keyspace.size().max(ROW_MIN) <= max {
+            return false;
+        }
+        let mut used = keyspace.databases().filter(|(_, table)| !table.is_empty()).peekable();
+        match (used.peek().is_some(), self.policy().0) {
+            // Without keys, all parts wait for the sweeper. A limit below the smallest row leaves no room even then.
+            (false, policy) => policy.is_none() && max < ROW_MIN,
+            (true, None) => true,
+            (true, Some(_)) => used.all(|(_, table)| !table.make_room()),
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::keyspace::view::{Evaluation, Sweep, View};
 use crate::lanes;
 use crate::server::Server;
 use crate::types::value::Value;
-use slotcask::{Error, Snapshot};
+use slotcask::{CaskTable, Error, Snapshot};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -52,6 +52,8 @@ struct Sweeper {
     cursor: Option<Key>,
     /// The shard's last sequence when the last pass began.
     sequence: Option<(u32, u64)>,
+    /// The shares of `maxmemory` when it began.
+    division: u64,
     again: VecDeque<(Instant, Hint)>,
     /// Ids whose key has no head that names them.
     suspects: VecDeque<(u64, Sweep)>,
@@ -63,11 +65,7 @@ pub fn run(server: &Server, runtime: &Handle, stop: &Receiver<()>) {
     while stop.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
         pause = match lanes::run(|| sweeper.step(server, runtime)) {
             Ok(true) => Duration::ZERO,
-            Ok(false) => {
-                // Only now do the parts of evicted keys count as free.
-                server.clients.maxmemory.divide(&server.keyspace);
-                LOOK_EVERY
-            }
+            Ok(false) => LOOK_EVERY,
             Err(error) => {
                 tracing::debug!(%error, "the parts of removed keys cannot be deleted now");
                 10 * LOOK_EVERY
@@ -77,22 +75,19 @@ pub fn run(server: &Server, runtime: &Handle, stop: &Receiver<()>) {
 }
 
 impl Sweeper {
-    /// Returns whether there is more to delete.
+    /// Returns whether the next step should follow at once.
     fn step(&mut self, server: &Server, runtime: &Handle) -> Result<bool, CommandError> {
-        let (keyspace, now) = (&server.keyspace, Instant::now());
+        let (keyspace, maxmemory, now) =
+            (&server.keyspace, &server.clients.maxmemory, Instant::now());
         let hints = std::mem::take(&mut *keyspace.owners.hints.lock());
         let (Some(meta), true) = (keyspace.find(Slot::META)?, server.leads()) else {
             *self = Self::default();
+            maxmemory.divide(keyspace);
             return Ok(false);
         };
-        if self.loaded.is_none_or(|(term, at)| term != server.term() || now > at + RELOAD_EVERY) {
-            *self = Self { again: std::mem::take(&mut self.again), ..Self::default() };
-            for row in meta.cask.iter() {
-                let (key, row) = row?;
-                if let Some((id, owner)) = owner_id(&key).zip(Owner::decode(&row)) {
-                    self.add(Hint { slot: owner.slot, key: owner.key.into(), id });
-                }
-            }
+        let is_due = |at| now > at + RELOAD_EVERY && self.cursor.is_none();
+        if self.loaded.is_none_or(|(term, at)| term != server.term() || is_due(at)) {
+            self.load(&meta.cask)?;
             self.loaded = Some((server.term(), now));
         }
         for hint in hints {
@@ -103,13 +98,24 @@ impl Sweeper {
             self.again.pop_front().into_iter().for_each(|(_, hint)| self.add(hint));
         }
         if self.suspects.is_empty() {
+            if self.cursor.is_none() {
+                // The last pass has deleted the parts of all keys that these shares evict.
+                if self.division == maxmemory.division() {
+                    maxmemory.divide(keyspace);
+                }
+                self.division = maxmemory.settle(keyspace);
+            }
             self.look(server)?;
         }
         let count = self.suspects.len().min(IDS_MAX);
         if count > 0 {
             sweep(server, runtime, &mut self.suspects.make_contiguous()[..count])?;
             for (id, sweep) in self.suspects.drain(..count).rev().collect::<Vec<_>>() {
-                let row = if sweep == Sweep::Alive { meta.cask.get(owner_key(id))? } else { None };
+                let row = if sweep == Sweep::Alive {
+                    meta.cask.get(owner_key(id)).unwrap_or(None)
+                } else {
+                    None
+                };
                 if let Some(Owner { slot, key, .. }) = row.as_deref().and_then(Owner::decode) {
                     // The key has a new name, or its build has not ended.
                     self.again.push_back((now + AGAIN_AFTER, Hint { slot, key: key.into(), id }));
@@ -118,7 +124,26 @@ impl Sweeper {
                 }
             }
         }
-        Ok(!self.suspects.is_empty())
+        let is_over_limit = || (1..keyspace.size()).contains(&maxmemory.size());
+        Ok(!self.suspects.is_empty() || self.cursor.is_some() && is_over_limit())
+    }
+
+    /// Adds the ids of all owner rows.
+    fn load(&mut self, meta: &CaskTable) -> Result<(), Error> {
+        for row in meta.iter() {
+            match row {
+                Ok((key, row)) => {
+                    if let Some((id, owner)) = owner_id(&key).zip(Owner::decode(&row)) {
+                        self.add(Hint { slot: owner.slot, key: owner.key.into(), id });
+                    }
+                }
+                Err(error) if error.is_corruption() => {
+                    tracing::warn!(%error, "an owner row is damaged, so its parts stay: run slotcask check");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Adds an id, and makes the next pass read the head of its key.

@@ -6,6 +6,7 @@
 use crate::error::CommandError;
 use crate::keyspace::Until;
 use crate::keyspace::view::View;
+use crate::lanes::may_block;
 use crate::types::value::{ListWrite, Value, encode_string};
 use slotcask_collections::{Collection, Kind, LongString};
 use std::borrow::Cow;
@@ -13,6 +14,9 @@ use std::ops::Range;
 
 /// Maximum bytes of a string that a change rewrites entirely.
 const SHORT_MAX: usize = 16 << 10;
+
+/// A command that reads more bytes of a long string moves to a thread that may block.
+const QUICK_MAX: usize = 4 << 20;
 
 /// A string, of which commands read and change pieces.
 #[derive(Debug)]
@@ -42,6 +46,9 @@ impl Text {
         match self {
             Self::Short(bytes) => Ok(bytes.get(range).unwrap_or_default().into()),
             Self::Long(string) => {
+                if range.len() > QUICK_MAX && !may_block() {
+                    return Err(slotcask::Error::WouldBlock.into());
+                }
                 check_memory(range.len())?;
                 Ok(string.read(range)?.into())
             }

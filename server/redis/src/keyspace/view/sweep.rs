@@ -6,6 +6,8 @@ use crate::keyspace::build::RECORD_REST;
 use crate::keyspace::owners::{Owner, owner_key, part_key};
 use crate::keyspace::tables::Slot;
 use crate::types::value::Value;
+use slotcask::Error;
+use slotcask_collections::Extent;
 use slotcask_format::mutants;
 
 /// Maximum number of deletes in a step.
@@ -21,7 +23,7 @@ pub enum Sweep {
     From(u32),
     /// A head names the id, or a build is writing it.
     Alive,
-    /// The id has no owner row.
+    /// The id has no owner row, or that row or the head is damaged.
     Gone,
 }
 
@@ -46,6 +48,19 @@ impl Sweep {
 }
 
 impl View<'_> {
+    /// Returns the extent of an id whose parts may be deleted, or else the end of its sweep.
+    fn orphaned(&mut self, id: u64) -> Result<Result<Extent, Sweep>, Error> {
+        let row = self.stored_in(Slot::META, &owner_key(id))?;
+        let Some(Owner { extent, slot, key }) = row.as_deref().and_then(Owner::decode) else {
+            return Ok(Err(Sweep::Gone));
+        };
+        // A build that ends after this look changes the owner row.
+        let is_building = self.keyspace.owners.building.lock().contains(&id);
+        let is_alive =
+            is_building || self.stored_in(slot, key)?.is_some_and(|it| Value::id_of(&it) == id);
+        Ok(if is_alive { Err(Sweep::Alive) } else { Ok(extent) })
+    }
+
     /// Deletes some parts of the ids that no head names, and then their owner rows. Advances the states.
     pub fn sweep(&mut self, sweeps: &mut [(u64, Sweep)]) -> Result<(), CommandError> {
         let Some(parts) = self.keyspace.find(Slot::PARTS)? else { return Ok(()) };
@@ -53,18 +68,19 @@ impl View<'_> {
         let mut looks = LOOKS_MAX;
         for (id, sweep) in sweeps {
             let Sweep::From(mut at) = *sweep else { continue };
-            let row = self.stored_in(Slot::META, &owner_key(*id))?;
-            let Some(Owner { extent, slot, key }) = row.as_deref().and_then(Owner::decode) else {
-                *sweep = Sweep::Gone;
-                continue;
+            let extent = match self.orphaned(*id) {
+                Ok(Ok(extent)) => extent,
+                Ok(Err(end)) => {
+                    *sweep = end;
+                    continue;
+                }
+                // A damaged row must not stop the sweeps of other ids.
+                Err(error) if error.is_corruption() => {
+                    *sweep = Sweep::Gone;
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
             };
-            // A build that ends after this look changes the owner row.
-            let is_building = self.keyspace.owners.building.lock().contains(id);
-            if is_building || self.stored_in(slot, key)?.is_some_and(|it| Value::id_of(&it) == *id)
-            {
-                *sweep = Sweep::Alive;
-                continue;
-            }
             while let Some(number) = extent.number(at as usize) {
                 if deletes == 0 || looks == 0 {
                     if mutants::active("sweep_owner_first") {
