@@ -3,9 +3,14 @@
 
 use crate::clusters::{Stop, Trio};
 use crate::common::{Client, Place, Server, leader_and_follower, run, wait_for};
+use crate::power_cuts::{Running, open};
 use crate::replicated::await_answer;
+use slotcask_io::{SimDisk, SimOptions};
+use slotcask_raft::cluster::Application;
+use slotcask_redis::{Backend, Evaluator};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::runtime::Runtime;
 
 /// The words of `each` for these numbers, which replace `#`.
 fn words(each: &str, numbers: Range<usize>) -> String {
@@ -224,31 +229,25 @@ fn a_read_of_one_key_never_sees_the_middle_of_a_script() {
     });
 }
 
+/// A request may leave the leader's queue during a build, and the answers behind it would then reach other clients.
 #[test]
-fn a_build_shares_no_answers_with_a_watch_before_it() {
-    let trio = Trio::new();
-    let leader = trio.leader(0);
-    let [mut slow, mut watcher, mut builder, mut other] = [(); 4].map(|()| trio.client(leader));
-    assert_eq!(other.ask(&format!("RPUSH long {}", words(&"#".repeat(500), 0..5000))), ":5000");
-    // The next three commands wait behind this script, and then form one batch.
-    slow.send(
-        "EVAL local~ends=redis.call('time')[1]+2~repeat~until~redis.call('time')[1]+0>=ends 0",
-    );
-    let await_blocked = |count: usize| {
-        let list = || trio.client(leader).ask("CLIENT LIST");
-        wait_for("a request", || (list().matches("qbuf=0 ").count() > count).then_some(()));
+fn a_leader_runs_a_build_only_for_the_first_request() {
+    let (store, runtime) = (open(&SimDisk::new(SimOptions::default())), Runtime::new().unwrap());
+    let mut running = Running::start(&store, Backend::Local(None), &runtime);
+    assert_eq!(running.ask(&format!("RPUSH long {}", words("item#", 0..1000))), ":1000");
+    let request = |kind: u8, line: &str| {
+        let mut bytes =
+            [[0, kind].as_slice(), &(line.split(' ').count() as u32).to_le_bytes()].concat();
+        for word in line.split(' ') {
+            bytes.extend((word.len() as u32).to_le_bytes().iter().chain(word.as_bytes()));
+        }
+        bytes.into()
     };
-    await_blocked(3);
-    watcher.send("WATCH w");
-    builder.send("PING");
-    builder.send("COPY long copy");
-    await_blocked(3);
-    let size_before = size(&mut trio.client(leader));
-    other.send("SADD mine x y z");
-    wait_for("the build", || (size(&mut trio.client(leader)) > size_before).then_some(()));
-    // The unread PONG makes this a reset.
-    drop(builder);
-    assert_eq!(other.receive().unwrap(), ":3");
+    let evaluator = Evaluator::default();
+    evaluator.serve(&running.0);
+    let evaluated =
+        evaluator.run(&store, &[request(3, "WATCH w"), request(1, "COPY long copy")], 1 << 20);
+    assert_eq!((evaluated.answers.len(), evaluated.writes.is_empty()), (1, true));
 }
 
 #[test]

@@ -41,17 +41,17 @@ impl Host for NoHost {
 }
 
 /// Small segments make a few hundred elements a build, and spread it over several flushes.
-fn open(disk: &SimDisk) -> Store {
+pub fn open(disk: &SimDisk) -> Store {
     let options = Options::new().shards(1).segment_size(32 << 10).log_size(1 << 20);
     let options = options.background(false).huge_pages(false).durability(Durability::Buffered);
     options.open_in(env_of(1, disk), "/s").expect("the store opens")
 }
 
 /// A server with one client. It stops when dropped.
-struct Running(Arc<Server>, Direct);
+pub struct Running(pub Arc<Server>, Direct);
 
 impl Running {
-    fn start(store: &Store, backend: Backend, runtime: &Runtime) -> Self {
+    pub fn start(store: &Store, backend: Backend, runtime: &Runtime) -> Self {
         let clients = Arc::new(Clients::new(Settings::without_ports(), None, 1));
         let keyspace = Keyspace::new(store.clone(), store.cask("keys").unwrap());
         let server =
@@ -59,7 +59,7 @@ impl Running {
         Self(Arc::clone(&server), Direct::new(&server))
     }
 
-    fn ask(&mut self, line: &str) -> String {
+    pub fn ask(&mut self, line: &str) -> String {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let answer = parse_answer(&mut &self.1.run(&words).expect("it does not wait")[..]).unwrap();
         assert!(!answer.starts_with('-'), "{line:.60}: {answer}");
