@@ -36,7 +36,7 @@ PROGRAMS = {
     "sidekiq-failover": ("failover_sidekiq.rb", ""),
     "bullmq-failover": ("failover_bullmq.js", "bullmq@6 ioredis@6"),
 }
-JOBS, KILLS, THREADS = 10_000, 3, 10
+JOBS, KILLS = 10_000, 3
 
 
 def install(name):
@@ -87,8 +87,6 @@ def run_with_kills(binary, command, environment, directory):
     done = directory / "done"
     done.touch()
     runs = lambda: Counter(done.read_text().split())
-    # Sidekiq takes a job with BRPOP, so it loses the job if the leader dies between the commit and the answer.
-    lost_max = KILLS * THREADS if command[0] == "ruby" else 0
     with Cluster(binary, directory / "cluster") as cluster:
         environment = environment | {"SENTINELS": ",".join(map(str, cluster.sentinels))}
         with running([*command, "work"], directory, environment) as worker:
@@ -102,7 +100,7 @@ def run_with_kills(binary, command, environment, directory):
             wait_for("the last job", lambda: len(runs()) == JOBS or is_idle(), SECONDS)
             assert worker.poll() is None, "the worker has ended"
     summary = f"{JOBS} jobs, {KILLS} killed leaders: {JOBS - len(runs())} lost, {sum(n > 1 for n in runs().values())} ran twice"
-    assert JOBS - len(runs()) <= lost_max, summary
+    assert len(runs()) == JOBS, summary
     return summary
 
 
