@@ -38,6 +38,8 @@ mod tests {
     fn the_page_has_all_commands_and_options() {
         let page = concat!(
             include_str!("../../../docs/operating/SERVING.md"),
+            include_str!("../../../docs/operating/TYPES.md"),
+            include_str!("../../../docs/operating/MIGRATION.md"),
             include_str!("../../../docs/operating/REPLICATION.md"),
             include_str!("../../../docs/operating/CLUSTER.md"),
             include_str!("../../../docs/operating/ETCD.md")

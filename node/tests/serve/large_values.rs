@@ -112,6 +112,17 @@ fn commands_and_transactions_write_more_than_a_transaction_holds() {
 }
 
 #[test]
+fn set_takes_a_string_beyond_one_value() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for end in ["0 EX 1000", "1 KEEPTTL"] {
+        assert_eq!(client.ask(&format!("SET k {}{end}", "x".repeat(16 << 20))), "OK");
+    }
+    assert_eq!([client.ask("GETRANGE k -2 -1"), client.ask("PERSIST k")], ["'x1'", ":1"]);
+}
+
+#[test]
 fn a_small_change_of_a_large_value_logs_little() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);

@@ -18,6 +18,21 @@ fn many_clients_may_connect_at_once() {
     }
 }
 
+#[test]
+fn both_interfaces_carry_values_of_all_sizes_and_the_last_answer() {
+    for options in [&[][..], &["--no-io-uring"]] {
+        let place = Place::new();
+        let server = Server::start(&place.db(), options);
+        let mut client = server.client();
+        assert!(options.is_empty() || client.ask("INFO server").contains("multiplexing_api:epoll"));
+        let values = [1, 8100, 8192, 20_000, 3 << 20].map(|len| "x".repeat(len));
+        values.iter().for_each(|value| client.send(&format!("ECHO {value}")));
+        client.send("QUIT");
+        values.iter().for_each(|value| assert!(client.receive().unwrap() == format!("'{value}'")));
+        assert_eq!([client.receive(), client.receive()], [Some("OK".to_owned()), None]);
+    }
+}
+
 /// Timer of the server's socket as shown in `/proc/net/tcp`; 2 is keepalive.
 fn timer(server: SocketAddr, client: SocketAddr) -> Option<String> {
     let hex = |address: SocketAddr| format!("0100007F:{:04X}", address.port());

@@ -8,6 +8,7 @@ use crate::cluster::wire::message::Hello;
 use crate::consensus::NodeState;
 use crate::error::Result;
 use slotcask_format::mutants;
+use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,7 +109,16 @@ impl Member {
         let wanted = self.node.state().applied.map(|last| last.index);
         let has_all = |state: &NodeState| state.matched.get(&id).copied() >= wanted;
         let (began, mut well_at) = (Instant::now(), Instant::now());
-        while id != self.node.id() && self.node.wait_until(LOOK_EVERY, has_all).await.is_err() {
+        let has_types = self.node.handler().machine().store().open_cask(REDIS_TYPES_TABLE).is_ok();
+        let knows_types = || self.heard.lock().get(&id).and_then(|heard| heard.has_redis_types);
+        while id != self.node.id() {
+            // An earlier release receives all entries, and stops only when it applies the feature.
+            let is_ready = self.node.wait_until(LOOK_EVERY, has_all).await.is_ok();
+            if is_ready && (!has_types || knows_types() == Some(true)) {
+                break;
+            } else if is_ready {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
             let state = self.node.state();
             if state.leader != Some(self.node.id()) || state.stopped.is_some() {
                 return Err(moved());
@@ -118,6 +128,9 @@ impl Member {
             }
             let heard = self.heard.lock().get(&id).cloned().unwrap_or_default();
             let why = match heard.trouble.or_else(|| heard.labels.get(NO_ROOM).cloned()) {
+                _ if has_types && heard.has_redis_types == Some(false) => {
+                    "it runs an earlier release, which lacks the types in use".to_owned()
+                }
                 _ if !heard.is_reachable => "it does not answer; its log says why".to_owned(),
                 Some(trouble) => trouble,
                 None if heard.is_disk_low => "its disk is nearly full".to_owned(),

@@ -1,13 +1,12 @@
 //! Listening sockets, plain and TLS connections, certificates, and the secret of clients. The crate knows no protocol above
 //! TLS.
 
-#![deny(unsafe_code)]
+#![forbid(unsafe_code)]
 
 mod address;
 mod error;
 mod listeners;
 mod loops;
-mod ring;
 pub mod secret;
 mod shell;
 pub mod socket;

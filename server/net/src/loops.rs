@@ -3,7 +3,7 @@
 //! Each thread has a runtime of its own, so no task or socket moves between threads. Where the kernel allows it, the thread
 //! also has a [`Ring`] for its plain connections. Tasks of these threads must not block.
 
-use crate::ring::Ring;
+use slotcask_ring::Ring;
 use std::io;
 use std::sync::mpsc::channel;
 use tokio::runtime::{Builder, Handle};

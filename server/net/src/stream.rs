@@ -1,7 +1,7 @@
 //! The connection to a client, with or without TLS.
 
-use crate::ring::RingStream;
 use crate::socket::LINGER;
+use slotcask_ring::RingStream;
 use socket2::SockRef;
 use std::io::{self, ErrorKind};
 use std::net::Shutdown;

@@ -38,7 +38,9 @@ pub enum CommandError {
     WrongSecret,
     #[error("ERR unknown subcommand '{name}'. Try {command} HELP.")]
     Subcommand { command: String, name: String },
-    #[error("ERR the answer has more than {max} bytes (--answer-max); ask for fewer keys")]
+    #[error(
+        "ERR the answer has more than {max} bytes (--answer-max); ask for fewer keys or elements, or for a range"
+    )]
     AnswerTooLong { max: usize },
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,

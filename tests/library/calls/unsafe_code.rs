@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Directories with `unsafe` code. The last one belongs to the benchmarks, not to the product.
-const ALLOWED: [&str; 3] = ["base/io/", "base/index/", "bench/lmdb/"];
+const ALLOWED: [&str; 4] = ["base/io/", "base/index/", "server/ring/", "bench/lmdb/"];
 
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap()

@@ -31,7 +31,8 @@ pub const ANSWER_MAX: usize = 20 << 20;
 pub const ANSWERS: usize = 4 << 20;
 
 /// The error for an answer above [`ANSWER_MAX`].
-pub const TOO_LONG: &str = "ERR an answer of a cluster has at most 20 MiB; ask for fewer keys";
+pub const TOO_LONG: &str =
+    "ERR an answer of a cluster has at most 20 MiB; ask for fewer keys or elements, or for a range";
 
 /// The start of the error for a request that the leader cannot decode. Earlier releases send it too.
 pub const OTHER_VERSION: &str = "ERR a member of another version sent a request";

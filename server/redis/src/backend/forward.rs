@@ -36,6 +36,9 @@ const ENOUGH: usize = 256 << 10;
 /// codes such as `TRYAGAIN`, but pass an error with another code to the application.
 const UNKNOWN: &str = "-UNKNOWN the outcome is unknown: the leader was lost, or did not answer in time. The command may have run, or may still run; read before you repeat it\r\n";
 
+/// The answer if the leader has only one database.
+const OLDER_LEADER: &str = "-ERR databases other than 0 need this release on all members, and the leader runs an earlier one\r\n";
+
 /// Commands of a connection for the leader.
 #[derive(Default)]
 pub struct Asked {
@@ -282,7 +285,10 @@ async fn ask(
         error => error,
     });
     match answer {
-        Ok(Ok(answer)) => {
+        Ok(Ok(mut answer)) => {
+            if head.db.is_some() && is_refused(&answer) {
+                answer.replies = OLDER_LEADER.into();
+            }
             (replied.waiting, replied.has_run) = (answer.waiting, true);
             if !answer.messages.is_empty() {
                 replied.has_called = Notice::all_in(&answer.messages).any(|it| it == Notice::Held);

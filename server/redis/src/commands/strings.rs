@@ -6,6 +6,8 @@ use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges
 use crate::keyspace::Until;
 use crate::keyspace::view::View;
 use crate::lanes::Lane;
+use crate::types::strings::Text;
+use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_resp::Arguments;
 
 /// The group `string`.
@@ -159,6 +161,11 @@ pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     };
     if may {
         match options.until {
+            None if options.keep && value.len() > VALUE_LEN_MAX => {
+                let mut text = Text::default();
+                text.write(view, 0, value)?;
+                view.save_text(key, text, "set")?;
+            }
             None if options.keep => {
                 view.replace(key, value)?;
                 view.notify(b'$', "set", key);
@@ -180,7 +187,11 @@ pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// Writes a string as the last step of a command, and records the keyspace events.
 #[inline]
 fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done {
-    view.put_last(key, value, until)?;
+    if value.len() > VALUE_LEN_MAX {
+        view.put_any(key, value, until)?
+    } else {
+        view.put_last(key, value, until)?
+    }
     view.notify(b'$', "set", key);
     if until != Until::Forever {
         view.notify(b'g', "expire", key);
@@ -191,7 +202,10 @@ fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done
 /// Writes a string without an expiry time, and records the keyspace event.
 fn put(view: &mut View<'_>, key: &[u8], value: &[u8]) -> Done {
     view.notify(b'$', "set", key);
-    view.put(key, value, Until::Forever)
+    match value.len() > VALUE_LEN_MAX {
+        true => view.put_any(key, value, Until::Forever),
+        false => view.put(key, value, Until::Forever),
+    }
 }
 
 /// `SETNX key value`.

@@ -316,7 +316,7 @@ mod tests {
         let (tracking, reader, receiver) = (Tracking::default(), client(1), client(2));
         let id = tracking.begin(&reader);
         tracking.configure(id, Some(Arc::clone(&receiver)), false, &[]);
-        let timer = || drop(tracking.state.lock().handle_due(Instant::now() + HELD_MAX));
+        let timer = || _ = tracking.state.lock().handle_due(Instant::now() + HELD_MAX);
         for end_wait in [&timer as &dyn Fn(), &|| tracking.answered(id)] {
             tracking.register(id, &READ);
             tracking.changed([&b"key"[..]].into_iter(), None);

@@ -185,6 +185,11 @@ impl View<'_> {
         if summary.id != 0 {
             // A change that a transaction cannot hold goes into a copy.
             let max = self.keyspace.transaction_max();
+            if parts.values().flatten().any(|part| part.len() > VALUE_LEN_MAX) {
+                return Err(CommandError::text(
+                    "ERR an element, or an entry of a stream, must be smaller than 16 MiB: split it",
+                ));
+            }
             let is_build =
                 size_of_changes(&parts) > if before.is_some() { max / 4 * 3 } else { max / 8 };
             if is_build {

@@ -1,10 +1,8 @@
 //! Sockets on io_uring: one system call sends and receives for all connections of a thread.
 //!
-//! Connections only change their [`Slot`], and list it as due. The thread's driver task runs after them, submits the
+//! Connections only change their slot, and list it as due. The thread's driver task runs after them, submits the
 //! operations of these slots, and wakes the connections with results. The kernel reads and writes only buffers of slots. A
 //! slot lives until its operations have ended, so a connection can be dropped at any time.
-
-#![expect(unsafe_code, reason = "the kernel uses buffers after the call that submits them")]
 
 use io_uring::{EnterFlags, IoUring, opcode, squeue, types};
 use parking_lot::Mutex;
@@ -166,7 +164,7 @@ impl State {
 
 impl Ring {
     /// Starts the driver of this thread, which must run a runtime with one thread until the process ends.
-    pub(crate) fn start() -> io::Result<()> {
+    pub fn start() -> io::Result<()> {
         let mut builder = IoUring::builder();
         builder.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag().setup_submit_all();
         let uring = builder.setup_cqsize(16 * ENTRIES).build(ENTRIES)?;
@@ -266,12 +264,12 @@ pub struct RingStream {
     /// The last input filled its buffer, so more is probably waiting.
     has_more: bool,
     /// [`RingStream::is_flushed`] waits for the kernel.
-    pub(crate) is_closing: bool,
+    pub is_closing: bool,
 }
 
 impl RingStream {
     /// Adds a socket that does not block to this thread's ring. Returns the socket if the thread has none.
-    pub(crate) fn new(socket: TcpStream) -> Result<Self, TcpStream> {
+    pub fn new(socket: TcpStream) -> Result<Self, TcpStream> {
         let Some(ring) = RING.with(|ring| ring.get().cloned()) else { return Err(socket) };
         let socket = Arc::new(socket);
         let slot = Slot {
@@ -299,11 +297,13 @@ impl RingStream {
         Ok(Self { ring, at, socket, has_more: false, is_closing: false })
     }
 
-    pub(crate) fn socket(&self) -> &TcpStream {
+    /// The socket.
+    pub fn socket(&self) -> &TcpStream {
         &self.socket
     }
 
-    pub(crate) fn poll_read(
+    /// Adds received bytes to `buffer`, and none at the end of the input.
+    pub fn poll_read(
         &mut self,
         context: &Context<'_>,
         buffer: &mut ReadBuf<'_>,
@@ -341,7 +341,7 @@ impl RingStream {
     }
 
     /// Accepts a part of `bytes`. If there are none, fails with `WouldBlock` until all earlier ones are sent.
-    pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+    pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         let mut state = self.ring.0.lock();
         let slot = state.slot(self.at);
         slot.check()?;
@@ -367,7 +367,7 @@ impl RingStream {
     }
 
     /// Completes when all accepted bytes are sent.
-    pub(crate) fn poll_write_ready(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
+    pub fn poll_write_ready(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
         let mut state = self.ring.0.lock();
         let slot = state.slot(self.at);
         if slot.unsent() == 0 || slot.error.is_some() {
@@ -378,12 +378,13 @@ impl RingStream {
         Poll::Pending
     }
 
-    pub(crate) fn is_flushed(&self) -> bool {
+    /// Returns false while a closing stream has bytes that are not sent.
+    pub fn is_flushed(&self) -> bool {
         !self.is_closing || self.ring.0.lock().slot(self.at).unsent() == 0
     }
 
     /// Returns whether the client has sent bytes that were not read.
-    pub(crate) fn has_input(&self) -> bool {
+    pub fn has_input(&self) -> bool {
         let has_received = |slot: &mut Slot| !slot.is_receiving && !slot.input.is_empty();
         has_received(self.ring.0.lock().slot(self.at))
             || matches!(self.socket.peek(&mut [0]), Ok(1..))
