@@ -6,13 +6,12 @@
 
 use io_uring::{EnterFlags, IoUring, opcode, squeue, types};
 use parking_lot::Mutex;
-use rustix::event::{EventfdFlags, eventfd};
 use rustix::net::SendFlags;
 use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::io::unix::AsyncFd;
@@ -166,23 +165,23 @@ impl Ring {
     /// Starts the driver of this thread, which must run a runtime with one thread until the process ends.
     pub fn start() -> io::Result<()> {
         let mut builder = IoUring::builder();
-        builder.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag().setup_submit_all();
+        // Deferred work would need an eventfd to wake the runtime, and Linux may delay that signal by many milliseconds.
+        builder.setup_single_issuer().setup_coop_taskrun().setup_taskrun_flag().setup_submit_all();
         let uring = builder.setup_cqsize(16 * ENTRIES).build(ENTRIES)?;
-        let bell = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        uring.submitter().register_eventfd(bell.as_raw_fd())?;
-        // SAFETY: the `AsyncFd` owns the descriptor, and nothing replaces it.
-        let bell = unsafe { AsyncFd::register_with_interest(bell, Interest::READABLE) }?;
+        // SAFETY: the descriptor stays open, because the ring is never dropped after this has succeeded.
+        let bell =
+            unsafe { AsyncFd::register_with_interest(uring.as_raw_fd(), Interest::READABLE) }?;
         let ring = RING.with(|ring| Arc::clone(ring.get_or_init(Arc::default)));
         // The driver must not end while the kernel uses buffers, so its state is never freed.
         tokio::spawn(Box::leak(Box::new(ring)).drive(Box::leak(Box::new(uring)), bell));
         Ok(())
     }
 
-    async fn drive(&self, uring: &mut IoUring, bell: AsyncFd<OwnedFd>) {
+    async fn drive(&self, uring: &mut IoUring, bell: AsyncFd<RawFd>) {
         let mut entries = Vec::new();
         loop {
             poll_fn(|context| {
-                // Each signal wakes the task again, even if the counter is never read.
+                // Each new result wakes the task again.
                 while let Poll::Ready(Ok(mut ready)) = bell.poll_read_ready(context) {
                     ready.clear_ready();
                 }
@@ -209,8 +208,6 @@ impl Ring {
             state.free_if_over(at);
         }
         state.due.clear();
-        // Results of this call need no signal. The flags that are read above show those that arrive meanwhile.
-        uring.completion().disable_eventfd();
         let mut left = &entries[..];
         loop {
             let mut queue = uring.submission();
@@ -237,8 +234,6 @@ impl Ring {
             }
         }
         entries.clear();
-        uring.completion().enable_eventfd();
-        std::sync::atomic::fence(std::sync::atomic::Ordering::SeqCst);
     }
 }
 

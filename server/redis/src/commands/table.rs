@@ -118,7 +118,7 @@ mod tests {
         };
         assert_eq!(
             of(Categories::KEYSPACE | Categories::DANGEROUS),
-            "keys restore flushdb flushall swapdb"
+            "keys restore slotcask.extend flushdb flushall swapdb"
         );
         assert_eq!(of(Categories::TRANSACTION), "multi exec discard watch unwatch");
         let connection = "wait ping echo hello auth quit select reset client readonly readwrite cluster asking command waitaof";
