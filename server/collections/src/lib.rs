@@ -6,7 +6,7 @@
 //!
 //! | type | structure |
 //! | --- | --- |
-//! | [`Hash`], [`Set`] | [`Buckets`], by linear hashing |
+//! | [`Hash`](type@Hash), [`Set`] | [`Buckets`], by linear hashing |
 //! | [`List`] | a [`Tree`] by position, and the items of both ends in the head |
 //! | [`SortedSet`] | a [`Tree`] by score, and [`Buckets`] by member |
 //! | [`Stream`] | [`Tree`]s of entries, groups and pending entries, and the newest entries in the head |
