@@ -170,7 +170,7 @@ def row_memory():
 def row_queue():
     with started("slotcask") as servers:
         server = servers["slotcask"]
-        disk = lambda: int(subprocess.run(["du", "-sk", server.directory], capture_output=True).stdout.split()[0]) / 1024
+        disk = lambda *more: int(subprocess.run(["du", "-sk", *more, server.directory], capture_output=True).stdout.split()[0]) / 1024
         fill(server, "list", "queue", options.pops // 100)
         rates, sizes = [], []
         for _ in range(20):
@@ -183,6 +183,7 @@ def row_queue():
         first, last = median(rates[:3]), median(rates[-3:])
         print(f"queue, {options.pops} pops  first {first:.0f}/s  last {last:.0f}/s  ratio {last / first:.2f}")
         print(f"its disk, with the log  first {sizes[0]:.0f} MiB  largest {max(sizes):.0f}  last {sizes[-1]:.0f}  empty {disk():.0f}")
+        print(f"without the log, whose size is fixed  empty {disk('--exclude=log-*'):.0f} MiB")
         results["queue"] = {"rates": rates, "sizes": [*sizes, disk()]}
 
 

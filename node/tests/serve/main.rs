@@ -51,6 +51,7 @@ mod replicated;
 mod replies;
 mod resting_copy;
 mod role_change;
+mod rounds;
 mod sandbox;
 mod scanning;
 mod scripts;

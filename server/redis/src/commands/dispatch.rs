@@ -296,10 +296,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     context.view.check_memory()?;
     context.tally.commands += 1;
     if let Some(call) = finish(context, command, arguments, began, &result, is_rejected) {
-        let (calls, slow_log) =
-            (&mut context.session.inner_calls, &context.server.clients.slow_log);
-        calls.add(call.stats, call.outcome, call.took);
-        call.slow.into_iter().for_each(|entry| calls.add_slow(entry, slow_log.len_max()));
+        call.defer(context);
     }
     if let Err(error) = result {
         let text = error.to_string();
@@ -312,6 +309,27 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     Ok(())
 }
 
+/// Runs a command of a round. It is counted when the round has been committed.
+///
+/// # Errors
+/// Any error of the command. The round must then be discarded.
+pub(super) fn call_in_round(
+    context: &mut Context<'_>,
+    command: &'static Command,
+    arguments: Arguments<'_>,
+) -> Result<(), CommandError> {
+    let began = context.tally.began();
+    check(context, Some(command), arguments)?;
+    // The savepoint stays open, so that watches get a record of each write to a string or a short list.
+    context.view.mark();
+    (command.run)(context, arguments)?;
+    context.tally.commands += 1;
+    if let Some(call) = finish(context, Some(command), arguments, began, &Ok(()), false) {
+        call.defer(context);
+    }
+    Ok(())
+}
+
 /// A command that has run.
 struct Call {
     stats: &'static CommandStats,
@@ -319,6 +337,16 @@ struct Call {
     took: Duration,
     /// The `SLOWLOG` entry, if the command was slow.
     slow: Option<Entry>,
+}
+
+impl Call {
+    /// Adds the call to those that are counted after the commit.
+    fn defer(self, context: &mut Context<'_>) {
+        let (calls, slow_log) =
+            (&mut context.session.inner_calls, &context.server.clients.slow_log);
+        calls.add(self.stats, self.outcome, self.took);
+        self.slow.into_iter().for_each(|entry| calls.add_slow(entry, slow_log.len_max()));
+    }
 }
 
 /// Records the end of a command that began at `began`. The caller has to count the returned call.

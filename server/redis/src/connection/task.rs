@@ -328,7 +328,7 @@ impl Connection {
     /// Adds an error after the waiting answers, and closes the connection.
     fn refuse(&mut self, why: &str) {
         self.replies.error(why);
-        self.push_written(Vec::new(), Vec::new());
+        self.push_written(Default::default());
         self.flow = Flow::Close;
     }
 }

@@ -15,6 +15,7 @@
 mod commit;
 mod databases;
 mod events;
+mod held;
 mod listing;
 mod marks;
 mod parts;
@@ -62,6 +63,9 @@ pub struct Evaluation {
     /// The written keys by table. Built at the first listing and then kept up to date, so that a loop of `SCAN` and `DEL`
     /// takes linear time.
     own: BTreeMap<Slot, listing::OwnKeys>,
+    /// The commands are those of a round.
+    is_round: bool,
+    held: Option<Box<held::Held>>,
     builds: Vec<Arc<Build>>,
     hints: Vec<Hint>,
     /// Keyspace events, in the order of the writes.
@@ -241,6 +245,9 @@ impl<'a> View<'a> {
         if let Some(frozen) = &self.evaluation.frozen {
             return frozen.stored(&table.cask, key);
         }
+        if let Some(held) = self.evaluation.held_value(slot, key) {
+            return Ok(Some(held.to_vec()));
+        }
         match self.read(slot, key)? {
             Some(pending) => pending.get(&table.cask, key).map_err(|it| self.repeat_if_over(it)),
             None => Ok(None),
@@ -317,6 +324,7 @@ impl<'a> View<'a> {
     pub fn put_last(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), CommandError> {
         let (keyspace, evaluation) = (self.keyspace, &mut *self.evaluation);
         let is_alone = evaluation.scope == Scope::Command
+            && !evaluation.is_round
             && evaluation.parts.is_empty()
             && evaluation.missing.get().is_empty()
             && evaluation.events.len() == 0
@@ -385,6 +393,16 @@ impl<'a> View<'a> {
         value: Option<(&[u8], WriteOptions)>,
     ) -> Result<(), CommandError> {
         let table = &self.writable(slot)?.cask;
+        self.stage_held()?;
+        Ok(self.stage_in((slot, table), key, value)?)
+    }
+
+    fn stage_in(
+        &mut self,
+        (slot, table): (Slot, &CaskTable),
+        key: &[u8],
+        value: Option<(&[u8], WriteOptions)>,
+    ) -> Result<(), Error> {
         let part = self.part(key)?;
         let staged = match &value {
             Some((value, options)) => part.transaction.put_with(table, key, *value, options),
@@ -415,6 +433,9 @@ impl<'a> View<'a> {
         let table = self.keyspace.existing(slot)?;
         if self.has_removed(slot, &table.cask, key) {
             return Ok(None);
+        }
+        if self.evaluation.held_value(slot, key).is_some() {
+            self.stage_held()?;
         }
         let part = self.part(key)?;
         part.has_reads = true;

@@ -88,6 +88,11 @@ impl Waiters {
         result
     }
 
+    /// Returns whether a client of this process waits.
+    pub fn has_any(&self) -> bool {
+        self.count.load(Ordering::SeqCst) > 0
+    }
+
     /// As [`Queues::is_turn`], on a single server.
     pub fn is_turn(&self, key: (u8, &[u8]), class: &Class, ticket: Option<Ticket>) -> bool {
         self.count.load(Ordering::SeqCst) == 0

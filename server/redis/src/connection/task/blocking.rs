@@ -107,7 +107,7 @@ impl Connection {
         self.session.end_wait(answer.is_some_and(|replied| replied.has_run));
         self.input.advance(len);
         self.begun_ms = None;
-        self.push_written(Vec::new(), Vec::new());
+        self.push_written(Default::default());
         Poll::Ready(())
     }
 }

@@ -3,17 +3,17 @@
 use super::{AHEAD, Backing, Connection, Flow, READ, SEND_AT};
 use crate::backend::forward::{self, Taken};
 use crate::backend::replicas;
-use crate::commands::options::is;
-use crate::commands::{self, Context, Ran};
+use crate::commands::{self, Context, Ran, prefetch, round};
 use crate::connection::client::Phase;
 use crate::connection::loading;
 use crate::connection::outbox::{Batch, Claim};
 use crate::keyspace::Touched;
 use crate::keyspace::view::{Evaluation, View};
 use crate::lanes::Lane;
+use crate::server::Server;
 use crate::stats::counters::Tally;
 use bytes::Buf;
-use slotcask_resp::{KEPT, Next, RequestLimits, peek};
+use slotcask_resp::{KEPT, Next, RequestLimits};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -22,8 +22,27 @@ use std::time::Instant;
 /// the disk.
 const LARGE: usize = 16 << 10;
 
-/// Number of commands whose keys are prefetched together.
-const PREFETCHED: usize = 16;
+/// The answers that wait for syncs.
+#[derive(Default)]
+pub(super) struct Claims {
+    claims: Vec<Claim>,
+    /// The writes that followers must confirm: the index of a claim, a shard and its sequence.
+    writes: Vec<(usize, (u32, u64))>,
+}
+
+impl Claims {
+    #[inline]
+    fn add(&mut self, server: &Server, claim: Claim) {
+        // Without an answer, nothing waits for the sync.
+        if !claim.shards.is_empty() && claim.end > claim.begin {
+            if server.replicas.is_some() {
+                let last = claim.shards.shards().filter_map(|shard| server.last_sequence(shard));
+                self.writes.extend(last.map(|write| (self.claims.len(), write)));
+            }
+            self.claims.push(claim);
+        }
+    }
+}
 
 impl Connection {
     /// Returns whether there may be a command to run.
@@ -81,14 +100,18 @@ impl Connection {
     pub(super) fn answer(&mut self, lane: Option<Lane>) -> Flow {
         self.client.mark(Phase::Working, self.clients.now_ms());
         let (mut used, mut tally) = (0, Tally::default());
-        let (mut claims, mut writes) = (Vec::new(), Vec::new());
-        let mut prefetched = 0;
+        let (mut claims, mut prefetched) = (Claims::default(), 0);
+        let mut has_rounds = lane.is_none();
         let flow = loop {
             if self.replies.len() >= SEND_AT {
                 break Flow::Run;
             }
-            if prefetched == 0 && used > 0 && used < self.input.len() {
-                prefetched = self.prefetch(used);
+            if prefetched == 0
+                && (1..self.input.len()).contains(&used)
+                && let Backing::Store(server) = &self.backing
+            {
+                prefetch::keys(server, self.session.db, &self.input[used..]);
+                prefetched = prefetch::COMMANDS;
             }
             prefetched = prefetched.saturating_sub(1);
             if self.has_pushes() {
@@ -117,6 +140,20 @@ impl Connection {
                             continue;
                         }
                     };
+                    if used + len < self.input.len()
+                        && has_rounds
+                        && command.is_some_and(|command| round::joins(command, len))
+                        && round::is_possible(server, &self.session)
+                    {
+                        match self.run_round(used, &limits, &mut tally, &mut claims) {
+                            Some(len) => used += len,
+                            None => has_rounds = false,
+                        }
+                        if self.session.hold.is_some() {
+                            break Flow::Count;
+                        }
+                        continue;
+                    }
                     let mut again = None;
                     if let Some(command) = command
                         && let Some(class) = commands::waiting::class_of(command, arguments)
@@ -191,16 +228,7 @@ impl Connection {
                     self.session.expects_short_scripts = true;
                     self.session.tracked(command);
                     used += len;
-                    let end = self.replies.len();
-                    // Without an answer, nothing waits for the sync.
-                    if !shards.is_empty() && end > begin {
-                        if server.replicas.is_some() {
-                            let last = |shard| server.last_sequence(shard);
-                            let last = shards.shards().filter_map(last);
-                            writes.extend(last.map(|write| (claims.len(), write)));
-                        }
-                        claims.push(Claim { begin, end, shards });
-                    }
+                    claims.add(server, Claim { begin, end: self.replies.len(), shards });
                     if self.session.closing {
                         break Flow::Close;
                     }
@@ -231,7 +259,7 @@ impl Connection {
             self.begun_ms = None;
         }
         self.clients.counters.add(&tally);
-        self.push_written(claims, writes);
+        self.push_written(claims);
         match &self.backing {
             Backing::Store(server) if self.session.asked.send(server, self.replies.resp3) => {
                 Flow::Count
@@ -240,28 +268,35 @@ impl Connection {
         }
     }
 
-    /// Prefetches the keys of the next commands in a pipeline, so that their cache misses overlap. Returns the number of
-    /// commands until the next call.
-    fn prefetch(&self, at: usize) -> usize {
-        if let Backing::Store(server) = &self.backing
-            && server.cluster.is_none()
-            && let Ok(Some(table)) = server
-                .keyspace
-                .mapping()
-                .and_then(|it| server.keyspace.find(it.slot(self.session.db)))
-        {
-            let mut last = &[][..];
-            let keys = peek(&self.input[at..])
-                .take(PREFETCHED)
-                .filter(|[_, key]| std::mem::replace(&mut last, key) != *key);
-            table.cask.prefetch_keys(keys.map(|[name, key]| (key, !is(name, "SET"))));
+    /// Runs a round from the byte `at` of the input on. Returns the bytes of its commands, or `None` if it had no effect.
+    fn run_round(
+        &mut self,
+        at: usize,
+        limits: &RequestLimits,
+        tally: &mut Tally,
+        claims: &mut Claims,
+    ) -> Option<usize> {
+        let Backing::Store(server) = &self.backing else { return None };
+        let (mut begin, mut evaluation) = (self.replies.len(), Evaluation::default());
+        let mut context = Context {
+            server,
+            client: &self.client,
+            session: &mut self.session,
+            replies: &mut self.replies,
+            view: View::new(&server.keyspace, &mut evaluation),
+            tally,
+        };
+        let round = round::run(&mut context, &mut self.reader, &self.input[at..], limits)?;
+        for end in round.ends {
+            let begin = std::mem::replace(&mut begin, end);
+            claims.add(server, Claim { begin, end, shards: round.shards });
         }
-        PREFETCHED
+        (self.large_answer, self.session.expects_short_scripts) = (0, true);
+        Some(round.len)
     }
 
-    /// Queues the written answers. Answers with `claims` are sent only after their shards are synced and followers have
-    /// confirmed `writes`.
-    pub(super) fn push_written(&mut self, claims: Vec<Claim>, writes: Vec<(usize, (u32, u64))>) {
+    /// Queues the written answers. Those with claims are sent only after their writes are durable.
+    pub(super) fn push_written(&mut self, Claims { claims, writes }: Claims) {
         if self.replies.is_empty() {
             return;
         }

@@ -54,7 +54,7 @@ impl Connection {
                 Ok(followers) => count.write(followers, &mut self.replies),
                 Err(error) => self.replies.error(&commands::store_error(&error)),
             }
-            self.push_written(Vec::new(), Vec::new());
+            self.push_written(Default::default());
             self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
@@ -67,7 +67,7 @@ impl Connection {
             if !self.session.is_muted() {
                 self.replies.buffer().extend_from_slice(&replied.bytes);
             }
-            self.push_written(Vec::new(), Vec::new());
+            self.push_written(Default::default());
             self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
@@ -116,7 +116,7 @@ impl Connection {
             if !goes_on {
                 self.session.feed = None;
             }
-            self.push_written(Vec::new(), Vec::new());
+            self.push_written(Default::default());
             return Poll::Ready(Ok(Event::Answered));
         }
         if self.blocked_ms.is_some() && !self.is_stalled && self.outbox.size() >= AHEAD {

@@ -14,7 +14,7 @@ use slotcask_collections::{
     self as collections, Collection, Finished, Source, Summary, UNSPLIT_MAX,
 };
 use slotcask_format::record::VALUE_LEN_MAX;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -34,6 +34,7 @@ struct Reader {
 
 struct Rows {
     table: CaskTable,
+    held: Option<Rc<RefCell<Changes>>>,
     pending: Option<Rc<Transaction>>,
     build: Option<Arc<Build>>,
     frozen: Option<Rc<Frozen>>,
@@ -43,6 +44,10 @@ struct Rows {
 
 impl Rows {
     fn pending(&self, id: u64, number: u32) -> Option<Option<Vec<u8>>> {
+        if let Some(held) = self.held.as_ref().and_then(|held| held.borrow().get(&number).cloned())
+        {
+            return Some(held);
+        }
         let key = part_key(id, number);
         let staged = self.pending.as_ref().and_then(|pending| {
             pending.with_backend(|all| Some(all.staged(&self.table, &key)?.map(<[u8]>::to_vec)))
@@ -104,6 +109,7 @@ impl View<'_> {
         let evaluation = &*self.evaluation;
         Ok(Some(Rows {
             table: table.cask.clone(),
+            held: evaluation.held_parts(id),
             pending: evaluation.parts.first().map(|part| Rc::clone(&part.transaction)),
             build: evaluation.builds.iter().rfind(|build| build.id == id).cloned(),
             frozen: evaluation.frozen.clone(),
@@ -182,6 +188,13 @@ impl View<'_> {
         let (old_id, mut stored) = (collection.parts().id(), value::begin_head(C::KIND));
         let begin = stored.len();
         let Finished { mut summary, before, parts } = collection.finish(&mut stored);
+        let has_same_owner = summary.id == old_id
+            && before
+                .is_none_or(|it| it == summary.extent || it.rounded() == summary.extent.rounded());
+        if self.evaluation.is_round && has_same_owner && until.is_none() {
+            self.writable(self.slot()?)?;
+            return Ok(self.hold(key, stored, (summary.id, parts))?);
+        }
         if summary.id != 0 {
             // A change that a transaction cannot hold goes into a copy.
             let max = self.keyspace.transaction_max();
@@ -201,9 +214,7 @@ impl View<'_> {
                     self.stage(Slot::PARTS, &part_key(summary.id, *number), part)?;
                 }
             }
-            if summary.id != old_id
-                || before.map(|it| it.rounded()) != Some(summary.extent.rounded())
-            {
+            if is_build || !has_same_owner {
                 self.put_owner(key, summary)?;
             }
         }

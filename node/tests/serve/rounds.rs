@@ -1,0 +1,163 @@
+//! Consecutive writes of a pipeline share one commit, and have the same effects as if each came alone.
+
+use crate::common::{Client, Place, Server, encode_line, json, run, wait_for};
+
+fn pipeline(client: &mut Client, lines: &[String]) -> Vec<String> {
+    client.raw(&lines.iter().flat_map(|line| encode_line(line)).collect::<Vec<_>>());
+    lines.iter().map(|_| client.text()).collect()
+}
+
+fn lines(text: &str) -> Vec<String> {
+    text.split("; ").map(str::to_owned).collect()
+}
+
+/// Runs of commands on one key. The collections grow beyond one value in the first half, and vanish in the second.
+fn commands() -> Vec<String> {
+    let (mut random, mut all) = (fastrand::Rng::with_seed(3), Vec::new());
+    for step in 0..500 {
+        let (kind, grows) = (random.usize(..5), step < 250);
+        for _ in 0..random.usize(1..30) {
+            let (name, number) = (format!("element-{:012}", random.usize(..400)), random.u16(..));
+            let key = ["list", "hash", "set", "zset", "stream"][kind];
+            all.push(match (random.usize(..150), kind, grows) {
+                (0, ..) => format!("INCR {key}"),
+                (1, ..) => format!("PEXPIREAT {key} 41024448{number:05}"),
+                (2, ..) => format!("PEXPIRETIME {key}"),
+                (3, ..) => format!("PERSIST {key}"),
+                (4, ..) => "INCR counter".to_owned(),
+                (5, ..) if step % 4 == 0 => format!("MOVE {key} 1"),
+                (_, 0, true) => format!("{} list {name}", ["LPUSH", "RPUSH"][step % 2]),
+                (_, 0, false) => format!("{} list 2", ["LPOP", "RPOP"][step % 2]),
+                (_, 1, true) => {
+                    format!("HSET hash {name} {}", "v".repeat(usize::from(number) % 300 + 1))
+                }
+                (_, 1, false) => format!("HDEL hash {name}"),
+                (_, 2, true) => format!("SADD set {name}"),
+                (_, 2, false) => format!("SREM set {name}"),
+                (_, 3, true) => format!("ZINCRBY zset {number} {name}"),
+                (_, 3, false) => "ZPOPMIN zset".to_owned(),
+                _ => format!("XADD stream MAXLEN {} 1-* {name} 1", if grows { 300 } else { 3 }),
+            });
+        }
+    }
+    all
+}
+
+fn contents(client: &mut Client) -> Vec<String> {
+    let reads = "LRANGE list 0 -1; HGETALL hash; SORT set ALPHA; ZRANGE zset 0 -1 WITHSCORES; XRANGE stream - +";
+    let times =
+        "PEXPIRETIME list; PEXPIRETIME hash; PEXPIRETIME set; PEXPIRETIME zset; PEXPIRETIME stream";
+    let all = format!("SELECT 1; {reads}; {times}; SELECT 0; {reads}; {times}; GET counter");
+    lines(&all).iter().map(|line| client.ask(line)).collect()
+}
+
+#[test]
+fn a_pipeline_has_the_answers_and_effects_of_single_commands_and_logs_less() {
+    let places = [Place::new(), Place::new()];
+    let mut servers = places.each_ref().map(|place| Server::start(&place.db(), &[]));
+    let [mut together, mut apart] = servers.each_ref().map(Server::client);
+    for chunk in commands().chunks(40) {
+        // A command that no round takes keeps the others apart.
+        let singles: Vec<_> =
+            chunk.iter().flat_map(|line| [line, "PING"]).map(str::to_owned).collect();
+        let expected: Vec<_> = pipeline(&mut apart, &singles).into_iter().step_by(2).collect();
+        assert_eq!(pipeline(&mut together, chunk), expected, "{chunk:?}");
+    }
+    servers[0].child.kill().unwrap();
+    servers[0].ended();
+    servers[0] = Server::start(&places[0].db(), &[]);
+    assert_eq!(contents(&mut servers[0].client()), contents(&mut apart));
+    drop(servers);
+    let [together, apart] = places.each_ref().map(|place| {
+        run(&["check", &place.db()], 0);
+        json(&["stat", &place.db()], 0)["shards"][0]["last_sequence"].as_u64().unwrap()
+    });
+    assert!(together < apart * 3 / 4, "{together} records, and {apart} without rounds");
+}
+
+#[test]
+fn pipelines_of_several_threads_lose_no_write() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--threads", "3"]);
+    let write = |writer: usize| {
+        let (mut client, mut lengths) = (server.client(), Vec::new());
+        for round in 0..40 {
+            let of = |command: &'static str| {
+                (0..8).map(move |at| format!("{command} {writer}-{round}-{at}"))
+            };
+            let counts = std::iter::repeat_n("INCR counter".to_owned(), 8);
+            let all: Vec<_> = of("RPUSH list").chain(of("ZADD zset 1")).chain(counts).collect();
+            lengths.extend(pipeline(&mut client, &all).drain(..8));
+        }
+        lengths
+    };
+    let lengths: std::collections::BTreeSet<_> = std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..6).map(|writer| scope.spawn(move || write(writer))).collect();
+        writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
+    });
+    assert_eq!(lengths.len(), 1920);
+    let answers = pipeline(&mut server.client(), &lines("LLEN list; ZCARD zset; GET counter"));
+    assert_eq!(answers, [":1920", ":1920", "'1920'"]);
+    assert!(server.client().ask("INFO commandstats").contains("cmdstat_rpush:calls=1920,"));
+    drop(server);
+    run(&["check", &place.db()], 0);
+}
+
+#[test]
+fn a_waiter_is_served_before_the_next_command_of_a_pipeline() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let (mut waiter, mut client) = (server.client(), server.client());
+    waiter.send("BLPOP jobs 0");
+    wait_for("the waiter", || {
+        client.ask("INFO clients").contains("blocked_clients:1\r").then_some(())
+    });
+    let answers =
+        pipeline(&mut client, &lines("INCR n; RPUSH jobs a; LPOP jobs; RPUSH jobs b; LPOP jobs"));
+    assert_eq!(answers, [":1", ":1", "nil", ":1", "'b'"]);
+    assert_eq!(waiter.text(), "['jobs' 'a']");
+}
+
+#[test]
+fn monitors_and_subscribers_see_each_command_once_also_around_an_error() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let [mut client, mut monitor, mut subscriber] = [(); 3].map(|()| server.client());
+    assert_eq!(client.ask("CONFIG SET notify-keyspace-events KAn"), "OK");
+    subscriber.ask("PSUBSCRIBE __keyspace@0__:*");
+    assert_eq!(client.ask("SADD first a"), ":1");
+    assert_eq!(monitor.ask("MONITOR"), "OK");
+    let sent = [
+        lines("HSET h a 1; HSET h b 2; HDEL h a; INCR n; INCR n"),
+        lines("INCR n; INCR h; HDEL h b"),
+    ];
+    let answers = sent.each_ref().map(|lines| pipeline(&mut client, lines)).concat();
+    assert_eq!(answers[..6], [":1", ":1", ":1", ":1", ":2", ":3"]);
+    assert!(answers[6].starts_with("-WRONGTYPE") && answers[7] == ":1", "{answers:?}");
+    for line in sent.concat() {
+        let shown = monitor.text();
+        assert!(shown.replace('"', "").ends_with(&line), "{shown} is not {line}");
+    }
+    for event in lines(
+        "first new; first sadd; h new; h hset; h hset; h hdel; n new; n incrby; n incrby; n incrby; h hdel; h del",
+    ) {
+        let heard = subscriber.text();
+        assert!(
+            heard.ends_with(&format!(":{}']", event.replace(' ', "' '"))),
+            "{heard} is not {event}"
+        );
+    }
+}
+
+#[test]
+fn a_watch_gets_each_value_of_a_string() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut watcher = server.client();
+    assert_eq!(watcher.ask("SLOTCASK.WATCH keys"), "OK");
+    let piece = "x".repeat(300);
+    pipeline(&mut server.client(), &vec![format!("APPEND text {piece}"); 50]);
+    for count in 1..=50 {
+        assert!(watcher.text().contains(&format!("'{}'", piece.repeat(count))), "value {count}");
+    }
+}
