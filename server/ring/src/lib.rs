@@ -168,6 +168,9 @@ impl Ring {
         // Deferred work would need an eventfd to wake the runtime, and Linux may delay that signal by many milliseconds.
         builder.setup_single_issuer().setup_coop_taskrun().setup_taskrun_flag().setup_submit_all();
         let uring = builder.setup_cqsize(16 * ENTRIES).build(ENTRIES)?;
+        // A sandbox may allow the setup, and refuse the call that submits.
+        // SAFETY: the call submits nothing, and has no further arguments.
+        unsafe { uring.submitter().enter::<()>(0, 0, EnterFlags::GETEVENTS.bits(), None) }?;
         // SAFETY: the descriptor stays open, because the ring is never dropped after this has succeeded.
         let bell =
             unsafe { AsyncFd::register_with_interest(uring.as_raw_fd(), Interest::READABLE) }?;
@@ -318,14 +321,12 @@ impl RingStream {
         if slot.has_ended || slot.error.is_some() {
             return Poll::Ready(slot.check());
         }
+        // At most one direct read follows each input from the ring, or a client that never pauses would keep the thread.
         if std::mem::take(&mut self.has_more) && !slot.is_receiving {
             let room = buffer.remaining().min(32 * BUFFER);
             match (&*self.socket).read(buffer.initialize_unfilled_to(room)) {
                 Err(error) if is_transient(&error) => {}
-                read => {
-                    self.has_more = read.as_ref().is_ok_and(|len| *len == room);
-                    return Poll::Ready(read.map(|len| buffer.advance(len)));
-                }
+                read => return Poll::Ready(read.map(|len| buffer.advance(len))),
             }
         }
         slot.wake_with(context);
