@@ -155,6 +155,7 @@ fn a_watch_gets_each_value_of_a_string() {
     let server = Server::start(&place.db(), &[]);
     let mut watcher = server.client();
     assert_eq!(watcher.ask("SLOTCASK.WATCH keys"), "OK");
+    assert!(watcher.text().contains("created"));
     let piece = "x".repeat(300);
     pipeline(&mut server.client(), &vec![format!("APPEND text {piece}"); 50]);
     for count in 1..=50 {

@@ -90,8 +90,8 @@ fn evaluate(
     while let Ok(Next::Command(arguments, len)) = reader.next(&input[used..], limits)
         && let Some(command) = table::find(arguments.get(0)).filter(|it| joins(it, len))
     {
-        if ends.len() % prefetch::COMMANDS == 0 {
-            prefetch::keys(server, context.session.db, &input[used..]);
+        if ends.len() % prefetch::COUNT == 0 {
+            prefetch::commands(server, context.session.db, &input[used..]);
         }
         context.client.command.store(command.number(arguments), Ordering::Relaxed);
         context.replies.begin();

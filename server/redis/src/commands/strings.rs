@@ -2,7 +2,7 @@
 
 use crate::commands::command::{Command, Route, commands};
 use crate::commands::options::{Clock, is};
-use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges};
+use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, prefetch, ranges};
 use crate::keyspace::Until;
 use crate::keyspace::view::View;
 use crate::lanes::Lane;
@@ -55,7 +55,14 @@ fn one(context: &mut Context<'_>, key: &[u8]) -> Done {
 pub fn mget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let keys = arguments.from(1);
     context.replies.array(keys.len());
-    for key in keys {
+    for (at, key) in keys.enumerate() {
+        if at % prefetch::COUNT == 0 {
+            prefetch::keys(
+                context.server,
+                context.view.db(),
+                arguments.from(1 + at).map(|key| (key, true)),
+            );
+        }
         match one(context, key) {
             Err(CommandError::WrongType | CommandError::Unreadable(_)) => context.replies.null(),
             result => result?,
@@ -234,7 +241,10 @@ fn set_until(
 
 /// `MSET key value ...`.
 pub fn mset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    for (key, value) in pairs(arguments, 1, "mset")? {
+    let pairs = pairs(arguments, 1, "mset")?;
+    // The commit finds the entries of a short command in the processor's cache.
+    prefetch::keys(context.server, context.view.db(), pairs.clone().map(|(key, _)| (key, false)));
+    for (key, value) in pairs {
         put(&mut context.view, key, value)?;
     }
     context.replies.ok();

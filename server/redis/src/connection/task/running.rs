@@ -110,8 +110,8 @@ impl Connection {
                 && (1..self.input.len()).contains(&used)
                 && let Backing::Store(server) = &self.backing
             {
-                prefetch::keys(server, self.session.db, &self.input[used..]);
-                prefetched = prefetch::COMMANDS;
+                prefetch::commands(server, self.session.db, &self.input[used..]);
+                prefetched = prefetch::COUNT;
             }
             prefetched = prefetched.saturating_sub(1);
             if self.has_pushes() {
