@@ -36,6 +36,19 @@ fn settle_number(answer: &mut Answer) {
     }
 }
 
+/// Redis's algorithm, Grisu2, misses the shortest digits of a few doubles, and then prints 16 or 17 for the same number.
+pub fn is_same_double(ours: &Answer, theirs: &Answer) -> bool {
+    let (Answer::One(kind, ours), Answer::One(other, theirs)) = (ours, theirs) else {
+        return false;
+    };
+    let digits = theirs.iter().filter(|it| it.is_ascii_digit()).skip_while(|it| **it == b'0');
+    let number = String::from_utf8_lossy(theirs).parse::<f64>();
+    kind == other
+        && theirs.contains(&b'.')
+        && (16..=17).contains(&digits.count())
+        && number.is_ok_and(|number| number.to_string().as_bytes() == ours)
+}
+
 pub fn settle(command: &[Vec<u8>], answer: &mut Answer) {
     match &command[0][..] {
         b"KEYS"

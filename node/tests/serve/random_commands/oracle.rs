@@ -1,7 +1,7 @@
 //! Runs steps on Redis, and judges the answers that the server under test gave to them.
 
 use super::generate::{DATABASES, Step};
-use super::open::{settle, settle_texts};
+use super::open::{is_same_double, settle, settle_texts};
 use super::wire::{Answer, Wire, Words, shown, words};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -23,16 +23,21 @@ fn with_key(name: &str, key: &[u8], rest: &str) -> Words {
 
 /// Names the first place at which two answers differ.
 pub fn compare(ours: &Answer, theirs: &Answer) -> Result<(), String> {
-    if ours == theirs {
-        return Ok(());
-    }
+    let has_same_frame = match (ours, theirs) {
+        _ if ours == theirs || is_same_double(ours, theirs) => return Ok(()),
+        (Answer::Many(kind, ours), Answer::Many(other, theirs)) => {
+            kind == other && ours.len() == theirs.len()
+        }
+        _ => false,
+    };
     let pairs = ours.items().iter().zip(theirs.items()).enumerate();
     let mut inner =
         pairs.filter_map(|(at, (ours, theirs))| Some((at, compare(ours, theirs).err()?)));
-    Err(match inner.next() {
-        Some((at, difference)) => format!("item {at}: {difference}"),
-        None => format!("{ours:?}, but Redis has {theirs:?}"),
-    })
+    match inner.next() {
+        Some((at, difference)) => Err(format!("item {at}: {difference}")),
+        None if has_same_frame => Ok(()),
+        None => Err(format!("{ours:?}, but Redis has {theirs:?}")),
+    }
 }
 
 /// The types and lengths of an answer, without its strings.
