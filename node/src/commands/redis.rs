@@ -176,7 +176,7 @@ fn explain(error: &Error, stage: Option<Stage>) -> Failure {
         Error::File(error) => Failure::stream("", error).exit,
         Error::Interrupted => Exit::Interrupted,
         Error::Refused { answer, .. } if answer.starts_with("NOAUTH") => Exit::Usage,
-        Error::Lost(..) | Error::Refused { .. } | Error::Gap => Exit::Io,
+        Error::Lost(..) | Error::Refused { .. } | Error::Gap | Error::OtherHistory => Exit::Io,
         _ => Exit::Usage,
     };
     Failure::new(exit, error.to_string(), error.advice(stage))

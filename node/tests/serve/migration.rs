@@ -4,7 +4,7 @@ use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
 use crate::replies::Redis;
 use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 
 /// Writes keys of all types in two databases. The large ones need several pieces.
@@ -81,6 +81,19 @@ fn complaint(arguments: &[&str], code: i32) -> String {
     text
 }
 
+/// Starts an import with `--follow`, and waits until it has caught up. Returns it with its later notices.
+fn following(redis: &Redis, server: &Server) -> (Server, impl Iterator<Item = String> + use<>) {
+    assert_eq!(Client::to(redis.address).ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
+    let [from, to] = [redis.address, server.address].map(|address| address.to_string());
+    let mut command = slotcask(&["redis", "import", &from, &to, "--follow", "--flush"]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut notices = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let output = BufReader::new(child.stdout.take().unwrap());
+    let import = Server { child, address: server.address, output };
+    assert!(notices.any(|line| line.contains("caught up")));
+    (import, notices)
+}
+
 const PATIENT: [&str; 2] = ["--script-time", "100s"];
 
 #[test]
@@ -138,13 +151,7 @@ fn following_survives_a_broken_connection_and_postpones_expiry() {
     let place = Place::new();
     let Some(redis) = filled(&place) else { return };
     let (server, mut source) = (Server::start(&place.db(), &PATIENT), Client::to(redis.address));
-    let [from, to] = [redis.address, server.address].map(|address| address.to_string());
-    let mut command = slotcask(&["redis", "import", &from, &to, "--follow"]);
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut notices = BufReader::new(child.stderr.take().unwrap()).lines();
-    let output = BufReader::new(child.stdout.take().unwrap());
-    let mut import = Server { child, address: server.address, output };
-    assert!(notices.any(|line| line.unwrap().contains("caught up")));
+    let (mut import, notices) = following(&redis, &server);
     assert_ne!(server.client().ask("PEXPIRETIME hash3"), ":4000000000003");
     assert_eq!(source.ask("CLIENT KILL TYPE replica"), ":1");
     let writes = "SET new 1 EX 1000,RENAME hash3 moved,PERSIST hash2500,SPOP set2500 9,XADD stream3 * a b,\
@@ -221,4 +228,38 @@ fn bad_dumps_and_wrong_targets_change_nothing() {
     assert_eq!(client.ask("MGET a b k"), "['1' 'v' nil]");
     run(&["redis", "import", &file, &to, "--flush"], 0);
     assert_eq!(client.ask("KEYS *"), "['b']");
+}
+
+#[test]
+fn a_cut_over_fails_after_a_restart_unless_the_source_continues_its_stream() {
+    let place = Place::new();
+    let Some(mut redis) = Redis::start(&place) else { return };
+    let server = Server::start(&place.db(), &[]);
+    // The source starts empty, or from a dump that lacks the last write.
+    for line in ["PING", "SAVE"] {
+        let (mut import, notices) = following(&redis, &server);
+        let mut source = Client::to(redis.address);
+        // `SAVE` is refused until Redis has noticed the end of the import's dump.
+        wait_for(line, || (!source.ask(line).starts_with('-')).then_some(()));
+        assert_eq!(source.ask(&format!("SET before {}", "x".repeat(500))), "OK");
+        wait_for("the write", || (server.client().ask("EXISTS before") == ":1").then_some(()));
+        redis = redis.restart(&place);
+        wait_for("the load", || {
+            (Client::to(redis.address).ask("SET after 1") == "OK").then_some(())
+        });
+        import.signal("INT");
+        let (code, text) = (import.ended().code(), notices.collect::<String>());
+        assert!(code == Some(6) && text.contains("has restarted"), "{code:?}: {text}");
+    }
+    // A promotion changes the id, and keeps the stream.
+    let (mut import, notices) = following(&redis, &server);
+    let (silent, mut source) =
+        (TcpListener::bind("127.0.0.1:0").unwrap(), Client::to(redis.address));
+    let demote = format!("REPLICAOF 127.0.0.1 {}", silent.local_addr().unwrap().port());
+    for line in [&demote, "REPLICAOF NO ONE", "SET promoted 1"] {
+        assert_eq!(source.ask(line), "OK");
+    }
+    import.signal("INT");
+    assert!(import.ended().success(), "{}", notices.collect::<String>());
+    assert_eq!(server.client().ask("GET promoted"), "'1'");
 }

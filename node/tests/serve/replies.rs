@@ -54,13 +54,7 @@ impl Redis {
         wait_for("redis-server to listen", || {
             let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
             let address = free.expect("there is a free port");
-            let started = Command::new("redis-server")
-                .args(["--bind", "127.0.0.1", "--port", &address.port().to_string()])
-                .args(["--save", ""])
-                .current_dir(place.path("redis"))
-                .stdout(Stdio::null())
-                .spawn();
-            match started {
+            match Self::spawn(place, address) {
                 Ok(child) => Self { child, address }.listens().map(Some),
                 Err(error) if error.kind() == ErrorKind::NotFound => {
                     crate::skip::skip("redis-server", "it is not on the PATH");
@@ -69,6 +63,24 @@ impl Redis {
                 Err(error) => panic!("redis-server: {error}"),
             }
         })
+    }
+
+    /// Kills the server, and starts another one at its address.
+    pub fn restart(self, place: &Place) -> Self {
+        let address = self.address;
+        drop(self);
+        wait_for("redis-server to listen again", || {
+            Self { child: Self::spawn(place, address).expect("it ran before"), address }.listens()
+        })
+    }
+
+    fn spawn(place: &Place, address: SocketAddr) -> std::io::Result<Child> {
+        Command::new("redis-server")
+            .args(["--bind", "127.0.0.1", "--port", &address.port().to_string()])
+            .args(["--save", ""])
+            .current_dir(place.path("redis"))
+            .stdout(Stdio::null())
+            .spawn()
     }
 
     /// Waits until this process answers; `None` if it ended.

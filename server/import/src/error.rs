@@ -75,6 +75,9 @@ pub enum Error {
     /// The source has discarded commands that were not received.
     #[error("the connection to the source broke, and it no longer has the writes since then")]
     Gap,
+    /// At the cut-over, the source's stream of commands is not the one that was replayed.
+    #[error("the source has restarted or was replaced, and its writes since then are missing")]
+    OtherHistory,
     /// A temporary file, or the file of an export, failed.
     #[error("a file failed: {0}")]
     File(#[from] std::io::Error),
@@ -130,7 +133,8 @@ impl Error {
             Self::NoReplication(_) => {
                 "allow PSYNC and REPLCONF for this user; or stop the clients of the source, and leave out --follow"
             }
-            Self::Gap => "raise repl-backlog-size in Redis",
+            Self::Gap => "unless Redis has restarted, raise its repl-backlog-size",
+            Self::OtherHistory => "do not move the clients yet",
             Self::File(_) => "check the disk; TMPDIR selects the directory for temporary files",
             Self::Interrupted => "run the same command again",
         };

@@ -28,6 +28,8 @@ struct Spool {
     file: File,
     /// The unread bytes of the file.
     unread: std::ops::Range<u64>,
+    /// The replication id under which the source last accepted the thread.
+    id: String,
     /// The offset up to which the target has the stream.
     applied: u64,
     /// The reason why the thread has ended.
@@ -60,6 +62,7 @@ impl Feed {
         let spool = Spool {
             file,
             unread: 0..0,
+            id: position.id.clone(),
             applied: offset,
             failure: None,
             is_ending: false,
@@ -73,6 +76,11 @@ impl Feed {
             receiver.shared.changed.notify_all();
         })?;
         Ok(Self { shared, chunk: Vec::new(), taken: 0, offset })
+    }
+
+    /// The place of the next byte.
+    pub fn position(&self) -> Position {
+        Position { id: self.shared.spool.lock().id.clone(), offset: self.offset }
     }
 
     /// Bytes that have arrived, and are not read yet.
@@ -224,6 +232,7 @@ impl Receiver {
             "" => {}
             id => id.clone_into(&mut self.position.id),
         }
+        self.shared.spool.lock().id.clone_from(&self.position.id);
         source.input.get_ref().set_timeout(POLL_EVERY).map_err(|error| source.lost(error))?;
         self.source = source;
         Ok(())

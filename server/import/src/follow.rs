@@ -1,7 +1,7 @@
 //! Replays the source's commands on the target until the cut-over.
 
 use crate::check::BLOCK_LEN_MAX;
-use crate::download::{POLL_EVERY, verified};
+use crate::download::{POLL_EVERY, Position, verified};
 use crate::error::describe;
 use crate::feed::Feed;
 use crate::load::{self, now_ms};
@@ -69,12 +69,15 @@ fn replay_all(
         if goal.is_none() && progress.is_interrupted() {
             stage = Stage::CutOver;
             progress.begin(stage, None);
-            // If the source is gone, the target still gets everything that has arrived.
-            let end = end_of(connect).inspect_err(|_| feed.stop_reconnecting());
-            goal = Some(end.map_err(|error| (error, feed.offset + feed.backlog())));
+            goal = Some(End::of(connect).map_err(|error| give_up(feed, error)));
         }
-        if let Some(Ok(end) | Err((_, end))) = goal
-            && feed.offset >= end
+        if let Some(Ok(end)) = &goal
+            && !end.continues(&feed.position())
+        {
+            goal = Some(Err(give_up(feed, Error::OtherHistory)));
+        }
+        if let Some(Ok(End { offset, .. }) | Err((_, offset))) = goal
+            && feed.offset >= offset
         {
             target.wait()?;
             return if let Some(Err((error, _))) = goal { Err(error) } else { Ok(writes) };
@@ -135,12 +138,41 @@ fn transaction(feed: &mut Feed) -> Result<Vec<Step>, Error> {
     Ok(steps)
 }
 
-/// Asks the source for the current end of its stream.
-fn end_of(connect: &Connect) -> Result<u64, Error> {
-    let mut source = Connection::to_source(connect)?;
-    let fields = source.info("replication")?;
-    let offset = fields.iter().find(|(name, _)| name == "master_repl_offset");
-    offset.and_then(|(_, offset)| offset.parse().ok()).ok_or_else(|| source.foreign())
+/// Returns the error with the offset at which it is due: the target still gets everything that has arrived.
+fn give_up(feed: &Feed, error: Error) -> (Error, u64) {
+    feed.stop_reconnecting();
+    (error, feed.offset + feed.backlog())
+}
+
+/// The end of the source's stream at the cut-over.
+struct End {
+    offset: u64,
+    /// The replication id, if the source reports it. Offsets of different ids cannot be compared.
+    id: Option<String>,
+    /// The id before a restart or failover, and the first offset that is not shared with it.
+    fork: Option<Position>,
+}
+
+impl End {
+    fn of(connect: &Connect) -> Result<Self, Error> {
+        let mut source = Connection::to_source(connect)?;
+        let fields = source.info("replication")?;
+        let text = |name: &str| fields.iter().find(|it| it.0 == name).map(|it| it.1.clone());
+        let number = |name: &str| text(name)?.parse().ok();
+        let fork = text("master_replid2").zip(number("second_repl_offset"));
+        Ok(Self {
+            offset: number("master_repl_offset").ok_or_else(|| source.foreign())?,
+            id: text("master_replid"),
+            fork: fork.map(|(id, offset)| Position { id, offset }),
+        })
+    }
+
+    /// Returns whether the source's stream begins with the bytes before `position`.
+    fn continues(&self, position: &Position) -> bool {
+        let is_shared = |fork: &Position| fork.id == position.id && position.offset < fork.offset;
+        self.id.as_ref().is_none_or(|id| *id == position.id)
+            || self.fork.as_ref().is_some_and(is_shared)
+    }
 }
 
 /// Replaces all postponed expiry times by their originals.
