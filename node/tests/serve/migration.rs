@@ -154,9 +154,12 @@ fn following_survives_a_broken_connection_and_postpones_expiry() {
     let (mut import, notices) = following(&redis, &server);
     assert_ne!(server.client().ask("PEXPIRETIME hash3"), ":4000000000003");
     assert_eq!(source.ask("CLIENT KILL TYPE replica"), ":1");
-    let writes = "SET new 1 EX 1000,RENAME hash3 moved,PERSIST hash2500,SPOP set2500 9,XADD stream3 * a b,\
+    let writes = "SET new 1 EX 1000,RENAME hash3 moved,PERSIST hash2500,SPOP set2500 9,HINCRBYFLOAT moved f1 0.5,XADD stream3 * a b,\
         XREADGROUP GROUP group eve STREAMS stream3 >,SELECT 3,MULTI,RPUSH l a,EXPIRE l 500,INCR n,EXEC,SWAPDB 3 4";
     writes.split(',').for_each(|line| assert!(!source.ask(line).starts_with('-'), "{line}"));
+    let trims = "redis.call('xadd', 'stream2500', 'maxlen', '~', 2300, 'limit', 100, '*', 'a', 'b') \
+        redis.call('xtrim', 'stream2500', 'minid', '~', 900, 'limit', 300)";
+    eval(redis.address, trims);
     eval(redis.address, "redis.call('restore', 'copy', 900000, redis.call('dump', 'zset2500'))");
     import.signal("INT");
     assert!(import.ended().success(), "{:?}", notices.collect::<Vec<_>>());

@@ -115,9 +115,34 @@ pub fn step(mut words: Vec<Vec<u8>>, now_ms: i64) -> Step {
                 };
             }
         }
+        (b"XADD" | b"XTRIM", _) => remove_trim_limit(&mut words),
+        // Redis 8 sends `HINCRBYFLOAT` in this form. No field has a time to live here, so there is none to keep.
+        (b"HSETEX", [_, keep, fields, count, pairs @ ..])
+            if keep.eq_ignore_ascii_case(b"KEEPTTL")
+                && fields.eq_ignore_ascii_case(b"FIELDS")
+                && number::<usize>(count).and_then(|it| it.checked_mul(2)) == Some(pairs.len()) =>
+        {
+            words.drain(2..5);
+            words[0] = b"HSET".into();
+        }
         _ => {}
     }
     Step::Write(words)
+}
+
+/// Redis replaces an approximate bound by the exact result, but leaves its `LIMIT`. Replicas ignore that option, and for
+/// other clients it is an error.
+fn remove_trim_limit(words: &mut Vec<Vec<u8>>) {
+    let mut at = 2;
+    while let [option, next, ..] = words.get(at..).unwrap_or_default() {
+        match &option.to_ascii_uppercase()[..] {
+            b"LIMIT" => drop(words.drain(at..at + 2)),
+            b"MAXLEN" | b"MINID" => at += if next == b"=" || next == b"~" { 3 } else { 2 },
+            b"NOMKSTREAM" => at += 1,
+            // Fields follow the id.
+            _ => break,
+        }
+    }
 }
 
 /// Returns a command that must follow a write. Redis sends a read of a consumer group as `XCLAIM`, and older releases omit
@@ -135,9 +160,32 @@ pub(crate) fn correction(words: &[Vec<u8>]) -> Option<[&[u8]; 5]> {
 mod tests {
     use super::*;
 
+    fn words(line: &str) -> Vec<Vec<u8>> {
+        line.split(' ').map(Vec::from).collect()
+    }
+
+    /// The first five forms come from Redis 7.2, Redis 8.8 and Valkey 9.1.
+    #[test]
+    fn forms_for_replicas_become_those_of_clients() {
+        for (line, expected) in [
+            ("XADD x MAXLEN = 1 LIMIT 100 3-1 b b", "XADD x MAXLEN = 1 3-1 b b"),
+            ("XADD x LIMIT 100 MAXLEN = 1 3-1 LIMIT 5", "XADD x MAXLEN = 1 3-1 LIMIT 5"),
+            (
+                "xadd LIMIT nomkstream minid = 2-1 limit 0 3-1 a b",
+                "xadd LIMIT nomkstream minid = 2-1 3-1 a b",
+            ),
+            ("XTRIM x MINID = 5-1 LIMIT 100", "XTRIM x MINID = 5-1"),
+            ("HSETEX h KEEPTTL FIELDS 1 a 1.5", "HSET h a 1.5"),
+            ("HSETEX h PXAT 5 FIELDS 1 a 1", "HSETEX h PXAT 5 FIELDS 1 a 1"),
+            ("XTRIM x MAXLEN =", "XTRIM x MAXLEN ="),
+            ("XADD", "XADD"),
+        ] {
+            assert_eq!(step(words(line), 0), Step::Write(words(expected)), "{line}");
+        }
+    }
+
     #[test]
     fn every_expiry_time_is_postponed() {
-        let words = |line: &str| line.split(' ').map(Vec::from).collect::<Vec<_>>();
         for (line, expected, at) in [
             ("set EX 5 nx ex 2", "set EX 5 nx PXAT", 2100),
             ("SET k v PXAT 7", "SET k v PXAT", 7),
