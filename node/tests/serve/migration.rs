@@ -266,3 +266,18 @@ fn a_cut_over_fails_after_a_restart_unless_the_source_continues_its_stream() {
     assert!(import.ended().success(), "{}", notices.collect::<String>());
     assert_eq!(server.client().ask("GET promoted"), "'1'");
 }
+
+#[test]
+fn an_export_warns_of_entries_that_crash_newer_servers() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let fill = "for _, len in ipairs{123, 16377, 16378, 16379, 2097145, 2097146, 2097147} do \
+        redis.call('xadd', 's' .. len, '7-1', 'f', string.rep('x', len)) end";
+    eval(server.address, fill);
+    let text =
+        complaint(&["redis", "export", &server.address.to_string(), &path(&place, "out")], 0);
+    assert_eq!(text.matches("crash on").count(), 2, "{text}");
+    for len in [16_378, 2_097_146] {
+        assert!(text.contains(&format!("s{len}\" of database 0: its entry 7-1")), "{text}");
+    }
+}

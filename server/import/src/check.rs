@@ -3,7 +3,7 @@
 use crate::error::describe;
 use crate::progress::step;
 use crate::{Error, Progress, Stage};
-use slotcask_rdb::{Item, Key, Kind, Reader, Skipped};
+use slotcask_rdb::{Item, Key, Kind, Reader, Skipped, StreamId, is_disputed_len};
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufReader, Seek};
@@ -49,13 +49,29 @@ pub fn open<'a>(
     Ok(Reader::new(BufReader::with_capacity(256 << 10, file), BLOCK_LEN_MAX)?)
 }
 
-/// Reads a whole dump.
+/// Reads a whole dump, and warns of streams that newer releases of Redis cannot read.
 ///
 /// # Errors
 /// If it is damaged.
 pub fn verify(file: &File, progress: &mut dyn Progress) -> Result<Contents, Error> {
     let (mut reader, mut keys) = (open(file, Stage::Check, progress)?, 0);
-    while reader.next_key()?.is_some() {
+    while let Some(key) = reader.next_key()? {
+        let (mut first, mut count) = (None, 0_u64);
+        reader.items(|item| {
+            if let Item::Entry(id, words) = item
+                && let Some(word) = words.iter().find(|word| is_disputed_len(word.len()))
+            {
+                first.get_or_insert((id, word.len()));
+                count += 1;
+            }
+            Ok::<(), Error>(())
+        })?;
+        if let Some((StreamId { ms, sequence }, len)) = first {
+            progress.notice(&format!(
+                "warning: Redis 8.8 and Valkey 9.1 crash on {}: its entry {ms}-{sequence} has a string of {len} bytes (such entries: {count}). Load the dump into Redis 7.2 or older, or XDEL these entries and export again",
+                describe(key.database, &key.name)
+            ));
+        }
         keys += 1;
         if keys % 64 == 0 {
             step(progress, reader.offset())?;

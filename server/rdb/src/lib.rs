@@ -27,6 +27,7 @@ mod writer;
 pub use codes::Version;
 pub use error::{Cause, Error};
 pub use item::{Consumer, Group, Item, Kind, Pending, StreamId, StreamState};
+pub use listpack::is_disputed_len;
 pub use payload::{Payload, PayloadWriter};
 pub use reader::{Key, Reader, Skipped};
 pub use writer::Writer;

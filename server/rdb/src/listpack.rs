@@ -18,6 +18,17 @@ const fn trailer_len(size: usize) -> usize {
     }
 }
 
+/// Returns whether releases disagree about the encoding of a string with this length in a stream.
+///
+/// For an element whose size is one below a power of 128, Redis 7.2 expects one more byte of trailer than Redis 8.8 and
+/// Valkey 9.1. No trailer is valid for both, and so long a string has only one encoding. This crate writes that of Redis
+/// 7.2, and reads both.
+#[must_use]
+pub const fn is_disputed_len(len: usize) -> bool {
+    let size = len.saturating_add(5);
+    size > 128 && trailer_len(size) != trailer_len(size - 1)
+}
+
 /// Parses a listpack; `None` if it is damaged.
 pub fn parse(block: &[u8]) -> Option<Vec<Packed<'_>>> {
     let mut bytes = block.strip_suffix(&[BLOCK_END])?;
