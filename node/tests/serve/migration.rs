@@ -281,3 +281,44 @@ fn an_export_warns_of_entries_that_crash_newer_servers() {
         assert!(text.contains(&format!("s{len}\" of database 0: its entry 7-1")), "{text}");
     }
 }
+
+/// A dump with one key `k` of a type, whose value is `head` and strings of these lengths.
+fn dump_of(code: u8, head: &[u8], lens: &[usize]) -> Vec<u8> {
+    let mut dump = [b"REDIS0011", &[code, 1, b'k'][..], head].concat();
+    for (len, first) in lens.iter().zip(0_u16..) {
+        dump.push(0x80);
+        dump.extend((*len as u32).to_le_bytes().iter().rev());
+        dump.extend(first.to_le_bytes());
+        dump.resize(dump.len() + len - 2, b'x');
+    }
+    [&dump[..], b"\xff", &[0; 8]].concat()
+}
+
+#[test]
+fn a_value_that_the_target_would_refuse_flushes_nothing() {
+    const MIB: usize = 1 << 20;
+    let place = Place::new();
+    let file = path(&place, "dump.rdb");
+    run(&["create", &path(&place, "four"), "--shards", "4"], 0);
+    let (one, four) = (Server::start(&place.db(), &[]), Server::start(&path(&place, "four"), &[]));
+    let strict = Server::start(&path(&place, "strict"), &["--request-max", "1MiB"]);
+    let import = |server: &Server, dump: Vec<u8>, code: i32| {
+        for line in ["FLUSHALL", "SET old 1"] {
+            assert_eq!(server.client().ask(line), "OK");
+        }
+        std::fs::write(&file, dump).unwrap();
+        let text =
+            complaint(&["redis", "import", &file, &server.address.to_string(), "--flush"], code);
+        assert_eq!(server.client().ask("KEYS *"), if code == 0 { "['k']" } else { "['old']" });
+        text
+    };
+    let text = import(&four, dump_of(0, &[], &[9 * MIB]), 2);
+    let max = text.split("exceeds ").nth(1).and_then(|it| it.split(' ').next()?.parse().ok());
+    import(&four, dump_of(0, &[], &[max.unwrap()]), 0);
+    // Only their stored lengths take these fields and values over 64 KiB.
+    assert!(import(&four, dump_of(4, &[0x40, 250], &[129; 500]), 2).contains("exceeds 65536"));
+    assert!(import(&one, dump_of(2, &[1], &[16 * MIB - 8]), 2).contains("an element"));
+    assert!(import(&one, dump_of(2, &[2], &[9 * MIB; 2]), 2).contains("share a row"));
+    import(&one, dump_of(2, &[1], &[16 * MIB - 1056]), 0);
+    assert!(import(&strict, dump_of(0, &[], &[2 * MIB]), 2).contains("--request-max"));
+}

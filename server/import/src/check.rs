@@ -1,22 +1,14 @@
 //! Verifies a dump, and compares its keys with the limits of a server.
 
 use crate::error::describe;
+use crate::limits::{Limits, Needs};
 use crate::progress::step;
 use crate::{Error, Progress, Stage};
-use slotcask_rdb::{Item, Key, Kind, Reader, Skipped, StreamId, is_disputed_len};
+use slotcask_rdb::{Item, Kind, Reader, Skipped, StreamId, is_disputed_len};
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufReader, Seek};
 use xxhash_rust::xxh3::xxh3_128;
-
-/// Limits of `slotcask serve`.
-const DATABASES: u64 = 16;
-const KEY_LEN_MAX: usize = 65_535;
-const STRING_LEN_MAX: usize = 512 << 20;
-const ITEM_SIZE_MAX: usize = 16 << 20;
-
-/// Bytes that a server stores for an item besides its strings, approximately.
-const ITEM_REST: usize = 4;
 
 /// Maximum bytes of a string or block in Redis.
 pub const BLOCK_LEN_MAX: usize = 1 << 30;
@@ -81,18 +73,14 @@ pub fn verify(file: &File, progress: &mut dyn Progress) -> Result<Contents, Erro
 }
 
 /// As [`verify`], and also fails for a key that a server would refuse.
-pub fn check(
-    file: &File,
-    collection_max: Option<usize>,
-    progress: &mut dyn Progress,
-) -> Result<Contents, Error> {
+pub fn check(file: &File, limits: &Limits, progress: &mut dyn Progress) -> Result<Contents, Error> {
     let mut reader = open(file, Stage::Check, progress)?;
     let (mut keys, mut members) = (0, HashSet::new());
     // Damage can look like an exceeded limit, so only the checksum at the end decides between them.
     let mut first_refusal = None;
     while let Some(key) = reader.next_key()? {
-        let (mut size_max, mut len, mut is_repeated, offset) = (0, 0, false, reader.offset());
-        let mut size = 0;
+        let (mut len, mut is_repeated, offset) = (0, false, reader.offset());
+        let mut needs = Needs::default();
         members.clear();
         reader.items(|item| {
             if let Item::Element(name) | Item::Field(name, _) | Item::Scored(name, _) = item
@@ -101,21 +89,14 @@ pub fn check(
             {
                 is_repeated |= !members.insert(xxh3_128(name));
             }
-            if !matches!(item, Item::Group(_)) {
-                size_max = size_max.max(item.size());
-            }
-            (size, len) = (size + item.size() + ITEM_REST, len + 1);
+            needs.add(key.kind, item);
+            len += 1;
             if len % STEP_LEN == 0 { step(progress, offset) } else { Ok(()) }
         })?;
-        let name = || describe(key.database, &key.name);
         if first_refusal.is_none() {
-            let limit = exceeded(&key, size_max).map(|reason| Error::Limit { key: name(), reason });
-            let max =
-                collection_max.map(|it| if key.kind == Kind::String { ITEM_SIZE_MAX } else { it });
-            let unsplit =
-                max.filter(|max| size > *max).map(|max| Error::Unsplit { key: name(), max });
-            first_refusal =
-                limit.or(unsplit).or_else(|| is_repeated.then(|| Error::Repeated(name())));
+            let repeated =
+                || is_repeated.then(|| Error::Repeated(describe(key.database, &key.name)));
+            first_refusal = limits.admit(&key, &needs).err().or_else(repeated);
         }
         keys += 1;
         if keys % 64 == 0 {
@@ -124,17 +105,4 @@ pub fn check(
     }
     let size = reader.offset();
     first_refusal.map_or_else(|| Ok(Contents { keys, size, skipped: reader.into_skipped() }), Err)
-}
-
-fn exceeded(key: &Key, item_size: usize) -> Option<String> {
-    let size_max = if key.kind == Kind::String { STRING_LEN_MAX } else { ITEM_SIZE_MAX };
-    if key.database >= DATABASES {
-        Some(format!("has no place: the last database is {}", DATABASES - 1))
-    } else if key.name.len() > KEY_LEN_MAX {
-        Some(format!("has a name of {} bytes, and the limit is {KEY_LEN_MAX}", key.name.len()))
-    } else if item_size > size_max {
-        Some(format!("has a value of {item_size} bytes, and the limit is {size_max}"))
-    } else {
-        None
-    }
 }

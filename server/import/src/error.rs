@@ -44,6 +44,14 @@ pub enum Error {
         /// The limit.
         max: usize,
     },
+    /// The target's options, or the servers that copy it, rule out a key.
+    #[error("the target cannot take {key}: {reason}")]
+    Unable {
+        /// Description of the key.
+        key: String,
+        /// The cause, which names what to change.
+        reason: String,
+    },
     /// A collection has a member twice.
     #[error("the dump is damaged: {0} has a member twice")]
     Repeated(String),
@@ -111,6 +119,7 @@ impl Error {
             Self::Unsplit { .. } => {
                 "import into a store with one shard; in a cluster, upgrade all members first"
             }
+            Self::Unable { .. } => "change this at the target, and import again",
             Self::Repeated(_) => AGAIN,
             Self::Foreign(Side::Target) => {
                 "name the dump or the Redis server first, and the slotcask server second"

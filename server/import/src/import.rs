@@ -2,6 +2,7 @@
 
 use crate::feed::Feed;
 use crate::follow::{Followed, follow};
+use crate::limits::Limits;
 use crate::target::Target;
 use crate::{Connect, Connection, Error, Progress, Reply, Side, check, download, load};
 use slotcask_rdb::Skipped;
@@ -54,7 +55,7 @@ pub fn import(
     existing: Existing,
     progress: &mut dyn Progress,
 ) -> Result<Imported, Error> {
-    let limit = examine(&mut target, existing)?;
+    let limits = examine(&mut target, existing)?;
     let (file, feed) = match source {
         Source::File(file) => (file, None),
         Source::Server { connect, follows } => {
@@ -75,7 +76,7 @@ pub fn import(
             }
         }
     };
-    let skipped = check::check(&file, limit, progress)?.skipped;
+    let skipped = check::check(&file, &limits, progress)?.skipped;
     notices(&skipped).for_each(|text| progress.notice(&text));
     // A download can take long, and clients may have written meanwhile.
     examine(&mut target, existing)?;
@@ -92,24 +93,16 @@ pub fn import(
     Ok(Imported { keys: loaded.keys, expired: loaded.expired, writes, has_late_writes })
 }
 
-/// Refuses other products, so that swapped arguments cannot write to the Redis server. Returns the maximum bytes of a
-/// collection, if the target has such a limit.
-fn examine(target: &mut Connection, existing: Existing) -> Result<Option<usize>, Error> {
+/// Refuses other products, so that swapped arguments cannot write to the Redis server.
+fn examine(target: &mut Connection, existing: Existing) -> Result<Limits, Error> {
     match target.ask(&[b"COMMAND", b"INFO", b"SLOTCASK.EXTEND"])? {
         Reply::Array(all) if matches!(all[..], [Reply::Array(_)]) => {}
         _ => return Err(Error::Foreign(Side::Target)),
     }
-    // Without a payload, the command reports the limit. A follower refuses it, as it does any write.
-    let limit = match target.ask(&[b"SLOTCASK.EXTEND", b"", b""]) {
-        Err(Error::Refused { answer, .. }) if answer.starts_with("READONLY") => {
-            return Err(Error::ReadOnly);
-        }
-        Ok(Reply::Integer(size)) => usize::try_from(size).ok(),
-        other => return Err(other.err().unwrap_or_else(|| target.foreign())),
-    };
+    let limits = Limits::of(target)?;
     match target.databases()?.iter().map(|database| database.keys).sum() {
         keys @ 1.. if existing == Existing::Refuse => Err(Error::NotEmpty(keys)),
-        _ => Ok(limit),
+        _ => Ok(limits),
     }
 }
 

@@ -14,6 +14,7 @@ mod export;
 mod feed;
 mod follow;
 mod import;
+mod limits;
 mod load;
 mod progress;
 pub mod replay;

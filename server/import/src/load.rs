@@ -13,10 +13,10 @@ use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A piece ends when it has this many bytes.
-const PIECE_SIZE: usize = 256 << 10;
+pub const PIECE_SIZE: usize = 256 << 10;
 
 /// Longest string that is one piece.
-const WHOLE_STRING_MAX: usize = 8 << 20;
+pub const WHOLE_STRING_MAX: usize = 8 << 20;
 
 /// Time to live of an unfinished value, in milliseconds: one day.
 const UNFINISHED_TTL_MS: &[u8] = b"86400000";

@@ -109,7 +109,7 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 }
 
 /// `SLOTCASK.EXTEND key payload`. Adds the items to an existing key; a string is appended. With an empty payload, answers
-/// with the maximum bytes of a collection, or -1.
+/// with the maximum bytes of a collection, or -1; for the key `limits`, with all that an import must know beforehand.
 pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
     if arguments.get(2).is_empty() {
@@ -117,13 +117,36 @@ pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             // A copy refuses this with the error of any write.
             context.server.keyspace.store().accepted(0).map(drop)?;
         }
-        context.replies.integer(if context.view.may_split() { -1 } else { UNSPLIT_MAX as i64 });
+        let unsplit_max = if context.view.may_split() { -1 } else { UNSPLIT_MAX as i64 };
+        if is(key, "LIMITS") {
+            limits(context, unsplit_max);
+        } else {
+            context.replies.integer(unsplit_max);
+        }
         return Ok(());
     }
     write(context, key, payload(arguments.get(2))?, None)?;
     context.view.notify(b'g', "restore", key);
     context.replies.ok();
     Ok(())
+}
+
+/// Answers with the maximum bytes of a collection, a transaction, a command, a key and a value. The last element is the
+/// reason why new types are refused, or null.
+fn limits(context: &mut Context<'_>, unsplit_max: i64) {
+    let (keyspace, request) = (&context.server.keyspace, context.server.settings.request.size);
+    let table = keyspace.table().info();
+    context.replies.array(6);
+    context.replies.integer(unsplit_max);
+    for size in [keyspace.transaction_max(), request, table.key_len, table.value_len] {
+        context.replies.integer(i64::try_from(size).unwrap_or(i64::MAX));
+    }
+    match keyspace.may_extend() {
+        Err(CommandError::Text(reason)) if unsplit_max >= 0 => {
+            context.replies.bulk(reason.trim_start_matches("ERR ").as_bytes());
+        }
+        _ => context.replies.null(),
+    }
 }
 
 fn payload(bytes: &[u8]) -> Result<Payload<'_>, CommandError> {

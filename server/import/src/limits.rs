@@ -1,0 +1,182 @@
+//! The limits of the target, and upper bounds on what a value needs of them.
+
+use crate::check::PIECE_LEN;
+use crate::error::describe;
+use crate::load::{PIECE_SIZE, WHOLE_STRING_MAX};
+use crate::{Connection, Error, Reply};
+use slotcask_rdb::{Group, Item, Key, Kind, StreamId};
+
+/// Limits of every server.
+const DATABASES: u64 = 16;
+const STRING_LEN_MAX: usize = 512 << 20;
+const ROW_MAX: usize = 16 << 20;
+
+/// Bytes that a row, transaction or command needs besides its key and its items, at most.
+const REST: usize = 1024;
+
+/// Members of a collection share rows by a secret hash, about one or two in each if they are long. This many of the longest
+/// must fit one row; more meet in fewer than one row of a million.
+const NEIGHBOURS: usize = 12;
+
+/// The limits that depend on the target's store and options.
+#[derive(Debug)]
+pub struct Limits {
+    /// Bytes of a collection, if values cannot have parts.
+    unsplit: Option<usize>,
+    transaction: usize,
+    request: usize,
+    /// Bytes of a key and of a value in the table of database 0.
+    table: (usize, usize),
+    /// The reason why the target takes only strings and short lists in database 0.
+    no_types: Option<String>,
+}
+
+impl Limits {
+    /// Asks the target. A follower refuses this, as it does any write.
+    pub fn of(target: &mut Connection) -> Result<Self, Error> {
+        use Reply::Integer;
+        let fields = match target.ask(&[b"SLOTCASK.EXTEND", b"limits", b""]) {
+            Err(Error::Refused { answer, .. }) if answer.starts_with("READONLY") => {
+                return Err(Error::ReadOnly);
+            }
+            Ok(Reply::Array(fields)) => fields,
+            other => return Err(other.err().unwrap_or(Error::Foreign(crate::Side::Target))),
+        };
+        let [
+            Integer(unsplit),
+            Integer(transaction),
+            Integer(request),
+            Integer(key),
+            Integer(value),
+            reason,
+            ..,
+        ] = &fields[..]
+        else {
+            return Err(target.foreign());
+        };
+        let size = |number: &i64| usize::try_from(*number).unwrap_or(0);
+        Ok(Self {
+            unsplit: usize::try_from(*unsplit).ok(),
+            transaction: size(transaction),
+            request: size(request),
+            table: (size(key), size(value)),
+            no_types: match reason {
+                Reply::Bulk(text) => Some(String::from_utf8_lossy(text).into_owned()),
+                _ => None,
+            },
+        })
+    }
+
+    /// Fails if the target could refuse a key.
+    pub fn admit(&self, key: &Key, needs: &Needs) -> Result<(), Error> {
+        let name = || describe(key.database, &key.name);
+        let refuse = |reason: String| Err(Error::Limit { key: name(), reason });
+        let within = |what: &str, size: usize, max: usize| match size > max {
+            true => refuse(format!("has {what} of {size} bytes, and the limit is {max}")),
+            false => Ok(()),
+        };
+        if key.database >= DATABASES {
+            return refuse(format!("has no place: the last database is {}", DATABASES - 1));
+        }
+        let (key_max, value_max) = if key.database == 0 { self.table } else { (65_535, ROW_MAX) };
+        // A transaction has the name in the key's row, in that of its parts' owner, and in a keyspace event.
+        within("a name", key.name.len(), key_max.min(self.transaction / 4))?;
+        let (is_string, row_max) =
+            (key.kind == Kind::String, self.transaction.min(ROW_MAX).saturating_sub(REST));
+        if is_string {
+            within("a value", needs.item, STRING_LEN_MAX)?;
+            if value_max < ROW_MAX {
+                within("a value", needs.item, value_max)?;
+            }
+        } else {
+            within("an element", needs.item, row_max)?;
+            within(
+                "its longest members, which may share a row,",
+                needs.names.iter().sum(),
+                row_max,
+            )?;
+        }
+        if let Some(answer) = &self.no_types
+            && (key.database > 0 || !is_string && key.kind != Kind::List)
+        {
+            return Err(Error::Unable { key: name(), reason: answer.clone() });
+        }
+        if let Some(collection_max) = self.unsplit {
+            let room = row_max.saturating_sub(2 * key.name.len());
+            let max = if is_string { room } else { collection_max.min(room) };
+            if needs.items.max(needs.groups) > max {
+                return Err(Error::Unsplit { key: name(), max });
+            }
+        }
+        let (whole, piece) = (needs.items + needs.groups, PIECE_SIZE + 64 * PIECE_LEN);
+        let payload = match needs.item {
+            item if is_string && item > WHOLE_STRING_MAX => PIECE_SIZE,
+            item => item.max(whole.min(piece)),
+        };
+        match payload + key.name.len() + REST / 4 {
+            size if size > self.request => Err(Error::Unable {
+                key: name(),
+                reason: format!("a command of {size} bytes exceeds its --request-max"),
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Upper bounds on the stored bytes of a value.
+#[derive(Debug, Default)]
+pub struct Needs {
+    /// The largest item.
+    item: usize,
+    /// All items but consumer groups.
+    items: usize,
+    groups: usize,
+    /// The longest members, fields, and names of groups and consumers, in ascending order.
+    names: [usize; NEIGHBOURS],
+}
+
+impl Needs {
+    pub fn add(&mut self, kind: Kind, item: Item<'_>) {
+        // A length takes one more byte for each seven bits.
+        let longer = |bytes: &[u8]| bytes.len().max(1).ilog2() as usize / 7;
+        let rest = match item {
+            Item::String(_) => 0,
+            Item::Element(_) if kind == Kind::List => 4,
+            Item::Element(name) | Item::Scored(name, _) => {
+                self.add_name(name);
+                5 + longer(name)
+            }
+            Item::Field(name, value) => {
+                self.add_name(name);
+                5 + longer(name) + longer(value)
+            }
+            Item::Entry(_, words) => 7 + words.iter().map(|word| longer(word)).sum::<usize>(),
+            Item::State(_) => return,
+            Item::Group(group) => return self.add_group(group),
+        };
+        self.item = self.item.max(item.size() + rest);
+        self.items += item.size() + rest;
+    }
+
+    fn add_name(&mut self, name: &[u8]) {
+        let size = name.len() + 32;
+        if size > self.names[0] {
+            self.names[0] = size;
+            self.names.sort_unstable();
+        }
+    }
+
+    /// A consumer and a pending entry are stored twice each.
+    fn add_group(&mut self, group: &Group) {
+        let len = |number: u64| 9 - number.leading_zeros() as usize / 8;
+        let id_len = |id: StreamId| len(id.ms) + len(id.sequence);
+        self.add_name(&group.name);
+        self.groups += group.name.len() + 48;
+        for consumer in &group.consumers {
+            self.add_name(&consumer.name);
+            self.item = self.item.max(group.name.len() + consumer.name.len());
+            self.groups += 2 * consumer.name.len() + 48;
+            self.groups += consumer.pending.iter().map(|it| 28 + 2 * id_len(it.id)).sum::<usize>();
+        }
+    }
+}
