@@ -26,6 +26,9 @@ Examples:
   slotcask redis import old.example:6379 127.0.0.1:6380 --source-secret-file password --follow
   slotcask redis export 127.0.0.1:6380 dump.rdb";
 
+/// The beginning of the advice for a locked store.
+const OPEN_ELSEWHERE: &str = "another process has the store open";
+
 /// Arguments of `redis`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -112,7 +115,9 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
             };
             let imported = match &place {
                 Place::Server(address) => import(Remote::connect(address, &ours.secret)?),
-                Place::Dir(dir) => hosted::with_server(dir, &ours.table, wait, import),
+                Place::Dir(dir) => {
+                    hosted::with_server(dir, &ours.table, wait, import).map_err(advise_address)
+                }
             };
             report(imported?, *follow, output)
         }
@@ -127,7 +132,7 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
                         })
                     }
                     Place::Dir(dir) => {
-                        let store = opening::for_reading(&dir, wait)?;
+                        let store = opening::for_reading(&dir, wait).map_err(advise_address)?;
                         let table = store.open_cask(&ours.table)?;
                         let export = Export::begin(&Keyspace::new(store, table))?;
                         slotcask_import::save(file, &mut stages, |it| {
@@ -145,6 +150,16 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
             Ok(Exit::Done)
         }
     }
+}
+
+/// Replaces the advice for a locked store, which is to end its process or to work on a copy.
+fn advise_address(mut failure: Failure) -> Failure {
+    if failure.exit == Exit::Busy && failure.help.starts_with(OPEN_ELSEWHERE) {
+        failure.help = format!(
+            "{OPEN_ELSEWHERE}. If it is `slotcask serve`, name its address (HOST:PORT) instead of the directory; otherwise end it first"
+        );
+    }
+    failure
 }
 
 fn report(imported: Imported, follows: bool, output: &mut Output) -> Result<Exit, Failure> {

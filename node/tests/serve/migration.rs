@@ -322,3 +322,16 @@ fn a_value_that_the_target_would_refuse_flushes_nothing() {
     import(&one, dump_of(2, &[1], &[16 * MIB - 1056]), 0);
     assert!(import(&strict, dump_of(0, &[], &[2 * MIB]), 2).contains("--request-max"));
 }
+
+#[test]
+fn the_directory_of_a_running_server_gets_advice_to_name_its_address() {
+    let place = Place::new();
+    let (_server, file) = (Server::start(&place.db(), &[]), path(&place, "dump.rdb"));
+    std::fs::write(&file, dump_of(0, &[], &[2])).unwrap();
+    for [verb, from, to] in
+        [["import", &file, &place.db()], ["export", &place.db(), &path(&place, "out")]]
+    {
+        let text = complaint(&["redis", verb, from, to, "--wait", "0"], 5);
+        assert!(text.contains("name its address"), "{text}");
+    }
+}
