@@ -200,7 +200,7 @@ impl View<'_> {
             let max = self.keyspace.transaction_max();
             if parts.values().flatten().any(|part| part.len() > VALUE_LEN_MAX) {
                 return Err(CommandError::text(
-                    "ERR an element, or an entry of a stream, must be smaller than 16 MiB: split it",
+                    "ERR an element, or an entry of a stream, must be smaller than 16 MiB, and so must the few members or field names that share a part: split it",
                 ));
             }
             let is_build =
