@@ -294,6 +294,7 @@ pub const TARGETS: &[Target] = &[
     listed!("collection", slotcask_collections::fuzzing::collection),
     listed!("forwarded", server::forwarded),
     listed!("notes", server::notes),
+    listed!("receipt", server::receipt),
     listed!("inspected", server::inspected),
     listed!("cjson", lua::cjson),
     listed!("cmsgpack", lua::cmsgpack),

@@ -5,7 +5,9 @@ use rustls::pki_types::CertificateDer;
 use slotcask_foreign::{Start, options, start_of};
 use slotcask_net::tls::validity;
 use slotcask_net::tls::x509::{Leaf, revoked, serial};
-pub use slotcask_redis::fuzzing::{forwarded, hyperloglog, notes, resp, script, stored_value};
+pub use slotcask_redis::fuzzing::{
+    forwarded, hyperloglog, notes, receipt, resp, script, stored_value,
+};
 
 /// Input that the binary only inspects: certificates, revocation lists, files of other products, and the header
 /// `grpc-timeout`. A rewritten certificate must keep its issuer, its number and its dates.

@@ -43,6 +43,7 @@ mod power_cuts;
 mod promotion;
 mod protocol;
 mod random_commands;
+mod receipts;
 mod redis_types_feature;
 #[expect(dead_code, reason = "the tests of the Raft library use the rest")]
 #[path = "../../../raft/tests/raft/clusters/relays.rs"]

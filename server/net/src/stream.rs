@@ -81,6 +81,15 @@ impl Stream {
         }
     }
 
+    /// Upper bound on the written bytes that have not reached the socket. [`Stream::poll_write_ready`] waits for them.
+    pub fn buffered_max(&self) -> usize {
+        match self {
+            Self::Ring(stream) => stream.unsent(),
+            _ if self.is_flushed() => 0,
+            _ => usize::MAX,
+        }
+    }
+
     /// Closes the connection after the client has received all answers. Closing a socket with unread input would reset
     /// the connection, and answers in flight could be lost.
     pub async fn close(self) {

@@ -3,6 +3,7 @@
 
 use crate::backend::format::{self, Answer, Kind};
 use crate::pubsub::notes;
+use crate::receipts::row::Receipt;
 use crate::types::value::{self, Value};
 use crate::waiters::wire::Notice;
 use bytes::BytesMut;
@@ -57,6 +58,16 @@ pub fn notes(data: &[u8]) -> bool {
     let Some(events) = notes::decode(data) else { return false };
     let encoded = notes::encode(events.iter().copied(), data.len()).expect("the row does not grow");
     assert!(notes::decode(&encoded) == Some(events));
+    true
+}
+
+/// The receipt of a blocking pop. It has only one encoding.
+#[must_use]
+pub fn receipt(data: &[u8]) -> bool {
+    let Some((receipt, elements)) = Receipt::decode(data) else { return false };
+    let mut row = receipt.begin(data.len());
+    assert!(elements.into_iter().all(|element| row.add(element)));
+    assert_eq!(row.finish().as_deref(), Some(data));
     true
 }
 

@@ -25,6 +25,7 @@ mod monitor;
 pub mod offline;
 mod pause;
 mod pubsub;
+mod receipts;
 mod server;
 mod settings;
 mod stats;

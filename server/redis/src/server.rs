@@ -10,16 +10,18 @@ use crate::host::Host;
 use crate::keyspace::{Keyspace, sweeper};
 use crate::lanes::Lane;
 use crate::pubsub::listener::Listener;
+use crate::receipts;
 use crate::settings::Settings;
 use crate::stats::counters::Counters;
 use parking_lot::Mutex;
 use slotcask::ShardStats;
 use slotcask_raft::Cluster;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
 
 /// Log usage in percent above which writes may have to wait for room.
 const BACKPRESSURE_FROM: u64 = 75;
@@ -63,6 +65,8 @@ pub struct Server {
     backpressure_from: AtomicU64,
     /// Dropping the sender stops the thread.
     sweeper: Mutex<Option<(Sender<()>, JoinHandle<()>)>>,
+    /// The task for the receipts of a cluster.
+    receipts: OnceLock<AbortHandle>,
 }
 
 impl Server {
@@ -103,6 +107,7 @@ impl Server {
             run_id: run_id(),
             backpressure_from: u64::MAX.into(),
             sweeper: Mutex::default(),
+            receipts: OnceLock::new(),
         });
         server.keyspace.audience.configure(&server);
         if is_writable {
@@ -110,6 +115,10 @@ impl Server {
             let thread = std::thread::Builder::new().name("sweeper".to_owned());
             let thread = thread.spawn(move || sweeper::run(&own, &runtime, &stopped));
             *server.sweeper.lock() = Some((stop, thread.inspect_err(|_| server.stop())?));
+        }
+        if let Some(cluster) = server.cluster.clone() {
+            let task = receipts::run(Arc::downgrade(&server), cluster, clients.waiters.clone());
+            server.receipts.get_or_init(|| runtime.spawn(task).abort_handle());
         }
         Ok(server)
     }
@@ -198,8 +207,12 @@ impl Server {
         self.backpressure_from.store(if from > received { from } else { 0 }, Ordering::Relaxed);
     }
 
-    /// Stops the threads of the server.
+    /// Confirms the last blocking pops of a cluster, and stops the threads of the server.
     pub fn stop(&self) {
+        if let Some(task) = self.receipts.get() {
+            self.clients.waiters.receipts.drain();
+            task.abort();
+        }
         if let Some((stop, thread)) = self.sweeper.lock().take() {
             drop(stop);
             // A panic was logged when it happened.

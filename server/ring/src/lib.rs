@@ -374,9 +374,14 @@ impl RingStream {
         Poll::Pending
     }
 
+    /// Number of accepted bytes that the kernel has not taken yet.
+    pub fn unsent(&self) -> usize {
+        self.ring.0.lock().slot(self.at).unsent()
+    }
+
     /// Returns false while a closing stream has bytes that are not sent.
     pub fn is_flushed(&self) -> bool {
-        !self.is_closing || self.ring.0.lock().slot(self.at).unsent() == 0
+        !self.is_closing || self.unsent() == 0
     }
 
     /// Returns whether the client has sent bytes that were not read.

@@ -1,6 +1,7 @@
 //! Runs commands on the leader, for the clients of all members.
 
 pub mod attempts;
+mod verdicts;
 
 use crate::backend::format::{self, Answer, Head, Kind, Watched};
 use crate::backend::prepared::Prepared;
@@ -12,6 +13,7 @@ use crate::commands::{self, CommandError, Context, Session, dispatch, find};
 use crate::effects::Effects;
 use crate::keyspace::view::{Evaluation, Scope, View};
 use crate::lanes;
+use crate::receipts;
 use crate::server::Server;
 use crate::stats::counters::Tally;
 use crate::waiters::queues::Ticket;
@@ -128,9 +130,12 @@ impl Application for Evaluator {
         if head.kind == Kind::Settle {
             return Some(Box::pin(attempts::settle(server)));
         }
+        if let Kind::Renew(ids) = head.kind {
+            return Some(Box::pin(receipts::leader::renew(server, ids)));
+        }
         let reads = |it| Route::of(it) != Route::Batch || reading::has_no_writes(&server, it);
         if head.kind.watches()
-            || matches!(head.kind, Kind::Sweep(_))
+            || matches!(head.kind, Kind::Sweep(_) | Kind::Verdicts(_))
             || !commands.iter(request).all(reads)
         {
             return None;
@@ -154,6 +159,8 @@ struct Batch<'a> {
     messages: Vec<u8>,
     /// The current request has called waiters.
     has_called: bool,
+    /// The current request has written a receipt.
+    has_receipt: bool,
     /// The running attempt of a blocking command.
     attempt: Option<Box<Attempt>>,
     /// The waiter that the current request has left waiting.
@@ -182,6 +189,7 @@ impl<'a> Batch<'a> {
             began: Instant::now(),
             messages: Vec::new(),
             has_called: false,
+            has_receipt: false,
             attempt: None,
             waiter: None,
             waiters: Vec::new(),
@@ -254,6 +262,12 @@ impl<'a> Batch<'a> {
                 (done, waiting) = self.attempt(&mut replies, *asking, arguments);
             }
             Kind::Settle => done = 1,
+            Kind::Verdicts(verdicts) => done = self.judge(&mut replies, verdicts),
+            // It has arrived while the server started.
+            Kind::Renew(_) => {
+                replies.error("TRYAGAIN the leader has not renewed the receipts");
+                done = 1;
+            }
             Kind::Sweep(sweeps) => {
                 let sweep = |context: &mut Context<'_>| {
                     let mut next = sweeps.clone();
@@ -272,6 +286,7 @@ impl<'a> Batch<'a> {
         Answer {
             done,
             waiting,
+            has_receipt: std::mem::take(&mut self.has_receipt),
             replies: replies.take(BytesMut::new()).into(),
             watched,
             messages: std::mem::take(&mut self.messages),

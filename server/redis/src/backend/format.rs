@@ -5,6 +5,7 @@
 
 use crate::keyspace::tables::DATABASES;
 use crate::keyspace::view::Sweep;
+use crate::receipts::{Id, Verdict};
 use crate::waiters::wire::{Asking, Waiting};
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
@@ -55,6 +56,10 @@ pub enum Kind {
     Attempt(Asking),
     /// Has no commands. The answer comes when the called waiters have been served.
     Settle,
+    /// Ends receipts. The answer counts verdicts in place of commands.
+    Verdicts(Vec<(Id, Verdict)>),
+    /// Restarts the time of receipts, beside the log.
+    Renew(Vec<Id>),
 }
 
 /// Versions of watched keys, as reported by one leader process.
@@ -79,6 +84,8 @@ pub struct Answer {
     pub messages: Vec<u8>,
     /// For [`Kind::Attempt`]: set in place of a reply if the client goes on waiting.
     pub waiting: Option<Waiting>,
+    /// The attempt has popped elements, and has written the receipt that it asked for.
+    pub has_receipt: bool,
 }
 
 impl Kind {
@@ -86,6 +93,7 @@ impl Kind {
     pub fn watches(&self) -> bool {
         match self {
             Self::Each | Self::Sweep(_) | Self::Attempt(_) | Self::Settle => false,
+            Self::Verdicts(_) | Self::Renew(_) => false,
             Self::Exec(watched) => !watched.keys.is_empty(),
             Self::Watch => true,
         }
@@ -128,7 +136,18 @@ impl Head {
             Kind::Each => drop(out.u8(1)),
             Kind::Exec(watched) => watched.write(out.u8(2)),
             Kind::Watch => drop(out.u8(3)),
-            Kind::Attempt(asking) => asking.write(out.u8(6)),
+            Kind::Attempt(asking) => match asking.receipt {
+                None => asking.write(out.u8(6)),
+                Some(id) => asking.write(out.u8(8).raw(&id.to_le_bytes())),
+            },
+            Kind::Verdicts(verdicts) => {
+                out.u8(9).u32(verdicts.len() as u32);
+                verdicts.iter().for_each(|(id, it)| _ = out.raw(&id.to_le_bytes()).u8(*it as u8));
+            }
+            Kind::Renew(ids) => {
+                out.u8(10).u32(ids.len() as u32);
+                ids.iter().for_each(|id| _ = out.raw(&id.to_le_bytes()));
+            }
             Kind::Settle => drop(out.u8(7)),
             Kind::Sweep(sweeps) => {
                 out.u8(5).u32(sweeps.len() as u32);
@@ -208,6 +227,25 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
         }
         6 => Kind::Attempt(Asking::read(&mut reader)?),
         7 => Kind::Settle,
+        8 => {
+            let receipt = Some(Id::from_le_bytes(reader.array()?));
+            Kind::Attempt(Asking { receipt, ..Asking::read(&mut reader)? })
+        }
+        9 => {
+            let count = reader.count("verdicts", 17)?;
+            let verdict = |_| {
+                Ok::<_, Reason>((
+                    Id::from_le_bytes(reader.array()?),
+                    Verdict::decode(reader.u8()?)?,
+                ))
+            };
+            Kind::Verdicts((0..count).map(verdict).collect::<Result<_, _>>()?)
+        }
+        10 => {
+            let count = reader.count("receipts", 16)?;
+            let id = |_| reader.array().map(Id::from_le_bytes);
+            Kind::Renew((0..count).map(id).collect::<Result<_, _>>()?)
+        }
         found => return Err(Reason::Unknown { what: "kind of a request", found: found.into() }),
     };
     let mut commands = Commands::default();
@@ -228,7 +266,11 @@ impl Answer {
         let mut out = Writer::new();
         out.u32(self.done as u32).bytes(&self.replies).bytes(&self.messages);
         self.watched.write(&mut out);
-        self.waiting.iter().for_each(|waiting| waiting.write(&mut out));
+        match &self.waiting {
+            Some(waiting) => waiting.write(&mut out),
+            None if self.has_receipt => _ = out.u8(1),
+            None => {}
+        }
         out.finish()
     }
 
@@ -241,9 +283,10 @@ impl Answer {
         let (done, replies) = (reader.u32()? as usize, reader.bytes()?.to_vec());
         let messages = reader.bytes()?.to_vec();
         let watched = Watched::read(&mut reader)?;
+        let has_receipt = reader.remaining() == 1 && reader.u8()? != 0;
         let waiting = (reader.remaining() > 0).then(|| Waiting::read(&mut reader)).transpose()?;
         reader.finish()?;
-        Ok(Self { done, replies, watched, messages, waiting })
+        Ok(Self { done, replies, watched, messages, waiting, has_receipt })
     }
 }
 
@@ -256,7 +299,10 @@ mod tests {
         let keys = vec![(0, b"k".to_vec(), Some(3)), (15, b"".to_vec(), None)];
         let watched = Watched { run: "1f".to_owned(), keys };
         let sweep = Kind::Sweep(vec![(7, Sweep::From(3)), (8, Sweep::Alive), (9, Sweep::Gone)]);
-        let kinds = [Kind::Each, Kind::Exec(watched.clone()), Kind::Watch, sweep];
+        let pop = Kind::Attempt(Asking { receipt: Some(Id::MAX - 1), ..Asking::default() });
+        let verdicts = Kind::Verdicts(vec![(1, Verdict::Confirm), (2, Verdict::Expire)]);
+        let (exec, renew) = (Kind::Exec(watched.clone()), Kind::Renew(vec![3, 4]));
+        let kinds = [Kind::Each, exec, Kind::Watch, sweep, pop, verdicts, renew];
         for (kind, db) in
             kinds.iter().flat_map(|kind| [(kind.clone(), None), (kind.clone(), Some(3))])
         {
@@ -278,6 +324,7 @@ mod tests {
             watched,
             messages: vec![7],
             waiting: None,
+            has_receipt: true,
         };
         assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
     }

@@ -13,6 +13,7 @@ use crate::commands::waiting::{self, Wait};
 use crate::commands::{Command, Session, databases, gate, monitor};
 use crate::connection::client::Client;
 use crate::host::Deferred;
+use crate::receipts::member::Held;
 use crate::server::Server;
 use crate::waiters::HOLD_MAX;
 use crate::waiters::wire::{Asking, Notice, Waiting};
@@ -80,6 +81,8 @@ pub struct Replied {
     pub waiting: Option<Waiting>,
     /// The answers come from the commands, not from a fault of the cluster.
     pub has_run: bool,
+    /// The receipt of a blocking pop.
+    pub receipt: Option<Held>,
     has_called: bool,
     /// The cluster has no leader.
     is_lost: bool,
@@ -219,18 +222,50 @@ async fn write(
     Ok(Answer::decode(&cluster.run(request.clone()).await?))
 }
 
-/// Runs an attempt on the leader. A leader of an earlier release refuses that kind, and gets the plain command.
-async fn attempt(
-    cluster: &Cluster,
-    head: &Head,
-    request: &Bytes,
+/// Runs the attempt of a pop, and sets its `receipt`. Unless the leader has certainly written none, any other end returns the
+/// elements.
+async fn pop(
+    (server, cluster): (&Server, &Cluster),
+    (head, asking, arguments): (&Head, Asking, Arguments<'_>),
+    receipt: &mut Option<Held>,
 ) -> Result<Result<Answer, Reason>, Error> {
+    loop {
+        let held = Held::new(&server.clients.waiters);
+        let kind = Kind::Attempt(Asking { receipt: Some(held.id), ..asking });
+        let mut request = Head { kind, ..*head }.encode();
+        add_command(&mut request, arguments);
+        let answer = cluster.run(request).await.map(|it| Answer::decode(&it));
+        match &answer {
+            // This member was paused or cut off, and another client may have the elements.
+            Ok(Ok(Answer { has_receipt: true, .. })) if held.has_lapsed() => continue,
+            Ok(Ok(Answer { has_receipt: true, .. })) => *receipt = Some(held),
+            Ok(Ok(_)) | Err(Error::NotLeader { .. } | Error::DiskLow | Error::LogFull) => {
+                held.forget()
+            }
+            Ok(Err(_)) | Err(_) => {}
+        }
+        return answer;
+    }
+}
+
+/// Runs an attempt on the leader. A leader of an earlier release gets it again without a receipt, and then as a plain command.
+async fn attempt(
+    (server, cluster): (&Server, &Cluster),
+    (head, asking, request): (&Head, Asking, &Bytes),
+    receipt: &mut Option<Held>,
+) -> Result<Result<Answer, Reason>, Error> {
+    let commands = format::decode(request).map(|(_, commands)| commands).unwrap_or_default();
+    let arguments = commands.iter(request).next().unwrap_or(Arguments::new(&[], &[]));
+    if !asking.is_dry && waiting::needs_receipt(arguments.get(0)) {
+        let answer = pop((server, cluster), (head, asking, arguments), receipt).await?;
+        if !answer.as_ref().is_ok_and(is_refused) {
+            return Ok(answer);
+        }
+    }
     let answer = Answer::decode(&cluster.run(request.clone()).await?);
     if !answer.as_ref().is_ok_and(is_refused) {
         return Ok(answer);
     }
-    let Ok((_, commands)) = format::decode(request) else { return Ok(answer) };
-    let Some(arguments) = commands.iter(request).next() else { return Ok(answer) };
     let mut plain = Head { kind: Kind::Each, ..*head }.encode();
     add_command(&mut plain, arguments);
     Ok(Answer::decode(&cluster.run(plain).await?).map(|mut answer| {
@@ -273,10 +308,12 @@ async fn ask(
     let answer = match (local, route) {
         (_, None) => Err(Error::Stopped),
         (Some(answer @ (Ok(_) | Err(Error::NotLeader { .. }))), _) => answer.map(Ok),
-        (_, Some(Route::Batch)) if matches!(head.kind, Kind::Attempt(_)) => {
-            attempt(cluster, &head, &request).await
-        }
-        (_, Some(Route::Batch)) => write(cluster, &request, writer).await,
+        (_, Some(Route::Batch)) => match head.kind {
+            Kind::Attempt(asking) => {
+                attempt((&server, cluster), (&head, asking, &request), &mut replied.receipt).await
+            }
+            _ => write(cluster, &request, writer).await,
+        },
         // The leader also answers the reads that this member cannot.
         _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),
     };

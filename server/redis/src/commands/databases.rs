@@ -66,6 +66,9 @@ pub fn flush(context: &mut Context<'_>, arguments: Arguments<'_>, is_for_all: bo
     let own = context.view.db();
     for db in (0..DATABASES).filter(|db| is_for_all || *db == own) {
         context.view.in_db(db, |view| view.clear())?;
+        if context.server.cluster.is_some() {
+            context.view.in_db(db, |view| view.void_receipts())?;
+        }
     }
     context.replies.ok();
     Ok(())

@@ -5,6 +5,7 @@ use crate::commands::elements::{add, expect_work, positions, symmetric};
 use crate::commands::options::{at_least, integer, is, positive};
 use crate::commands::waiting::{self, Pop, Wait};
 use crate::commands::{CommandError, Context, Done};
+use crate::receipts::row::Source;
 use slotcask_collections::{End, List};
 use slotcask_resp::Arguments;
 
@@ -73,12 +74,18 @@ fn push_all<'a>(
 /// Removes `count` items, which the list must have, and adds them to the answer.
 fn take(context: &mut Context<'_>, (key, mut list): (&[u8], List), end: End, count: usize) -> Done {
     context.expect_answers(count)?;
+    let (source, taken) = match end {
+        End::Head => (Source::Head, 0..count),
+        End::Tail => (Source::Tail, list.len() - count..list.len()),
+    };
+    context.put_receipt((source, key), |row| {
+        list.visit(taken.clone(), end == End::Tail, |item| row.add((item, 0.0)))
+    })?;
     if count < RANGE_FROM {
         for _ in 0..count {
             context.replies.bulk_or_null(list.pop(end)?.as_deref());
         }
     } else {
-        let taken = if end == End::Head { 0..count } else { list.len() - count..list.len() };
         list.visit(taken.clone(), end == End::Tail, |item| add(context.replies, item))?;
         list.remove_range(taken)?;
     }

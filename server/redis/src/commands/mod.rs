@@ -68,6 +68,7 @@ use crate::keyspace::view::View;
 use crate::lanes::may_block;
 use crate::monitor::Monitor;
 use crate::pubsub::feed::Feed;
+use crate::receipts::unsent::Unsent;
 use crate::server::Server;
 use crate::stats::calls::InnerCalls;
 use crate::stats::counters::Tally;
@@ -94,6 +95,8 @@ pub struct Session {
     pub(crate) hold: Option<Hold>,
     /// Commands for the leader of a cluster. Later commands wait for the answers.
     pub asked: Asked,
+    /// The receipts of answers that have not reached the socket.
+    pub(crate) unsent: Unsent,
     /// Subscriptions of the client.
     pub feed: Option<Feed>,
     /// Set after `MONITOR`.

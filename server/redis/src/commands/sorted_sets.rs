@@ -10,6 +10,7 @@ use crate::commands::options::{is, positive};
 use crate::commands::sets::Operation;
 use crate::commands::waiting::Pop;
 use crate::commands::{CommandError, Context, Done};
+use crate::receipts::row::Source;
 use combining::{Output, combine};
 use ranges::{By, count, range, remove};
 use slotcask_collections::SortedSet;
@@ -236,6 +237,9 @@ fn take(
 ) -> Done {
     context.expect_answers(count)?;
     let taken = if is_highest { set.len() - count..set.len() } else { 0..count };
+    context.put_receipt((Source::SortedSet, key), |row| {
+        set.visit(taken.clone(), is_highest, |member, score| row.add((member, score)))
+    })?;
     set.visit(taken.clone(), is_highest, |member, score| {
         if nests {
             context.replies.array(2);

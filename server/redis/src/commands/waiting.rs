@@ -3,10 +3,12 @@
 use crate::commands::command::{Command, Flags};
 use crate::commands::options::{at_least, integer, is};
 use crate::commands::{CommandError, Context, Done, doubles};
+use crate::receipts::Id;
+use crate::receipts::row::{Row, Source};
 use crate::types::value::Value;
 use crate::waiters::queues::{Class, Ticket};
 use crate::waiters::wire::{Asking, Waiting};
-use slotcask_collections::{List, SortedSet};
+use slotcask_collections::{self as collections, List, SortedSet};
 use slotcask_resp::Arguments;
 use std::ops::Range;
 use std::time::Duration;
@@ -37,6 +39,9 @@ pub struct Attempt {
     /// As in [`Asking`].
     pub is_again: bool,
     pub is_dry: bool,
+    pub receipt: Option<Id>,
+    /// Set by the run if it has written that receipt.
+    pub has_receipt: bool,
     /// Keys with so many items that the attempt need not wait for its turn.
     pub plentiful: Vec<Vec<u8>>,
     /// Set by the run if the client goes on waiting.
@@ -51,12 +56,14 @@ impl Attempt {
         arguments: Arguments<'_>,
     ) -> Option<Box<Self>> {
         let class = class_of(super::find(arguments.get(0))?, arguments)?;
-        let Asking { is_again, is_dry, .. } = asking;
+        let Asking { is_again, is_dry, receipt, .. } = asking;
         Some(Box::new(Self {
             class,
             ticket,
             is_again,
             is_dry,
+            receipt,
+            has_receipt: false,
             plentiful: Vec::new(),
             waiting: None,
         }))
@@ -81,6 +88,11 @@ pub fn class_of(command: &Command, arguments: Arguments<'_>) -> Option<Class> {
         }
     }
     blocks.then_some(class)
+}
+
+/// Returns whether a blocking command leaves its elements only in its answer.
+pub fn needs_receipt(name: &[u8]) -> bool {
+    ["BLPOP", "BRPOP", "BLMPOP", "BZPOPMIN", "BZPOPMAX", "BZMPOP"].iter().any(|pop| is(name, pop))
 }
 
 /// Runs a command. For an attempt, sets [`Attempt::waiting`] if the client goes on waiting. It then returns
@@ -129,6 +141,20 @@ impl Context<'_> {
     /// Returns whether the running command may block.
     pub(crate) const fn may_wait(&self) -> bool {
         self.session.attempt.is_some()
+    }
+
+    /// Writes the receipt of a pop that is about to happen, if the attempt asks for one. `fill` adds the elements.
+    pub(crate) fn put_receipt(
+        &mut self,
+        (source, key): (Source, &[u8]),
+        fill: impl FnOnce(&mut Row) -> collections::Result<()>,
+    ) -> Done {
+        if let Some(attempt) = &mut self.session.attempt
+            && let Some(id) = attempt.receipt
+        {
+            attempt.has_receipt = self.view.put_receipt((id, source, key), fill)?;
+        }
+        Ok(())
     }
 
     /// Ends an attempt that has found nothing, and has written the answer for a timeout. In a transaction or script, that

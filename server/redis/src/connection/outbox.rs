@@ -79,6 +79,12 @@ impl Outbox {
         self.sending.len() + self.queued
     }
 
+    /// Bytes that the socket has yet to get. Unlike [`Outbox::size`], it is exact, and visits all entries.
+    pub fn unsent_len(&self) -> usize {
+        let len = |(Entry::Ready(bytes) | Entry::Waits(Batch { bytes, .. })): &Entry| bytes.len();
+        self.sending.len() + self.queue.iter().map(len).sum::<usize>()
+    }
+
     /// Memory of `sending`, including the part that was already sent.
     pub const fn sent_size(&self) -> usize {
         self.sending_size

@@ -204,6 +204,7 @@ impl Connection {
     /// Closes the connection, or passes it to the next role of the server.
     async fn leave(mut self, is_there: bool) {
         let Self { stage, clients, client, stream, mut outbox, mut session, flow, .. } = self;
+        session.unsent.confirm(&stream);
         // These end now, although the socket may linger or wait for the next role to close it.
         (session.feed, session.tracking) = (None, None);
         clients.buffers.count(&mut self.counted, 0);
@@ -215,6 +216,7 @@ impl Connection {
             let input = self.input;
             clients.transfer(Transfer { client, stream, input, unsent, session });
         } else {
+            drop(std::mem::take(&mut session.unsent));
             stream.close().await;
             clients.remove(&client);
         }

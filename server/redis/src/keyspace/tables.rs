@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `NAME`, `NAME.db1` to `NAME.db15` | the keys of a database |
 //! | `NAME.parts` | the parts of large values. It exists before any of the other new tables or types is written |
-//! | `NAME.meta` | an owner row for each large value, the map of databases after a `SWAPDB`, and notes of keyspace events |
+//! | `NAME.meta` | an owner row for each large value, the map of databases after a `SWAPDB`, notes of keyspace events, and receipts of blocking pops |
 //!
 //! All but the first are created at their first write.
 

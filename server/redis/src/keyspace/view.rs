@@ -19,6 +19,7 @@ mod held;
 mod listing;
 mod marks;
 mod parts;
+mod receipts;
 mod sweep;
 
 pub use sweep::Sweep;

@@ -15,6 +15,7 @@
 use crate::keyspace::owners::{Owner, owner_id, owner_key, part_key};
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
 use crate::offline::family::{Family, StoredParts, buffered};
+use crate::receipts::row::{self as receipt, Receipt};
 use crate::types::value::Value;
 use slotcask::Error;
 use slotcask_collections::{self as collections, Census, Extent, Kind, Summary};
@@ -41,7 +42,7 @@ pub enum Fault {
     /// This number of parts belong to no value, and the sweeper would not find them.
     #[error("orphaned parts: {0}")]
     Orphans(u64),
-    /// The row is neither a part, nor an owner row, nor a map of databases.
+    /// The row is neither a part, nor an owner row, nor a receipt, nor a map of databases.
     #[error("the row is malformed")]
     Row,
 }
@@ -139,6 +140,10 @@ impl Check<'_> {
                 Some(id) if Owner::decode(&row).is_some() => drop(self.owners.insert(id, row)),
                 None if key == MAPPING_KEY
                     && Mapping::decode(Some(&row)).0.to_le_bytes() == *row => {}
+                None if receipt::id_of(&key).is_some() && Receipt::decode(&row).is_none() => {
+                    self.note(Slot::META, &key, Fault::Row);
+                    self.delete(Slot::META, &key)?;
+                }
                 // Other keys are left to later releases.
                 None if key != MAPPING_KEY => {}
                 _ => {

@@ -187,6 +187,8 @@ impl Blocked {
             ticket: self.is_waiting().then_some(self.ticket),
             is_again: self.is_waiting(),
             is_dry: false,
+            receipt: None,
+            has_receipt: false,
             plentiful: Vec::new(),
             waiting: None,
         };
@@ -201,6 +203,7 @@ impl Blocked {
             is_dry: self.is_dry,
             // Other waiters may come before the pause begins.
             next_s: 2 * self.retry_after(RETRY_IN_CLUSTER).as_secs() as u32,
+            receipt: None,
         }
     }
 

@@ -17,6 +17,8 @@ pub mod queues;
 mod upkeep;
 pub mod wire;
 
+use crate::receipts::leader::Ledger;
+use crate::receipts::member::Receipts;
 use crate::waiters::blocked::Signal;
 use crate::waiters::leader::Led;
 use crate::waiters::queues::{Class, Queues, Ticket};
@@ -40,7 +42,7 @@ pub const HOLD_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Waiters {
     /// Random id, which tells this process's tickets from those of other members.
-    member: u64,
+    pub(crate) member: u64,
     arrivals: AtomicU64,
     local: Mutex<Local>,
     /// Number of waiters in `local`, so that writers need no lock while there are none.
@@ -49,6 +51,10 @@ pub struct Waiters {
     is_led: AtomicBool,
     /// Never locked together with `local`.
     pub(crate) led: Mutex<Led>,
+    /// The receipts of this member's clients.
+    pub(crate) receipts: Receipts,
+    /// The receipts of all members, while this one leads.
+    pub(crate) ledger: Mutex<Ledger>,
     upkeep: upkeep::Upkeep,
 }
 
@@ -71,6 +77,8 @@ impl Default for Waiters {
             count: AtomicUsize::new(0),
             is_led: AtomicBool::new(false),
             led: Mutex::default(),
+            receipts: Receipts::default(),
+            ledger: Mutex::default(),
             upkeep: upkeep::Upkeep::default(),
         }
     }

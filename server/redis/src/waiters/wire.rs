@@ -3,6 +3,7 @@
 use crate::commands::waiting::Wait;
 use crate::effects::add_message;
 use crate::keyspace::tables::DATABASES;
+use crate::receipts::Id;
 use crate::waiters::queues::Ticket;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
@@ -24,6 +25,8 @@ pub struct Asking {
     pub is_dry: bool,
     /// The next attempt comes within this time, in seconds.
     pub next_s: u32,
+    /// The id for the receipt of a pop. The head of the request encodes it.
+    pub receipt: Option<Id>,
 }
 
 /// The result of an attempt after which the client goes on waiting.
@@ -77,7 +80,7 @@ impl Asking {
 
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
         let (ticket, flags, next_s) = (read_ticket(reader)?, reader.u8()?, reader.u32()?);
-        Ok(Self { ticket, is_again: flags & 1 != 0, is_dry: flags & 2 != 0, next_s })
+        Ok(Self { ticket, is_again: flags & 1 != 0, is_dry: flags & 2 != 0, next_s, receipt: None })
     }
 }
 

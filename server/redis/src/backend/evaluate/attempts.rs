@@ -40,7 +40,8 @@ impl Batch<'_> {
         arguments: Arguments<'_>,
     ) -> (usize, Option<Waiting>) {
         let (server, led) = (self.server, &self.server.clients.waiters.led);
-        led.lock().enter(server.cluster.as_ref().and_then(|cluster| cluster.leads_in()));
+        let term = server.cluster.as_ref().and_then(|cluster| cluster.leads_in());
+        led.lock().enter(term);
         let ticket = led.lock().begin(asking);
         self.attempt = Attempt::asked(asking, ticket, arguments);
         let has_run = self.call(replies, |context| dispatch::call(context, arguments));
@@ -49,6 +50,10 @@ impl Batch<'_> {
         };
         let Some(mut waiting) = attempt.waiting else {
             ticket.inspect(|ticket| led.lock().end(*ticket));
+            self.has_receipt = attempt.has_receipt;
+            if let Some(term) = term.filter(|_| attempt.has_receipt) {
+                server.clients.waiters.ledger.lock().note(term, asking.receipt);
+            }
             return (1, None);
         };
         waiting.since_us = asking.ticket.since_us;

@@ -104,10 +104,13 @@ impl Connection {
         if self.session.is_muted() {
             self.replies.take_back();
         }
-        self.session.end_wait(answer.is_some_and(|replied| replied.has_run));
+        self.session.end_wait(answer.as_ref().is_some_and(|replied| replied.has_run));
         self.input.advance(len);
         self.begun_ms = None;
         self.push_written(Default::default());
+        if let Some(receipt) = answer.and_then(|replied| replied.receipt) {
+            self.session.unsent.add(receipt, self.outbox.unsent_len());
+        }
         Poll::Ready(())
     }
 }

@@ -17,6 +17,12 @@ use tokio::time::sleep;
 impl Connection {
     /// Waits for the next event. Sending answers has priority over reading commands.
     pub(super) fn poll(&mut self, context: &mut task::Context<'_>) -> Poll<Result<Event, Gone>> {
+        if !self.session.unsent.is_empty()
+            && self.session.unsent.confirm(&self.stream)
+            && let Poll::Ready(Err(_)) = self.stream.poll_write_ready(context)
+        {
+            return Poll::Ready(Err(Gone));
+        }
         if self.outbox.sending.is_empty() && self.stream.is_flushed() {
             // A ring sends the last answers while the task waits.
             if matches!(self.flow, Flow::Close | Flow::Leave) && self.outbox.is_empty() {
@@ -181,11 +187,15 @@ impl Connection {
 
     /// Sends answers until the socket is full.
     pub(super) fn send(&mut self) -> Result<(), Gone> {
+        if !self.session.unsent.is_empty() && self.session.unsent.has_lapsed() {
+            return Err(Gone);
+        }
         let sending = &mut self.outbox.sending;
         while !(sending.is_empty() && self.stream.is_flushed()) {
             match self.stream.try_write(sending) {
                 Ok(len) => {
                     self.clients.counters.sent(len);
+                    self.session.unsent.accepted += len as u64;
                     sending.advance(len);
                     (self.blocked_ms, self.stall, self.is_stalled) = (None, None, false);
                 }
