@@ -138,7 +138,10 @@ impl Head {
             Kind::Watch => drop(out.u8(3)),
             Kind::Attempt(asking) => match asking.receipt {
                 None => asking.write(out.u8(6)),
-                Some(id) => asking.write(out.u8(8).raw(&id.to_le_bytes())),
+                Some(id) => {
+                    let confirms = asking.confirms.unwrap_or(0);
+                    asking.write(out.u8(8).raw(&id.to_le_bytes()).raw(&confirms.to_le_bytes()));
+                }
             },
             Kind::Verdicts(verdicts) => {
                 out.u8(9).u32(verdicts.len() as u32);
@@ -229,7 +232,8 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
         7 => Kind::Settle,
         8 => {
             let receipt = Some(Id::from_le_bytes(reader.array()?));
-            Kind::Attempt(Asking { receipt, ..Asking::read(&mut reader)? })
+            let confirms = Some(Id::from_le_bytes(reader.array()?)).filter(|id| *id != 0);
+            Kind::Attempt(Asking { receipt, confirms, ..Asking::read(&mut reader)? })
         }
         9 => {
             let count = reader.count("verdicts", 17)?;
@@ -299,7 +303,8 @@ mod tests {
         let keys = vec![(0, b"k".to_vec(), Some(3)), (15, b"".to_vec(), None)];
         let watched = Watched { run: "1f".to_owned(), keys };
         let sweep = Kind::Sweep(vec![(7, Sweep::From(3)), (8, Sweep::Alive), (9, Sweep::Gone)]);
-        let pop = Kind::Attempt(Asking { receipt: Some(Id::MAX - 1), ..Asking::default() });
+        let pop =
+            Kind::Attempt(Asking { receipt: Some(2), confirms: Some(1), ..Asking::default() });
         let verdicts = Kind::Verdicts(vec![(1, Verdict::Confirm), (2, Verdict::Expire)]);
         let (exec, renew) = (Kind::Exec(watched.clone()), Kind::Renew(vec![3, 4]));
         let kinds = [Kind::Each, exec, Kind::Watch, sweep, pop, verdicts, renew];

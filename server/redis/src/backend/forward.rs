@@ -231,10 +231,15 @@ async fn pop(
 ) -> Result<Result<Answer, Reason>, Error> {
     loop {
         let held = Held::new(&server.clients.waiters);
-        let kind = Kind::Attempt(Asking { receipt: Some(held.id), ..asking });
+        let earlier = Held::to_confirm(&server.clients.waiters);
+        let (id, confirms) = (Some(held.id), earlier.as_ref().map(|earlier| earlier.id));
+        let kind = Kind::Attempt(Asking { receipt: id, confirms, ..asking });
         let mut request = Head { kind, ..*head }.encode();
         add_command(&mut request, arguments);
         let answer = cluster.run(request).await.map(|it| Answer::decode(&it));
+        if matches!(&answer, Ok(Ok(answer)) if !answer.replies.starts_with(b"-")) {
+            earlier.into_iter().for_each(Held::forget);
+        }
         match &answer {
             // This member was paused or cut off, and another client may have the elements.
             Ok(Ok(Answer { has_receipt: true, .. })) if held.has_lapsed() => continue,

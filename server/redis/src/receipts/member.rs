@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// Verdicts are collected for this time, so that they take few entries of the log.
+/// Verdicts wait this long for an attempt that carries them, and for each other.
 const GATHER: Duration = Duration::from_millis(5);
 
 /// Age at which a lease is renewed. Nearly all receipts end earlier.
@@ -38,6 +38,8 @@ struct Open {
     leases: HashMap<Id, Instant>,
     /// Verdicts stay here until the leader has answered.
     verdicts: Vec<(Id, Verdict)>,
+    /// Number of the first verdicts that are on their way.
+    sent: usize,
 }
 
 /// The receipt that an attempt may get. Dropping it returns the elements.
@@ -58,6 +60,15 @@ impl Held {
         Self { id, waiters: Arc::clone(waiters), verdict: Some(Verdict::Return) }
     }
 
+    /// Takes a waiting confirmation, for an attempt to carry. A busy worker thus needs no further entries of the log. Dropping
+    /// the result makes it wait again.
+    pub fn to_confirm(waiters: &Arc<Waiters>) -> Option<Self> {
+        let open = &mut *waiters.receipts.open.lock();
+        let is_waiting = open.verdicts.len() > open.sent;
+        let (id, verdict) = open.verdicts.pop_if(|it| is_waiting && it.1 == Verdict::Confirm)?;
+        Some(Self { id, waiters: Arc::clone(waiters), verdict: Some(verdict) })
+    }
+
     /// Returns whether a leader may have returned the elements, or may soon. That never changes back.
     pub fn has_lapsed(&self) -> bool {
         let open = self.waiters.receipts.open.lock();
@@ -69,7 +80,7 @@ impl Held {
         self.verdict = Some(Verdict::Confirm);
     }
 
-    /// Notes that the leader has written no receipt.
+    /// Notes that the leader has written no receipt, or has deleted it.
     pub fn forget(mut self) {
         self.verdict = None;
     }
@@ -113,8 +124,14 @@ pub(super) async fn send_verdicts(link: (&Cluster, &Waiters)) {
             continue;
         }
         sleep(GATHER).await;
-        let sent: Vec<_> =
-            receipts.open.lock().verdicts.iter().take(VERDICTS_MAX).copied().collect();
+        let sent = {
+            let mut open = receipts.open.lock();
+            open.sent = open.verdicts.len().min(VERDICTS_MAX);
+            open.verdicts[..open.sent].to_vec()
+        };
+        if sent.is_empty() {
+            continue;
+        }
         let answer = send(link, &sent).await;
         if let Some((done, has_succeeded)) = answer {
             let Open { leases, verdicts, .. } = &mut *receipts.open.lock();
@@ -126,6 +143,7 @@ pub(super) async fn send_verdicts(link: (&Cluster, &Waiters)) {
             }
             receipts.has_ended.notify_all();
         }
+        receipts.open.lock().sent = 0;
         if answer.is_none_or(|(_, has_succeeded)| !has_succeeded) {
             sleep(LOOK_EVERY).await;
         }

@@ -38,7 +38,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Maximum number of verdicts in a request.
 const VERDICTS_MAX: usize = 4096;
 
-/// Names a receipt. Each process counts from a random number.
+/// Names a receipt. Each process counts from a random number. It is never 0.
 pub type Id = u128;
 
 /// The end of a receipt. Repeating it has no effect.

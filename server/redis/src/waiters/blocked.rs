@@ -203,7 +203,7 @@ impl Blocked {
             is_dry: self.is_dry,
             // Other waiters may come before the pause begins.
             next_s: 2 * self.retry_after(RETRY_IN_CLUSTER).as_secs() as u32,
-            receipt: None,
+            ..Asking::default()
         }
     }
 

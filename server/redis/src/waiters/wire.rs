@@ -27,6 +27,8 @@ pub struct Asking {
     pub next_s: u32,
     /// The id for the receipt of a pop. The head of the request encodes it.
     pub receipt: Option<Id>,
+    /// With `receipt`: an earlier receipt that the attempt confirms, unless its reply is an error.
+    pub confirms: Option<Id>,
 }
 
 /// The result of an attempt after which the client goes on waiting.
@@ -80,7 +82,13 @@ impl Asking {
 
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
         let (ticket, flags, next_s) = (read_ticket(reader)?, reader.u8()?, reader.u32()?);
-        Ok(Self { ticket, is_again: flags & 1 != 0, is_dry: flags & 2 != 0, next_s, receipt: None })
+        Ok(Self {
+            ticket,
+            is_again: flags & 1 != 0,
+            is_dry: flags & 2 != 0,
+            next_s,
+            ..Self::default()
+        })
     }
 }
 

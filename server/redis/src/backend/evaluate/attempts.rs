@@ -44,7 +44,13 @@ impl Batch<'_> {
         led.lock().enter(term);
         let ticket = led.lock().begin(asking);
         self.attempt = Attempt::asked(asking, ticket, arguments);
-        let has_run = self.call(replies, |context| dispatch::call(context, arguments));
+        let has_run = self.call(replies, |context| {
+            dispatch::call(context, arguments)?;
+            asking.confirms.map_or(Ok(()), |id| context.view.delete_receipt(id))
+        });
+        if let Some(id) = asking.confirms.filter(|_| has_run && replies.error_code().is_none()) {
+            server.clients.waiters.ledger.lock().forget(id);
+        }
         let Some(attempt) = self.attempt.take().filter(|_| has_run) else {
             return (has_run.into(), None);
         };
