@@ -3,6 +3,7 @@
 use crate::clusters::Trio;
 use crate::common::{Client, Server, encode, run, wait_for};
 use socket2::SockRef;
+use std::net::Shutdown;
 use std::time::Duration;
 
 /// Bytes of a value that no socket's buffers hold.
@@ -84,6 +85,29 @@ fn a_client_that_leaves_before_its_answer_returns_the_elements() {
         assert_eq!(client.ask(command), expected, "{command}");
     }
     trio.compare();
+}
+
+#[test]
+fn a_client_that_closes_during_its_pop_returns_the_element_unless_it_reads_on() {
+    let (trio, [leader, other, _]) = cluster();
+    let (mut client, mut subscriber) = (trio.client(leader), trio.client(leader));
+    ask_all(&mut client, &["RPUSH jobs a b", "CONFIG SET notify-keyspace-events Kl"]);
+    subscriber.ask("SUBSCRIBE __keyspace@0__:jobs");
+    // The command leaves together with the end of the stream.
+    let corked = || {
+        let mut popper = trio.client(other);
+        SockRef::from(&popper.stream).set_tcp_cork(true).unwrap();
+        popper.send("BRPOP jobs 0");
+        popper
+    };
+    let mut half_closed = corked();
+    half_closed.stream.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(half_closed.text(), "['jobs' 'b']");
+    drop(corked());
+    for event in ["rpop", "rpop", "rpush"] {
+        assert_eq!(subscriber.text(), format!("['message' '__keyspace@0__:jobs' '{event}']"));
+    }
+    assert_eq!(client.ask("LRANGE jobs 0 -1"), "['a']");
 }
 
 /// The next leader returns the pop of a killed one, but not the earlier pops that were answered, or still will be.

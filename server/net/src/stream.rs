@@ -1,15 +1,23 @@
 //! The connection to a client, with or without TLS.
 
 use crate::socket::LINGER;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use slotcask_ring::RingStream;
 use socket2::SockRef;
 use std::io::{self, ErrorKind};
 use std::net::Shutdown;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
+
+/// The limit of rustls's buffer, and a record of which only a part is sent.
+const TLS_BUFFERED_MAX: usize = (64 + 17) << 10;
+
+/// Time for a round trip to a client.
+const RESET_WITHIN: Duration = Duration::from_millis(500);
 
 /// A plain or TLS connection.
 #[derive(Debug)]
@@ -86,8 +94,37 @@ impl Stream {
         match self {
             Self::Ring(stream) => stream.unsent(),
             _ if self.is_flushed() => 0,
-            _ => usize::MAX,
+            _ => TLS_BUFFERED_MAX,
         }
+    }
+
+    fn socket(&self) -> SockRef<'_> {
+        match self {
+            Self::Plain(socket) => socket.into(),
+            Self::Ring(stream) => stream.socket().into(),
+            Self::Tls(stream) => stream.get_ref().0.into(),
+        }
+    }
+
+    /// Returns whether the client has closed at least its sending side, even if some of its input is unread.
+    pub fn has_peer_closed(&self) -> bool {
+        let socket = self.socket();
+        let mut sockets = [PollFd::new(&*socket, PollFlags::RDHUP)];
+        poll(&mut sockets, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+    }
+
+    /// Ends the output to a client that has closed its sending side. Returns whether it still reads: a client that has
+    /// closed both sides answers the last bytes with a reset.
+    pub async fn is_still_read(&mut self) -> bool {
+        let ended = match self {
+            Self::Tls(stream) => now(|context| Pin::new(stream).poll_shutdown(context)),
+            _ => self.socket().shutdown(Shutdown::Write),
+        };
+        if ended.is_err_and(|error| error.kind() != ErrorKind::WouldBlock) {
+            return false;
+        }
+        tokio::time::sleep(RESET_WITHIN).await;
+        matches!(self.socket().take_error(), Ok(None))
     }
 
     /// Closes the connection after the client has received all answers. Closing a socket with unread input would reset

@@ -203,8 +203,11 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
 impl Connection {
     /// Closes the connection, or passes it to the next role of the server.
     async fn leave(mut self, is_there: bool) {
-        let Self { stage, clients, client, stream, mut outbox, mut session, flow, .. } = self;
+        let Self { stage, clients, client, mut stream, mut outbox, mut session, flow, .. } = self;
         session.unsent.confirm(&stream);
+        if is_there && flow == Flow::Close && outbox.is_empty() {
+            session.unsent.confirm_last(&mut stream).await;
+        }
         // These end now, although the socket may linger or wait for the next role to close it.
         (session.feed, session.tracking) = (None, None);
         clients.buffers.count(&mut self.counted, 0);

@@ -11,6 +11,8 @@ pub struct Unsent {
     pub accepted: u64,
     /// Each receipt with the value of `accepted` at the end of its answer.
     held: VecDeque<(u64, Held)>,
+    /// The value of `accepted` when the client was found to have closed its side. It may never read the later answers.
+    closed_at: Option<u64>,
 }
 
 impl Unsent {
@@ -20,7 +22,10 @@ impl Unsent {
     }
 
     /// Adds the receipt of the answer that ends after `len` more bytes.
-    pub fn add(&mut self, held: Held, len: usize) {
+    pub fn add(&mut self, held: Held, len: usize, stream: &Stream) {
+        if self.closed_at.is_none() && stream.has_peer_closed() {
+            self.closed_at = Some(self.accepted);
+        }
         self.held.push_back((self.accepted + len as u64, held));
     }
 
@@ -33,9 +38,18 @@ impl Unsent {
     /// Confirms the answers that have reached the socket. Returns whether the next one is in the stream's buffer.
     pub fn confirm(&mut self, stream: &Stream) -> bool {
         let sent = self.accepted.saturating_sub(stream.buffered_max() as u64);
+        let sent = sent.min(self.closed_at.unwrap_or(u64::MAX));
         let count = self.held.partition_point(|(end, _)| *end <= sent);
         self.held.drain(..count).for_each(|(_, held)| held.confirm());
         self.held.front().is_some_and(|(end, _)| *end <= self.accepted)
+    }
+
+    /// Confirms the answers to a client that has closed its side, if it has taken them. Call it after the last answer.
+    pub async fn confirm_last(&mut self, stream: &mut Stream) {
+        if !self.is_empty() && self.closed_at.is_some() && stream.is_still_read().await {
+            self.closed_at = None;
+            self.confirm(stream);
+        }
     }
 }
 

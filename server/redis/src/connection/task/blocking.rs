@@ -109,7 +109,7 @@ impl Connection {
         self.begun_ms = None;
         self.push_written(Default::default());
         if let Some(receipt) = answer.and_then(|replied| replied.receipt) {
-            self.session.unsent.add(receipt, self.outbox.unsent_len());
+            self.session.unsent.add(receipt, self.outbox.unsent_len(), &self.stream);
         }
         Poll::Ready(())
     }
