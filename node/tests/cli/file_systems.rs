@@ -117,3 +117,20 @@ fn cluster_add_ends_if_the_new_member_has_no_room_for_its_copy() {
     );
     prints(output, &["added 6\n", "running 2", "has not caught up: the leader's copy needs"]);
 }
+
+/// A flush of a cluster also writes a row, which voids the receipts of blocking pops.
+#[test]
+fn a_cluster_with_a_nearly_full_disk_flushes_its_collections() {
+    let output = script(
+        "mounted -t tmpfs -o size=700m t m
+         host=127.43.$((RANDOM % 256)).1; echo the secret of this test > secret
+         $S serve m/db --listen $host:6001 --advertise $host:7001 --cluster $host:7001 --cluster-secret-file secret 2> log &
+         ask() { exec 3<> /dev/tcp/$host/6001 && echo \"$*\" >&3 && read -rt 60 answer <&3 && echo \"$answer\"; }
+         until_answer() { for i in $(seq 600); do (ask \"$1\") 2> /dev/null | grep \"$2\" && break; sleep .1; done; }
+         until_answer \"HSET hash field $(printf %03000d 0)\" '^:'
+         fallocate -l $(($(df -k --output=avail m | tail -1) - 90000))K m/filler
+         until_answer 'SET key value' 'nearly full'
+         echo flushed $(ask FLUSHDB); echo left $(ask DBSIZE); kill -9 $(jobs -p); wait",
+    );
+    prints(output, &["nearly full", "flushed +OK", "left :0"]);
+}

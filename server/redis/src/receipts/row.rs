@@ -18,6 +18,8 @@ use crate::keyspace::tables::{DATABASES, Slot};
 use crate::receipts::Id;
 use slotcask_format::bytes::{Reader, Writer};
 
+const FLUSHES: &[u8] = b"flushes";
+
 /// The key of a receipt.
 pub fn key(id: Id) -> [u8; 17] {
     let mut key = [b'r'; 17];
@@ -32,7 +34,12 @@ pub fn id_of(key: &[u8]) -> Option<Id> {
 
 /// The key of a table's count of flushes.
 pub fn flushes_key(slot: Slot) -> Vec<u8> {
-    [&b"flushes"[..], &[slot.number()]].concat()
+    [FLUSHES, &[slot.number()]].concat()
+}
+
+/// Returns whether [`flushes_key`] has made a key.
+pub fn is_flushes_key(key: &[u8]) -> bool {
+    key.len() == FLUSHES.len() + 1 && key.starts_with(FLUSHES)
 }
 
 /// Where elements came from.

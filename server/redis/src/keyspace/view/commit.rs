@@ -5,6 +5,7 @@ use crate::effects::Effects;
 use crate::keyspace::Touched;
 use crate::keyspace::build::Building;
 use crate::keyspace::tables::Slot;
+use crate::receipts::row;
 use crate::types::value::Value;
 use slotcask::{Batch, Error, Transaction};
 use slotcask_raft::store::WriteSet;
@@ -206,8 +207,10 @@ impl View<'_> {
                 }
             })?;
         }
+        let mut adds_data = false;
         batch.resolve(|table, key, value| {
             let slot = slot_of(table);
+            adds_data |= value.is_some() && !(slot == Slot::META && row::is_flushes_key(key));
             self.keyspace.absent.count(slot, key);
             if is_merged(slot, value)
                 && let Some(left @ 2..) = left.get_mut(&(slot, key.to_vec()))
@@ -220,6 +223,10 @@ impl View<'_> {
                 None => writes.delete(table, key),
             }
         })?;
+        if !adds_data {
+            // A flush must also work on a disk that is nearly full.
+            writes.mark_as_cleanup();
+        }
         evaluation.events.add_notes(self.keyspace, &mut writes, room);
         Ok(writes)
     }
