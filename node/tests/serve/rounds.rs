@@ -162,3 +162,30 @@ fn a_watch_gets_each_value_of_a_string() {
         assert!(watcher.text().contains(&format!("'{}'", piece.repeat(count))), "value {count}");
     }
 }
+
+#[test]
+fn a_watched_key_that_comes_and_goes_in_one_commit_ends_the_transaction() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let (mut watcher, mut client) = (server.client(), server.client());
+    for commands in ["RPUSH k a; LPOP k", "MULTI; SET k a; DEL k; EXEC"] {
+        assert_eq!(watcher.ask("WATCH k"), "OK");
+        pipeline(&mut client, &lines(commands));
+        assert_eq!(pipeline(&mut watcher, &lines("MULTI; PING; EXEC"))[2], "nil", "{commands}");
+    }
+}
+
+#[test]
+fn a_pipeline_stops_at_the_same_key_under_maxmemory() {
+    let [together, apart] = [None, Some("PING".to_owned())].map(|between| {
+        let place = Place::new();
+        let server = Server::start(&place.db(), &[]);
+        let mut client = server.client();
+        assert_eq!(client.ask("CONFIG SET maxmemory-policy noeviction maxmemory 10000"), "OK");
+        let writes = (0..64).map(|key| format!("SETNX {key} {}", "v".repeat(500)));
+        let all: Vec<_> =
+            writes.flat_map(|write| [Some(write), between.clone()]).flatten().collect();
+        pipeline(&mut client, &all).iter().filter(|answer| answer.starts_with("-OOM")).count()
+    });
+    assert!(together == apart && apart > 0, "{together} and {apart} were refused");
+}

@@ -52,6 +52,8 @@ pub fn is_possible(server: &Server, session: &Session) -> bool {
         && session.muted == Muted::Nothing
         && !server.clients.pause.is_on()
         && !server.has_backpressure()
+        // The limit counts only committed writes.
+        && server.clients.maxmemory.has_room_for(&server.keyspace, SIZE_MAX)
 }
 
 /// Runs the commands at the start of `input` that [`joins`] accepts, and writes their answers. Returns `None` if they had

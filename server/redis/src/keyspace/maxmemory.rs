@@ -155,6 +155,11 @@ impl MaxMemory {
         }
     }
 
+    /// Returns whether `more` bytes would stay within the limit.
+    pub fn has_room_for(&self, keyspace: &Keyspace, more: usize) -> bool {
+        self.size() == 0 || keyspace.size() + more as u64 <= self.size()
+    }
+
     /// Returns whether the keys exceed the limit and none may be evicted.
     pub fn is_exceeded(&self, keyspace: &Keyspace) -> bool {
         let max = self.size();

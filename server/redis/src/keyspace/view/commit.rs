@@ -166,9 +166,8 @@ impl View<'_> {
         for slot in self.evaluation.staged.iter().filter(|slot| *slot < Slot::PARTS) {
             let table = &self.keyspace.existing(slot)?.cask;
             let writes = parts.iter().flat_map(|part| part.transaction.writes(table));
-            writes
-                .filter(|(_, value)| value.is_some())
-                .for_each(|(key, _)| absent.count(slot, &key));
+            // The last write is a delete only if the key had a value, perhaps from an earlier write of this evaluation.
+            writes.for_each(|(key, _)| absent.count(slot, &key));
         }
         Ok(())
     }
