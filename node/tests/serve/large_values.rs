@@ -200,6 +200,23 @@ fn eviction_covers_all_databases_and_frees_parts() {
 }
 
 #[test]
+fn a_lone_list_does_not_outgrow_maxmemory() {
+    let place = Place::new();
+    let server =
+        Server::start(&place.db(), &["--maxmemory", "200K", "--maxmemory-policy", "volatile-lru"]);
+    let (mut client, mut subscriber) = (server.client(), server.client());
+    let push = format!("RPUSH queue {}", "x".repeat(9000));
+    let accepted = (0..100).filter(|_| !client.ask(&push).starts_with("-OOM")).count();
+    assert!((20..25).contains(&accepted), "{accepted}");
+    subscriber.ask("SUBSCRIBE __keyevent@0__:evicted");
+    assert_eq!(client.ask("CONFIG SET notify-keyspace-events Ee maxmemory 100000"), "OK");
+    assert_eq!(client.ask("LLEN queue"), format!(":{accepted}"));
+    assert_eq!(client.ask("CONFIG SET maxmemory-policy allkeys-lru"), "OK");
+    assert_eq!(subscriber.text(), "['message' '__keyevent@0__:evicted' 'queue']");
+    await_size_below(&mut client, 1000);
+}
+
+#[test]
 fn eviction_keeps_its_share_of_more_keys_than_one_look_covers() {
     let place = Place::new();
     let server = Server::start(&place.db(), &["--script-time", "1m"]);

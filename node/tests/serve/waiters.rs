@@ -170,6 +170,16 @@ fn a_reader_on_a_follower_gets_the_entries_of_the_leader() {
 }
 
 #[test]
+fn a_follower_refuses_a_blocking_pop_at_once() {
+    let place = Place::new();
+    let (_leader, follower, _) = leader_and_follower(&place.path(""));
+    for pop in ["BRPOP l 0.1", "BLMOVE l m LEFT LEFT 0.1", "BZPOPMIN z 0"] {
+        assert!(follower.client().ask(pop).starts_with("-READONLY"), "{pop}");
+    }
+    await_blocked(&follower, 0);
+}
+
+#[test]
 fn a_blocking_command_counts_once() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);

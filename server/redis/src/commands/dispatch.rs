@@ -420,6 +420,10 @@ fn check(
         }
         check_role(context, command)?;
     }
+    if command.flags.contains(Flags::BLOCKING) {
+        // A worker on a follower would otherwise wait as for an empty queue.
+        check_role(context, command)?;
+    }
     if transaction::needs_memory(context.session, command) && context.server.is_out_of_memory() {
         return Err(CommandError::OutOfMemory);
     }

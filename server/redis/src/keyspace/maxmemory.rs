@@ -6,7 +6,7 @@
 
 use crate::keyspace::Keyspace;
 use parking_lot::Mutex;
-use slotcask::Eviction;
+use slotcask::{CaskTable, Eviction};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -171,9 +171,26 @@ impl MaxMemory {
             // Without keys, all parts wait for the sweeper. A limit below the smallest row leaves no room even then.
             (false, policy) => policy.is_none() && max < ROW_MIN,
             (true, None) => true,
-            (true, Some(_)) => used.all(|(_, table)| !table.make_room()),
+            (true, Some(eviction)) => {
+                !used.any(|(_, table)| has_victims(table, eviction) && table.make_room())
+            }
         }
     }
+
+    /// Returns the tables whose only key must go, because parts exceed the limit and no other key can be evicted. A table
+    /// never evicts its last key by itself.
+    pub fn last_victims<'a>(&self, keyspace: &'a Keyspace) -> Vec<&'a CaskTable> {
+        let is_over = (1..keyspace.size_of_parts()).contains(&self.size());
+        let Some(eviction) = self.policy().0.filter(|_| is_over) else { return Vec::new() };
+        let tables = keyspace.databases().map(|(_, table)| table);
+        let tables: Vec<_> = tables.filter(|table| has_victims(table, eviction)).collect();
+        if tables.iter().all(|table| table.len() == 1) { tables } else { Vec::new() }
+    }
+}
+
+/// Returns whether a table has keys that a policy may evict.
+fn has_victims(table: &CaskTable, eviction: Eviction) -> bool {
+    if eviction.is_volatile() { table.expiring_len() > 0 } else { !table.is_empty() }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use crate::backend::format::{self, Answer, Head, Kind};
 use crate::error::CommandError;
 use crate::keyspace::owners::{Hint, Owner, owner_id, owner_key};
 use crate::keyspace::tables::Slot;
-use crate::keyspace::view::{Evaluation, Sweep, View};
+use crate::keyspace::view::{Evaluation, Scope, Sweep, View};
 use crate::lanes;
 use crate::server::Server;
 use crate::types::value::Value;
@@ -105,7 +105,12 @@ impl Sweeper {
                 }
                 self.division = maxmemory.settle(keyspace);
             }
+            let is_whole_pass = self.cursor.is_none();
             self.look(server)?;
+            // The parts that are left belong to keys.
+            if is_whole_pass && self.suspects.is_empty() && server.may_evict() {
+                self.evict_last_key(server)?;
+            }
         }
         let count = self.suspects.len().min(IDS_MAX);
         if count > 0 {
@@ -126,6 +131,24 @@ impl Sweeper {
         }
         let is_over_limit = || (1..keyspace.size()).contains(&maxmemory.size());
         Ok(!self.suspects.is_empty() || self.cursor.is_some() && is_over_limit())
+    }
+
+    /// Evicts a key with parts that is the last one of its database, if only that can restore `maxmemory`.
+    fn evict_last_key(&self, server: &Server) -> Result<(), CommandError> {
+        let keyspace = &server.keyspace;
+        let tables = server.clients.maxmemory.last_victims(keyspace);
+        let is_victim = |slot| tables.iter().any(|table| table.name() == keyspace.name(slot));
+        let mut known = self.known.keys().take_while(|_| !tables.is_empty());
+        let Some((slot, key)) = known.find(|(slot, _)| is_victim(*slot)) else { return Ok(()) };
+        // A key that grows all the time would win every conflict.
+        let (_alone, mut evaluation) = (keyspace.exclude_writers()?, Evaluation::default());
+        let mut view = View::new(keyspace, &mut evaluation);
+        view.restart(0, Scope::Command, true);
+        view.select(view.mapping()?.db(*slot));
+        if view.delete(key)? {
+            view.notify(b'e', "evicted", key);
+        }
+        Ok(view.commit(true, drop).map(drop)?)
     }
 
     /// Adds the ids of all owner rows.

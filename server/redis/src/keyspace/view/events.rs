@@ -169,6 +169,14 @@ impl View<'_> {
         }
     }
 
+    /// Records the event `new` for a key that is about to get another key's value. [`View::note_put`] covers a missing one.
+    pub(super) fn note_replacement(&mut self, key: &[u8]) -> Result<(), Error> {
+        if self.keyspace.audience.wants_new_keys() && !self.is_new(key)? {
+            self.notify(b'n', "new", key);
+        }
+        Ok(())
+    }
+
     /// Counts the events that the record of a put implies. Without `until`, the key keeps its expiry time.
     #[inline]
     pub(super) fn note_put(

@@ -153,7 +153,8 @@ impl View<'_> {
                 match self.keyspace.may_extend() {
                     Err(error) if self.keyspace.only_shard.is_some() => error,
                     _ => CommandError::Text(format!(
-                        "ERR while the keys lie on several shards, a collection has at most {UNSPLIT_MAX} bytes, and a string {VALUE_LEN_MAX}: copy the store to one shard with slotcask reshard"
+                        "ERR while the keys lie on several shards, a collection has at most {UNSPLIT_MAX} bytes, and a string with its key about {}: copy the store to one shard with slotcask reshard",
+                        self.keyspace.transaction_max().min(VALUE_LEN_MAX)
                     )),
                 }
             }
@@ -245,6 +246,7 @@ impl View<'_> {
         mut stored: Vec<u8>,
         (until, is_copy): (Until, bool),
     ) -> Result<(), CommandError> {
+        self.note_replacement(key)?;
         if let Value::Head(_, head) = Value::decode(&stored) {
             let (mut summary, begin) = (Summary::of(head)?, stored.len() - head.len());
             if summary.id != 0 {
