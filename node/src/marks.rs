@@ -94,6 +94,19 @@ impl Heads {
         }
     }
 
+    /// Refuses a table of the server unless plain rows of it can hold all keys of all databases.
+    pub fn check_whole(&self, table: &AnyTable) -> Result<(), Failure> {
+        let (Some(family), name) = (&self.1, table.info().name) else { return Ok(()) };
+        if !family.has_only(&name) {
+            let what = format!(
+                "the table {} is only a part of the server's databases",
+                Style::Escaped.text(name.as_bytes())
+            );
+            return Err(Failure::usage(what, COLLECTIONS));
+        }
+        table.rows().try_for_each(|row| self.row(row?).map(drop))
+    }
+
     /// As [`Heads::value`], for a row.
     pub fn row(&self, row: StoredRow) -> Result<StoredRow, Failure> {
         Ok(StoredRow { value: self.value(&row.key, row.value)?, ..row })

@@ -245,6 +245,7 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
     let store = opening::for_reading(&from.dir, output.wait())?;
     let table = AnyTable::open(&store, &from.table)?;
     let (heads, interrupt) = (Heads::of(&store, &table)?, Interrupt::install());
+    heads.check_whole(&table)?;
     let (mut rows, mut waiting, mut size) = (0, 0, 0);
     let receive = |remote: &mut Remote, waiting: &mut usize| {
         (0..std::mem::take(waiting)).try_for_each(|_| remote.receive().map(drop))

@@ -1,7 +1,7 @@
 //! Lists: their type, and clients that wait for items. `random_commands` compares the answers with Redis.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, run, wait_for};
+use crate::common::{Client, Place, Server, run, slotcask, wait_for};
 
 /// Sends a blocking pop, and returns when the server has run the commands before it.
 fn begin_pop(client: &mut Client, command: &str) {
@@ -92,6 +92,30 @@ fn an_import_into_a_cluster_keeps_lists() {
     server.ended();
     run(&["cluster", "import", &trio.servers[0].address.to_string(), &place.db(), "keys"], 0);
     assert_eq!(trio.client(1).ask("LRANGE l 0 -1"), "['a' 'b']");
+}
+
+#[test]
+fn an_import_into_a_cluster_writes_nothing_if_it_cannot_take_all_keys() {
+    let trio = Trio::new();
+    let (address, strings) = (
+        trio.servers[trio.leader(0)].address.to_string(),
+        "for~i=1,3000~do~redis.call('set',i,i)~end",
+    );
+    for (last, reason) in
+        [("HSET h f v", "holds a hash"), ("SWAPDB 0 1", "only a part"), ("MOVE 1 1", "only a part")]
+    {
+        let place = Place::new();
+        let mut server = Server::start(&place.db(), &[]);
+        assert_eq!(server.client().ask(&format!("EVAL {strings} 0")), "nil");
+        assert!(!server.client().ask(last).starts_with('-'));
+        server.signal("TERM");
+        server.ended();
+        let output =
+            slotcask(&["cluster", "import", &address, &place.db(), "keys"]).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && error.contains(reason), "{error}");
+        assert_eq!(trio.client(1).ask("DBSIZE"), ":0");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Finds the tables that belong together, and removes the parts of keys that a verb has removed.
 
 use crate::keyspace::owners::{Owner, owner_id, part_key};
-use crate::keyspace::tables::Slot;
+use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
 use crate::pubsub::notes;
 use slotcask::{CaskTable, Durability, Error, Store, WriteOptions};
 use slotcask_collections::{self as collections, Source};
@@ -80,6 +80,15 @@ impl Family {
     pub fn needs(&self, table: &str) -> bool {
         matches!(self.slot_of(table), Some(Slot::PARTS | Slot::META))
             && Slot::all_of_keys().any(|slot| self.table(slot).is_some())
+    }
+
+    /// Returns whether a table is database 0, and no other database has keys.
+    pub fn has_only(&self, table: &str) -> bool {
+        let row = self.table(Slot::META).and_then(|meta| meta.get(MAPPING_KEY).ok()?);
+        let first = Mapping::decode(row.as_deref()).slot(0);
+        let mut others = Slot::all_of_keys().filter(|slot| *slot != first);
+        self.slot_of(table) == Some(first)
+            && others.all(|slot| self.table(slot).is_none_or(|it| it.is_empty()))
     }
 
     /// Returns whether a value has parts, which must lie on the shard of its key.
