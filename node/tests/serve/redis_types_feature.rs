@@ -70,6 +70,9 @@ fn a_follower_of_protocol_5_delays_the_feature_and_is_then_refused() {
         client.ask("INFO replication").contains("connected_slaves:1").then_some(())
     });
     assert!(client.ask("HSET h f v").contains("upgrade"));
+    assert_eq!([client.ask("MULTI"), client.ask("SET h v")], ["OK", "QUEUED"]);
+    assert!(client.ask("SADD s m").contains("upgrade"));
+    assert!(client.ask("EXEC").starts_with("-EXECABORT"));
     assert_eq!([client.ask("RPUSH l a"), client.ask("EXISTS h")], [":1", ":0"]);
     drop(older);
     await_answer(leader.address, "HSET h f v", ":1");
@@ -100,6 +103,13 @@ fn a_member_that_is_down_delays_the_feature_only_if_its_release_is_unknown() {
     start_two(&mut trio);
     let refusal = trio.client(0).ask("SADD s m");
     assert!(refusal.contains(&trio.members[2]) && refusal.contains("upgrade"), "{refusal}");
+    for mut client in [trio.client(0), trio.client(1)] {
+        let answers = ["MULTI", "SET a 2", "SADD s m", "EXEC"].map(|line| client.ask(line));
+        assert!(
+            answers[3].starts_with("-EXECABORT") && client.ask("GET a") == "'1'",
+            "{answers:?}"
+        );
+    }
 
     stop_all(&mut trio);
     (0..2).for_each(|at| std::fs::write(upgraded(&trio, at), &lists[at]).unwrap());

@@ -22,6 +22,13 @@ use std::time::{Duration, Instant};
 /// Number of conflicts after which a command locks out other writers and runs alone.
 const CONFLICTS_MAX: usize = 4;
 
+/// The types that earlier releases lack.
+const NEW_TYPES: Categories = Categories::HASH
+    .union(Categories::SET)
+    .union(Categories::SORTEDSET)
+    .union(Categories::STREAM)
+    .union(Categories::GEO);
+
 /// Outcome of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ran {
@@ -85,6 +92,7 @@ fn run_command(
     let (tally, resp3) = (*context.tally, context.replies.resp3);
     let (mut is_rejected, mut touched) = (false, Touched::default());
     let result = match check(context, command, arguments) {
+        Err(CommandError::Store(Error::WouldBlock)) => return Ran::MustBlock(Lane::Reads),
         Err(error) => {
             is_rejected = true;
             Err(transaction::reject(context.session, command, error))
@@ -419,6 +427,10 @@ fn check(
             subcommands::check(command.name, command.subcommands, arguments)?;
         }
         check_role(context, command)?;
+        // During an upgrade, the transaction fails as a whole, as it does on an earlier release.
+        if command.is_write() && command.categories.intersects(NEW_TYPES) {
+            context.server.keyspace.expect_extension()?;
+        }
     }
     if command.flags.contains(Flags::BLOCKING) {
         // A worker on a follower would otherwise wait as for an empty queue.

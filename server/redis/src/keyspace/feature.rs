@@ -7,6 +7,7 @@ use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::Keyspace;
 use crate::keyspace::tables::Slot;
+use crate::lanes::may_block;
 use crate::pubsub::notes;
 use slotcask::{CaskOptions, Error, Store};
 use slotcask_format::superblock::REDIS_TYPES_TABLE;
@@ -51,6 +52,21 @@ impl Keyspace {
     /// Returns an error unless the store may get the types and tables that earlier releases cannot serve.
     pub(crate) fn may_extend(&self) -> Result<(), CommandError> {
         self.may_extend_within(Duration::ZERO)
+    }
+
+    /// As [`Keyspace::may_extend`], but waits for the first probes of members.
+    ///
+    /// # Errors
+    /// Also [`Error::WouldBlock`] in place of a refusal, if this thread must not wait.
+    pub(crate) fn expect_extension(&self) -> Result<(), CommandError> {
+        if self.has_feature() || self.may_extend().is_ok() {
+            return Ok(());
+        }
+        if may_block() {
+            self.may_extend_within(PROBED_WITHIN)
+        } else {
+            Err(Error::WouldBlock.into())
+        }
     }
 
     /// As [`Keyspace::may_extend`]. Blocks for up to `within` until all members have been probed.
