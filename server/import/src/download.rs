@@ -150,7 +150,7 @@ pub fn scan(
         source.scan(database, |source, page| {
             for names in page.chunks(DUMPS_LEN) {
                 for name in names {
-                    source.queue(&[b"DUMP", &name[..]]);
+                    source.queue(&[&b"DUMP"[..], name]);
                     source.queue(&[expiry.as_bytes(), &name[..]]);
                 }
                 source.flush()?;

@@ -180,14 +180,14 @@ fn restore_expiry(target: &mut Target) -> Result<(), Error> {
     let target = target.connection()?;
     for database in target.databases()?.iter().filter(|it| it.may_expire).map(|it| it.number) {
         target.scan(database, |target, keys| {
-            keys.iter().for_each(|key| target.queue(&[b"PEXPIRETIME", &key[..]]));
+            keys.iter().for_each(|key| target.queue(&[&b"PEXPIRETIME"[..], key]));
             target.flush()?;
             let mut changed = Vec::new();
             for key in keys {
                 if let Reply::Integer(time) = target.receive(|| "PEXPIRETIME".to_owned())?
                     && let Some(time) = replay::original(time)
                 {
-                    target.queue(&[b"PEXPIREAT", &key[..], time.to_string().as_bytes()]);
+                    target.queue(&[&b"PEXPIREAT"[..], key, time.to_string().as_bytes()]);
                     changed.push(key);
                 }
             }

@@ -82,7 +82,7 @@ pub fn write(
     let written = fill(&mut value).and_then(|()| value.finish());
     if value.is_large && !matches!(written, Ok(true) | Err(Error::Lost(..))) {
         // If this fails, the name expires.
-        let _ = target.write(&[b"DEL", &UNFINISHED[..]]).and_then(|()| target.wait());
+        let _ = target.write(&[&b"DEL"[..], &UNFINISHED[..]]).and_then(|()| target.wait());
     }
     written
 }
@@ -178,14 +178,14 @@ impl Value<'_> {
         }
         self.send_piece()?;
         match expires_at_ms {
-            Some(_) => {
-                self.target.write_for(name, &[b"PEXPIREAT", &UNFINISHED[..], time.as_bytes()])?
-            }
-            None => self.target.write_for(name, &[b"PERSIST", &UNFINISHED[..]])?,
+            Some(_) => self
+                .target
+                .write_for(name, &[&b"PEXPIREAT"[..], &UNFINISHED[..], time.as_bytes()])?,
+            None => self.target.write_for(name, &[&b"PERSIST"[..], &UNFINISHED[..]])?,
         }
         // The key must not get its name unless every piece was accepted.
         self.target.wait()?;
-        self.target.write_for(name, &[b"RENAME", &UNFINISHED[..], name])?;
+        self.target.write_for(name, &[&b"RENAME"[..], &UNFINISHED[..], name])?;
         match self.target.wait() {
             Err(Error::Refused { .. }) if expires_at_ms.is_some_and(|at| at <= now_ms()) => {
                 Ok(false)
