@@ -45,4 +45,5 @@ def running(*arguments):
         assert process.poll() is None, f"{arguments} has ended"
     finally:
         process.terminate()
-        process.wait(60)
+        # A worker of RQ may join a thread that waits 60 s for a message, also with Redis.
+        process.wait(90)
