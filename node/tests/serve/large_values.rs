@@ -206,14 +206,45 @@ fn a_lone_list_does_not_outgrow_maxmemory() {
         Server::start(&place.db(), &["--maxmemory", "200K", "--maxmemory-policy", "volatile-lru"]);
     let (mut client, mut subscriber) = (server.client(), server.client());
     let push = format!("RPUSH queue {}", "x".repeat(9000));
-    let accepted = (0..100).filter(|_| !client.ask(&push).starts_with("-OOM")).count();
-    assert!((20..25).contains(&accepted), "{accepted}");
+    // The list has no time to live, although its table has counted one. Only the other database has a key to evict.
+    for command in ["SET gone 1 EX 999", "DEL gone", "SET other 1 EX 999", "MOVE other 1"] {
+        assert!(!client.ask(command).starts_with('-'), "{command}");
+    }
+    let mut accepted = (0..30).filter(|_| !client.ask(&push).starts_with("-OOM")).count();
+    wait_for("a refusal", || {
+        let is_refused = client.ask("RPUSH queue x").starts_with("-OOM");
+        accepted += usize::from(!is_refused);
+        is_refused.then_some(())
+    });
+    assert!(!client.ask("INFO keyspace").contains("db1"));
     subscriber.ask("SUBSCRIBE __keyevent@0__:evicted");
     assert_eq!(client.ask("CONFIG SET notify-keyspace-events Ee maxmemory 100000"), "OK");
     assert_eq!(client.ask("LLEN queue"), format!(":{accepted}"));
     assert_eq!(client.ask("CONFIG SET maxmemory-policy allkeys-lru"), "OK");
     assert_eq!(subscriber.text(), "['message' '__keyevent@0__:evicted' 'queue']");
     await_size_below(&mut client, 1000);
+}
+
+#[test]
+fn an_idle_database_yields_to_a_growing_one() {
+    let place = Place::new();
+    let server =
+        Server::start(&place.db(), &["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
+    let (mut idle, mut busy) = (server.client(), server.client());
+    let fill = |client: &mut Client, keys: std::ops::Range<usize>| {
+        let pairs: Vec<_> = keys.map(|key| format!("{key} {}", "v".repeat(900))).collect();
+        assert_eq!(client.ask(&format!("MSET {}", pairs.join(" "))), "OK");
+    };
+    assert_eq!(busy.ask("SELECT 1"), "OK");
+    fill(&mut busy, 0..100);
+    fill(&mut idle, 0..300);
+    let len = |client: &mut Client| client.ask("DBSIZE")[1..].parse::<usize>().unwrap();
+    let mut next = 100;
+    wait_for("the idle database to shrink", || {
+        next += 1;
+        fill(&mut busy, next..next + 1);
+        (len(&mut idle) < 230).then_some(())
+    });
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use crate::keyspace::Keyspace;
 use parking_lot::Mutex;
-use slotcask::{CaskTable, Eviction};
+use slotcask::{CaskTable, Eviction, Expiry};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +19,9 @@ const ROW_MIN: u64 = 40;
 
 /// Maximum number of times that [`MaxMemory::settle`] asks a table to evict. Each time removes up to 256 keys.
 const EVICTIONS_MAX: usize = 4096;
+
+/// A database may exceed the free room by this part of the limit. All then shrink, so an idle one yields to a growing one.
+const SLACK_PART: u64 = 64;
 
 /// Units of Redis.
 const UNITS: [(&str, u64); 8] = [
@@ -137,9 +140,11 @@ impl MaxMemory {
         let (Policy(eviction), max) = (*policy, self.size());
         let sizes: Vec<_> = keyspace.databases().map(|(_, table)| (table, table.size())).collect();
         let all = sizes.iter().map(|(_, size)| size).sum::<u64>() + keyspace.size_of_parts();
+        let is_shared = sizes.iter().filter(|(_, size)| *size > 0).count() > 1;
+        let slack = if is_shared { max / SLACK_PART } else { 0 };
         for (table, size) in sizes {
             let share = match max.checked_sub(all) {
-                Some(free) => size + free,
+                Some(free) => size + free + slack,
                 None if size == 0 => max,
                 None => (u128::from(size) * u128::from(max) / u128::from(all)) as u64,
             };
@@ -177,20 +182,28 @@ impl MaxMemory {
         }
     }
 
-    /// Returns the tables whose only key must go, because parts exceed the limit and no other key can be evicted. A table
-    /// never evicts its last key by itself.
-    pub fn last_victims<'a>(&self, keyspace: &'a Keyspace) -> Vec<&'a CaskTable> {
-        let is_over = (1..keyspace.size_of_parts()).contains(&self.size());
-        let Some(eviction) = self.policy().0.filter(|_| is_over) else { return Vec::new() };
-        let tables = keyspace.databases().map(|(_, table)| table);
-        let tables: Vec<_> = tables.filter(|table| has_victims(table, eviction)).collect();
-        if tables.iter().all(|table| table.len() == 1) { tables } else { Vec::new() }
+    /// Returns a database whose only key must go: the keys have parts and exceed the limit, and no other key can be evicted.
+    /// A table never evicts its last key by itself.
+    pub fn last_victim<'a>(&self, keyspace: &'a Keyspace) -> Option<(u8, &'a CaskTable)> {
+        let is_over = (1..keyspace.size()).contains(&self.size()) && keyspace.size_of_parts() > 0;
+        let eviction = self.policy().0.filter(|_| is_over)?;
+        let victims = || {
+            keyspace
+                .databases()
+                .filter(|(_, table)| !table.is_empty() && has_victims(table, eviction))
+        };
+        victims().next().filter(|_| victims().all(|(_, table)| table.len() == 1))
     }
 }
 
-/// Returns whether a table has keys that a policy may evict.
+/// Returns false if a policy spares all keys of a table. With several keys, it may return true wrongly.
 fn has_victims(table: &CaskTable, eviction: Eviction) -> bool {
-    if eviction.is_volatile() { table.expiring_len() > 0 } else { !table.is_empty() }
+    // The count includes the times of values that were replaced or deleted.
+    let last_expires = || {
+        let expiry = table.random_key().ok().flatten().and_then(|key| table.expiry(key).ok()?);
+        expiry.is_some_and(|expiry| expiry != Expiry::Never)
+    };
+    !eviction.is_volatile() || table.expiring_len() > 0 && (table.len() > 1 || last_expires())
 }
 
 #[cfg(test)]

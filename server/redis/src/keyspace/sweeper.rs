@@ -109,7 +109,7 @@ impl Sweeper {
             self.look(server)?;
             // The parts that are left belong to keys.
             if is_whole_pass && self.suspects.is_empty() && server.may_evict() {
-                self.evict_last_key(server)?;
+                evict_last_key(server)?;
             }
         }
         let count = self.suspects.len().min(IDS_MAX);
@@ -131,24 +131,6 @@ impl Sweeper {
         }
         let is_over_limit = || (1..keyspace.size()).contains(&maxmemory.size());
         Ok(!self.suspects.is_empty() || self.cursor.is_some() && is_over_limit())
-    }
-
-    /// Evicts a key with parts that is the last one of its database, if only that can restore `maxmemory`.
-    fn evict_last_key(&self, server: &Server) -> Result<(), CommandError> {
-        let keyspace = &server.keyspace;
-        let tables = server.clients.maxmemory.last_victims(keyspace);
-        let is_victim = |slot| tables.iter().any(|table| table.name() == keyspace.name(slot));
-        let mut known = self.known.keys().take_while(|_| !tables.is_empty());
-        let Some((slot, key)) = known.find(|(slot, _)| is_victim(*slot)) else { return Ok(()) };
-        // A key that grows all the time would win every conflict.
-        let (_alone, mut evaluation) = (keyspace.exclude_writers()?, Evaluation::default());
-        let mut view = View::new(keyspace, &mut evaluation);
-        view.restart(0, Scope::Command, true);
-        view.select(view.mapping()?.db(*slot));
-        if view.delete(key)? {
-            view.notify(b'e', "evicted", key);
-        }
-        Ok(view.commit(true, drop).map(drop)?)
     }
 
     /// Adds the ids of all owner rows.
@@ -221,6 +203,26 @@ impl Sweeper {
         unused.iter().for_each(|name| drop(self.known.remove(name)));
         Ok(())
     }
+}
+
+/// Evicts the last key of a database, if only that can restore `maxmemory`.
+fn evict_last_key(server: &Server) -> Result<(), CommandError> {
+    let (keyspace, maxmemory) = (&server.keyspace, &server.clients.maxmemory);
+    if maxmemory.last_victim(keyspace).is_none() {
+        return Ok(());
+    }
+    // No writer may change the choice, or the key's time to live.
+    let _alone = keyspace.exclude_writers()?;
+    let Some((db, table)) = maxmemory.last_victim(keyspace) else { return Ok(()) };
+    let Some(key) = table.random_key()? else { return Ok(()) };
+    let mut evaluation = Evaluation::default();
+    let mut view = View::new(keyspace, &mut evaluation);
+    view.restart(db, Scope::Command, true);
+    if view.delete(&key)? {
+        view.notify(b'e', "evicted", &key);
+    }
+    view.commit(true, drop)?;
+    Ok(())
 }
 
 /// Commits one step of these sweeps. After a conflict, their states stay.
