@@ -73,6 +73,13 @@ fn a_follower_of_protocol_5_delays_the_feature_and_is_then_refused() {
     assert_eq!([client.ask("MULTI"), client.ask("SET h v")], ["OK", "QUEUED"]);
     assert!(client.ask("SADD s m").contains("upgrade"));
     assert!(client.ask("EXEC").starts_with("-EXECABORT"));
+    let answers = ["MULTI", "SET h v", "MOVE h 1", "EXEC"].map(|line| client.ask(line));
+    assert!(answers[3].starts_with('-') && answers[3].contains("upgrade"), "{answers:?}");
+    assert!(
+        client
+            .ask("EVAL redis.call('set','h',1)~redis.pcall('hset','g',1,1) 0")
+            .contains("upgrade")
+    );
     assert_eq!([client.ask("RPUSH l a"), client.ask("EXISTS h")], [":1", ":0"]);
     drop(older);
     await_answer(leader.address, "HSET h f v", ":1");
@@ -109,6 +116,12 @@ fn a_member_that_is_down_delays_the_feature_only_if_its_release_is_unknown() {
             answers[3].starts_with("-EXECABORT") && client.ask("GET a") == "'1'",
             "{answers:?}"
         );
+        assert!(
+            client
+                .ask("EVAL redis.call('set','a',2)~redis.call('sadd','s',1) 0")
+                .contains("upgrade")
+        );
+        assert_eq!(client.ask("GET a"), "'1'");
     }
 
     stop_all(&mut trio);

@@ -58,6 +58,11 @@ pub enum CommandError {
     /// A script was aborted, so its whole transaction writes nothing.
     #[error("{0}")]
     ScriptEnded(String),
+    /// A server of an earlier release rules out the write. Its whole transaction or script then writes nothing.
+    #[error(
+        "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need this release on {0}"
+    )]
+    NotUpgraded(String),
     /// A part does not fit its head. Unless the value is damaged, another writer has changed it, and the command runs again.
     #[error("ERR {0}")]
     Collection(slotcask_collections::Error),

@@ -27,6 +27,7 @@ const NEW_TYPES: Categories = Categories::HASH
     .union(Categories::SET)
     .union(Categories::SORTEDSET)
     .union(Categories::STREAM)
+    .union(Categories::HYPERLOGLOG)
     .union(Categories::GEO);
 
 /// Outcome of a command.
@@ -283,6 +284,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     });
     if let Err(
         CommandError::ScriptEnded(_)
+        | CommandError::NotUpgraded(_)
         | CommandError::Paused
         | CommandError::Collection(_)
         | CommandError::Store(Error::WouldBlock | Error::Conflict | Error::BatchOverShards { .. }),
@@ -427,7 +429,7 @@ fn check(
             subcommands::check(command.name, command.subcommands, arguments)?;
         }
         check_role(context, command)?;
-        // During an upgrade, the transaction fails as a whole, as it does on an earlier release.
+        // A leader of an earlier release would run the other commands of the transaction.
         if command.is_write() && command.categories.intersects(NEW_TYPES) {
             context.server.keyspace.expect_extension()?;
         }

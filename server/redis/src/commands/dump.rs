@@ -142,7 +142,8 @@ fn limits(context: &mut Context<'_>, unsplit_max: i64) {
         context.replies.integer(i64::try_from(size).unwrap_or(i64::MAX));
     }
     match keyspace.may_extend() {
-        Err(CommandError::Text(reason)) if unsplit_max >= 0 => {
+        Err(reason) if unsplit_max >= 0 => {
+            let reason = reason.to_string();
             context.replies.bulk(reason.trim_start_matches("ERR ").as_bytes());
         }
         _ => context.replies.null(),

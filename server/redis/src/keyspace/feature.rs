@@ -87,12 +87,9 @@ impl Keyspace {
             let older = self.feature.host.as_ref().and_then(|host| host.older_follower());
             older.map(|at| format!("all followers: upgrade or stop the one at {}", at.ip()))
         };
-        match remedy.filter(|_| !self.has_feature()) {
-            None => Ok(()),
-            Some(remedy) => Err(CommandError::Text(format!(
-                "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need this release on {remedy}"
-            ))),
-        }
+        remedy
+            .filter(|_| !self.has_feature())
+            .map_or(Ok(()), |it| Err(CommandError::NotUpgraded(it)))
     }
 
     /// Sets the feature of a store that only this server writes.
