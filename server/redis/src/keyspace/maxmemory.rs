@@ -192,7 +192,10 @@ impl MaxMemory {
                 .databases()
                 .filter(|(_, table)| !table.is_empty() && has_victims(table, eviction))
         };
-        victims().next().filter(|_| victims().all(|(_, table)| table.len() == 1))
+        let (db, table) = victims().next()?;
+        // A second key may have expired meanwhile, so ask again once the table is known to have one.
+        let is_last = victims().all(|(_, table)| table.len() == 1) && table.len() == 1;
+        (is_last && has_victims(table, eviction)).then_some((db, table))
     }
 }
 
