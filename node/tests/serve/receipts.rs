@@ -91,7 +91,9 @@ fn a_client_that_leaves_before_its_answer_returns_the_elements() {
 fn a_client_that_closes_during_its_pop_returns_the_element_unless_it_reads_on() {
     let (trio, [leader, other, _]) = cluster();
     let (mut client, mut subscriber) = (trio.client(leader), trio.client(leader));
-    ask_all(&mut client, &["RPUSH jobs a b", "CONFIG SET notify-keyspace-events Kl"]);
+    // A new leader lets no blocking command take an item at first, and a client that has closed its side does not wait.
+    ask_all(&mut client, &["RPUSH jobs first a b", "BLPOP jobs 0"]);
+    ask_all(&mut client, &["CONFIG SET notify-keyspace-events Kl"]);
     subscriber.ask("SUBSCRIBE __keyspace@0__:jobs");
     // The command leaves together with the end of the stream.
     let corked = || {
