@@ -44,6 +44,11 @@ pub fn patiently<T>(
     }
 }
 
+/// Returns whether a directory belongs to a member of a cluster.
+pub fn is_of_member(dir: &Path) -> bool {
+    dir.join("member").is_file() && dir.join("data").is_dir()
+}
+
 /// Opens an existing store for writing.
 ///
 /// # Errors

@@ -79,6 +79,19 @@ struct Ours {
     secret: SecretArgs,
 }
 
+impl Ours {
+    /// The server or store. Refuses the directory of a member, whose keys only its cluster can serve.
+    fn place(&self) -> Result<Place, Failure> {
+        match Place::of(&self.of) {
+            Place::Dir(dir) if opening::is_of_member(&dir) => Err(Failure::usage(
+                format!("{} belongs to a member of a cluster", dir.display()),
+                "start the cluster, and name a member's address (HOST:PORT) instead of the directory",
+            )),
+            place => Ok(place),
+        }
+    }
+}
+
 fn parse_version(text: &str) -> Result<Version, &'static str> {
     text.parse().ok().and_then(Version::of).ok_or("9, 10 or 11")
 }
@@ -88,7 +101,7 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
     let wait = output.wait();
     match &args.action {
         Action::Import { source, ours, follow, merge, flush } => {
-            let place = Place::of(&ours.of);
+            let place = ours.place()?;
             if *follow && matches!(place, Place::Dir(_)) {
                 let help = "start `slotcask serve` on the directory, and name its address";
                 return Err(Failure::usage("--follow needs a running server as its target", help));
@@ -122,9 +135,9 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
             report(imported?, *follow, output)
         }
         Action::Export { ours, file, rdb_version } => {
-            let mut stages = Stages::new();
+            let (place, mut stages) = (ours.place()?, Stages::new());
             let contents = write_new(file, |file| {
-                match Place::of(&ours.of) {
+                match place {
                     Place::Server(address) => {
                         let wire = Box::new(Remote::connect(&address, &ours.secret)?.into_wire());
                         Connection::new(Side::Source, wire).and_then(|it| {

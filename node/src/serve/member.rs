@@ -55,7 +55,7 @@ impl Member {
     /// If options contradict each other, or the secret cannot be used.
     pub fn of(args: &ServeArgs) -> Result<Option<Arc<Self>>, Failure> {
         if args.cluster.is_empty() {
-            if args.dir.join("member").is_file() && args.dir.join("data").is_dir() {
+            if crate::opening::is_of_member(&args.dir) {
                 let dir = args.dir.display();
                 return Err(Failure::usage(
                     format!("{dir} belongs to a member of a cluster"),

@@ -335,3 +335,14 @@ fn the_directory_of_a_running_server_gets_advice_to_name_its_address() {
         assert!(text.contains("name its address"), "{text}");
     }
 }
+
+#[test]
+fn the_directory_of_a_member_gets_advice_to_name_an_address() {
+    let trio = Trio::new();
+    let (db, file) = (trio.db(0), path(&trio.place, "dump.rdb"));
+    std::fs::write(&file, dump_of(0, &[], &[2])).unwrap();
+    for [verb, from, to] in [["import", &file, &db], ["export", &db, &path(&trio.place, "out")]] {
+        let text = complaint(&["redis", verb, from, to], 2);
+        assert!(text.contains("name a member's address"), "{text}");
+    }
+}
