@@ -77,14 +77,14 @@ fn a_pipeline_has_the_answers_and_effects_of_single_commands_and_logs_less() {
 
 #[test]
 fn pipelines_of_several_threads_lose_no_write() {
-    // The small log fills, so that writers also wait for it.
-    ["256M", "1M"].into_iter().for_each(write_together);
+    // The small log fills, so that writers also wait for it. Without a cache, they also read parts from the disk.
+    [("256M", "64M"), ("1M", "64M"), ("1M", "0")].into_iter().for_each(write_together);
 }
 
-fn write_together(log_size: &str) {
+fn write_together((log_size, cache): (&str, &str)) {
     let place = Place::new();
     run(&["create", &place.db(), "--log-size", log_size, "--table", "keys", "--kind", "cask"], 0);
-    let server = Server::start(&place.db(), &["--threads", "3"]);
+    let server = Server::start(&place.db(), &["--threads", "3", "--value-cache", cache]);
     let write = |writer: usize| {
         let (mut client, mut lengths) = (server.client(), Vec::new());
         for round in 0..40 {

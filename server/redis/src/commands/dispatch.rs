@@ -4,7 +4,7 @@
 use crate::commands::command::{Categories, Flags, Route, Special};
 use crate::commands::modes::Muted;
 use crate::commands::{
-    Command, CommandError, Context, gate, monitor, subcommands, table, transaction, waiting,
+    Command, CommandError, Context, gate, monitor, round, subcommands, table, transaction, waiting,
 };
 use crate::connection::answer_memory;
 use crate::keyspace::Touched;
@@ -157,6 +157,15 @@ fn run_command(
     Ran::Done(touched)
 }
 
+/// Returns whether a command waits for its turn after conflicts. Only short ones do so in a lane.
+fn takes_turns(command: &Command, arguments: Arguments<'_>) -> bool {
+    if may_block() {
+        return round::joins(command, arguments.from(0).map(<[u8]>::len).sum());
+    }
+    // A plain `SET` reads nothing, so it cannot conflict.
+    command.route == Route::Batch && command.runs_again() && command.name != "set"
+}
+
 /// Evaluates a command and commits its writes. Retries if another writer has changed a key that the command read.
 /// Returns the shards that must be synced before the answer is sent.
 fn evaluate(
@@ -165,7 +174,7 @@ fn evaluate(
     arguments: Arguments<'_>,
     has_memory: bool,
 ) -> Result<Touched, CommandError> {
-    let (server, mut conflicts) = (context.server, 0);
+    let (server, mut conflicts, mut must_block) = (context.server, 0, false);
     // Saved for retries: HELLO in a transaction changes the protocol version of the answers after it.
     let (tally, resp3) = (*context.tally, context.replies.resp3);
     if server.cluster.is_some() && (command.is_write() || command.special == Special::Eval) {
@@ -178,10 +187,10 @@ fn evaluate(
             ..CONFLICTS_MAX => None,
             _ => Some(server.keyspace.exclude_writers()?),
         };
-        // A plain `SET` reads nothing, so it cannot conflict.
-        let may_conflict =
-            || command.route == Route::Batch && command.runs_again() && command.name != "set";
-        let _in_turn = server.keyspace.take_turn(may_conflict);
+        let is_free = !std::mem::take(&mut must_block) && turn.is_none();
+        let in_turn = server.keyspace.turns.take(|| is_free && takes_turns(command, arguments));
+        // A lane blocks between its turns.
+        let may_block_next = in_turn.as_ref().is_some_and(|turn| turn.is_in_lane());
         // A multi-key read on one shard is atomic if the shard's sequence does not change during it. Otherwise the read
         // is retried, and validated by a commit.
         let reads_all = command.reads_keys() && conflicts == 0;
@@ -240,15 +249,17 @@ fn evaluate(
                             return Ok(shards);
                         }
                         Ok(None) => {
-                            server.keyspace.note_conflict();
+                            server.keyspace.turns.note_conflict();
                             conflicts += 1;
                         }
                         Err(Error::Conflict) => conflicts = CONFLICTS_MAX,
+                        Err(Error::WouldBlock) if may_block_next => must_block = true,
                         Err(error) => return Err(error.into()),
                     }
                 }
             }
             Err(CommandError::Store(Error::Conflict)) => conflicts = CONFLICTS_MAX,
+            Err(CommandError::Store(Error::WouldBlock)) if may_block_next => must_block = true,
             Err(CommandError::Collection(_)) => conflicts += 1,
             Err(error) => return Err(error),
         }

@@ -8,6 +8,7 @@ use crate::commands::command::{Flags, columns};
 use crate::commands::modes::Muted;
 use crate::commands::{Command, Context, Session, dispatch, prefetch, table};
 use crate::keyspace::Touched;
+use crate::lanes::{self, Lane};
 use crate::server::Server;
 use slotcask_resp::{Next, Reader, RequestLimits};
 use std::sync::atomic::Ordering;
@@ -41,8 +42,8 @@ pub fn joins(command: &Command, len: usize) -> bool {
         && len < COMMAND_MAX
 }
 
-/// Returns whether the commands of a connection may run in rounds.
-pub fn is_possible(server: &Server, session: &Session) -> bool {
+/// Returns whether the commands of a connection may run in rounds, on a thread of `lane`.
+pub fn is_possible(server: &Server, session: &Session, lane: Option<Lane>) -> bool {
     server.cluster.is_none()
         && server.is_writable
         && server.keyspace.only_shard.is_some()
@@ -51,7 +52,11 @@ pub fn is_possible(server: &Server, session: &Session) -> bool {
         && session.tracking.is_none()
         && session.muted == Muted::Nothing
         && !server.clients.pause.is_on()
-        && !server.has_backpressure()
+        && match lane {
+            Some(Lane::Writes) => true,
+            None | Some(Lane::Reads) => !server.has_backpressure(),
+            Some(_) => false,
+        }
         // The limit counts only committed writes.
         && server.clients.maxmemory.has_room_for(&server.keyspace, SIZE_MAX)
 }
@@ -86,7 +91,8 @@ fn evaluate(
     limits: &RequestLimits,
 ) -> Option<Round> {
     let (server, begin) = (context.server, context.replies.len());
-    let _in_turn = server.keyspace.take_turn(|| true);
+    let _brief = lanes::stay_brief();
+    let _in_turn = server.keyspace.turns.take(|| true);
     context.view.begin_round(context.session.db, context.client.id);
     let (mut used, mut ends) = (0, Vec::with_capacity(16));
     while let Ok(Next::Command(arguments, len)) = reader.next(&input[used..], limits)
@@ -116,7 +122,7 @@ fn evaluate(
     let shards =
         context.view.commit(true, |effects| server.clients.deliver(&effects, hold)).ok()?;
     if shards.is_none() {
-        server.keyspace.note_conflict();
+        server.keyspace.turns.note_conflict();
     }
     Some(Round { len: used, ends, shards: shards? })
 }

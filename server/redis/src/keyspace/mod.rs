@@ -14,25 +14,24 @@ pub mod maxmemory;
 pub mod owners;
 pub mod sweeper;
 pub mod tables;
+mod turns;
 pub mod view;
 
 use crate::keyspace::absent::AbsentKeys;
 use crate::keyspace::owners::Owners;
 use crate::keyspace::tables::{Mapping, Slot, Table};
+use crate::keyspace::turns::Turns;
 use crate::lanes::may_block;
 use crate::pubsub::audience::Audience;
 use crate::tracking::registry::Tracking;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use slotcask::{CaskTable, Error, Expiry, Placement, Store, WriteOptions};
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Maximum bytes of a transaction that fits into an entry of a cluster's log.
 const ENTRY_MAX: usize = 23 << 20;
-
-/// Number of writes after a conflict that take turns.
-const TURNS: u32 = 4096;
 
 /// The tables, and the lock that excludes writers.
 #[derive(Debug)]
@@ -54,8 +53,8 @@ pub struct Keyspace {
     keys_of_notes: OnceLock<Vec<Option<Vec<u8>>>>,
     /// The clients that cache answers.
     pub(crate) tracking: Tracking,
-    /// Held during the short writes that take turns, and the number of writes that still have to.
-    turn: (Mutex<()>, AtomicU32),
+    /// Orders short writes after a conflict.
+    pub(crate) turns: Turns,
     /// The shard that holds all keys; `None` if they are spread over several.
     pub only_shard: Option<u32>,
     /// Shared during each commit, exclusive during the evaluations that exclude other writers.
@@ -209,7 +208,7 @@ impl Keyspace {
             audience: Audience::default(),
             keys_of_notes: OnceLock::new(),
             tracking: Tracking::default(),
-            turn: Default::default(),
+            turns: Turns::default(),
             only_shard,
             writers: RwLock::new(()),
             publishers: Mutex::new(()),
@@ -235,24 +234,6 @@ impl Keyspace {
     /// Maximum bytes of the records of a transaction, on a single server and in a cluster.
     pub(crate) fn transaction_max(&self) -> usize {
         self.store.batch_len_max().min(ENTRY_MAX)
-    }
-
-    /// Notes that a write has met a conflict. The next writes then take turns, which costs less than further conflicts: all
-    /// writers of a collection change its head.
-    pub(crate) fn note_conflict(&self) {
-        self.turn.1.store(TURNS, Ordering::Relaxed);
-    }
-
-    /// Waits for the turn of a short write, if there was a conflict lately.
-    #[inline]
-    pub(crate) fn take_turn(&self, is_wanted: impl FnOnce() -> bool) -> Option<MutexGuard<'_, ()>> {
-        let (turn, left) = &self.turn;
-        if left.load(Ordering::Relaxed) == 0 || may_block() || !is_wanted() {
-            return None;
-        }
-        let guard = turn.lock();
-        left.store(left.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
-        Some(guard)
     }
 
     /// The shard of a key.

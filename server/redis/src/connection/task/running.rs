@@ -101,7 +101,7 @@ impl Connection {
         self.client.mark(Phase::Working, self.clients.now_ms());
         let (mut used, mut tally) = (0, Tally::default());
         let (mut claims, mut prefetched) = (Claims::default(), 0);
-        let mut has_rounds = lane.is_none();
+        let mut has_rounds = true;
         let flow = loop {
             if self.replies.len() >= SEND_AT {
                 break Flow::Run;
@@ -143,7 +143,7 @@ impl Connection {
                     if used + len < self.input.len()
                         && has_rounds
                         && command.is_some_and(|command| round::joins(command, len))
-                        && round::is_possible(server, &self.session)
+                        && round::is_possible(server, &self.session, lane)
                     {
                         match self.run_round(used, &limits, &mut tally, &mut claims) {
                             Some(len) => used += len,
