@@ -128,6 +128,7 @@ impl Server {
         let received = self.counters.received_bytes.load(Ordering::Relaxed);
         received >= self.backpressure_from.load(Ordering::Relaxed)
             || self.stage.lanes.is_busy(Lane::Writes)
+            || self.keyspace.turns.is_stalled()
     }
 
     /// Returns the shard with its last accepted sequence; `None` for a copy, which accepts no writes.

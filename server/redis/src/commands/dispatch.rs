@@ -188,7 +188,7 @@ fn evaluate(
             _ => Some(server.keyspace.exclude_writers()?),
         };
         let is_free = !std::mem::take(&mut must_block) && turn.is_none();
-        let in_turn = server.keyspace.turns.take(|| is_free && takes_turns(command, arguments));
+        let in_turn = server.keyspace.turns.take(|| is_free && takes_turns(command, arguments))?;
         // A lane blocks between its turns.
         let may_block_next = in_turn.as_ref().is_some_and(|turn| turn.is_in_lane());
         // A multi-key read on one shard is atomic if the shard's sequence does not change during it. Otherwise the read

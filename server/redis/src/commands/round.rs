@@ -91,8 +91,8 @@ fn evaluate(
     limits: &RequestLimits,
 ) -> Option<Round> {
     let (server, begin) = (context.server, context.replies.len());
+    let _in_turn = server.keyspace.turns.take(|| true).ok()?;
     let _brief = lanes::stay_brief();
-    let _in_turn = server.keyspace.turns.take(|| true);
     context.view.begin_round(context.session.db, context.client.id);
     let (mut used, mut ends) = (0, Vec::with_capacity(16));
     while let Ok(Next::Command(arguments, len)) = reader.next(&input[used..], limits)

@@ -1,28 +1,42 @@
 //! Turns: after a conflict, short writes run one at a time. That costs less than further conflicts, because all writers of a
 //! collection change its head. Turns only save work: each commit still validates its reads.
+//!
+//! The holder of a turn never reads the disk, but its commit may wait for room in the log.
 
-use crate::lanes::{self, Brief};
+use crate::lanes::{self, Brief, may_block};
 use parking_lot::{Mutex, MutexGuard};
-use std::sync::atomic::{AtomicU32, Ordering};
+use slotcask::Error;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU8, AtomicU32};
 use std::time::Duration;
 
 /// Number of writes after a conflict that take turns.
 const TURNS: u32 = 4096;
 
-/// After this wait, a write runs out of turn. The holder may be waiting for room in the log.
-const WAIT_MAX: Duration = Duration::from_millis(100);
+/// The thread of a connection waits this long for a lane's turn to end.
+const STALLED_AFTER: Duration = Duration::from_millis(4);
+
+/// After this number of such waits, a write runs out of turn.
+const WAITS_MAX: u32 = 25;
+
+/// The values of [`Turns::holder`].
+const NO_LANE: u8 = 0;
+const LANE: u8 = 1;
+const STALLED_LANE: u8 = 2;
 
 /// The turns of a keyspace.
 #[derive(Debug, Default)]
 pub struct Turns {
     current: Mutex<()>,
+    holder: AtomicU8,
     /// Number of writes that still have to take turns.
     left: AtomicU32,
 }
 
-/// The turn of a write. Its thread does not read the disk meanwhile, since the threads of connections may be waiting.
+/// The turn of a write. Its thread must not block meanwhile.
 #[derive(Debug)]
 pub struct Turn<'a> {
+    holder: &'a AtomicU8,
     _current: MutexGuard<'a, ()>,
     brief: Brief,
 }
@@ -34,41 +48,93 @@ impl Turn<'_> {
     }
 }
 
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        if self.is_in_lane() {
+            self.holder.store(NO_LANE, Relaxed);
+        }
+    }
+}
+
 impl Turns {
     /// Makes the next writes take turns.
     pub fn note_conflict(&self) {
-        self.left.store(TURNS, Ordering::Relaxed);
+        self.left.store(TURNS, Relaxed);
+    }
+
+    /// Returns whether the thread of a connection has given up waiting for the current turn.
+    #[inline]
+    pub fn is_stalled(&self) -> bool {
+        self.holder.load(Relaxed) == STALLED_LANE
     }
 
     /// Waits for the turn of a short write, if there was a conflict lately.
+    ///
+    /// # Errors
+    /// [`Error::WouldBlock`] if this thread must not wait, and a lane keeps the turn.
     #[inline]
-    pub fn take(&self, is_wanted: impl FnOnce() -> bool) -> Option<Turn<'_>> {
-        if self.left.load(Ordering::Relaxed) == 0 || !is_wanted() {
-            return None;
+    pub fn take(&self, is_wanted: impl FnOnce() -> bool) -> Result<Option<Turn<'_>>, Error> {
+        if self.left.load(Relaxed) == 0 || !is_wanted() {
+            return Ok(None);
         }
-        let current = self.current.try_lock_for(WAIT_MAX)?;
-        self.left.store(self.left.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
-        Some(Turn { _current: current, brief: lanes::stay_brief() })
+        let Some(current) = self.wait()? else { return Ok(None) };
+        self.left.store(self.left.load(Relaxed).saturating_sub(1), Relaxed);
+        let brief = lanes::stay_brief();
+        if brief.is_in_lane() {
+            self.holder.store(LANE, Relaxed);
+        }
+        Ok(Some(Turn { holder: &self.holder, _current: current, brief }))
+    }
+
+    fn wait(&self) -> Result<Option<MutexGuard<'_, ()>>, Error> {
+        if may_block() {
+            return Ok(self.current.try_lock_for(STALLED_AFTER * WAITS_MAX));
+        }
+        for _ in 0..WAITS_MAX {
+            if let Some(current) = self.current.try_lock_for(STALLED_AFTER) {
+                return Ok(Some(current));
+            }
+            if self.holder.compare_exchange(LANE, STALLED_LANE, Relaxed, Relaxed) != Err(NO_LANE) {
+                return Err(Error::WouldBlock);
+            }
+        }
+        Ok(None)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lanes::may_block;
+
+    fn after_conflict() -> Turns {
+        let turns = Turns::default();
+        assert!(turns.take(|| true).unwrap().is_none());
+        turns.note_conflict();
+        turns
+    }
 
     #[test]
-    fn a_lane_does_not_block_during_its_turn_and_others_stop_waiting_for_it() {
-        let turns = Turns::default();
-        assert!(turns.take(|| true).is_none());
-        turns.note_conflict();
+    fn a_connection_leaves_a_turn_that_a_lane_keeps_to_the_lanes() {
+        let turns = after_conflict();
+        let elsewhere = |take: &(dyn Fn() -> bool + Sync)| {
+            std::thread::scope(|scope| scope.spawn(take).join().unwrap())
+        };
         lanes::run(|| {
-            let turn = turns.take(|| true).unwrap();
-            assert!(turn.is_in_lane() && !may_block());
-            assert!(turns.take(|| true).is_none());
+            let turn = turns.take(|| true).unwrap().unwrap();
+            assert!(turn.is_in_lane() && !may_block() && !turns.is_stalled());
+            assert!(elsewhere(&|| matches!(turns.take(|| true), Err(Error::WouldBlock))));
+            assert!(elsewhere(&|| lanes::run(|| matches!(turns.take(|| true), Ok(None)))));
+            assert!(turns.is_stalled());
             drop(turn);
-            assert!(may_block());
+            assert!(may_block() && !turns.is_stalled());
         });
-        assert!(!turns.take(|| true).unwrap().is_in_lane() && !may_block());
+    }
+
+    #[test]
+    fn a_write_runs_out_of_turn_if_a_connection_keeps_it() {
+        let turns = after_conflict();
+        let turn = turns.take(|| true).unwrap().unwrap();
+        assert!(!turn.is_in_lane());
+        assert!(turns.take(|| true).unwrap().is_none() && !turns.is_stalled());
     }
 }
