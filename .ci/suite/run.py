@@ -47,7 +47,7 @@ def run(unit, server, suite):
         command += ["--only", f"/{only}"]
     log = server.directory / "suite"
     with open(log, "wb") as output:
-        environment = os.environ | {"SUITE_REASONS": str(HERE / "reasons.tsv")}
+        environment = os.environ | {"SUITE_REASONS": str(suite / "reasons.tsv")}
         tests = subprocess.Popen(command, cwd=suite, env=environment, stdout=output, stderr=output, start_new_session=True)
     start = moved = time.time()
     commands = 0
@@ -98,6 +98,10 @@ def main(source, binary, *units):
     with tempfile.TemporaryDirectory() as scratch:
         suite = Path(scratch) / "suite"
         shutil.copytree(Path(source) / "tests", suite / "tests")
+        version = Path(source) / "src/version.h"
+        is_7_0 = version.exists() and 'REDIS_VERSION "7.0.' in version.read_text()
+        lists = ["reasons.tsv", "reasons-7.0.tsv"] if is_7_0 else ["reasons.tsv"]
+        (suite / "reasons.tsv").write_text("".join((HERE / name).read_text() for name in lists))
         with open(suite / "tests/support/util.tcl", "a") as support:
             support.write((HERE / "prelude.tcl").read_text())
         for unit in units or UNITS:
