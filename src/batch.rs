@@ -12,7 +12,7 @@ use crate::options::WriteOptions;
 use crate::store::{Store, StoreInner};
 use crate::table::Table;
 use crate::write::WriteTable;
-use slotcask_shard::{Error, Result, Shard};
+use slotcask_shard::{Error, Result, Shard, TableHead};
 use slotcask_typed::Writes;
 use std::sync::{Arc, OnceLock};
 
@@ -267,6 +267,21 @@ impl Batch {
             return None;
         }
         Some(self.operations[self.newest_of(table, key)?].value.as_deref())
+    }
+
+    /// As [`Batch::staged`], with the put's own options.
+    pub(crate) fn staged_with_options(
+        &self,
+        table: u32,
+        key: &[u8],
+    ) -> Option<Option<(&[u8], Option<WriteOptions>)>> {
+        let operation = &self.operations[self.newest_of(table, key)?];
+        Some(operation.value.as_deref().map(|value| (value, operation.options)))
+    }
+
+    /// The table of each operation.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &TableHead> {
+        self.operations.iter().map(|operation| operation.table.head())
     }
 
     /// Returns whether the newest write of this batch to a key is a delete.

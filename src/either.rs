@@ -2,7 +2,7 @@
 
 use crate::cask::CaskTable;
 use crate::table::Table;
-use slotcask_shard::TableInfo;
+use slotcask_shard::{TableHead, TableInfo};
 
 /// The underlying table of a [`Map`](crate::Map). Its rows are the encoded keys and values.
 #[derive(Debug, Clone)]
@@ -39,6 +39,10 @@ impl MapTable {
     #[must_use]
     pub fn info(&self) -> TableInfo {
         either!(self, table => table.info())
+    }
+
+    pub(crate) fn head(&self) -> &TableHead {
+        either!(self, table => &table.shared)
     }
 
     pub(crate) fn id(&self) -> u32 {

@@ -36,9 +36,9 @@ pub fn guarded(mut options: Options) -> Options {
     options
 }
 
-/// Runs `f`, which may change guarded stores on this thread.
+/// Runs `f`, which may change guarded stores, and the guarded tables of any store, on this thread.
 pub fn writing<T>(f: impl FnOnce() -> T) -> T {
-    with(Right::All, f)
+    with(Right::All, || slotcask_shard::unguarded(f))
 }
 
 /// Runs `f`, in which [`crate::Store::cask`] may create a table in a guarded store. The first entry that writes to the
@@ -49,7 +49,7 @@ pub fn opening<T>(f: impl FnOnce() -> T) -> T {
 
 /// Runs `create`, which creates an empty cask table with the default options.
 pub(crate) fn plain_table<T>(create: impl FnOnce() -> T) -> T {
-    if RIGHT.get() == Right::Opening { writing(create) } else { create() }
+    if RIGHT.get() == Right::Opening { with(Right::All, create) } else { create() }
 }
 
 /// Refuses a change of a guarded store, unless this thread is its writer.

@@ -19,6 +19,9 @@
 //! | bytes of one length, in memory | [`Store::table_or_create`] |
 //! | bytes of any length | [`Store::cask`] |
 //! | atomic writes to several keys | [`Store::transact`], [`Store::batch`] |
+//! | to find rows by their fields | [`Store::indexed_map`] |
+//! | jobs for workers | [`Store::queue`] |
+//! | to change the data once, or import a table | [`Store::migrate`], [`Store::migrate_rows`], [`Store::rename_table`] |
 //! | to choose sizes, memory, durability | [`Options`], [`WriteOptions`] |
 //! | notifications of changes | [`watch`] |
 //! | keys that expire with their owner's lease, locks | [`Leases`], [`Lock`] |
@@ -29,16 +32,19 @@
 
 // The layers, from the bottom up. A module imports only from those that come before it.
 //
-// 1. Settings and checks: `options`, `expiry`, `stats`, `error_fuse`, `reentry`, `guard`.
+// 1. Settings and checks: `options`, `expiry`, `stats`, `error_fuse`, `reentry`, `guard`, `pool`.
 // 2. The open store: `store`, `ticket`, `snapshot`, and the writes of all tables, `write` and `conditional`.
 // 3. Tables of bytes: `table`, `cask`, `either`, `view`, `ordered`, `live`, `watch`, and their common methods, `api`.
 // 4. Atomic writes: `reads`, `batch`, `transact`.
 // 5. Typed tables and coordination: `map`, `fixed_map`, `lease`, `lock`.
-// 6. Work on whole stores: `copy`, `leader`, `follower`, `changes`, `driven`, `tools`.
+// 6. Shared with clusters: `backing`, and on it `index`, `queue`, `migrate`.
+// 7. Work on whole stores: `copy`, `leader`, `follower`, `changes`, `driven`, `tools`.
 
 #![forbid(unsafe_code)]
 
 mod api;
+#[doc(hidden)]
+pub mod backing;
 mod batch;
 mod cask;
 #[doc(hidden)]
@@ -54,14 +60,18 @@ mod fixed_map;
 #[cfg(feature = "replication")]
 mod follower;
 mod guard;
+mod index;
 #[cfg(feature = "replication")]
 mod leader;
 mod lease;
 mod live;
 mod lock;
 mod map;
+mod migrate;
 mod options;
 mod ordered;
+mod pool;
+mod queue;
 mod reads;
 mod reentry;
 mod snapshot;
@@ -86,6 +96,7 @@ pub use follower::{
     CopyProgress, Follower, FollowerOptions, FollowerShard, FollowerState, FollowerStatus,
     LeaderAnswer, PromotionLoss, aside,
 };
+pub use index::{AnyIndex, By, Found, Index, IndexedMap, IndexedTable};
 #[cfg(feature = "replication")]
 pub use leader::{
     FollowerId, FollowerProgress, ImageProgress, Leader, LeaderOptions, Replicated, Secret,
@@ -93,7 +104,10 @@ pub use leader::{
 };
 pub use lease::{LeasedKey, Leases};
 pub use lock::{Held, Lock};
-pub use map::{Map, MapTableView, MapView};
+pub use map::{Changes, Map, MapTableView, MapView};
+pub use queue::{DeadLetter, Job, Queue, Retry};
+#[doc(hidden)]
+pub use {index::recode_index_list, map::MapWatcher};
 /// Leader, follower and backup without threads and connections, for simulations.
 #[cfg(feature = "replication")]
 #[doc(hidden)]
@@ -124,7 +138,8 @@ pub use slotcask_shard::{
 pub use slotcask_typed::Serde;
 #[doc(inline)]
 pub use slotcask_typed::{
-    AsKey, AsValue, Key, KeyPrefix, KeyRange, OwnKey, Pairs, Place, Plain, TransactTable, Value,
+    AsKey, AsValue, Key, KeyPrefix, KeyRange, Keys as MapKeys, MapChange, MapWatch, OwnKey, Pairs,
+    Place, Plain, Removed, TransactTable, Value,
 };
 pub use snapshot::Snapshot;
 pub use stats::Stats;
@@ -148,9 +163,21 @@ struct FrontPage;
 #[doc = include_str!("../docs/library/CACHE.md")]
 struct CachePage;
 
+/// Runs the examples of the pages about indexes, queues, migrations and futures as tests.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/library/INDEXES.md")]
+#[doc = include_str!("../docs/library/QUEUES.md")]
+#[doc = include_str!("../docs/library/MIGRATIONS.md")]
+#[doc = include_str!("../docs/library/ASYNC.md")]
+struct LayerPages;
+
 #[cfg(any(doc, doctest))]
 // Markdown uses the first definition of a link. These definitions replace the links of the page, which are relative to
 // `docs/`.
+#[doc = "[async]: crate::Store::run_async"]
+#[doc = "[indexes]: crate::Store::indexed_map"]
+#[doc = "[migrations]: crate::Store::migrate"]
+#[doc = "[queues]: crate::Store::queue"]
 #[doc = "[backup]: crate::Store::backup"]
 #[doc = "[crash]: crate::Durability"]
 #[doc = "[error]: crate::Error"]

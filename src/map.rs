@@ -1,16 +1,19 @@
 //! Opens typed maps.
 //!
 //! The cask table `slotcask.types` has a row for each map: the id of its table and the names of its types. If a table
-//! of the same name is created later, it has another id, so the old row does not apply to it. A non-empty fixed table
+//! of the same name is created later, it has another id, so the old row does not apply to it. A renamed table has a
+//! row under its id as well, which its new name cannot displace. A non-empty fixed table
 //! without a row in `slotcask.types` is not a map, because its numbers may be little-endian.
 
 mod backend;
 mod byte_table;
+mod changes;
 mod scan;
 mod view;
 mod whole;
 
 use byte_table::range;
+pub use changes::{Changes, MapWatcher};
 use scan::Scan;
 pub use view::{MapTableView, MapView};
 
@@ -56,6 +59,20 @@ type Types = (u32, String, String);
 /// Maximum length of a row, key and value together, for which a map uses a fixed table. Such a row takes about as much
 /// memory as the key of a cask table.
 const FIXED_ROW_MAX: usize = 64;
+
+/// The key in [`TYPES`] for a table that may have been renamed. It is longer than any name.
+fn key_by_id(table: &MapTable) -> String {
+    format!("{:\0>256}", table.id())
+}
+
+/// The recorded types of a table.
+fn recorded(types: &Map<String, Types>, table: &MapTable) -> Result<Option<Types>> {
+    // An earlier table of this name had another id.
+    match types.get(table.name())?.filter(|known| known.0 == table.id()) {
+        None if table.store().has_guards() => types.get(&key_by_id(table)),
+        known => Ok(known),
+    }
+}
 
 /// Lengths of the keys and values of a table.
 fn lens_of(table: &Table) -> (usize, usize) {
@@ -131,9 +148,19 @@ impl Store {
         let options = options.borrow().clone().ordered(true);
         let map = self.open_map(name, options.placement(), || options.schema(name))?;
         if let (MapTable::Cask(table), Some(limits)) = (map.table(), options.limits()) {
+            if table.shared.is_barred() {
+                return Err(table.shared.refusal());
+            }
             table.set_limits(limits);
         }
         Ok(map)
+    }
+
+    /// As [`Store::map`], but a new map is a cask table on shard 0, where transactions can use it with other such maps.
+    pub(crate) fn pinned_map<K: Key, V: Value>(&self, name: &str) -> Result<Map<K, V>> {
+        self.open_map(name, Placement::Hashed, || {
+            CaskOptions::new().ordered(true).pinned(0).schema(name)
+        })
     }
 
     /// Returns the names of the key and value types of the map `name`, or `None` if the table was not created as a map.
@@ -146,9 +173,19 @@ impl Store {
 
     fn types_of(&self, table: &MapTable) -> Result<Option<(String, String)>> {
         let Ok(types) = self.open_cask(TYPES) else { return Ok(None) };
-        let types: Map<String, Types> = Map::new(MapTable::Cask(types));
-        let known = types.get(table.name())?.filter(|known| known.0 == table.id());
+        let known = recorded(&Map::new(MapTable::Cask(types)), table)?;
         Ok(known.map(|(_, key, value)| (key, value)))
+    }
+
+    /// Prepares a rename: durably records the types of a map under the id of its table. Returns that id.
+    pub(crate) fn keep_types_by_id(&self, name: &str) -> Result<u32> {
+        let table = self.map_table(name)?;
+        if let Some((key, value)) = self.types_of(&table)? {
+            let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
+            let options = WriteOptions::new().durability(Durability::Sync);
+            types.put_with(&key_by_id(&table), &(table.id(), key, value), &options)?;
+        }
+        Ok(table.id())
     }
 
     /// Copies the recorded types of another store's maps. This store must already have all tables of `source`.
@@ -247,9 +284,8 @@ impl Store {
             }
             types => Map::new(MapTable::Cask(types?)),
         };
-        // An earlier table of this name had another id.
         let is_of_table = |known: &Types| known.0 == wanted.0;
-        let mut known = types.get(name)?.filter(is_of_table);
+        let mut known = recorded(&types, table)?;
         if known.is_none() {
             unrecorded()?;
             let record = |old: Option<Types>| old.filter(is_of_table).or(Some(wanted.clone()));

@@ -581,7 +581,7 @@ pub struct WriteOptions {
 }
 
 /// Expiry of a value.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expiration {
     /// The value expires this long after the write.
     After(Duration),
@@ -659,6 +659,12 @@ impl WriteOptions {
     pub const fn lease(mut self, id: LeaseId) -> Self {
         (self.vanish, self.keeps_ttl) = (Some(Expiration::With(id)), false);
         self
+    }
+
+    /// Options for a value that ends as one with this stored expiry time does.
+    pub(crate) fn ending(expires_ms: Option<u64>) -> Self {
+        let end = |at| LeaseId::of_deadline(at).map_or(Expiration::At(at), Expiration::With);
+        Self { vanish: expires_ms.map(end), ..Self::default() }
     }
 
     /// The lease to attach the value to.

@@ -8,6 +8,7 @@ use slotcask_shard::scan::{PastOrder, Source};
 use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// All tables of a store as they were at one moment; see [`Store::snapshot`]. Cheap to clone. It ends when all clones
 /// and views are dropped. Keeps its store open.
@@ -25,6 +26,8 @@ struct SnapshotInner {
     /// File generation and offset of the end of the log, by shard.
     ends: Vec<(u64, u64)>,
     now_ms: u64,
+    /// [`StoreInner::names_taken`] at that moment.
+    names_taken: u64,
 }
 
 impl fmt::Debug for Snapshot {
@@ -62,6 +65,7 @@ impl Snapshot {
     pub(crate) fn open(store: &Arc<StoreInner>, reads: Reads) -> Result<Self> {
         refuse_in_update()?;
         store.check_open()?;
+        let names_taken = store.names_taken.load(Ordering::Acquire);
         let (now_ms, (last, ends), open) = match store.shards.first() {
             None => (store.now_ms(), (Vec::new(), Vec::new()), None),
             Some(first) => {
@@ -74,9 +78,21 @@ impl Snapshot {
                 (now_ms, views.unzip(), Some(open))
             }
         };
-        Ok(Self {
-            inner: Arc::new(SnapshotInner { store: Arc::clone(store), open, last, ends, now_ms }),
-        })
+        let store = Arc::clone(store);
+        Ok(Self { inner: Arc::new(SnapshotInner { store, open, last, ends, now_ms, names_taken }) })
+    }
+
+    /// Returns an error if a table was dropped or renamed since the snapshot. For readers that find tables by name after
+    /// they have opened the snapshot.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotOver`].
+    #[doc(hidden)]
+    pub fn check_names(&self) -> Result<()> {
+        if self.inner.store.names_taken.load(Ordering::Acquire) == self.inner.names_taken {
+            return Ok(());
+        }
+        Err(Error::SnapshotOver { reason: "A table was dropped or renamed since".to_owned() })
     }
 
     /// Checks whether a table can be read at this snapshot.
@@ -159,9 +175,9 @@ impl Snapshot {
     /// Returns a snapshot of the same moment, for which the shards keep no old rows. An iterator switches to it once it
     /// has listed all records that it will read.
     pub(crate) fn released(&self) -> Self {
-        let SnapshotInner { store, last, ends, now_ms, .. } = &*self.inner;
+        let SnapshotInner { store, last, ends, .. } = &*self.inner;
         let (store, last, ends) = (Arc::clone(store), last.clone(), ends.clone());
-        Self { inner: Arc::new(SnapshotInner { store, open: None, last, ends, now_ms: *now_ms }) }
+        Self { inner: Arc::new(SnapshotInner { store, open: None, last, ends, ..*self.inner }) }
     }
 
     /// Returns true if the location of a record shows that the record is newer than the snapshot. A merged file may mix

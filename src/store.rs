@@ -13,9 +13,11 @@ mod role;
 
 use crate::guard;
 use crate::options::{Durability, Options, WriteOptions};
+use crate::pool::Pool;
 use crate::reentry::{CLOSURE, Closure, refuse_in_update};
 use crate::stats::Stats;
 use catalogue::Catalogue;
+pub(crate) use catalogue::is_hidden;
 #[cfg(feature = "replication")]
 pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
@@ -27,6 +29,7 @@ use slotcask_format::StoreId;
 use slotcask_format::checksum::{route_hash, route_hash_prefix};
 use slotcask_format::lease::is_reserved;
 use slotcask_format::schema::Placement;
+use slotcask_format::superblock::FEATURE_GUARDS;
 use slotcask_io::{Env, FileLock, Using};
 use slotcask_shard::{
     Error, Leases, RecordReader, RecoveryReport, Result, ScrubReport, Shard, ShardStats, TableHead,
@@ -34,7 +37,7 @@ use slotcask_shard::{
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// An open store. Cheap to clone; dropping the last handle closes it. Tables, maps, batches and iterators are handles
@@ -85,6 +88,10 @@ pub(crate) struct StoreInner {
     pub catalogue: Mutex<Catalogue>,
     /// Held only briefly. A thread that holds this lock takes no other lock.
     pub names: RwLock<Names>,
+    /// Number of drops and renames since the opening. It changes under the lock of `names`.
+    pub names_taken: AtomicU64,
+    /// The threads that do the work of futures.
+    pub pool: Pool,
     pub epoch: Mutex<EpochState>,
     pub leases: Arc<Leases>,
     pub recovery: RecoveryReport,
@@ -166,7 +173,7 @@ impl Store {
         Ok(self.inner.table_infos())
     }
 
-    /// Drops a table and frees its space. Durable when this returns. Calls on other handles then return
+    /// Drops a table with its indexes, and frees its space. Durable when this returns. Calls on other handles then return
     /// [`Error::TableDropped`].
     ///
     /// # Errors
@@ -178,6 +185,50 @@ impl Store {
         visible(name)?;
         self.inner.drop_table(name).map_err(|error| error.refusing("to drop a table"))?;
         self.inner.await_followers()
+    }
+
+    /// Renames the table `from` with its indexes, and replaces any table `to`. This is atomic, whatever the size of the
+    /// tables, and durable when this returns: fill a new table, and rename it to make all its rows visible at once.
+    ///
+    /// Handles and watches of both tables end with [`Error::TableDropped`]; open `to` again. The first rename gives the
+    /// store a feature that earlier releases refuse.
+    ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+    /// store.map::<String, u32>("prices")?.put("lamp", &20)?;
+    /// store.map::<String, u32>("import")?.put_many(&[("lamp", 25), ("sofa", 400)])?;
+    /// store.rename_table("import", "prices")?;
+    /// assert_eq!(store.map::<String, u32>("prices")?.get("lamp")?, Some(25));
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Schema`] for an invalid name; otherwise as [`Store::drop_table`].
+    pub fn rename_table(&self, from: &str, to: &str) -> Result<()> {
+        self.inner.check_writable("rename a table")?;
+        self.check_rename(from, to)?;
+        let id = self.keep_types_by_id(from)?;
+        let renamed = self.inner.rename_table((from, id), to);
+        renamed.map_err(|error| error.refusing("to rename a table"))?;
+        self.inner.await_followers()
+    }
+
+    /// Returns the error that [`Store::rename_table`] would return for these names.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchTable`], [`Error::Schema`].
+    #[doc(hidden)]
+    pub fn check_rename(&self, from: &str, to: &str) -> Result<()> {
+        self.inner.check_rename(from, to)
+    }
+
+    /// Returns whether the store has ever had a guard or a rename.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn has_guards(&self) -> bool {
+        self.inner.role.has(FEATURE_GUARDS)
     }
 
     /// Deletes all keys of a table. Durable when this returns. The shards accept no writes meanwhile, for a time
@@ -355,6 +406,12 @@ impl StoreInner {
 
     pub(crate) fn check_open(&self) -> Result<()> {
         if self.using.is_over() { Err(self.over()) } else { Ok(()) }
+    }
+
+    /// Runs the work of a future on another thread. A forked child must not touch the pool, whose threads it lacks.
+    pub(crate) fn spawn(&self, work: slotcask_typed::Work) -> Result<()> {
+        self.check_open()?;
+        self.pool.spawn(work)
     }
 
     /// Returns an error if the table was dropped or its store was closed.

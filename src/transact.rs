@@ -3,6 +3,7 @@
 //! lock.
 
 mod conflicts;
+mod passes;
 mod ranges;
 mod reads;
 mod server;
@@ -39,6 +40,7 @@ pub struct TransactionBackend {
     /// The last key that was read has no value.
     found_nothing: bool,
     conflicts: Conflicts,
+    passes: Option<Box<passes::Passes>>,
     /// A read is outdated: the closure must run again, regardless of its result.
     has_conflict: bool,
     /// Whether all earlier reads are checked for conflicts after each new read, and not only at the commit.
@@ -141,6 +143,32 @@ impl Store {
         self.run(options, f, |_| false)
     }
 
+    /// As [`Store::transact`], as a future for any executor. `f` runs on another thread, so it owns its maps: clone them,
+    /// and `move` the clones. Once polled, the transaction goes on even if the future is dropped.
+    ///
+    /// # Errors
+    /// As [`Store::transact`] and [`Store::run_async`].
+    pub async fn transact_async<T: Send + 'static>(
+        &self,
+        f: impl FnMut(&Transaction) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.run_async(move |store| store.transact(f)).await
+    }
+
+    /// Runs any blocking calls on a thread of the store, as a future for any executor:
+    /// `store.run_async(move |store| store.try_transact(..)).await`. The store has up to 64 such threads, which it starts
+    /// when they are needed.
+    ///
+    /// # Errors
+    /// Errors of `f`; [`Error::NoThread`], [`Error::Closed`], [`Error::Forked`].
+    pub async fn run_async<T: Send + 'static, E: From<Error> + Send + 'static>(
+        &self,
+        f: impl FnOnce(&Self) -> std::result::Result<T, E> + Send + 'static,
+    ) -> std::result::Result<T, E> {
+        let store = self.clone();
+        slotcask_typed::offload(|work| Ok(self.inner.spawn(work)?), move || f(&store)).await
+    }
+
     /// Begins a transaction whose evaluation and commit are separate steps: read and write through it, then pass it to
     /// [`Store::commit`]. [`Store::transact`] does both, and repeats them after a conflict.
     ///
@@ -192,6 +220,7 @@ impl Store {
             skipped: BTreeMap::new(),
             found_nothing: false,
             conflicts: Conflicts::default(),
+            passes: None,
             has_conflict: false,
             compares_early,
         })
@@ -254,6 +283,7 @@ impl slotcask_typed::TransactionBackend for TransactionBackend {
 
     fn rollback(&mut self) {
         self.undo(Savepoint::default());
+        self.passes = None;
     }
 }
 
@@ -274,6 +304,9 @@ impl From<Transaction> for Batch {
 impl TransactionBackend {
     fn commit(&mut self, reads: &[Read], deadline: Option<Duration>) -> Result<bool> {
         self.batch.settle();
+        if let Some(passes) = &self.passes {
+            return self.commit_passing(passes, reads, deadline);
+        }
         let now_ms = || self.batch.store().now_ms();
         self.batch
             .commit_if(&self.options, deadline, |guard| self.conflicts.hold(reads, guard, now_ms))

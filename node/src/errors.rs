@@ -213,6 +213,10 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
             Exit::Usage,
             "delete it in parts, with --from and --to; other shards may have deleted their part",
         ),
+        Error::IndexNotDeclared { .. } | Error::Migrated { .. } => (
+            Exit::Usage,
+            "write with the program that owns the table; `slotcask stat DIR` shows its guard, which `slotcask drop` removes",
+        ),
         Error::TableKind { .. } => (Exit::Usage, "`slotcask stat DIR` shows the kinds of tables"),
         Error::SchemaMismatch { .. } => {
             (Exit::Usage, "`slotcask stat DIR` shows the tables as they were created")

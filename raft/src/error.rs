@@ -206,9 +206,45 @@ pub enum Error {
         /// The reason and the remedy.
         reason: &'static str,
     },
-    /// An error of the underlying store.
+    /// An error of the underlying store. Those of indexes, queues and migrations have the variants below, so that a program
+    /// matches them in the same way on a store and on a cluster.
     #[error(transparent)]
-    Store(#[from] slotcask::Error),
+    Store(slotcask::Error),
+    /// See [`slotcask::Error::Duplicate`].
+    #[error("{}", self.to_store())]
+    #[expect(missing_docs, reason = "the store's error describes the fields")]
+    Duplicate { table: Box<str>, index: Box<str>, key: Box<str>, owner: Box<str>, row: Box<str> },
+    /// See [`slotcask::Error::IndexNotDeclared`].
+    #[error("{}", self.to_store())]
+    #[expect(missing_docs, reason = "the store's error describes the fields")]
+    IndexNotDeclared { table: String, index: Option<(String, u32)> },
+    /// See [`slotcask::Error::IndexBuilding`].
+    #[error("{}", self.to_store())]
+    #[expect(missing_docs, reason = "the store's error describes the fields")]
+    IndexBuilding { table: String, index: String },
+    /// See [`slotcask::Error::IndexChanged`].
+    #[error("{}", self.to_store())]
+    #[expect(missing_docs, reason = "the store's error describes the fields")]
+    IndexChanged { table: String, index: String, reason: String },
+    /// See [`slotcask::Error::Migrated`].
+    #[error("{}", self.to_store())]
+    #[expect(missing_docs, reason = "the store's error describes the fields")]
+    Migrated { table: String },
+    /// See [`slotcask::Error::JobLost`].
+    #[error("{}", self.to_store())]
+    #[expect(missing_docs, reason = "the store's error describes the fields")]
+    JobLost { queue: String, id: String, attempt: u32 },
+    /// Some members run a release that lacks a feature, or have not answered yet. Nothing has changed.
+    #[error(
+        "{what} needs this release on all members: upgrade and start, or remove, {}",
+        members.join(", ")
+    )]
+    NotUpgraded {
+        /// The refused call.
+        what: &'static str,
+        /// Addresses of these members.
+        members: Vec<String>,
+    },
     /// The consensus library failed. A write may have been applied, or may still be.
     #[error("{action}: {reason}")]
     Consensus {
@@ -263,6 +299,44 @@ pub enum Error {
     Io(#[from] IoError),
 }
 
+/// Converts in both directions between the variants that the errors of stores and of clusters have in common.
+macro_rules! common {
+    ($($variant:ident { $($field:ident),* })*) => {
+        impl From<slotcask::Error> for Error {
+            fn from(error: slotcask::Error) -> Self {
+                match error {
+                    $(slotcask::Error::$variant { $($field),* } => Self::$variant { $($field),* },)*
+                    error => Self::Store(error),
+                }
+            }
+        }
+
+        /// Lets `?` pass the errors of a cluster to code that was written for a store.
+        impl From<Error> for slotcask::Error {
+            fn from(error: Error) -> Self {
+                match error {
+                    $(Error::$variant { $($field),* } => Self::$variant { $($field),* },)*
+                    Error::Store(error) => error,
+                    Error::Stopped => Self::Closed,
+                    error => {
+                        let may_be_applied = matches!(error, Error::Consensus { .. });
+                        Self::Cluster { reason: error.to_string(), may_be_applied }
+                    }
+                }
+            }
+        }
+    };
+}
+
+common! {
+    Duplicate { table, index, key, owner, row }
+    IndexNotDeclared { table, index }
+    IndexBuilding { table, index }
+    IndexChanged { table, index, reason }
+    Migrated { table }
+    JobLost { queue, id, attempt }
+}
+
 impl From<LogError> for Error {
     fn from(error: LogError) -> Self {
         match error {
@@ -284,6 +358,10 @@ impl Error {
     #[must_use]
     pub fn machine(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self::Machine(Arc::from(error.into()))
+    }
+
+    fn to_store(&self) -> slotcask::Error {
+        self.clone().into()
     }
 
     /// True for damage, as opposed to misuse, lack of space and failures of the disk.

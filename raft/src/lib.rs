@@ -25,6 +25,8 @@
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "cluster")]
+pub mod as_store;
+#[cfg(feature = "cluster")]
 pub mod cluster;
 #[cfg(feature = "openraft")]
 pub mod consensus;

@@ -108,11 +108,7 @@ impl MemoryStore {
     /// # Panics
     /// When the store has no such shard.
     pub fn change_catalogue(&self, number: u64, table: u32, action: DdlAction, shards: &[u8]) {
-        let kind = match action {
-            DdlAction::Create(_) => RecordKind::CreateTable,
-            DdlAction::Drop => RecordKind::DropTable,
-            DdlAction::Clear => RecordKind::ClearTable,
-        };
+        let kind = action.record_kind();
         let value = Ddl { number, table, action }.encode();
         let mut inner = self.inner.lock();
         for shard in shards {

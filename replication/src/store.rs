@@ -179,6 +179,11 @@ pub trait LeaderStore: Send + Sync {
         false
     }
 
+    /// As `has_redis_types`, for the required feature `guards`.
+    fn has_guards(&self) -> bool {
+        false
+    }
+
     /// The follower that the store was handed over to, until that follower leads.
     fn heir(&self) -> Option<FollowerId> {
         None

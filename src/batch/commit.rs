@@ -145,11 +145,13 @@ impl Batch {
     /// programs that replicate writes to other stores themselves.
     ///
     /// # Errors
-    /// With [`WriteOptions::keep_ttl`], the errors of [`CaskTable::get`].
+    /// With [`WriteOptions::keep_ttl`], the errors of [`CaskTable::get`]. [`Error::IndexNotDeclared`] and
+    /// [`Error::Migrated`] for a write to a guarded table.
     pub fn resolve(
         &self,
         mut f: impl FnMut(&str, &[u8], Option<(&[u8], Option<u64>)>),
     ) -> Result<()> {
+        self.tables().filter(|table| table.is_barred()).try_for_each(|table| table.check_bar())?;
         let (common, mut expiries) = (WriteOptions::default(), Expiries::default());
         let writes = self.each(&common, &mut expiries, |write, expires_ms| (write, expires_ms))?;
         for (write, expires_ms) in writes {

@@ -13,6 +13,7 @@ impl CaskTable {
 
     /// Changes the limits until the store is closed, for all handles of the table. The next opening restores the limits
     /// that the table was created with. If the table exceeds the new limits, the store starts to evict rows at once.
+    /// A table with indexes ignores the call, because evictions would leave their entries behind.
     ///
     /// ```
     /// use slotcask::{CacheLimits, Eviction};
@@ -23,6 +24,9 @@ impl CaskTable {
     /// # Ok::<(), slotcask::Error>(())
     /// ```
     pub fn set_limits(&self, limits: CacheLimits) {
+        if self.shared.is_barred() {
+            return tracing::warn!(table = self.name(), "a guarded table takes no size limits");
+        }
         self.shared.set_limits(limits);
         self.store.shards.iter().for_each(|shard| shard.evict_soon());
     }

@@ -63,4 +63,12 @@ impl CaskTable {
     pub fn check_pair(&self, key: &[u8], value: &[u8]) -> Result<()> {
         self.check_lengths(key, Some(value))
     }
+
+    /// The reason why the table refuses writes, if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn bar(&self) -> slotcask_shard::Bar {
+        self.shared.bar()
+    }
 }

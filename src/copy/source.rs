@@ -8,6 +8,7 @@ use crate::store::{Store, StoreInner};
 use parking_lot::Mutex;
 use slotcask_directory::look;
 use slotcask_format::history::History;
+use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES};
 use slotcask_log::{Cursor, LogError};
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_replication::position::{FollowerId, HashSecret, StoreIdentity};
@@ -105,7 +106,11 @@ impl LeaderStore for ReplicaReader {
     }
 
     fn has_redis_types(&self) -> bool {
-        self.store.inner.role.has_redis_types.load(Ordering::Acquire)
+        self.store.inner.role.has(FEATURE_REDIS_TYPES)
+    }
+
+    fn has_guards(&self) -> bool {
+        self.store.inner.role.has(FEATURE_GUARDS)
     }
 
     fn history(&self) -> Arc<History> {

@@ -43,14 +43,14 @@ pub fn begin_epoch_above(store: &Store, number: u32) -> Result<()> {
 }
 
 /// Replaces the fixed table of each map with an ordered cask table that has the same rows, expiry times and types.
-/// Rows lose their leases. After an error or a crash, discard the store.
+/// Rows lose their leases. Call it inside [`writing`](super::writing). After an error or a crash, discard the store.
 ///
 /// # Errors
 /// Errors of the store.
 pub fn move_maps_to_casks(store: &Store) -> Result<()> {
     for table in store.tables()?.into_iter().filter(|table| table.kind == TableKind::Fixed) {
         let Some((key_type, value_type)) = store.map_types(&table.name)? else { continue };
-        // Tables cannot be renamed, so the rows wait in memory, where they take less than the fixed table did.
+        // A rename would need a required feature, so the rows wait in memory, where they take less than the fixed table did.
         let (mut rows, mut deadlines) = (Vec::new(), Vec::new());
         let mut pairs = store.open_table(&table.name)?.iter();
         while let Some((key, value)) = pairs.next_ref()? {
@@ -59,7 +59,7 @@ pub fn move_maps_to_casks(store: &Store) -> Result<()> {
             deadlines.push(pairs.expiry().deadline_ms());
         }
         drop(pairs);
-        store.drop_table(&table.name)?;
+        store.inner.drop_alone(&table.name)?;
         let cask = store.create_cask(&table.name, &CaskOptions::new().ordered(true))?;
         for (row, deadline) in rows.chunks(table.key_len + table.value_len).zip(deadlines) {
             let (key, value) = row.split_at(table.key_len);

@@ -92,6 +92,10 @@ impl LeaderStore for Counted {
         self.source.has_redis_types()
     }
 
+    fn has_guards(&self) -> bool {
+        self.source.has_guards()
+    }
+
     fn history(&self) -> Arc<History> {
         self.source.history()
     }

@@ -15,10 +15,11 @@ use crate::table::Table;
 use crate::ticket::Ticket;
 use slotcask_ordered::Direction;
 use slotcask_shard::{Error, Reads, Result};
-use slotcask_typed::{Malformed, ReadRows, Rows, Span, Update};
+use slotcask_typed::{
+    AsyncRows, BulkRows, Keep, Malformed, ReadRows, Rows, RowsAt, Span, Update, Work,
+};
 use std::time::Duration;
 
-/// Iterator over the rows of a table of either kind.
 impl ReadRows for MapTable {
     type Error = Error;
     type Scan = Scan;
@@ -64,6 +65,46 @@ impl ReadRows for MapTable {
             let snapshot = Snapshot::open(&table.store, Reads::Keys(table.shared.id));
             whole(table, snapshot, descending)
         })
+    }
+
+    fn scan_keys(&self, span: Option<Span>, descending: bool) -> Result<Scan> {
+        let Some(span) = span else {
+            return match Snapshot::open(self.inner(), Reads::Keys(self.id())) {
+                Err(Error::Reentered) => self.scan_all(descending),
+                snapshot => self.at(&snapshot?).scan_keys(None, descending),
+            };
+        };
+        either!(self, table => Ok(Scan::of_keys(range(table, span, descending)?)))
+    }
+}
+
+impl BulkRows for MapTable {
+    fn clear(&self) -> Result<()> {
+        self.check_readable()?;
+        self.store().clear_table(self.name())
+    }
+
+    fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
+        let mut first = Ok(());
+        let stays = |key: &[u8], value: &[u8]| {
+            first.is_err() || keep(key, value).map_err(|error| first = Err(error)).unwrap_or(true)
+        };
+        let removed = either!(self, table => table.retain::<&[u8]>(.., stays));
+        first.and(removed)
+    }
+}
+
+impl AsyncRows for MapTable {
+    #[inline]
+    fn get_at_once<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Option<Result<Option<T>>> {
+        match self {
+            Self::Fixed(_) => Some(self.get_with(key, f)),
+            Self::Cask(table) => table.get_cached_with(key, f).transpose(),
+        }
+    }
+
+    fn spawn(&self, work: Work) -> Result<()> {
+        self.inner().spawn(work)
     }
 }
 

@@ -28,6 +28,11 @@ impl Scan {
         Self(Rows::Lent(Box::new((range, ErrorFuse::default()))))
     }
 
+    /// The keys of a range, with empty values.
+    pub(crate) fn of_keys<T: OrderedTable + Send + Sync + 'static>(range: Range<T>) -> Self {
+        Self::of(range.keys().map(|key| Ok((key?, Vec::new()))))
+    }
+
     pub(crate) fn of(pairs: impl Iterator<Item = Result<Pair>> + Send + Sync + 'static) -> Self {
         Self(Rows::Owned(Box::new(pairs)))
     }

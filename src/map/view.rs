@@ -8,6 +8,7 @@ use crate::table::Table;
 use crate::view::TableView;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{Malformed, ReadRows, RowsAt, Span};
+use std::ops::Bound::Unbounded;
 
 /// A typed map as it was at the moment of a snapshot: `map.at(&snapshot)`. It has the reading methods of a
 /// [`Map`](crate::Map).
@@ -63,5 +64,10 @@ impl ReadRows for MapTableView {
 
     fn scan(&self, span: Span, descending: bool) -> Result<Scan> {
         either!(Self: self, view => Ok(Scan::of_range(range(view, span, descending)?)))
+    }
+
+    fn scan_keys(&self, span: Option<Span>, descending: bool) -> Result<Scan> {
+        let span = span.unwrap_or((Unbounded, Unbounded));
+        either!(Self: self, view => Ok(Scan::of_keys(range(view, span, descending)?)))
     }
 }

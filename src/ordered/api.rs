@@ -169,15 +169,14 @@ macro_rules! ordered {
 
             /// Removes all keys within `bounds`, and returns their number, not counting expired keys.
             ///
-            /// The removal is atomic per shard, even if the process crashes: each shard logs it as one record. After an
-            /// error, the range may be gone from only some shards. Each shard is locked for a time proportional to the
-            /// number of its removed keys.
+            /// The removal is atomic per shard, even if the process crashes, as long as one log record can list the
+            /// shard's keys: 1.6 million in a cask table, 4 million in a fixed one, fewer with small log segments. A
+            /// larger range is removed in parts, from its lowest key on. After an error, repeat the call. Each shard is
+            /// locked for a time proportional to the number of keys in a record.
             ///
             /// # Errors
-            /// As `delete`; [`crate::Error::NotOrdered`]; [`crate::Error::RangeTooLarge`] when a shard has more keys in
-            /// the range than one log record can list (1.6 million in a cask table, 4 million in a fixed one, fewer
-            /// with small log segments), or more than 1 GiB of such keys; [`crate::Error::KeyTooLong`] when a bound is
-            /// longer than any key can be.
+            /// As `delete`; [`crate::Error::NotOrdered`]; [`crate::Error::KeyTooLong`] when a bound is longer than any
+            /// key can be; [`crate::Error::RangeTooLarge`] when two keys of the range exceed a log segment.
             pub fn delete_range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<u64> {
                 self.delete_range_with(bounds, &WriteOptions::default())
             }

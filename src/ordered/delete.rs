@@ -1,9 +1,9 @@
-//! Range deletes. Each shard logs one record, which lists the removed keys.
+//! Range deletes. Each shard logs one record, which lists the removed keys, or several if one cannot list them.
 
 use crate::options::WriteOptions;
 use crate::ordered::tables::OrderedTable;
 use crate::write::WriteTable;
-use slotcask_shard::{KeyRange, Result, TableRef, WaitPolicy};
+use slotcask_shard::{Error, KeyRange, RangeRemoval, Result, TableRef, WaitPolicy};
 
 /// Removes a range from all shards of a table. Returns the number of keys whose values had not expired.
 pub(crate) fn delete_range<T: OrderedTable + WriteTable>(
@@ -18,9 +18,22 @@ pub(crate) fn delete_range<T: OrderedTable + WriteTable>(
     let (mut removed, mut last) = (0, vec![None; store.shards.len()]);
     for (shard, _) in sources {
         let policy = WaitPolicy::Until(deadline);
-        let done = store.accept(shard, policy, |guard| guard.delete_range(shared, range))?;
-        last[shard] = Some(done.sequence);
-        removed += done.count;
+        let mut note = |done: RangeRemoval| {
+            last[shard] = Some(done.sequence);
+            removed += done.count;
+        };
+        match store.accept(shard, policy, |guard| guard.delete_range(shared, range)) {
+            Err(Error::RangeTooLarge { .. }) => {
+                let (mut rest, mut is_done) = (range.clone(), false);
+                while !is_done {
+                    let done;
+                    (done, is_done) = store
+                        .accept(shard, policy, |it| it.delete_range_part(shared, &mut rest))?;
+                    note(done);
+                }
+            }
+            done => note(done?),
+        }
     }
     store.finish_all(&last, options, deadline)?;
     Ok(removed)

@@ -4,18 +4,22 @@
 //! recovery finds a change on only some shards, it completes the change before the store is used.
 
 mod copy;
+mod guards;
+mod rename;
 
 use crate::store::StoreInner;
 use crate::store::names::{NamedTable, TableParts};
+use parking_lot::MutexGuard;
 use slotcask_cask::Keydir;
 use slotcask_fixed::{FixedOptions, FixedTable, GrowthOptions, ShardIdent, SlotBudget};
+use slotcask_format::guards::{GUARDS_TABLE, GuardKind, is_discarded};
 use slotcask_format::lease::is_reserved;
 use slotcask_format::mutants;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema};
-use slotcask_format::superblock::{FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
+use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
 use slotcask_shard::{
-    EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, small_bytes,
+    Bar, EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, small_bytes,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,25 +36,34 @@ pub(crate) struct Catalogue {
     pub coming: BTreeMap<(usize, u32), NewTable>,
 }
 
+/// Returns whether lists of tables leave this one out.
+pub(crate) fn is_hidden(name: &str) -> bool {
+    is_reserved(name) || is_discarded(name) || [REDIS_TYPES_TABLE, GUARDS_TABLE].contains(&name)
+}
+
 impl StoreInner {
     /// Lists all tables by name.
     pub(crate) fn table_infos(&self) -> Vec<TableInfo> {
         let names = self.names.read().clone();
         // Work on a clone of the names, because measuring the memory of a table takes other locks.
-        let is_hidden = |name: &str| is_reserved(name) || name == REDIS_TYPES_TABLE;
         let seen = names.values().filter(|shared| !is_hidden(&shared.schema.name));
         seen.map(NamedTable::info).collect()
     }
 
     /// Sets the required feature that a new table stands for, if any. Call it before the creation is logged.
     fn require_for(&self, schema: &TableSchema) -> Result<()> {
-        if schema.name != REDIS_TYPES_TABLE || self.role.has_redis_types.load(Ordering::Acquire) {
+        let feature = match schema.name.as_str() {
+            REDIS_TYPES_TABLE => FEATURE_REDIS_TYPES,
+            GUARDS_TABLE => FEATURE_GUARDS,
+            _ => return Ok(()),
+        };
+        if self.role.has(feature) {
             return Ok(());
         }
         // The beginning of an epoch may also replace the superblock.
         let _epoch = self.epoch.lock();
-        slotcask_directory::require_feature(&self.env, &self.root, FEATURE_REDIS_TYPES)?;
-        self.role.has_redis_types.store(true, Ordering::Release);
+        slotcask_directory::require_feature(&self.env, &self.root, feature)?;
+        self.role.features.fetch_or(feature, Ordering::AcqRel);
         Ok(())
     }
 
@@ -99,14 +112,33 @@ impl StoreInner {
 
     fn create_with(
         &self,
+        schema: TableSchema,
+        awaits: bool,
+        logged: &mut dyn FnMut(u32),
+    ) -> Result<NamedTable> {
+        if GuardKind::of_name(&schema.name).is_some() && !slotcask_shard::is_unguarded() {
+            let reason = "its name is reserved for the guard of another table".to_owned();
+            return Err(Error::Schema { table: schema.name, reason });
+        }
+        self.create_in(&mut *self.lock_catalogue()?, schema, awaits, logged)
+    }
+
+    /// Takes the catalogue lock for a change.
+    fn lock_catalogue(&self) -> Result<MutexGuard<'_, Catalogue>> {
+        let catalogue = self.catalogue.lock();
+        self.check_open()?;
+        catalogue.check()?;
+        Ok(catalogue)
+    }
+
+    fn create_in(
+        &self,
+        catalogue: &mut Catalogue,
         mut schema: TableSchema,
         awaits: bool,
         logged: &mut dyn FnMut(u32),
     ) -> Result<NamedTable> {
         schema.placement = self.placement(schema.placement);
-        let mut catalogue = self.catalogue.lock();
-        self.check_open()?;
-        catalogue.check()?;
         self.check_new(&schema)?;
         self.require_for(&schema)?;
         let id = catalogue.table_last + 1;
@@ -122,10 +154,12 @@ impl StoreInner {
         catalogue.table_last = id;
         let action = DdlAction::Create(schema.clone());
         let ddl = Ddl { number: catalogue.ddl_last + 1, table: id, action };
-        self.change_with(&mut catalogue, &ddl, new, awaits, logged)?;
+        self.change_with(catalogue, &ddl, new, awaits, logged)?;
         let name = schema.name.clone();
         let table = parts.finish(id, schema, budget);
-        self.names.write().insert(name, table.clone());
+        let mut names = self.names.write();
+        names.insert(name.clone(), table.clone());
+        self.set_bars(&names, &name);
         Ok(table)
     }
 
@@ -151,18 +185,33 @@ impl StoreInner {
         Ok(())
     }
 
+    /// Drops a table, and its guards with it.
     pub(crate) fn drop_table(&self, name: &str) -> Result<()> {
-        let mut catalogue = self.catalogue.lock();
-        self.check_open()?;
-        catalogue.check()?;
+        let catalogue = &mut *self.lock_catalogue()?;
+        if self.has_guard(name) {
+            self.discard(catalogue, name)
+        } else {
+            self.drop_in(catalogue, name)
+        }
+    }
+
+    /// Drops a table, and leaves its guards for the next table of this name.
+    pub(crate) fn drop_alone(&self, name: &str) -> Result<()> {
+        self.drop_in(&mut *self.lock_catalogue()?, name)
+    }
+
+    fn drop_in(&self, catalogue: &mut Catalogue, name: &str) -> Result<()> {
         let id = self.id_of(name)?;
         let ddl = Ddl { number: catalogue.ddl_last + 1, table: id, action: DdlAction::Drop };
-        let changed = self.change(&mut catalogue, &ddl, Vec::new());
+        let changed = self.change(catalogue, &ddl, Vec::new());
         if changed.is_ok() || catalogue.interrupted.is_some() {
             // If no shard has logged the drop, the table stays.
-            if let Some(table) = self.names.write().remove(name) {
+            let mut names = self.names.write();
+            self.names_taken.fetch_add(1, Ordering::Release);
+            if let Some(table) = names.remove(name) {
                 table.dropped.store(true, Ordering::Release);
             }
+            self.set_bars(&names, name);
         }
         changed?;
         for shard in &self.shards {
@@ -179,10 +228,9 @@ impl StoreInner {
     }
 
     pub(crate) fn clear_table(&self, name: &str) -> Result<()> {
-        let mut catalogue = self.catalogue.lock();
-        self.check_open()?;
-        catalogue.check()?;
+        let mut catalogue = self.lock_catalogue()?;
         let id = self.id_of(name)?;
+        self.names.read().get(name).map_or(Ok(()), |table| table.check_bar())?;
         let ddl = Ddl { number: catalogue.ddl_last + 1, table: id, action: DdlAction::Clear };
         let changed = self.change(&mut catalogue, &ddl, Vec::new());
         if let Some(cause) = &catalogue.interrupted {
@@ -262,6 +310,9 @@ impl StoreInner {
                 for shard in &self.shards {
                     shard.lock().state().interrupted = ddl.table;
                 }
+                let names = self.names.read();
+                let table = names.values().find(|table| table.id == ddl.table);
+                table.into_iter().for_each(|table| self.set_bar(table, Bar::Gone));
             }
             return Err(error);
         }
@@ -290,7 +341,7 @@ impl StoreInner {
                     let budget = self.budget_of(newest.table, schema);
                     self.new_on(shard, newest.table, schema, &budget)?
                 }
-                DdlAction::Drop | DdlAction::Clear => NewTable::Nothing,
+                DdlAction::Drop | DdlAction::Clear | DdlAction::Rename(_) => NewTable::Nothing,
             };
             let sequence = shard.log_ddl(&newest, &mut new)?;
             shard.wait_durable(sequence, None)?;

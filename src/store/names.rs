@@ -42,6 +42,23 @@ impl NamedTable {
         }
     }
 
+    /// Returns the same table under a new name. Handles of `self` share nothing with it but the rows.
+    pub(crate) fn renamed(&self, name: &str) -> Self {
+        let schema = TableSchema { name: name.to_owned(), ..self.schema.clone() };
+        match self {
+            Self::Fixed(old) => {
+                let (readers, orders) = (old.readers.clone(), old.orders.clone());
+                let budget = old.budget.clone();
+                Self::Fixed(Arc::new(TableShared::new(old.id, schema, budget, readers, orders)))
+            }
+            Self::Cask(old) => {
+                let new = CaskShared::new(old.id, schema, old.keydirs.clone());
+                new.set_limits(old.limits());
+                Self::Cask(Arc::new(new))
+            }
+        }
+    }
+
     /// Returns the shared part of a fixed table, or an error for a cask table.
     pub(crate) fn into_fixed(self) -> Result<Arc<TableShared>> {
         match self {

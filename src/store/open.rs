@@ -1,6 +1,7 @@
 //! Opening a store.
 
 use crate::options::Options;
+use crate::pool::Pool;
 use crate::store::catalogue::Catalogue;
 use crate::store::epoch::EpochState;
 use crate::store::names::{Names, TableParts};
@@ -24,6 +25,7 @@ use slotcask_shard::{
 use slotcask_watch::{Ident, Routing};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 impl Options {
     /// Opens the store in the directory `path`, or creates it.
@@ -163,6 +165,9 @@ impl Store {
                 workers.push(Worker::start(shard, store.inner.options.batch_threads)?);
             }
         }
+        if store.inner.check_unguarded("drop a table").is_ok() {
+            store.inner.drop_discarded();
+        }
         store.inner.take_in_leases()?;
         Ok(store)
     }
@@ -266,6 +271,8 @@ impl Store {
             found,
             catalogue: Mutex::new(catalogue),
             names: RwLock::new(names),
+            names_taken: AtomicU64::new(0),
+            pool: Pool::default(),
             epoch: Mutex::new(EpochState {
                 history,
                 pending: (!follows).then_some(kind),
@@ -296,6 +303,7 @@ impl Store {
                 inner.recovery.shards[shard as usize].ddl_completed += 1;
             }
         }
+        inner.set_all_bars();
         Ok(Self { inner: Arc::new(inner) })
     }
 }

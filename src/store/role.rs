@@ -4,20 +4,20 @@ use crate::store::replicas::Replicas;
 use crate::store::{NamedTable, Store, StoreInner};
 use parking_lot::{Mutex, RwLock};
 use slotcask_format::history::History;
-use slotcask_format::superblock::{FEATURE_COPY, FEATURE_REDIS_TYPES};
+use slotcask_format::superblock::FEATURE_COPY;
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_shard::{Error, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Role of a store in replication.
 #[derive(Debug, Default)]
 pub(crate) struct Role {
     /// The store is a copy. Only the follower writes to it, with the records of its leader.
     follows: AtomicBool,
-    /// The superblock has [`FEATURE_REDIS_TYPES`], so followers of earlier builds are refused.
-    pub has_redis_types: AtomicBool,
+    /// The required features of the superblock, for which followers of earlier builds are refused.
+    pub features: AtomicU64,
     /// Address of the leader, for the error that refuses writes.
     pub(super) leader: RwLock<Arc<str>>,
     /// The servers above and below this store.
@@ -35,12 +35,13 @@ pub(crate) struct Role {
 impl Role {
     /// The role of a store with these required features.
     pub(crate) fn new(features: u64) -> Self {
-        let has = |feature: u64| AtomicBool::new(features & feature != 0);
-        Self {
-            follows: has(FEATURE_COPY),
-            has_redis_types: has(FEATURE_REDIS_TYPES),
-            ..Self::default()
-        }
+        let follows = AtomicBool::new(features & FEATURE_COPY != 0);
+        Self { follows, features: AtomicU64::new(features), ..Self::default() }
+    }
+
+    /// Returns whether the store has a required feature.
+    pub(crate) fn has(&self, feature: u64) -> bool {
+        self.features.load(Ordering::Acquire) & feature != 0
     }
 
     /// True once a `Leader` was started.

@@ -3,17 +3,17 @@
 use crate::cask::CaskTable;
 use crate::map::TYPES;
 use crate::options::{Options, slot_count_default};
-use crate::store::{NamedTable, Store};
+use crate::store::{NamedTable, Store, is_hidden};
 use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_directory::{Found, look, place_superblock};
 use slotcask_format::LeaseId;
+use slotcask_format::guards::{GUARDS_TABLE, GuardKind, is_discarded};
 use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotKind;
-use slotcask_format::superblock::{
-    FEATURE_TORN_PAGE_PROTECTION, REDIS_TYPES_TABLE, SEGMENT_COUNT_MIN, Superblock,
-};
+use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, SEGMENT_COUNT_MIN, Superblock};
 use slotcask_io::Env;
+use slotcask_shard::unguarded;
 use slotcask_shard::{Change, Error, Result, ShardGuard, WaitPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -93,7 +93,7 @@ pub fn reshard_with(
     let copy = like(asked, &superblock, shards).open_in(env.clone(), to)?;
     copy.inner.succeed(&source.inner, &superblock)?;
     source.inner.timer.pass_on(env, to)?;
-    let report = fill(&source, &copy, &options.together)?;
+    let report = unguarded(|| fill(&source, &copy, &options.together))?;
     copy.sync()?;
     copy.inner.inherit_restore(&source.inner, options.may_lag)?;
     copy.close()?;
@@ -125,13 +125,27 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
     let mut tables: Vec<NamedTable> = source.inner.names.read().values().cloned().collect();
     // The types of maps refer to tables by id, and tables have other ids in the copy.
     tables.retain(|table| !table.schema.has_leases() && table.schema.name != TYPES);
-    tables.sort_unstable_by_key(|table| table.id);
-    let listed = tables.iter().filter(|table| table.schema.name != REDIS_TYPES_TABLE);
+    tables.retain(|table| !is_discarded(&table.schema.name));
+    // The table that stands for the feature `guards` precedes all guards.
+    tables.sort_unstable_by_key(|table| (table.schema.name != GUARDS_TABLE, table.id));
+    // A guarded table must lie on the shard of its guard.
+    let with_guard = |table: &NamedTable| {
+        let (_, guarded) = GuardKind::of_name(&table.schema.name)?;
+        let shard = match table.schema.placement {
+            Placement::Pinned(shard) if !together.iter().any(|name| name == guarded) => shard,
+            _ => 0,
+        };
+        Some([(table.schema.name.clone(), shard), (guarded.to_owned(), shard)])
+    };
+    let pinned: BTreeMap<String, u8> = tables.iter().filter_map(with_guard).flatten().collect();
+    let listed = tables.iter().filter(|table| !is_hidden(&table.schema.name));
     let mut report = ReshardReport { tables: listed.count(), rows: 0 };
     for table in tables {
         let mut schema = schema_in(copy, source, &table.schema);
         if together.contains(&schema.name) {
             schema.placement = Placement::Pinned(0);
+        } else if let Some(shard) = pinned.get(&schema.name) {
+            schema.placement = Placement::Pinned(*shard);
         }
         report.rows += match (table, copy.inner.create(schema)?) {
             (NamedTable::Fixed(from), NamedTable::Fixed(to)) => writer.copy_slots(

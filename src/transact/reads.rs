@@ -1,16 +1,16 @@
 //! Reads and writes of fixed tables and cask tables in transactions.
 
 use super::TransactionBackend;
+use crate::backing::{Living, Running};
 use crate::batch::BatchTable;
 use crate::cask::CaskTable;
 use crate::expiry::Expiry;
-use crate::options::{Expiration, WriteOptions};
+use crate::options::WriteOptions;
 use crate::ordered::sources;
 use crate::reads::{Read, Seen};
 use crate::snapshot::Snapshot;
 use crate::table::Table;
 use slotcask_cask::KeyHash;
-use slotcask_format::LeaseId;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, Writes};
 
@@ -89,14 +89,49 @@ impl CaskTable {
             }
             _ => return Ok(None),
         };
-        let end = |at| LeaseId::of_deadline(at).map_or(Expiration::At(at), Expiration::With);
-        let vanish = left.map_or(options.vanish, |expires_ms| expires_ms.map(end));
+        let vanish = left.map_or(options.vanish, |at| WriteOptions::ending(at).vanish);
         Ok(Some(WriteOptions { vanish, keeps_ttl: false, ..*options }))
     }
 }
 
 macro_rules! transacted {
     ($table:ty) => {
+        impl $table {
+            /// Reads a key for a transaction, without the transaction's writes.
+            #[inline]
+            fn look_in(
+                &self,
+                backend: &mut TransactionBackend,
+                key: &[u8],
+            ) -> Result<Seen<Vec<u8>>> {
+                self.check_key(key)?;
+                backend.enter(|batch| batch.join(&self.store, self.route(key).shard))?;
+                let seen = backend.at_own_time(|backend| {
+                    self.see_in(&mut backend.reading, key, <[u8]>::to_vec)
+                })?;
+                backend.conflicts.note_expiry(seen.expires_ms);
+                backend.found_nothing = seen.value.is_none();
+                Ok(seen)
+            }
+
+            /// See [`Backing::living`](crate::backing::Backing::living).
+            pub(crate) fn living(
+                &self,
+                (backend, reads): Running<'_, TransactionBackend>,
+                key: &[u8],
+            ) -> Result<Option<Living>> {
+                backend.batch.check_store(&self.store)?;
+                if let Some(staged) = backend.batch.staged_with_options(self.shared.id, key) {
+                    return Ok(
+                        staged.map(|(value, own)| (value.to_vec(), own.unwrap_or(backend.options)))
+                    );
+                }
+                let Seen { value, expires_ms, read } = self.look_in(backend, key)?;
+                reads.push(read);
+                Ok(value.map(|value| (value, WriteOptions::ending(expires_ms))))
+            }
+        }
+
         impl TransactTable<TransactionBackend> for $table {
             type Key = Vec<u8>;
             type Value = Vec<u8>;
@@ -136,13 +171,7 @@ macro_rules! transacted {
                 backend: &mut TransactionBackend,
                 key: &[u8],
             ) -> Result<(Option<Vec<u8>>, Read)> {
-                self.check_key(key)?;
-                backend.enter(|batch| batch.join(&self.store, self.route(key).shard))?;
-                let seen = backend.at_own_time(|backend| {
-                    self.see_in(&mut backend.reading, key, <[u8]>::to_vec)
-                })?;
-                backend.conflicts.note_expiry(seen.expires_ms);
-                backend.found_nothing = seen.value.is_none();
+                let seen = self.look_in(backend, key)?;
                 Ok((seen.value, seen.read))
             }
 
@@ -193,6 +222,9 @@ macro_rules! transacted {
                 value: Option<&[u8]>,
                 options: Option<&WriteOptions>,
             ) -> Result<()> {
+                if let Some(passes) = &backend.passes {
+                    passes.refuse(&self.shared)?;
+                }
                 backend.at_own_time(|backend| {
                     let keeping = options.filter(|options| options.keeps_ttl);
                     let kept =

@@ -46,6 +46,25 @@ impl TableView<Table> {
         Ok(past.is_some())
     }
 
+    /// The stored expiry time of `key`; `None` if it has no value.
+    pub(crate) fn expires_ms(&self, key: &[u8]) -> Result<Option<Option<u64>>> {
+        self.table.check_key(key)?;
+        self.check()?;
+        refuse_in_update()?;
+        let Route { shard, hash } = self.table.route(key);
+        let deadline_ms =
+            match (self.table.reader(shard).contains(hash, key), self.snapshot.shard(shard)) {
+                (Some(meta), _) if self.snapshot.sees(shard, meta.sequence) => {
+                    Some(meta.deadline_ms)
+                }
+                (_, Some((shard, open))) => {
+                    shard.row_at(open, self.table.shared.id, hash, key)?.map(|(_, at)| at)
+                }
+                (_, None) => None,
+            };
+        Ok(deadline_ms.filter(|at| self.snapshot.is_live(*at)).map(|at| (at != 0).then_some(at)))
+    }
+
     /// Iterates over all pairs, in no particular order.
     #[must_use]
     pub fn iter(&self) -> Iter {

@@ -18,6 +18,7 @@ pub mod compressed;
 pub mod double_write;
 pub mod file_name;
 pub mod flush;
+pub mod guards;
 pub mod hint;
 pub mod history;
 pub mod kept;

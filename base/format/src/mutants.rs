@@ -415,6 +415,14 @@ pub const COLLECTIONS: &[(&str, &str)] = &[
     ("sweep_owner_first", "a sweep deletes the owner row in its first step"),
 ];
 
+/// Planted bugs of indexes, queues and migrations.
+pub const LAYERS: &[(&str, &str)] = &[
+    ("entry_outlives_row", "the entries of an index do not get the expiry time of their row"),
+    ("build_before_guard", "a build reads the rows while writers do not maintain the index yet"),
+    ("ack_ignores_attempt", "an acknowledgement succeeds although another worker has the job"),
+    ("cursor_commits_alone", "a migration commits its cursor before the rows that it covers"),
+];
+
 /// Returns all planted bugs that the explorer must catch.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     CORE.iter().chain(CASK).chain(REPLICATION).copied()
@@ -452,7 +460,8 @@ pub fn active(name: &str) -> bool {
             SORTED,
             LOAD,
             WATCH,
-            COLLECTIONS
+            COLLECTIONS,
+            LAYERS
         ]
         .concat()
         .iter()

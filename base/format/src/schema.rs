@@ -3,7 +3,7 @@
 
 use crate::bytes::{Reader, Writer};
 use crate::reason::Reason;
-use crate::record::{KEY_LEN_MAX, VALUE_LEN_MAX};
+use crate::record::{KEY_LEN_MAX, RecordKind, VALUE_LEN_MAX};
 use crate::superblock::SHARD_COUNT_MAX;
 
 /// Longest table name, in bytes.
@@ -51,7 +51,7 @@ pub enum Placement {
     Pinned(u8),
 }
 
-/// Schema of a table. Recorded at creation, never changed.
+/// Schema of a table. Recorded at creation; only its name can change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableSchema {
     /// The table's name, unique within the store.
@@ -265,6 +265,17 @@ fn text(item: &mut Reader<'_>, what: &'static str) -> Result<String, Reason> {
     Ok(text.to_owned())
 }
 
+/// Decodes the id and the new name of a renamed table.
+fn new_name(reader: &mut Reader<'_>) -> Result<(u32, String), Reason> {
+    let table = reader.u32()?;
+    let name = text(&mut Reader::new(reader.bytes()?), "table name")?;
+    if name.is_empty() || name.len() > TABLE_NAME_LEN_MAX {
+        let (found, max) = (name.len() as u64, TABLE_NAME_LEN_MAX as u64);
+        return Err(Reason::Range { what: "table name length", found, max });
+    }
+    Ok((table, name))
+}
+
 /// Decodes a flag item, which is stored only if it is true.
 fn mark(item: &mut Reader<'_>, what: &'static str) -> Result<bool, Reason> {
     match item.u8()? {
@@ -282,6 +293,20 @@ pub enum DdlAction {
     Drop,
     /// Empties the table.
     Clear,
+    /// Gives the tables with these ids new names, all at once. The change's own table is among them.
+    Rename(Vec<(u32, String)>),
+}
+
+impl DdlAction {
+    /// The kind of the record that carries this action.
+    #[must_use]
+    pub const fn record_kind(&self) -> RecordKind {
+        match self {
+            Self::Create(_) => RecordKind::CreateTable,
+            Self::Drop | Self::Rename(_) => RecordKind::DropTable,
+            Self::Clear => RecordKind::ClearTable,
+        }
+    }
 }
 
 /// One change of the catalogue. Every shard logs the same bytes.
@@ -305,6 +330,10 @@ impl Ddl {
             DdlAction::Create(schema) => out.u8(1).bytes(&schema.encode()),
             DdlAction::Drop => out.u8(2),
             DdlAction::Clear => out.u8(3),
+            DdlAction::Rename(names) => {
+                let out = out.u8(4).u32(names.len() as u32);
+                names.iter().fold(out, |out, (table, name)| out.u32(*table).bytes(name.as_bytes()))
+            }
         };
         out.finish()
     }
@@ -321,6 +350,11 @@ impl Ddl {
             1 => DdlAction::Create(TableSchema::decode(reader.bytes()?)?),
             2 => DdlAction::Drop,
             3 => DdlAction::Clear,
+            4 => {
+                let count = reader.count("new names", 9)?;
+                let names = (0..count).map(|_| new_name(&mut reader));
+                DdlAction::Rename(names.collect::<Result<_, _>>()?)
+            }
             kind => return Err(Reason::Unknown { what: "DDL action", found: u64::from(kind) }),
         };
         reader.finish()?;

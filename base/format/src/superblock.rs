@@ -11,8 +11,11 @@ use zerocopy::{FromBytes, IntoBytes};
 /// Magic number of a store.
 pub const STORE_MAGIC: u32 = u32::from_le_bytes(*b"SCAS");
 /// Required features that this build knows.
-pub const FEATURES_REQUIRED: u64 =
-    FEATURE_TORN_PAGE_PROTECTION | FEATURE_COPY | FEATURES_NEW | FEATURE_REDIS_TYPES;
+pub const FEATURES_REQUIRED: u64 = FEATURE_TORN_PAGE_PROTECTION
+    | FEATURE_COPY
+    | FEATURES_NEW
+    | FEATURE_REDIS_TYPES
+    | FEATURE_GUARDS;
 /// Required features that are set when a store is created, or when an older store is opened for
 /// writing.
 pub const FEATURES_NEW: u64 = FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES | FEATURE_SORTED_FILES;
@@ -31,6 +34,8 @@ pub const FEATURE_REDIS_TYPES: u64 = 32;
 /// Name of an empty, hidden cask table. A store sets [`FEATURE_REDIS_TYPES`] before it logs the
 /// creation of this table, so the feature reaches every copy that the table reaches.
 pub const REDIS_TYPES_TABLE: &str = "\0redis-types";
+/// Tables may have [write guards](crate::guards), and may have been renamed.
+pub const FEATURE_GUARDS: u64 = 64;
 /// Optional feature: the store was restored from a backup or a copy, and has begun no epoch since.
 pub const OPTIONAL_RESTORED: u64 = 1;
 /// Maximum number of shards in a store.

@@ -84,6 +84,13 @@ impl Catalogue {
                 }
                 tables.clear(ddl.table, sequence);
             }
+            DdlAction::Rename(names) => {
+                for (table, name) in names {
+                    if let Some(entry) = self.tables.get_mut(table) {
+                        entry.schema.name.clone_from(name);
+                    }
+                }
+            }
         }
         // A new follower may learn of a table only through its drop. The follower must still never reuse the id.
         self.table_last = self.table_last.max(ddl.table);

@@ -17,11 +17,9 @@ impl Shard {
     /// Fails like a write if the log has no room.
     pub fn log_ddl(&self, ddl: &Ddl, new: &mut NewTable) -> Result<u64> {
         let value = ddl.encode();
-        let (kind, urgency) = match ddl.action {
-            DdlAction::Create(_) => (RecordKind::CreateTable, Urgency::Normal),
-            DdlAction::Drop => (RecordKind::DropTable, Urgency::Reserve),
-            DdlAction::Clear => (RecordKind::ClearTable, Urgency::Reserve),
-        };
+        let kind = ddl.action.record_kind();
+        let urgency =
+            if kind == RecordKind::CreateTable { Urgency::Normal } else { Urgency::Reserve };
         loop {
             let (blocked, made) = {
                 let upkeep = self.upkeep.lock();

@@ -3,6 +3,7 @@
 use slotcask_cask::CaskError;
 use slotcask_fixed::FixedError;
 use slotcask_format::LeaseId;
+use slotcask_format::guards::GuardKind;
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};
 use slotcask_log::LogError;
@@ -68,7 +69,7 @@ pub enum Error {
         /// Name of the table.
         table: String,
     },
-    /// A range delete would remove more keys on one shard than fit in a log record.
+    /// The keys of a range delete are so long that no log record has room for the ends of a part.
     #[error(
         "the range holds more than {max} keys of table {table:?} on shard {shard}, the most that are deleted at once; delete it in parts, or clear the table"
     )]
@@ -180,8 +181,8 @@ pub enum Error {
         /// Name of the table.
         table: String,
     },
-    /// The table was dropped while this handle was held.
-    #[error("table {table:?} was dropped; open or create the table again")]
+    /// The table was dropped, renamed or replaced while this handle was held.
+    #[error("table {table:?} was dropped or renamed; open or create the table again")]
     TableDropped {
         /// Name of the table.
         table: String,
@@ -449,6 +450,89 @@ pub enum Error {
         /// The original failure.
         cause: String,
     },
+    /// Two rows would have the same key in a unique index.
+    #[error(
+        "the unique index {index:?} of map {table:?} has the key {key} for row {owner}, so row {row} cannot have it; change or remove one of the rows"
+    )]
+    Duplicate {
+        /// Name of the map.
+        table: Box<str>,
+        /// Name of the index.
+        index: Box<str>,
+        /// The key in the index, as `Debug` prints it.
+        key: Box<str>,
+        /// Key of the row that has the entry.
+        owner: Box<str>,
+        /// Key of the other row.
+        row: Box<str>,
+    },
+    /// The map has an index that this handle does not maintain.
+    #[error(
+        "table {table:?} has {}, which this write would not maintain; write through `indexed_map` with all indexes of the map, or remove them (`drop_index`, or drop the table \"slotcask.indexes/\" followed by its name)",
+        index.as_ref().map_or_else(|| "indexes".to_owned(), |(name, version)| format!("the index {name:?} in version {version}"))
+    )]
+    IndexNotDeclared {
+        /// Name of the table.
+        table: String,
+        /// Name and version of the index, if the handle has declared others.
+        index: Option<(String, u32)>,
+    },
+    /// The index does not cover all rows yet.
+    #[error(
+        "the index {index:?} of map {table:?} is not built yet; call `build_indexes`, which also resumes a build"
+    )]
+    IndexBuilding {
+        /// Name of the map.
+        table: String,
+        /// Name of the index.
+        index: String,
+    },
+    /// The stored index differs from its declaration.
+    #[error(
+        "the index {index:?} of map {table:?} differs from its declaration: {reason}; raise its version, and call `build_indexes`"
+    )]
+    IndexChanged {
+        /// Name of the map.
+        table: String,
+        /// Name of the index.
+        index: String,
+        /// The first difference.
+        reason: String,
+    },
+    /// A migration has frozen the table.
+    #[error(
+        "table {table:?} takes no writes, because a migration copies its rows or has copied them; write to the new map, or cancel the migration (drop the table \"slotcask.migrated/\" followed by its name)"
+    )]
+    Migrated {
+        /// Name of the table.
+        table: String,
+    },
+    /// The worker no longer has the job.
+    #[error(
+        "job {id} of queue {queue:?} is no longer in attempt {attempt}: its lease has ended and it was taken again, or it was finished; drop the job, and use a longer lease or `extend`"
+    )]
+    JobLost {
+        /// Name of the queue.
+        queue: String,
+        /// Id of the job.
+        id: String,
+        /// The attempt that the worker had.
+        attempt: u32,
+    },
+    /// A watch of a typed map has ended.
+    #[error("the watch has ended: {reason}")]
+    WatchEnded {
+        /// The reason and the remedy.
+        reason: String,
+    },
+    /// An error of a cluster that no other variant describes.
+    #[error("{reason}")]
+    Cluster {
+        /// The text of the cluster's error.
+        reason: String,
+        /// The write may have been applied, or may still be.
+        may_be_applied: bool,
+    },
     /// An operation on the disk failed.
     #[error(transparent)]
     Io(#[from] IoError),
@@ -527,6 +611,16 @@ impl Error {
             },
             CaskError::Memory(error) => error.into(),
             other => Self::Limit { reason: other.to_string() },
+        }
+    }
+
+    /// The error for a write to a table with this kind of guard.
+    #[doc(hidden)]
+    pub fn guarded(kind: GuardKind, table: &str) -> Self {
+        let table = table.to_owned();
+        match kind {
+            GuardKind::Indexes => Self::IndexNotDeclared { table, index: None },
+            GuardKind::Migrated => Self::Migrated { table },
         }
     }
 

@@ -396,11 +396,7 @@ impl Image {
 }
 
 fn push_ddl(seed: Seed, ddl: &Ddl, (sequence, epoch): (u64, u32), out: &mut Vec<u8>) {
-    let kind = match ddl.action {
-        DdlAction::Create(_) => RecordKind::CreateTable,
-        DdlAction::Drop => RecordKind::DropTable,
-        DdlAction::Clear => RecordKind::ClearTable,
-    };
+    let kind = ddl.action.record_kind();
     let value = ddl.encode();
     let record = Record {
         sequence,

@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod bar;
 mod batch_mark;
 mod catalogue;
 mod change;
@@ -59,9 +60,10 @@ mod witness;
 mod worker;
 
 pub use apply::{
-    Absent, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, Row, ShardGuard, Step,
-    TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
+    Absent, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, RangeRemoval, Row,
+    ShardGuard, Step, TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
 };
+pub use bar::{Bar, is_unguarded, unguarded};
 pub use catalogue::{Catalogue, CatalogueEntry, is_on_shard};
 pub use clock_mark::{ClockMark, ClockMarks};
 pub use context::{Budgets, ShardContext, index_hash, small_bytes};

@@ -9,7 +9,7 @@ use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotLayout;
 use slotcask_ordered::Order;
 use std::ops::Deref;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
 
 /// Properties and current size of a table.
@@ -54,9 +54,11 @@ pub struct TableHead {
     pub id: u32,
     /// The schema of the table.
     pub schema: TableSchema,
-    /// The table was dropped, or cleared on some shards only. Its handles can no longer be used.
+    /// The table was dropped, renamed, or cleared on some shards only. Its handles can no longer be used.
     pub dropped: AtomicBool,
-    /// The error that interrupted a clear.
+    /// See [`TableHead::bar`].
+    pub(crate) bar: AtomicU32,
+    /// The error that interrupted a clear or a rename.
     pub interrupted: OnceLock<String>,
     /// The guessed length of the next scan.
     pub scan_length: ScanLength,
@@ -68,6 +70,7 @@ impl TableHead {
             id,
             schema,
             dropped: AtomicBool::new(false),
+            bar: AtomicU32::new(0),
             interrupted: OnceLock::new(),
             scan_length: ScanLength::default(),
         }

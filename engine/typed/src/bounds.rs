@@ -56,6 +56,12 @@ impl<K, Q: AsKey<K>> KeyRange<K> for (Bound<Q>, Bound<Q>) {
 pub trait KeyPrefix<K> {
     /// Appends the encoded prefix that all matching keys share.
     fn write_prefix(&self, out: &mut Vec<u8>);
+
+    /// As `write_prefix`, for keys that are followed by other fields.
+    #[doc(hidden)]
+    fn write_inner_prefix(&self, out: &mut Vec<u8>) {
+        self.write_prefix(out);
+    }
 }
 
 macro_rules! text_prefix {
@@ -63,6 +69,12 @@ macro_rules! text_prefix {
         impl KeyPrefix<$key> for $from {
             fn write_prefix(&self, out: &mut Vec<u8>) {
                 AsKey::<$key>::write(self, out, Place::Last);
+            }
+
+            fn write_inner_prefix(&self, out: &mut Vec<u8>) {
+                AsKey::<$key>::write(self, out, Place::Inner);
+                // Without the two bytes that end the text.
+                out.truncate(out.len() - 2);
             }
         }
     )*};
@@ -75,12 +87,22 @@ impl<const N: usize> KeyPrefix<Vec<u8>> for [u8; N] {
     fn write_prefix(&self, out: &mut Vec<u8>) {
         AsKey::<Vec<u8>>::write(self, out, Place::Last);
     }
+
+    fn write_inner_prefix(&self, out: &mut Vec<u8>) {
+        self[..].write_inner_prefix(out);
+    }
 }
 
 /// The range of all keys with a prefix.
 pub(crate) fn prefix_span<K>(prefix: &(impl KeyPrefix<K> + ?Sized)) -> Span {
     let mut from = Vec::new();
     prefix.write_prefix(&mut from);
+    span_of_prefix(from)
+}
+
+/// The range of all encoded keys that begin with these bytes.
+#[must_use]
+pub fn span_of_prefix(from: Vec<u8>) -> Span {
     // The successor of the prefix: increment its last byte that is below 255 and cut off the rest.
     let mut to = from.clone();
     while to.pop_if(|byte| *byte == u8::MAX).is_some() {}

@@ -8,6 +8,9 @@ use std::time::Duration;
 /// Function that computes the new bytes of a value. An error leaves the value unchanged.
 pub type Update<'a, E> = &'a mut dyn FnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>, E>;
 
+/// Function that decides by its key and value whether a row stays. An error leaves the row, and ends the call.
+pub type Keep<'a, E> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, E>;
+
 /// A table of bytes that a [`Map`](crate::Map) can read. Its rows are the encoded keys and values of the map, sorted by
 /// key.
 #[expect(clippy::len_without_is_empty, reason = "a count may fail")]
@@ -58,6 +61,17 @@ pub trait ReadRows {
     /// As `get_with`.
     fn scan_all(&self, descending: bool) -> Result<Self::Scan, Self::Error> {
         self.scan((Bound::Unbounded, Bound::Unbounded), descending)
+    }
+
+    /// As `scan`, or as `scan_all` without a span. The values of the rows may be left empty.
+    ///
+    /// # Errors
+    /// As `get_with`.
+    fn scan_keys(&self, span: Option<Span>, descending: bool) -> Result<Self::Scan, Self::Error> {
+        match span {
+            Some(span) => self.scan(span, descending),
+            None => self.scan_all(descending),
+        }
     }
 }
 
@@ -197,4 +211,19 @@ pub trait Rows: ReadRows<Count = u64> {
         key: &[u8],
         ttl: Option<Duration>,
     ) -> Result<Option<Self::Expiry>, Self::Error>;
+}
+
+/// A table of bytes that can remove any number of rows.
+pub trait BulkRows: Rows {
+    /// Removes all rows.
+    ///
+    /// # Errors
+    /// Errors of the underlying table.
+    fn clear(&self) -> Result<(), Self::Error>;
+
+    /// Removes the rows for which `keep` returns false; returns their number.
+    ///
+    /// # Errors
+    /// Errors of the underlying table and of `keep`.
+    fn retain(&self, keep: Keep<'_, Self::Error>) -> Result<u64, Self::Error>;
 }

@@ -8,7 +8,10 @@
 
 mod bounds;
 mod byte_table;
+mod changes;
+mod futures;
 mod key;
+mod layers;
 mod map;
 mod names;
 mod numbers;
@@ -23,13 +26,18 @@ mod transaction;
 mod tuple;
 mod value;
 
-pub use bounds::{KeyPrefix, KeyRange, Span};
-pub use byte_table::{ReadRows, Rows, RowsAt, Update};
+pub use bounds::{KeyPrefix, KeyRange, Span, span_of_prefix};
+pub use byte_table::{BulkRows, Keep, ReadRows, Rows, RowsAt, Update};
+pub use changes::{
+    Changes, MapChange, MapWatch, Removed, RowChange, RowWatcher, WatchRows, Watched,
+};
+pub use futures::{AsyncRows, Work, offload};
 pub use key::{AsKey, Key, Malformed, Place};
+pub use layers::{Timed, TransactIndex, TransactJob, TransactQueue};
 pub use map::Map;
 pub use overlay::Overlay;
 pub use own::OwnKey;
-pub use pairs::Pairs;
+pub use pairs::{Keys, Pairs};
 pub use plain::Plain;
 #[cfg(feature = "serde")]
 pub use serde::Serde;

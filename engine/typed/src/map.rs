@@ -1,9 +1,9 @@
 //! The typed map.
 
 use crate::bounds::{KeyPrefix, KeyRange, prefix_span};
-use crate::byte_table::{ReadRows, Rows, RowsAt};
+use crate::byte_table::{BulkRows, ReadRows, Rows, RowsAt};
 use crate::key::{AsKey, Key, Malformed};
-use crate::pairs::Pairs;
+use crate::pairs::{Keys, Pairs};
 use crate::value::{AsValue, Value};
 use std::fmt;
 use std::marker::PhantomData;
@@ -66,7 +66,7 @@ where
         self.table.len()
     }
 
-    fn typed<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
+    pub(crate) fn typed<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
         value.map_err(|error| self.table.malformed(error))
     }
 
@@ -95,7 +95,14 @@ where
         Pairs::new(self.table.clone(), None)
     }
 
-    /// Iterates in key order over the pairs with keys in `range`: `10..20`, `"a"..="b"`, `..`.
+    /// Iterates over all keys in order, as they were when the loop began. No value is decoded. For the keys of a range,
+    /// use [`Pairs::keys`].
+    pub fn keys(&self) -> Keys<K, R> {
+        self.iter().keys()
+    }
+
+    /// Iterates in key order over the pairs with keys in `range`: `10..20`, `"a"..="b"`, `..`. In a store, the iterator
+    /// may see writes that were made after it began; for one moment, use `map.at(&snapshot).range(..)`.
     pub fn range(&self, range: impl KeyRange<K>) -> Pairs<K, V, R> {
         Pairs::new(self.table.clone(), Some(range.span()))
     }
@@ -123,7 +130,7 @@ where
     R: Rows<Error = Error, Options = WriteOptions, Batch = Batch, Expiry = Expiry, Ticket = Ticket>
         + Clone,
 {
-    fn storable<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
+    pub(crate) fn storable<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
         value.map_err(|error| self.table.unstorable(error))
     }
 
@@ -311,9 +318,57 @@ where
         self.table.pop(last, |key, value| self.typed(pair(key, value)))
     }
 
-    /// Removes all keys in `range` and returns their number. The removal is atomic per shard.
+    /// Removes all keys in `range`, however many, and returns their number. The removal is atomic per shard as long as it
+    /// fits one record of the log. Beyond that, and in a map with indexes, the keys go in parts, from the lowest on: after
+    /// an error or a crash, repeat the call.
     pub fn delete_range(&self, range: impl KeyRange<K>) -> Result<u64, Error> {
         self.table.delete_range(range.span())
+    }
+
+    /// As [`Map::delete_range`], for the keys that [`Map::prefix`] finds.
+    pub fn delete_prefix<P: KeyPrefix<K> + ?Sized>(&self, prefix: &P) -> Result<u64, Error> {
+        self.table.delete_range(prefix_span(prefix))
+    }
+
+    /// Replaces the value of `key` with `new` if it equals `expected`. `None` means an absent key. If it differs, the inner
+    /// error has the current value. The value keeps its expiry time.
+    pub fn compare_and_swap<Q: AsKey<K> + ?Sized>(
+        &self,
+        key: &Q,
+        expected: Option<&V::Item>,
+        new: Option<&V::Item>,
+    ) -> Result<Result<(), Option<V::Item>>, Error>
+    where
+        V::Item: PartialEq,
+    {
+        let new = self.storable(new.map(AsValue::to_value).transpose())?;
+        let mut swapped = Ok(());
+        let mut swap = |old: Option<&[u8]>| {
+            let found = self.typed(old.map(V::of_value).transpose())?;
+            swapped = if found.as_ref() == expected { Ok(()) } else { Err(found) };
+            Ok(if swapped.is_ok() { new.clone() } else { old.map(<[u8]>::to_vec) })
+        };
+        key.lend(|key| self.table.update(key, None, &mut swap))?;
+        Ok(swapped)
+    }
+
+    /// Removes all pairs. This is atomic, except in a map with indexes. Open snapshots can no longer read the map.
+    pub fn clear(&self) -> Result<(), Error>
+    where
+        R: BulkRows,
+    {
+        self.table.clear()
+    }
+
+    /// Removes the pairs for which `keep` returns false, and returns their number. Pairs go in groups, so a crash may leave
+    /// some of them. If another writer changes a pair meanwhile, `keep` sees the new value: it may get a pair twice.
+    pub fn retain(&self, mut keep: impl FnMut(&K, &V::Item) -> bool) -> Result<u64, Error>
+    where
+        R: BulkRows,
+    {
+        self.table.retain(&mut |key, value| {
+            Ok(keep(&self.typed(K::of_bytes(key))?, &self.typed(V::of_value(value))?))
+        })
     }
 
     /// Adds a put to a batch.

@@ -103,6 +103,21 @@ pub trait BackendTable<G: TransactionBackend> {
         value: Option<&[u8]>,
         options: Option<&G::Options>,
     ) -> Result<(), G::Error>;
+
+    /// As [`BackendTable::stage`], for a table that may have to read first. It adds the tokens of its reads to `reads`.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    #[inline(always)]
+    fn stage_reading(
+        &self,
+        (backend, _reads): (&mut G, &mut Vec<G::Read>),
+        key: &[u8],
+        value: Option<&[u8]>,
+        options: Option<&G::Options>,
+    ) -> Result<(), G::Error> {
+        self.stage(backend, key, value, options)
+    }
 }
 
 /// A table usable in transactions: a typed map, or a table of bytes.
@@ -229,9 +244,10 @@ where
         Q: AsKey<T::Key> + ?Sized,
         W: AsValue<T::Value> + ?Sized,
     {
-        let (table, backend) = (table.rows(), &mut self.state.borrow_mut().backend);
-        let done = value
-            .lend_value(|value| key.lend(|key| table.stage(backend, key, Some(value), options)));
+        let (table, State { backend, reads }) = (table.rows(), &mut *self.state.borrow_mut());
+        let done = value.lend_value(|value| {
+            key.lend(|key| table.stage_reading((backend, reads), key, Some(value), options))
+        });
         typed::<G, _>(table, done)?
     }
 
@@ -241,8 +257,8 @@ where
         T: TransactTable<G>,
         Q: AsKey<T::Key> + ?Sized,
     {
-        let backend = &mut self.state.borrow_mut().backend;
-        key.lend(|key| table.rows().stage(backend, key, None, None))
+        let State { backend, reads } = &mut *self.state.borrow_mut();
+        key.lend(|key| table.rows().stage_reading((backend, reads), key, None, None))
     }
 
     /// Returns the expiry time of `key`, taking the transaction's own writes into account; `None` if the key is absent.
@@ -332,15 +348,70 @@ where
         table.rows().writes(&self.state.borrow().backend)
     }
 
+    /// Discards all writes so far. The transaction continues.
+    pub fn rollback(&self) {
+        self.state.borrow_mut().backend.rollback();
+    }
+}
+
+#[doc(hidden)]
+impl<G: TransactionBackend> Transaction<G> {
     /// Calls `f` with the backend.
-    #[doc(hidden)]
     pub fn with_backend<T>(&self, f: impl FnOnce(&mut G) -> T) -> T {
         f(&mut self.state.borrow_mut().backend)
     }
 
-    /// Discards all writes so far. The transaction continues.
-    pub fn rollback(&self) {
-        self.state.borrow_mut().backend.rollback();
+    /// Calls `f` with the backend and the tokens of the reads, to which it adds its own. Then validates all reads.
+    ///
+    /// # Errors
+    /// A conflict, or else the error of `f`.
+    pub fn with_reads<T>(
+        &self,
+        f: impl FnOnce(&mut G, &mut Vec<G::Read>) -> Result<T, G::Error>,
+    ) -> Result<T, G::Error> {
+        let state = &mut *self.state.borrow_mut();
+        let result = f(&mut state.backend, &mut state.reads);
+        state.compare().and(result)
+    }
+
+    /// As [`Transaction::get`], for bytes. The read is validated by a later read, or by the commit.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn get_row(
+        &self,
+        table: &impl BackendTable<G>,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>, G::Error> {
+        self.state.borrow_mut().read(table, key)
+    }
+
+    /// As [`Transaction::range`], for bytes.
+    ///
+    /// # Errors
+    /// As [`Transaction::range`].
+    pub fn get_rows(
+        &self,
+        table: &impl BackendTable<G>,
+        span: &Span,
+        limit: usize,
+    ) -> Result<Vec<Row>, G::Error> {
+        self.state.borrow_mut().range(table, span, limit, false)
+    }
+
+    /// As [`Transaction::put`] for bytes, or as [`Transaction::delete`] if there is no value.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn set_row(
+        &self,
+        table: &impl BackendTable<G>,
+        key: &[u8],
+        value: Option<&[u8]>,
+        options: Option<&G::Options>,
+    ) -> Result<(), G::Error> {
+        let State { backend, reads } = &mut *self.state.borrow_mut();
+        table.stage_reading((backend, reads), key, value, options)
     }
 }
 

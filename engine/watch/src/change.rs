@@ -71,7 +71,7 @@ impl<'a> Change<'a> {
                 table = ddl.table;
                 match ddl.action {
                     DdlAction::Create(_) => What::Nothing,
-                    DdlAction::Drop => What::Drop,
+                    DdlAction::Drop | DdlAction::Rename(_) => What::Drop,
                     DdlAction::Clear => What::Clear,
                 }
             }

@@ -4,11 +4,11 @@
 use crate::cluster::change::{CHANGE_TIME, in_time, moved, refused};
 use crate::cluster::health::NO_ROOM;
 use crate::cluster::member::Member;
+use crate::cluster::releases::Feature;
 use crate::cluster::wire::message::Hello;
 use crate::consensus::NodeState;
 use crate::error::Result;
 use slotcask_format::mutants;
-use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,12 +109,14 @@ impl Member {
         let wanted = self.node.state().applied.map(|last| last.index);
         let has_all = |state: &NodeState| state.matched.get(&id).copied() >= wanted;
         let (began, mut well_at) = (Instant::now(), Instant::now());
-        let has_types = self.node.handler().machine().store().open_cask(REDIS_TYPES_TABLE).is_ok();
-        let knows_types = || self.heard.lock().get(&id).and_then(|heard| heard.has_redis_types);
+        let has =
+            |it: &Feature| self.node.handler().machine().store().open_cask(it.table()).is_ok();
+        let needed = Feature::ALL.into_iter().rfind(has);
+        let knows = |feature| self.heard.lock().get(&id).and_then(|heard| heard.knows(feature));
         while id != self.node.id() {
             // An earlier release receives all entries, and stops only when it applies the feature.
             let is_ready = self.node.wait_until(LOOK_EVERY, has_all).await.is_ok();
-            if is_ready && (!has_types || knows_types() == Some(true)) {
+            if is_ready && needed.is_none_or(|feature| knows(feature) == Some(true)) {
                 break;
             } else if is_ready {
                 tokio::time::sleep(LOOK_EVERY).await;
@@ -127,9 +129,10 @@ impl Member {
                 return Err(removed(address));
             }
             let heard = self.heard.lock().get(&id).cloned().unwrap_or_default();
+            let is_older = needed.and_then(|feature| heard.knows(feature)) == Some(false);
             let why = match heard.trouble.or_else(|| heard.labels.get(NO_ROOM).cloned()) {
-                _ if has_types && heard.has_redis_types == Some(false) => {
-                    "it runs an earlier release, which lacks the types in use".to_owned()
+                _ if is_older => {
+                    "it runs an earlier release, which lacks the types in use, or indexes and renames".to_owned()
                 }
                 _ if !heard.is_reachable => "it does not answer; its log says why".to_owned(),
                 Some(trouble) => trouble,

@@ -11,6 +11,7 @@ use crate::cluster::leader::evaluator::Evaluator;
 use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::peers::{ANSWER_TIME, Peers};
 use crate::cluster::probes::Heard;
+use crate::cluster::releases::Feature;
 use crate::cluster::router::Router;
 use crate::cluster::wire::channel::Channel;
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message, Outcome};
@@ -20,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::log::RaftLog;
 use crate::store::TableMachine;
 use parking_lot::Mutex;
+use slotcask::backing::Pool;
 use slotcask_io::Env;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -89,8 +91,10 @@ pub(crate) struct Member {
     pub election: Mutex<Election>,
     /// The latest probe result of each other member, by id.
     pub heard: Mutex<BTreeMap<u64, Heard>>,
-    /// Content of the file of `releases`, once it was read. Locked before `heard`.
-    pub upgraded: Mutex<Option<Vec<u64>>>,
+    /// Content of the files of `releases`, once they were read. Locked before `heard`.
+    pub upgraded: Mutex<BTreeMap<Feature, Vec<u64>>>,
+    /// The threads for the futures of maps, transactions and queues.
+    pub pool: Pool,
     /// Current faults, by the address that they concern.
     pub warnings: Mutex<BTreeMap<String, String>>,
     /// Messages for other members, by address.

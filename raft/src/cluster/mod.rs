@@ -61,7 +61,11 @@ pub(crate) mod wire;
 
 pub use change::Change;
 pub use comparison::Comparison;
-pub use embedded::{ClusterTable, Held, Leases, Lock, Map, Transaction};
+pub use embedded::{
+    Batch, ClusterTable, ClusterView, ClusterWatcher, Held, IndexedMap, Job, Leases, Lock, Map,
+    MapView, Queue, Snapshot, Transaction,
+};
+
 pub use leader::application::{Application, Evaluated, Extension, Route};
 pub use leader::evaluator::Evaluator;
 pub use options::ClusterOptions;
@@ -70,7 +74,7 @@ pub use status::{ClusterStatus, MemberStatus};
 pub use stores::{is_store_of_member, leave, reset, reset_with};
 
 use crate::cluster::embedded::link::Link;
-use crate::cluster::leader::job::Job;
+use crate::cluster::leader::job;
 use crate::cluster::router::Trip;
 use crate::cluster::start::Threads;
 use crate::error::{Error, Result, failed};
@@ -97,11 +101,19 @@ const TASKS_END_WITHIN: Duration = Duration::from_secs(1);
 /// ends the work: a request that has not reached the leader is not sent any more.
 pub type Running<T = Bytes> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
-/// One member of a cluster. It takes part until it is stopped or dropped. The [module](self) has an example.
+/// One member of a cluster. It is cheap to clone, and takes part until it is stopped or its last clone is dropped. The
+/// [module](self) has an example.
+#[derive(Clone)]
 pub struct Cluster {
     link: Link,
     /// Time without a sign of life after which the leader counts as lost.
     silence_max: Duration,
+    life: Arc<Life>,
+}
+
+/// Stops the member when it is dropped.
+struct Life {
+    link: Link,
     /// `None` once the member has stopped.
     threads: Mutex<Option<Threads>>,
 }
@@ -161,7 +173,8 @@ impl Cluster {
         let dir = dir.as_ref();
         let (link, threads) = outside_runtimes(|| start::start(dir, options, application))?;
         let silence_max = SILENCE_MAX.max(options.node.election * 4);
-        Ok(Self { link, silence_max, threads: Mutex::new(Some(threads)) })
+        let life = Arc::new(Life { link: link.clone(), threads: Mutex::new(Some(threads)) });
+        Ok(Self { link, silence_max, life })
     }
 
     /// Sends a request to the leader, and returns the answer of the leader's [`Application`]. The request is then
@@ -173,7 +186,7 @@ impl Cluster {
     /// still be.
     pub fn run(&self, request: impl Into<Bytes>) -> Running {
         let (router, job) =
-            (Arc::clone(&self.link.member.router), Job::Application(request.into()));
+            (Arc::clone(&self.link.member.router), job::Job::Application(request.into()));
         self.spawn("run a request", async move { Ok(router.run(Trip::Once, job).await?.0) })
     }
 
@@ -184,7 +197,7 @@ impl Cluster {
     /// As [`Cluster::run`].
     pub fn run_read(&self, request: impl Into<Bytes>) -> Running {
         let (router, job) =
-            (Arc::clone(&self.link.member.router), Job::Application(request.into()));
+            (Arc::clone(&self.link.member.router), job::Job::Application(request.into()));
         self.spawn("run a request", async move { Ok(router.run(Trip::Alone, job).await?.0) })
     }
 
@@ -195,7 +208,7 @@ impl Cluster {
     /// As [`Cluster::run`].
     pub fn run_quick(&self, request: impl Into<Bytes>) -> Running {
         let (router, job) =
-            (Arc::clone(&self.link.member.router), Job::Application(request.into()));
+            (Arc::clone(&self.link.member.router), job::Job::Application(request.into()));
         self.spawn("run a request", async move { Ok(router.run(Trip::Quick, job).await?.0) })
     }
 
@@ -263,7 +276,8 @@ impl Cluster {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Running<T> {
         let work = self.link.member.node.guarded(work);
-        let task = self.threads.lock().as_ref().map(|threads| Task(threads.runtime.spawn(work)));
+        let task =
+            self.life.threads.lock().as_ref().map(|threads| Task(threads.runtime.spawn(work)));
         Box::pin(async move {
             match task {
                 Some(mut task) => (&mut task.0).await.map_err(|error| failed(action, error))?,
@@ -338,6 +352,20 @@ impl Cluster {
     /// # Errors
     /// If the store or the log cannot be closed.
     pub fn stop(&self) -> Result<()> {
+        self.life.stop()
+    }
+
+    /// As [`Cluster::stop`], under the name that a store has for it.
+    ///
+    /// # Errors
+    /// As [`Cluster::stop`].
+    pub fn close(&self) -> Result<()> {
+        self.stop()
+    }
+}
+
+impl Life {
+    fn stop(&self) -> Result<()> {
         let Some(threads) = self.threads.lock().take() else { return Ok(()) };
         outside_runtimes(|| self.end(threads))
     }
@@ -370,7 +398,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for Life {
     fn drop(&mut self) {
         if let Err(error) = self.stop() {
             tracing::error!(%error, "a member could not be stopped cleanly; the next start recovers it");

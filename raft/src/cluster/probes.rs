@@ -3,7 +3,7 @@
 
 use crate::cluster::member::Member;
 use crate::cluster::options::SHARED;
-use crate::cluster::releases::REDIS_TYPES;
+use crate::cluster::releases::Feature;
 use crate::cluster::wire::message::{Answer, ClusterId, Message, Probed};
 use crate::error::Error;
 use slotcask_format::mutants;
@@ -51,8 +51,8 @@ pub(crate) struct Heard {
     pub is_reachable: bool,
     /// True if the member's free disk space is below the reserve.
     pub is_disk_low: bool,
-    /// Whether the member knows the feature `redis_types`; `None` before its first answer.
-    pub has_redis_types: Option<bool>,
+    /// The required features that the member knows; `None` before its first answer.
+    features: Option<Vec<Feature>>,
     /// Reason why the member takes no part.
     pub trouble: Option<String>,
     /// Id of another member that has answered the last probe in its place.
@@ -64,6 +64,13 @@ pub(crate) struct Heard {
     verdicts: u32,
     /// Number of consecutive answers that took longer than the heartbeat timeout.
     late_answers: u32,
+}
+
+impl Heard {
+    /// Returns whether the member knows a feature; `None` before its first answer.
+    pub(crate) fn knows(&self, feature: Feature) -> Option<bool> {
+        self.features.as_ref().map(|features| features.contains(&feature))
+    }
 }
 
 impl Member {
@@ -202,7 +209,12 @@ impl Member {
         *heard = Heard {
             is_reachable: true,
             is_disk_low: probed.labels.remove(DISK_LOW).is_some(),
-            has_redis_types: Some(probed.labels.remove(REDIS_TYPES).is_some()),
+            features: Some(
+                Feature::ALL
+                    .into_iter()
+                    .filter(|it| probed.labels.remove(it.label()).is_some())
+                    .collect(),
+            ),
             trouble: probed.labels.remove(TROUBLE),
             occupant: None,
             failure: None,
@@ -253,7 +265,7 @@ impl Member {
     pub(crate) async fn probed(&self, from: u64) -> Probed {
         let is_stranger = self.node.knows_as_stranger(from).await;
         let (wall_ms, mut labels) = (self.env.clock.wall_ms(), self.labels.clone());
-        labels.insert(REDIS_TYPES.to_owned(), String::new());
+        labels.extend(Feature::ALL.map(|feature| (feature.label().to_owned(), String::new())));
         let trouble = self.trouble.borrow().as_ref().map(ToString::to_string);
         labels.extend(trouble.map(|trouble| (TROUBLE.to_owned(), trouble)));
         let failure = self.heard.lock().get(&from).and_then(|heard| heard.failure.clone());

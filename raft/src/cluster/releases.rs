@@ -1,41 +1,83 @@
-//! Tracks which members can apply [`WriteSet::require_redis_types`](crate::store::WriteSet::require_redis_types).
+//! Tracks which members can apply the entries that give a store a required feature.
 //!
-//! A member reports that in its answer to each probe. The ids of such members are kept in a file, so that a member
-//! which restarts while another one is down still knows the release of that one.
+//! A member reports its features in its answer to each probe. The ids of the members with a feature are kept in a file, so
+//! that a member which restarts while another one is down still knows the release of that one.
 
 use crate::cluster::Cluster;
+use crate::cluster::member::Member;
 use crate::consensus::field::Field;
+use crate::error::{Error, Result};
 use crate::machine::files;
 use slotcask_format::bytes::Reader;
+use slotcask_format::guards::GUARDS_TABLE;
+use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use std::time::Duration;
 
-/// Label in the answer to a probe.
-pub(crate) const REDIS_TYPES: &str = "raft-redis-types";
-/// Name of the file in a member's directory.
-const FILE: &str = "upgraded";
 /// Interval of checks while a member has not been probed yet.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Maximum wait for the first answers of members, before the first guard, drop or rename is refused.
+const PROBED_WITHIN: Duration = Duration::from_secs(5);
+
+/// A required feature of the stores, in the order of the releases that added them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Feature {
+    RedisTypes,
+    Guards,
+}
+
+impl Feature {
+    pub(crate) const ALL: [Self; 2] = [Self::RedisTypes, Self::Guards];
+
+    /// Its label in the answer to a probe.
+    pub(crate) const fn label(self) -> &'static str {
+        ["raft-redis-types", "raft-guards"][self as usize]
+    }
+
+    /// The table that stands for it.
+    pub(crate) const fn table(self) -> &'static str {
+        [REDIS_TYPES_TABLE, GUARDS_TABLE][self as usize]
+    }
+
+    /// Name of its file in a member's directory.
+    const fn file(self) -> &'static str {
+        ["upgraded", "upgraded-guards"][self as usize]
+    }
+}
 
 impl Cluster {
     /// Returns the addresses of the members that are not known to run a release with the feature `redis_types`. Blocks for
     /// up to `within` until all members have been probed. Call it regularly: each call saves what the probes have found.
     #[must_use]
     pub fn older_members(&self, within: Duration) -> Vec<String> {
-        let (member, until) = (&self.link.member, self.link.now().saturating_add(within));
+        self.link.member.lacking(Feature::RedisTypes, within)
+    }
+}
+
+impl Member {
+    /// Refuses `what` unless the store has the feature `guards`, or all members could apply it.
+    pub(crate) fn expect_guards(&self, what: &'static str) -> Result<()> {
+        if self.node.handler().machine().store().has_guards() {
+            return Ok(());
+        }
+        let members = self.lacking(Feature::Guards, PROBED_WITHIN);
+        if members.is_empty() { Ok(()) } else { Err(Error::NotUpgraded { what, members }) }
+    }
+
+    /// As [`Cluster::older_members`], for any feature.
+    pub(crate) fn lacking(&self, feature: Feature, within: Duration) -> Vec<String> {
+        let now = || self.env.clock.monotonic();
+        let until = now().saturating_add(within);
         loop {
-            let (mut members, mut saved) = (member.node.state().members, member.upgraded.lock());
-            members.remove(&member.node.id());
-            let saved = saved.get_or_insert_with(|| {
+            let (mut members, mut saved) = (self.node.state().members, self.upgraded.lock());
+            members.remove(&self.node.id());
+            let saved = saved.entry(feature).or_insert_with(|| {
                 // Without the file, the members must be heard again.
-                let bytes = files::read_small(&member.env, &member.dir, FILE).ok().flatten();
+                let bytes = files::read_small(&self.env, &self.dir, feature.file()).ok().flatten();
                 bytes.and_then(|it| Field::read(&mut Reader::new(&it)).ok()).unwrap_or_default()
             });
-            let heard = member.heard.lock();
+            let heard = self.heard.lock();
             let is_upgraded = |id: &u64| {
-                heard
-                    .get(id)
-                    .and_then(|it| it.has_redis_types)
-                    .unwrap_or_else(|| saved.contains(id))
+                heard.get(id).and_then(|it| it.knows(feature)).unwrap_or_else(|| saved.contains(id))
             };
             let upgraded: Vec<u64> = members.keys().copied().filter(is_upgraded).collect();
             let is_unknown =
@@ -44,11 +86,12 @@ impl Cluster {
             // The list of members is empty for a moment after a start. A failed write is repeated by the next call.
             if !members.is_empty()
                 && upgraded != *saved
-                && files::replace_small(&member.env, &member.dir, FILE, &upgraded.encode()).is_ok()
+                && files::replace_small(&self.env, &self.dir, feature.file(), &upgraded.encode())
+                    .is_ok()
             {
                 saved.clone_from(&upgraded);
             }
-            if !is_unknown || self.link.now() >= until {
+            if !is_unknown || now() >= until {
                 members.retain(|id, _| !upgraded.contains(id));
                 return members.into_values().collect();
             }

@@ -172,6 +172,7 @@ pub(crate) fn start(
         counting: Semaphore::new(COUNTS_MAX),
         heard: Mutex::default(),
         upgraded: Mutex::default(),
+        pool: Default::default(),
         warnings: Mutex::default(),
         outboxes: Mutex::default(),
         is_stopping: AtomicBool::new(false),

@@ -166,7 +166,7 @@ pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
     let term = source.retire(&env, &store, |_| Ok(()))?;
     driven::begin_epoch_above(&store, u32::try_from(term).unwrap_or(u32::MAX))?;
     store::forget_entries(&store)?;
-    lessor::leave(&store)?;
+    driven::writing(|| lessor::leave(&store))?;
     store.close().map_err(Error::machine)
 }
 
@@ -227,7 +227,7 @@ fn create(
     let copied = store::first_dir(&data);
     copy_whole(env, from, &copied)?;
     let store = open(env, &copied)?;
-    adoption::adopt(&store)?;
+    driven::writing(|| adoption::adopt(&store))?;
     let term = source.retire(env, &store, on_restore)?;
     let last = TableMachine::begin_anew(&store, members, term)?;
     store.close()?;

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use slotcask::driven::{self, RowWrite};
 use slotcask::watch::Previous;
 use slotcask::{CaskOptions, CaskTable, Options, Snapshot, Store, TableKind};
+use slotcask_format::guards::GUARDS_TABLE;
 use slotcask_io::Env;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -306,6 +307,17 @@ impl Tables {
         Ok(table)
     }
 
+    /// Renames a table, or drops it if the new name is empty. That becomes durable before the state row. After a crash the
+    /// entry is applied again, and finds the table gone.
+    fn rename(&self, from: &str, to: &str) -> Result<()> {
+        self.tables.lock().clear();
+        let store = &self.store;
+        match if to.is_empty() { store.drop_table(from) } else { store.rename_table(from, to) } {
+            Err(slotcask::Error::NoSuchTable { .. }) => Ok(()),
+            done => Ok(done?),
+        }
+    }
+
     /// Applies an entry, and stores its position in the same batch.
     fn apply(&self, entry: &Entry, keeps_previous: bool) -> Result<Effects> {
         let payload = Payload::decode(&entry.payload)?;
@@ -388,6 +400,11 @@ impl Tables {
                 Write::Clear => (None, None),
             };
             let (name, table) = current.as_ref().expect("the first write names a table");
+            if let (GUARDS_TABLE, Some(from), Some((to, _))) = (*name, key, value) {
+                previous.iter_mut().for_each(|previous| previous.push(Previous::Unavailable));
+                self.rename(&String::from_utf8_lossy(from), &String::from_utf8_lossy(to))?;
+                continue;
+            }
             if let Some(previous) = &mut previous {
                 let replace = |key| match staged.insert((*name, key), value) {
                     Some(before) => Ok(before.map(|(value, _)| value.to_vec())),

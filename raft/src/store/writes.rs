@@ -6,6 +6,8 @@
 use bytes::Bytes;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
+#[cfg(feature = "cluster")]
+use slotcask_format::guards::GUARDS_TABLE;
 use slotcask_format::superblock::REDIS_TYPES_TABLE;
 
 /// Version of the encoding.
@@ -25,6 +27,9 @@ const EXPIRE: u8 = 7;
 const DIGEST: u8 = 8;
 /// As [`TABLE`], under a kind that stops the members of earlier releases.
 const REDIS_TYPES: u8 = 9;
+/// As [`REDIS_TYPES`], for the feature `guards`. A put to this table renames the table of its key to its value, or drops
+/// it if the value is empty.
+const GUARDS: u8 = 10;
 
 /// Identifies a batch. Zero before the first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
@@ -95,6 +100,9 @@ pub struct WriteSet {
     /// The set has a put, and is not marked as a cleanup.
     takes_space: bool,
     pub(crate) is_preparation: bool,
+    /// The entry must have no other writes. A crash makes a member apply it again, and a write to a table that has been
+    /// renamed by then would create that table anew.
+    pub(crate) is_alone: bool,
 }
 
 impl WriteSet {
@@ -160,6 +168,20 @@ impl WriteSet {
         self.select(REDIS_TYPES, REDIS_TYPES_TABLE);
     }
 
+    /// As [`WriteSet::require_redis_types`], for the feature `guards`.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn require_guards(&mut self) {
+        self.select(GUARDS, GUARDS_TABLE);
+    }
+
+    /// Adds the rename of a table, or its drop if there is no new name. The set must not name either table otherwise.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn rename(&mut self, table: &str, to: Option<&str>) {
+        self.require_guards();
+        self.put(GUARDS_TABLE, table.as_bytes(), to.unwrap_or_default().as_bytes(), None);
+        self.is_alone = true;
+    }
+
     /// Adds the removal of an expired value.
     pub(crate) fn expire(&mut self, table: &str, key: &[u8]) {
         self.begin(table, EXPIRE, key.len()).bytes(key);
@@ -182,6 +204,7 @@ impl WriteSet {
         self.len += other.len;
         self.records += other.records;
         self.takes_space |= other.takes_space;
+        self.is_alone |= other.is_alone;
         self.table = other.table.or(self.table.take());
     }
 
@@ -254,7 +277,7 @@ impl<'a> Writes<'a> {
         let mut writes = Vec::with_capacity(count);
         for _ in 0..count {
             let write = match reader.u8()? {
-                kind @ (TABLE | ORDERED | REDIS_TYPES) => {
+                kind @ (TABLE | ORDERED | REDIS_TYPES | GUARDS) => {
                     let name = std::str::from_utf8(reader.bytes()?);
                     let unknown = |_| Reason::Unknown { what: "name of a table", found: 0 };
                     let name = name.map_err(unknown)?;

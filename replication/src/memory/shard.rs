@@ -35,6 +35,7 @@ impl State {
                 let place = (0, ddl.table.to_le_bytes().to_vec());
                 match ddl.action {
                     DdlAction::Create(_) => drop(self.live.insert(place, bytes.to_vec())),
+                    DdlAction::Rename(_) => {}
                     DdlAction::Drop | DdlAction::Clear => {
                         self.live.retain(|(table, _), _| *table != ddl.table);
                         if ddl.action == DdlAction::Drop {

@@ -7,7 +7,7 @@ use crate::durable::DurableEnd;
 use crate::end::SessionEnd;
 use crate::greeting;
 use crate::leader::{LeaderEffect, LeaderEvent, LeaderSession};
-use crate::wire::{ErrorCode, ErrorFrame, FrameError, REDIS_TYPES_VERSION};
+use crate::wire::{ErrorCode, ErrorFrame, FrameError, GUARDS_VERSION, REDIS_TYPES_VERSION};
 use crate::work::LeaderWork;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -23,6 +23,20 @@ const FOR_FOLLOWERS_REDIS: &str =
 const FOR_FOLLOWERS_HTTP: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port is for followers (--replicate): metrics are at that of --metrics\n";
 
 const HAS_REDIS_TYPES: &str = "the leader's store has Redis types or databases that the release of this follower does not know: update the follower";
+
+const HAS_GUARDS: &str = "the leader's store has indexes, migrations or renamed tables that the release of this follower does not know: update the follower";
+
+/// Returns the error for a follower whose protocol is too old for the features of the store.
+fn too_old(shared: &Shared, protocol: u16) -> Option<ErrorFrame> {
+    let (needed, text) = if protocol < REDIS_TYPES_VERSION && shared.store.has_redis_types() {
+        (REDIS_TYPES_VERSION, HAS_REDIS_TYPES)
+    } else if protocol < GUARDS_VERSION && shared.store.has_guards() {
+        (GUARDS_VERSION, HAS_GUARDS)
+    } else {
+        return None;
+    };
+    Some(ErrorFrame::new(ErrorCode::Version, text).about(needed.into(), protocol.into()))
+}
 
 /// Serves a connection until its session ends.
 pub(super) fn serve(shared: &Shared, number: u64, stream: TcpStream, peer: SocketAddr) {
@@ -64,16 +78,15 @@ fn run(shared: &Shared, number: u64, channel: &mut Channel) -> (SessionEnd, Opti
         if older.is_some() && matches!(effect, LeaderEffect::Describe(_)) {
             shared.connections.mark_as_older(number);
         }
-        let event = match (effect, older) {
-            (LeaderEffect::End(end), _) => break end,
-            // The check follows the read of the frame's records, so no frame with the new types gets past it.
-            (LeaderEffect::Send(_), Some(protocol)) if shared.store.has_redis_types() => {
-                let error = ErrorFrame::new(ErrorCode::Version, HAS_REDIS_TYPES);
-                break SessionEnd::Refused(
-                    error.about(REDIS_TYPES_VERSION.into(), protocol.into()),
-                );
-            }
-            (effect, _) => shell.perform(channel, effect),
+        // The check follows the read of the frame's records, so no frame that needs a feature gets past it.
+        if matches!(effect, LeaderEffect::Send(_))
+            && let Some(error) = protocol.and_then(|protocol| too_old(shared, protocol))
+        {
+            break SessionEnd::Refused(error);
+        }
+        let event = match effect {
+            LeaderEffect::End(end) => break end,
+            effect => shell.perform(channel, effect),
         };
         effect = session.handle(event);
     };

@@ -7,15 +7,17 @@
 //!  - Each shard creates tables in ascending order of their ids. A shard whose highest id is at least that of a table
 //!    which it lacks has dropped or skipped that table, and never gets it.
 //!  - A table keeps its id while any shard has it or may still create it.
-//!  - A name belongs to the table with the highest id, unless a shard has dropped that table.
+//!  - A name belongs to the table with the highest id, unless a shard has dropped that table. In a store that may have
+//!    renamed tables, the shard with the newest change determines the names instead.
 
 use crate::store::StoreInner;
 use crate::store::catalogue::Catalogue;
-use crate::store::names::{NamedTable, TableParts};
+use crate::store::names::{NamedTable, Names, TableParts};
 use slotcask_format::mutants;
 use slotcask_format::record::Record;
 use slotcask_format::schema::{Ddl, DdlAction, TableSchema};
-use slotcask_shard::{Error, NewTable, Result, is_on_shard};
+use slotcask_format::superblock::FEATURE_GUARDS;
+use slotcask_shard::{Error, NewTable, Result, TableHead, is_on_shard};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -57,7 +59,7 @@ impl StoreInner {
                 })?;
             }
             DdlAction::Drop => self.hide_table(id),
-            DdlAction::Clear => {}
+            DdlAction::Clear | DdlAction::Rename(_) => {}
         }
         {
             let mut guard = at.lock();
@@ -79,6 +81,7 @@ impl StoreInner {
             catalogue.coming.remove(&(shard, *id));
             self.retire_table(&catalogue, *id);
         }
+        self.follow_names();
         drop(catalogue);
         if !gone.is_empty() {
             at.wait_durable(sequence, None)?;
@@ -95,7 +98,38 @@ impl StoreInner {
             }
         }
         let mut catalogue = self.catalogue.lock();
-        found.iter().try_for_each(|(id, schema)| self.prepare_table(&mut catalogue, *id, schema))
+        found
+            .iter()
+            .try_for_each(|(id, schema)| self.prepare_table(&mut catalogue, *id, schema))?;
+        self.follow_names();
+        Ok(())
+    }
+
+    /// Takes the names of the tables from the shard with the newest change, if tables may have been renamed. The caller
+    /// holds the catalogue lock.
+    fn follow_names(&self) {
+        let newest = self.shards.iter().max_by_key(|it| it.lock().state_ref().catalogue.number());
+        let Some(shard) = newest.filter(|_| self.role.has(FEATURE_GUARDS)) else { return };
+        let wanted: Vec<(u32, String)> = {
+            let guard = shard.lock();
+            let tables = guard.state_ref().catalogue.tables.iter();
+            tables.map(|(id, entry)| (*id, entry.schema.name.clone())).collect()
+        };
+        let (mut tables, mut names) = (self.role.tables.write(), Names::new());
+        for (id, name) in wanted {
+            let Some(table) = tables.get_mut(&id) else { continue };
+            if table.schema.name != name || table.dropped.load(Ordering::Acquire) {
+                *table = table.renamed(&name);
+            }
+            names.insert(name, table.clone());
+        }
+        drop(tables);
+        let mut current = self.names.write();
+        for (name, old) in std::mem::replace(&mut *current, names) {
+            if !current.get(&name).is_some_and(|new| std::ptr::eq::<TableHead>(&**new, &*old)) {
+                old.dropped.store(true, Ordering::Release);
+            }
+        }
     }
 
     /// Registers a table, and prepares its parts for the shards that will create it. No-op for a registered table.

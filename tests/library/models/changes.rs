@@ -55,6 +55,7 @@ impl Copy {
                     self.tables.insert(ddl.table, (schema.name, Pairs::new()));
                 }
                 DdlAction::Drop => drop(self.tables.remove(&ddl.table)),
+                DdlAction::Rename(_) => unreachable!("this model renames no table"),
                 DdlAction::Clear => self.pairs(ddl.table).clear(),
             },
             Action::Other => {}

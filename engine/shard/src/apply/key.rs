@@ -61,16 +61,24 @@ impl ShardGuard<'_> {
     /// Finds a key for a write.
     ///
     /// # Errors
-    /// [`WriteBlocked`] if the table was dropped.
+    /// [`WriteBlocked`] if the table was dropped, or has a [bar](crate::Bar).
     #[inline(always)]
     pub fn find<'t>(&self, key: HashedKey<'t>) -> Result<Row<'t>, WriteBlocked> {
         let (number, state) = (usize::from(self.shard.number), self.state_ref());
         match key {
             HashedKey::Fixed(table, hash, key) => {
+                if table.is_barred() {
+                    table.check_bar()?;
+                }
                 self.find_slot(table.id, hash, key).ok_or_else(|| WriteBlocked::Error(table.gone()))
             }
             HashedKey::Cask(table, hash) => match &table.keydirs[number] {
-                Some(keydir) if state.has_cask(table.id) => Ok(Row::Cask(table.id, keydir, hash)),
+                Some(keydir) if state.casks.contains_key(&table.id) => {
+                    if table.is_barred() {
+                        table.check_bar()?;
+                    }
+                    Ok(Row::Cask(table.id, keydir, hash))
+                }
                 _ => Err(WriteBlocked::Error(table.gone())),
             },
         }
@@ -79,9 +87,7 @@ impl ShardGuard<'_> {
     /// Finds a key of a fixed table. Returns `None` if the table was dropped.
     #[inline(always)]
     pub(super) fn find_slot(&self, table: u32, hash: u64, key: &[u8]) -> Option<Row<'static>> {
-        let state = self.state_ref();
-        let slots = state.tables.get(table as usize)?.as_ref();
-        let found = slots.filter(|_| state.interrupted != table)?.find(hash, key);
+        let found = self.state_ref().table_ref(table)?.find(hash, key);
         let slot = found.map_or(SLOT_NONE, |(slot, _)| slot);
         Some(Row::Fixed(SlotPlace { table, slot }, hash, found.map(|(_, meta)| meta)))
     }

@@ -31,7 +31,7 @@ pub use guard::ShardGuard;
 pub use key::{HashedKey, Row};
 pub use load::{LoadFile, LoadPlan};
 pub use posted::Turn;
-pub use range::{KeyRange, TableRef, prefix_end};
+pub use range::{KeyRange, RangeRemoval, TableRef, prefix_end};
 pub use run::{Hashed, Paged};
 pub use wait::{WaitPolicy, WriteBlocked};
 

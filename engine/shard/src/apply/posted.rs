@@ -27,7 +27,7 @@ use slotcask_format::mutants;
 use std::cell::Cell;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
 
 /// Number of posts of a shard. Further writers wait for the lock.
 const POSTS: usize = 16;
@@ -65,6 +65,8 @@ struct Put {
     hash: Hash,
     expires_ms: Option<u64>,
     table: u32,
+    /// [`Posts::recalls`] before the writer looked at the bar of the table.
+    recalls: u32,
     key_len: u16,
     len: u16,
     bytes: [u8; BYTES_MAX],
@@ -84,6 +86,8 @@ struct Post {
 pub struct Posts {
     /// Number of leading posts that have ever been used.
     used: AtomicUsize,
+    /// Number of times that the bar of a table has changed.
+    recalls: AtomicU32,
     /// Allocated when two writers first meet.
     posts: OnceLock<Box<[Post]>>,
 }
@@ -103,6 +107,7 @@ impl Posts {
                 hash: Hash::Fixed(0),
                 expires_ms: None,
                 table: 0,
+                recalls: 0,
                 key_len: 0,
                 len: 0,
                 bytes: [0; BYTES_MAX],
@@ -123,8 +128,9 @@ impl Posts {
 }
 
 impl Post {
-    fn fill(&self, key: HashedKey<'_>, change: &Change<'_>) {
+    fn fill(&self, key: HashedKey<'_>, change: &Change<'_>, recalls: u32) {
         let put = &mut *self.put.lock();
+        put.recalls = recalls;
         (put.table, put.hash) = match key {
             HashedKey::Fixed(table, hash, _) => (table.id, Hash::Fixed(hash)),
             HashedKey::Cask(table, hash) => (table.id, Hash::Cask(hash)),
@@ -154,6 +160,11 @@ impl Shard {
         self.try_lock().map_or_else(|| self.post(key, change), Turn::Locked)
     }
 
+    /// Makes the writers of the puts that are posted now apply them themselves, so that they see a new bar.
+    pub fn recall_posts(&self) {
+        self.posts.recalls.fetch_add(1, Release);
+    }
+
     #[inline(never)]
     fn post(&self, key: HashedKey<'_>, change: &Change<'_>) -> Turn<'_> {
         CROWDED.set(CROWDED_PUTS);
@@ -161,10 +172,15 @@ impl Shard {
             return Turn::Locked(guard);
         }
         let fits = change.key.len() + change.value.len() <= BYTES_MAX && !change.is_packed();
-        let Some(post) = fits.then(|| self.posts.claim()).flatten() else {
+        let recalls = self.posts.recalls.load(Acquire);
+        let is_barred = match key {
+            HashedKey::Fixed(table, ..) => table.is_barred(),
+            HashedKey::Cask(table, _) => table.is_barred(),
+        };
+        let Some(post) = (fits && !is_barred).then(|| self.posts.claim()).flatten() else {
             return Turn::Locked(self.lock());
         };
-        post.fill(key, change);
+        post.fill(key, change, recalls);
         post.state.store(POSTED, Release);
         let is_answered = || {
             std::hint::spin_loop();
@@ -221,6 +237,11 @@ impl ShardGuard<'_> {
         let change = Change::put(key, value, None, put.expires_ms);
         // Previous versions depend on the time of the writer's thread.
         if self.state_ref().past.is_some() || !self.has_unchecked_room(change.size) {
+            return None;
+        }
+        if put.recalls != self.shard.posts.recalls.load(Acquire)
+            && !mutants::active("post_ignores_clear")
+        {
             return None;
         }
         match put.hash {

@@ -24,6 +24,9 @@ use zerocopy::little_endian::U32;
 /// The empty range. A range delete record with this range lists expired or evicted keys.
 pub(crate) const EXPIRED: (&[u8], Option<&[u8]>) = (&[], Some(&[]));
 
+/// Number of keys in a part of a range that one record cannot list.
+const PART_MAX: usize = 8192;
+
 /// A table of either kind.
 #[derive(Debug, Clone, Copy)]
 pub enum TableRef<'a> {
@@ -43,7 +46,7 @@ pub struct RangeRemoval {
 }
 
 /// A half-open key range, in the form that the log stores.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRange {
     /// First key in the range.
     from: Vec<u8>,
@@ -103,15 +106,21 @@ impl KeyRange {
 
     /// Keys of the range on a shard. `None` if there are more than `max`, or if they are larger than 1 GiB.
     fn keys(&self, order: &Source, max: usize) -> Option<Chunk> {
+        let chunk = self.first_keys(order, max + 1);
+        let is_whole = chunk.len() <= max && chunk.keys.bytes_len() < CHUNK_BYTES_MAX;
+        is_whole.then_some(chunk)
+    }
+
+    /// The first `count` keys of the range on a shard, or their first GiB.
+    fn first_keys(&self, order: &Source, count: usize) -> Chunk {
         let mut chunk = order.chunk();
         let mut to = self.end().map_or(Bound::Unbounded, Bound::Excluded);
         if let (Bound::Excluded(end), true) = (to, mutants::active("range_includes_end")) {
             to = Bound::Included(end);
         }
         let from = Bound::Included(self.from.as_slice());
-        order.read((from, to), Direction::Ascending, max + 1, Wanted::Keys, &mut chunk);
-        let is_whole = chunk.len() <= max && chunk.keys.bytes_len() < CHUNK_BYTES_MAX;
-        is_whole.then_some(chunk)
+        order.read((from, to), Direction::Ascending, count, Wanted::Keys, &mut chunk);
+        chunk
     }
 
     /// Returns the number of keys that fit into a record of `record_max` bytes.
@@ -183,6 +192,34 @@ impl ShardGuard<'_> {
         Ok(RangeRemoval { sequence, count: count as u64 })
     }
 
+    /// Removes the first keys of a range of any size, and moves the start of `range` behind them. Also returns whether
+    /// these were the last keys.
+    ///
+    /// # Errors
+    /// [`Error::RangeTooLarge`] if no record has room for the ends of a part. Also fails like [`ShardGuard::write`].
+    pub fn delete_range_part(
+        &mut self,
+        table: TableRef<'_>,
+        range: &mut KeyRange,
+    ) -> std::result::Result<(RangeRemoval, bool), WriteBlocked> {
+        let (_, order) = self.order_of(table)?;
+        let record_max = self.shard.log.config().batch_len_max();
+        let is_cask = matches!(table, TableRef::Cask(_));
+        let found =
+            range.first_keys(&order, PART_MAX.min(range.count_max(record_max, is_cask)) + 1);
+        // The part ends before one of these keys, which takes room in the record.
+        let counts = std::iter::successors(found.len().checked_sub(1), |count| Some(count / 2));
+        let part = counts.take_while(|count| *count > 0).find_map(|count| {
+            let to = Some(found.keys.get(count).to_vec());
+            let part = KeyRange { from: range.from.clone(), to };
+            (count <= part.count_max(record_max, is_cask)).then_some(part)
+        });
+        let Some(part) = part else { return Ok((self.delete_range(table, range)?, true)) };
+        let removal = self.delete_range(table, &part)?;
+        range.from = part.to.unwrap_or_default();
+        Ok((removal, false))
+    }
+
     /// Counts the keys in `found` that are live and unexpired. The pages of a cask table may also
     /// contain stale rows.
     fn count_live(&self, table: TableRef<'_>, found: &Chunk) -> usize {
@@ -226,8 +263,11 @@ impl ShardGuard<'_> {
                 state.casks.contains_key(&table.id),
             ),
         };
-        if !is_there || state.interrupted == head.id {
+        if !is_there {
             return Err(WriteBlocked::Error(head.gone()));
+        }
+        if head.is_barred() {
+            head.check_bar()?;
         }
         Ok((head, order.expect("the table is ordered")))
     }

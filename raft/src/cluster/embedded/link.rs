@@ -102,6 +102,16 @@ impl Link {
         Ok(self.ask(request)?.0?)
     }
 
+    /// Runs a request that changes tables as a whole, and waits until this member has applied it.
+    pub(crate) fn change_tables(&self, what: &'static str, request: Request) -> Result<()> {
+        self.member.expect_guards(what)?;
+        let (answer, index) = self.ask(request)?;
+        answer?;
+        // The change is made. A member that lags applies it before its next read.
+        drop(self.wait_for(index));
+        Ok(())
+    }
+
     /// Waits until this member has applied an entry.
     pub(crate) fn wait_for(&self, index: u64) -> Result<()> {
         self.member.node.handler().wait_applied(index, PATIENCE.min(self.left())).map(drop)

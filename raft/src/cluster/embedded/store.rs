@@ -1,13 +1,33 @@
-//! The methods that a [`Cluster`] shares with a plain store. They block the calling thread.
+//! The methods that a [`Cluster`] shares with a plain store. They block the calling thread, unless they are futures.
 
 use crate::cluster::Cluster;
 use crate::cluster::embedded::{ClusterTable, Leases, Map, Transaction};
+use crate::cluster::releases::Feature;
 use crate::cluster::watch::Watch;
 use crate::cluster::wire::request::{Refusal, Request};
 use crate::error::{Error, Result};
-use slotcask::{Key, Value, WriteOptions};
+use slotcask::backing::GuardKind;
+use slotcask::{Key, TableInfo, Value, WriteOptions};
 use slotcask_format::schema::TABLE_NAME_LEN_MAX;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Prefix of the names of the cluster's own tables.
+const RESERVED: &str = "raft-";
+
+fn check_name(name: &str, may_be_guard: bool) -> Result<()> {
+    let is_reserved = name.starts_with(RESERVED) || name.starts_with('\0');
+    let reason = if is_reserved || !(1..=TABLE_NAME_LEN_MAX).contains(&name.len()) {
+        format!(
+            "a name has 1 to {TABLE_NAME_LEN_MAX} bytes, and begins neither with `raft-` nor with a NUL character"
+        )
+    } else if GuardKind::of_name(name).is_some() && !may_be_guard {
+        "its name is reserved for the guard of another table".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(slotcask::Error::Schema { table: name.to_owned(), reason }.into())
+}
 
 impl Cluster {
     /// Opens the ordered map `name` with keys `K` and values `V`, or creates it on all members. The names of both types are
@@ -29,13 +49,12 @@ impl Cluster {
     }
 
     fn table(&self, name: &str, types: String) -> Result<ClusterTable> {
-        let is_reserved = name.starts_with("raft-") || name.starts_with('\0');
-        if is_reserved || !(1..=TABLE_NAME_LEN_MAX).contains(&name.len()) {
-            let reason = format!(
-                "a name has 1 to {TABLE_NAME_LEN_MAX} bytes, and begins neither with `raft-` nor with a NUL character"
-            );
-            return Err(slotcask::Error::Schema { table: name.to_owned(), reason }.into());
+        check_name(name, false)?;
+        if !self.store().has_guards() {
+            // Saves which members have this release, so that they need not be up at the first guard.
+            drop(self.link.member.lacking(Feature::Guards, Duration::ZERO));
         }
+        let known = Some(types.as_str()).filter(|types| !types.is_empty()).map(Arc::from);
         let (table, expected) = (name.to_owned(), types.clone());
         match self.link.ask(Request::Open { table: table.clone(), types })? {
             (Ok(_), index) => self.link.wait_for(index)?,
@@ -45,7 +64,48 @@ impl Cluster {
             }
             (Err(refusal), _) => return Err(refusal.into()),
         }
-        Ok(ClusterTable { link: self.link.clone(), name: name.into() })
+        Ok(ClusterTable { link: self.link.clone(), name: name.into(), types: known })
+    }
+
+    /// Lists the tables by name, with their sizes on this member.
+    ///
+    /// # Errors
+    /// As a read.
+    pub fn tables(&self) -> Result<Vec<TableInfo>> {
+        let mut tables = self.link.read()?.store().tables()?;
+        tables.retain(|table| !table.name.starts_with(RESERVED));
+        Ok(tables)
+    }
+
+    /// Removes all rows of a table at once, on all members.
+    ///
+    /// # Errors
+    /// As [`Cluster::drop_table`]; [`Error::IndexNotDeclared`] and [`Error::Migrated`] for a guarded table.
+    pub fn clear_table(&self, name: &str) -> Result<()> {
+        check_name(name, false)?;
+        self.link.change_tables("a clear", Request::Clear(name.to_owned()))
+    }
+
+    /// Drops a table with its indexes, on all members. Its handles fail until a table of that name and types exists again.
+    ///
+    /// # Errors
+    /// [`slotcask::Error::NoSuchTable`]; [`Error::NotUpgraded`]; [`Error::TooLarge`] if about 50,000 of its keys have leases;
+    /// otherwise as [`Cluster::transact`].
+    pub fn drop_table(&self, name: &str) -> Result<()> {
+        check_name(name, true)?;
+        self.link.change_tables("a drop", Request::Drop(name.to_owned()))
+    }
+
+    /// Renames a table with its indexes, and replaces any table `to`, as [`slotcask::Store::rename_table`] does. A handle
+    /// names its table: those of `to` see the new rows if the types are the same, and fail otherwise.
+    ///
+    /// # Errors
+    /// As [`Cluster::drop_table`]; [`slotcask::Error::Schema`] for an invalid name.
+    pub fn rename_table(&self, from: &str, to: &str) -> Result<()> {
+        [from, to].into_iter().try_for_each(|name| check_name(name, false))?;
+        self.link.read()?.store().check_rename(from, to)?;
+        let (from, to) = (from.to_owned(), to.to_owned());
+        self.link.change_tables("a rename", Request::Rename { from, to })
     }
 
     /// Runs `f` on this member as an atomic transaction. Reads see a snapshot that includes all writes acknowledged
@@ -86,6 +146,43 @@ impl Cluster {
         f: impl FnMut(&Transaction) -> Result<T>,
     ) -> Result<T> {
         self.link.transact(options, f)
+    }
+
+    /// As [`Cluster::try_transact`], with the options of [`Cluster::transact_with`].
+    ///
+    /// # Errors
+    /// As [`Cluster::try_transact`].
+    pub fn try_transact_with<T, E: From<Error>>(
+        &self,
+        options: &WriteOptions,
+        f: impl FnMut(&Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.link.transact(options, f)
+    }
+
+    /// As [`Cluster::transact`], as a future for any executor; see [`slotcask::Store::transact_async`].
+    ///
+    /// # Errors
+    /// As [`Cluster::transact`].
+    pub async fn transact_async<T: Send + 'static>(
+        &self,
+        f: impl FnMut(&Transaction) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.run_async(move |cluster| cluster.transact(f)).await
+    }
+
+    /// Runs any blocking calls on a thread of this member, as a future for any executor; see
+    /// [`slotcask::Store::run_async`].
+    ///
+    /// # Errors
+    /// Errors of `f`; [`slotcask::Error::NoThread`].
+    pub async fn run_async<T: Send + 'static, E: From<Error> + Send + 'static>(
+        &self,
+        f: impl FnOnce(&Self) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E> {
+        let (cluster, pool) = (self.clone(), &self.link.member.pool);
+        let spawn = |work| Ok(pool.spawn(work).map_err(Error::from)?);
+        slotcask_typed::offload(spawn, move || f(&cluster)).await
     }
 
     /// The leases of the cluster.

@@ -2,10 +2,16 @@
 
 use crate::cluster::embedded::link::Link;
 use crate::cluster::embedded::transaction::{Backend, Transaction};
+use crate::cluster::embedded::{Batch, ClusterView, Snapshot};
+use crate::cluster::leader::overlay::WRITE_REST;
+use crate::cluster::wire::request::Request;
 use crate::error::{Error, Result};
+use slotcask::backing::InTransactions;
 use slotcask::{CaskTable, Expiry, WriteOptions};
-use slotcask_typed::{BackendTable, Malformed, ReadRows, Rows, Span, Update};
-use std::convert::Infallible;
+use slotcask_typed::{
+    AsyncRows, BackendTable, BulkRows, Keep, Malformed, ReadRows, Rows, RowsAt, Span, Update, Work,
+};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,16 +25,23 @@ use std::time::Duration;
 /// | `len`, `is_empty` | without a leader, they count the rows of this member |
 /// | `update`, `modify` | the closure holds no lock, and runs again after a conflict |
 /// | `write` | waits like `put` |
-/// | `put_in`, `delete_in`, `at` | cannot be called: use a transaction |
+/// | `get_async` | always asks the leader, on another thread |
 pub type Map<K, V> = slotcask_typed::Map<K, V, ClusterTable>;
 
 type Row = (Vec<u8>, Vec<u8>);
+
+/// Bytes of the deletes in one part of a large range delete.
+const PART_SIZE: usize = 512 << 10;
+/// Number of snapshots that a read tries.
+const READS_MAX: usize = 4;
 
 /// The table under a [`Map`].
 #[derive(Debug, Clone)]
 pub struct ClusterTable {
     pub(crate) link: Link,
     pub(crate) name: Arc<str>,
+    /// The names of the map's types; `None` for a table of bytes.
+    pub(crate) types: Option<Arc<str>>,
 }
 
 impl ClusterTable {
@@ -46,6 +59,37 @@ impl ClusterTable {
     fn transact<T>(&self, f: impl FnMut(&Transaction) -> Result<T>) -> Result<T> {
         self.link.transact(&WriteOptions::new(), f)
     }
+
+    /// Calls `f` with the table at a new snapshot, and again if a change of tables has ended that snapshot at once.
+    fn at_latest<T>(&self, f: impl Fn(&ClusterView) -> Result<T>) -> Result<T> {
+        let read = || f(&self.at(&Snapshot::open(&self.link)?));
+        let is_over =
+            |it: &Result<T>| matches!(it, Err(Error::Store(slotcask::Error::SnapshotOver { .. })));
+        std::iter::repeat_with(read)
+            .take(READS_MAX - 1)
+            .find(|it| !is_over(it))
+            .unwrap_or_else(read)
+    }
+
+    /// Deletes a range that no transaction can hold. Its keys come from snapshots, so other writers cause no conflicts.
+    fn delete_in_parts(&self, mut span: Span) -> Result<u64> {
+        let mut removed = 0;
+        loop {
+            let (mut keys, mut size) = (Vec::new(), 0);
+            for row in self.scan_keys(Some(span.clone()), false)? {
+                let (key, _) = row?;
+                size += WRITE_REST + self.name.len() + key.len();
+                keys.push(key);
+                if size >= PART_SIZE {
+                    break;
+                }
+            }
+            self.transact(|tx| keys.iter().try_for_each(|key| tx.delete(self, key.as_slice())))?;
+            removed += keys.len() as u64;
+            let Some(last) = keys.pop().filter(|_| size >= PART_SIZE) else { return Ok(removed) };
+            span.0 = Bound::Excluded(last);
+        }
+    }
 }
 
 impl ReadRows for ClusterTable {
@@ -54,12 +98,9 @@ impl ReadRows for ClusterTable {
     type Count = u64;
 
     fn len(&self) -> u64 {
-        let count = || -> Result<u64> {
-            let reading = self.link.read()?;
-            Ok(reading.store().open_cask(&self.name)?.at(reading.snapshot()).len()?)
-        };
         // Without a leader, the count may be stale.
-        count().unwrap_or_else(|_| self.local().map_or(0, |table| table.len()))
+        self.at_latest(ReadRows::len)
+            .unwrap_or_else(|_| self.local().map_or(0, |table| table.len()))
     }
 
     fn malformed(&self, error: Malformed) -> Error {
@@ -75,21 +116,28 @@ impl ReadRows for ClusterTable {
     }
 
     fn scan(&self, span: Span, descending: bool) -> Result<Self::Scan> {
-        let reading = self.link.read()?;
-        let pairs = reading.store().open_cask(&self.name)?.at(reading.snapshot()).range(span)?;
-        let pairs = if descending { pairs.descending() } else { pairs };
-        Ok(Box::new(pairs.map(|pair| Ok(pair?))))
+        self.at_latest(|view| view.scan(span.clone(), descending))
+    }
+
+    fn scan_keys(&self, span: Option<Span>, descending: bool) -> Result<Self::Scan> {
+        self.at_latest(|view| view.scan_keys(span.clone(), descending))
+    }
+}
+
+impl InTransactions<Self> for ClusterTable {
+    fn backing(&self) -> &Self {
+        self
     }
 }
 
 impl Rows for ClusterTable {
     type Options = WriteOptions;
-    type Batch = Infallible;
+    type Batch = Batch;
     type Expiry = Expiry;
     type Ticket = ();
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
-        self.link.transact(options, |tx| tx.put(self, key, value))
+        self.via_transactions().put(key, value, options)
     }
 
     fn write(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
@@ -103,34 +151,20 @@ impl Rows for ClusterTable {
     }
 
     fn put_if_absent(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<bool> {
-        self.link.transact(options, |tx| match tx.get(self, key)? {
-            Some(_) => Ok(false),
-            None => tx.put(self, key, value).map(|()| true),
-        })
+        self.via_transactions().put_if_absent(key, value, options)
     }
 
     fn take<T>(
         &self,
         key: &[u8],
         options: &WriteOptions,
-        mut read: impl FnMut(&[u8]) -> Result<T>,
+        read: impl FnMut(&[u8]) -> Result<T>,
     ) -> Result<Option<T>> {
-        self.link.transact(options, |tx| {
-            let Some(value) = tx.get(self, key)? else { return Ok(None) };
-            tx.delete(self, key)?;
-            read(&value).map(Some)
-        })
+        self.via_transactions().take(key, options, read)
     }
 
-    fn pop<T>(
-        &self,
-        last: bool,
-        mut read: impl FnMut(&[u8], &[u8]) -> Result<T>,
-    ) -> Result<Option<T>> {
-        self.transact(|tx| {
-            let pair = if last { tx.pop_last(self)? } else { tx.pop_first(self)? };
-            pair.map(|(key, value)| read(&key, &value)).transpose()
-        })
+    fn pop<T>(&self, last: bool, read: impl FnMut(&[u8], &[u8]) -> Result<T>) -> Result<Option<T>> {
+        self.via_transactions().pop(last, read)
     }
 
     fn update(
@@ -139,15 +173,11 @@ impl Rows for ClusterTable {
         options: Option<&WriteOptions>,
         f: Update<'_, Error>,
     ) -> Result<()> {
-        let options = options.copied().unwrap_or_else(|| WriteOptions::new().keep_ttl());
-        self.link.transact(&options, |tx| match f(tx.get(self, key)?.as_deref())? {
-            Some(value) => tx.put(self, key, value.as_slice()),
-            None => tx.delete(self, key),
-        })
+        self.via_transactions().update(key, options, f)
     }
 
     fn delete_range(&self, span: Span) -> Result<u64> {
-        self.transact(|tx| {
+        let at_once = self.transact(|tx| {
             let mut count = 0;
             tx.with_backend(|backend| {
                 self.keys(backend, &span, false, &mut |backend, key| {
@@ -156,17 +186,21 @@ impl Rows for ClusterTable {
                 })
             })?;
             Ok(count)
-        })
+        });
+        match at_once {
+            Err(Error::TooLarge { .. }) => self.delete_in_parts(span),
+            removed => removed,
+        }
     }
 
     fn stage(
         &self,
-        batch: &mut Infallible,
-        _: &[u8],
-        _: Option<&[u8]>,
-        _: Option<&WriteOptions>,
+        batch: &mut Batch,
+        key: &[u8],
+        value: Option<&[u8]>,
+        options: Option<&WriteOptions>,
     ) -> Result<()> {
-        match *batch {}
+        batch.stage(self, key, value, options)
     }
 
     fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>> {
@@ -174,11 +208,29 @@ impl Rows for ClusterTable {
     }
 
     fn expire(&self, key: &[u8], ttl: Option<Duration>) -> Result<Option<Expiry>> {
-        let options = ttl.map_or_else(WriteOptions::new, |ttl| WriteOptions::new().ttl(ttl));
-        self.link.transact(&options, |tx| {
-            let Some(value) = tx.get(self, key)? else { return Ok(None) };
-            let before = tx.expiry(self, key)?;
-            tx.put(self, key, value.as_slice()).map(|()| before)
-        })
+        self.via_transactions().expire(key, ttl)
+    }
+}
+
+impl BulkRows for ClusterTable {
+    fn clear(&self) -> Result<()> {
+        // Fails if the name has passed to a map of other types.
+        self.at_latest(ReadRows::len)?;
+        self.link.change_tables("a clear", Request::Clear(self.name().to_owned()))
+    }
+
+    fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
+        self.via_transactions().retain_all(keep)
+    }
+}
+
+impl AsyncRows for ClusterTable {
+    /// Each read asks the leader.
+    fn get_at_once<T>(&self, _: &[u8], _: impl FnOnce(&[u8]) -> T) -> Option<Result<Option<T>>> {
+        None
+    }
+
+    fn spawn(&self, work: Work) -> Result<()> {
+        Ok(self.link.member.pool.spawn(work)?)
     }
 }

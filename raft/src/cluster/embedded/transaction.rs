@@ -14,10 +14,10 @@ use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
 use bytes::Bytes;
 use slotcask::driven::Wanted;
-use slotcask::{CaskTable, Expiry, Snapshot, WriteOptions};
+use slotcask::{CaskTable, Expiry, TableView, WriteOptions};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, TransactionBackend, Writes};
 use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,16 +46,24 @@ pub struct Backend {
     reads: HashSet<Read>,
     reads_len: usize,
     /// The last write to each key.
-    writes: Pending<Life>,
+    pub(super) writes: Pending<Life>,
     /// For the start of a range, the key up to which the transaction has deleted all rows of its snapshot. The next
     /// range from that start begins there, so a loop of pops takes linear time.
     emptied: HashMap<Origin, Vec<u8>>,
     /// Expiry of values without options of their own.
-    life: Life,
+    pub(super) life: Life,
     /// Value at the current position of a range iterator. The digest of the range covers it.
     current: Option<Vec<u8>>,
     /// The snapshot has ended: the closure must run again, regardless of its result.
     is_outdated: bool,
+    /// The guarded tables that the transaction may write to.
+    pub(super) passes: Vec<String>,
+    /// The guards that the transaction found missing. If the leader has one of them, that is a conflict.
+    pub(super) unguarded: BTreeSet<String>,
+    /// The maps whose types the leader compares.
+    typed: Vec<ClusterTable>,
+    /// The transaction holds only a part of a write, which has failed with this error.
+    pub(super) spoiled: Option<Error>,
 }
 
 thread_local! {
@@ -136,12 +144,17 @@ impl Backend {
             life,
             current: None,
             is_outdated: false,
+            passes: Vec::new(),
+            unguarded: BTreeSet::new(),
+            typed: Vec::new(),
+            spoiled: None,
         }
     }
 
     /// Returns false if a read is outdated.
     fn commit(self) -> Result<bool> {
         drop(self.reading);
+        self.spoiled.map_or(Ok(()), Err)?;
         // Watchers get the changes of a table in the order of the keys.
         let writes = self.writes.sorted().map(|(table, key, put)| Change {
             table: table.clone(),
@@ -157,48 +170,93 @@ impl Backend {
         if CLOSURES.get() > 0 {
             return Err(slotcask::Error::InTransaction.into());
         }
+        let is_read = |table: &ClusterTable| {
+            self.reads.iter().any(|read| read.table == table.name() && read.place != Place::Types)
+        };
+        let is_blind = !self.typed.iter().all(is_read);
         let reads = self.reads.into_iter().collect();
         match self.link.ask(Request::Commit { reads, writes })?.0 {
             Ok(_) => Ok(true),
-            Err(Refusal::Conflict) => Ok(false),
+            Err(Refusal::Conflict) => {
+                // A retry cannot help if a name has passed to a map of other types. A read of that map would say so.
+                if is_blind
+                    && let Some(reading) = self.typed.first().and_then(|_| self.link.read().ok())
+                {
+                    let mut opened = self.typed.iter().map(|table| table.rows_at(&reading));
+                    opened.try_for_each(|rows| match rows {
+                        Err(slotcask::Error::Closed | slotcask::Error::SnapshotOver { .. }) => {
+                            Ok(())
+                        }
+                        rows => rows.map(drop),
+                    })?;
+                }
+                Ok(false)
+            }
+            Err(Refusal::Guarded(guard)) if self.unguarded.contains(&guard) => Ok(false),
             Err(refusal) => Err(refusal.into()),
         }
     }
 
-    fn check(&self, table: &ClusterTable) -> Result<()> {
-        if self.link.member.peers.cluster.get() == table.link.member.peers.cluster.get() {
-            return Ok(());
+    /// Checks a table before its first use. Once tables may have been dropped or renamed, the leader compares its types.
+    fn check(&mut self, table: &ClusterTable, has_guards: bool) -> Result<()> {
+        table.check_cluster(&self.link, "transaction")?;
+        let is_known = |it: &ClusterTable| it.name == table.name && it.types == table.types;
+        match &table.types {
+            Some(types) if has_guards && !self.typed.iter().any(is_known) => {
+                self.typed.push(table.clone());
+                self.seen(table.name(), Place::Types, Hasher::of_value(Some(types.as_bytes())))
+            }
+            _ => Ok(()),
         }
-        let reason = "the table belongs to another cluster".to_owned();
-        Err(slotcask::Error::Options { option: "transaction", reason }.into())
     }
 
-    /// Calls `f` with a table of the member's store and the snapshot.
-    fn read<T>(
+    /// Calls `f` with the snapshot, which the first call takes.
+    pub(super) fn at_snapshot<T>(
         &mut self,
-        table: &ClusterTable,
-        f: impl FnOnce(&CaskTable, &Snapshot) -> slotcask::Result<T>,
+        f: impl FnOnce(&Reading) -> slotcask::Result<T>,
     ) -> Result<T> {
-        self.check(table)?;
         let reading = match &self.reading {
             Some(taken) => taken,
             None => self.reading.insert(self.link.read()?),
         };
-        let table = reading.store().open_cask(table.name());
-        let read = table.and_then(|table| f(&table, reading.snapshot()));
+        let read = f(reading);
         self.note(read)
+    }
+
+    /// Calls `f` with a table at the snapshot.
+    pub(super) fn read<T>(
+        &mut self,
+        table: &ClusterTable,
+        f: impl FnOnce(TableView<CaskTable>) -> slotcask::Result<T>,
+    ) -> Result<T> {
+        table.check_cluster(&self.link, "transaction")?;
+        let (read, has_guards) =
+            self.at_snapshot(|it| Ok((f(table.rows_at(it)?)?, it.store().has_guards())))?;
+        self.check(table, has_guards).map(|()| read)
+    }
+
+    /// Lets the transaction write to a guarded table, unless it has plain writes to it.
+    pub(super) fn pass(&mut self, table: &str) -> Result<()> {
+        if self.passes.iter().any(|passed| passed == table) {
+            return Ok(());
+        }
+        if self.writes.history().any(|(written, ..)| written == table) {
+            return Err(Refusal::Guarded(table.to_owned()).into());
+        }
+        self.passes.push(table.to_owned());
+        self.seen(table, Place::Pass, 0)
     }
 
     /// Marks the transaction as outdated if `read` failed because the snapshot has ended, for example after the store
     /// was replaced by a copy from the leader.
     fn note<T>(&mut self, read: slotcask::Result<T>) -> Result<T> {
-        use slotcask::Error::{Closed, SnapshotOver};
-        self.is_outdated |= matches!(read, Err(Closed | SnapshotOver { .. }));
+        use slotcask::Error::{Closed, SnapshotOver, TableDropped};
+        self.is_outdated |= matches!(read, Err(Closed | SnapshotOver { .. } | TableDropped { .. }));
         Ok(read?)
     }
 
-    fn seen(&mut self, table: &ClusterTable, place: Place, digest: u128) -> Result<()> {
-        let read = Read { table: table.name().to_owned(), place, digest };
+    pub(super) fn seen(&mut self, table: &str, place: Place, digest: u128) -> Result<()> {
+        let read = Read { table: table.to_owned(), place, digest };
         let len = read.encoded_len();
         if self.reads.insert(read) {
             self.reads_len += len;
@@ -231,6 +289,7 @@ impl TransactionBackend for Backend {
 
     fn rollback(&mut self) {
         (self.writes, self.emptied) = (no_writes(), HashMap::new());
+        self.spoiled = None;
     }
 }
 
@@ -275,8 +334,8 @@ impl BackendTable<Backend> for ClusterTable {
         if let Some(value) = backend.current.take() {
             return Ok((Some(value), ()));
         }
-        let value = backend.read(self, |table, snapshot| table.at(snapshot).get(key))?;
-        backend.seen(self, Place::Value(key.into()), Hasher::of_value(value.as_deref()))?;
+        let value = backend.read(self, |rows| rows.get(key))?;
+        backend.seen(self.name(), Place::Value(key.into()), Hasher::of_value(value.as_deref()))?;
         Ok((value, ()))
     }
 
@@ -288,10 +347,9 @@ impl BackendTable<Backend> for ClusterTable {
         };
         let mut found = None;
         if staged.is_none_or(|life| life.keeps) {
-            let record =
-                backend.read(self, |table, snapshot| table.at(snapshot).record(key, true))?;
+            let record = backend.read(self, |rows| rows.record(key, true))?;
             found = record.map(|record| record.deadline_ms());
-            backend.seen(self, Place::Expiry(key.into()), Hasher::of_expiry(found))?;
+            backend.seen(self.name(), Place::Expiry(key.into()), Hasher::of_expiry(found))?;
         }
         let read_ms = backend.reading.as_ref().map_or(0, Reading::time_ms);
         let now_ms = backend.link.member.time_ms().max(read_ms);
@@ -323,7 +381,7 @@ impl BackendTable<Backend> for ClusterTable {
             Some(last) => span.0 = Bound::Excluded(last),
             None => {}
         }
-        let pairs = backend.read(self, |table, snapshot| table.at(snapshot).range(span.clone()))?;
+        let pairs = backend.read(self, |rows| rows.range(span.clone()))?;
         let (mut hasher, mut count, mut limit) = (Hasher::default(), 0, u64::MAX);
         let (mut emptied, mut has_rows) = (None, false);
         for pair in if descending { pairs.descending() } else { pairs } {
@@ -346,7 +404,7 @@ impl BackendTable<Backend> for ClusterTable {
             }
         }
         backend.emptied.extend(emptied.map(|last| (origin, last)));
-        backend.seen(self, Place::Range { span, descending, limit }, hasher.finish())
+        backend.seen(self.name(), Place::Range { span, descending, limit }, hasher.finish())
     }
 
     fn stage(
@@ -356,9 +414,14 @@ impl BackendTable<Backend> for ClusterTable {
         value: Option<&[u8]>,
         options: Option<&WriteOptions>,
     ) -> Result<()> {
-        backend.check(self)?;
+        let store = self.link.member.node.handler().machine().store();
+        backend.check(self, store.has_guards())?;
+        if backend.passes.iter().any(|passed| passed == self.name()) {
+            // This write would use the pass of another handle.
+            return Err(Refusal::Guarded(self.name().to_owned()).into());
+        }
         // While the store is being replaced, only the leader checks the lengths.
-        if let Ok(table) = self.local() {
+        if let Ok(table) = store.open_cask(self.name()) {
             table.check_pair(key, value.unwrap_or_default())?;
         }
         let size_of = |len: usize| WRITE_REST + self.name().len() + key.len() + len;

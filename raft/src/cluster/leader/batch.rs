@@ -4,10 +4,13 @@ use crate::cluster::leader::application::Evaluated;
 use crate::cluster::leader::job::Job;
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::overlay::{OWN, Rows};
+use crate::cluster::leader::tables::{guard_of, types_key, types_of};
 use crate::cluster::wire::request::{
     Answer, Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
 };
 use crate::consensus::field::Field;
+use crate::store::WriteSet;
+use slotcask::backing::Bar;
 use slotcask::{LeaseId, Store};
 use std::time::Duration;
 
@@ -29,7 +32,9 @@ pub(crate) const fn size_max(room: usize) -> usize {
 
 /// A batch of requests that the leader is running.
 pub(crate) struct Batch<'a> {
-    rows: Rows<'a>,
+    pub(super) rows: Rows<'a>,
+    /// The change of tables as a whole, if that is the batch's only request.
+    pub(super) tables: WriteSet,
     lessor: &'a mut Lessor,
     term: u64,
     time_ms: u64,
@@ -46,7 +51,7 @@ impl<'a> Batch<'a> {
         room: usize,
     ) -> Self {
         let (rows, room) = (Rows::new(store), size_max(room));
-        Self { rows, lessor, term, time_ms, room, wants_digest: false }
+        Self { rows, tables: WriteSet::new(), lessor, term, time_ms, room, wants_digest: false }
     }
 
     /// Runs requests until the batch is full, then revokes expired leases unless `keeps_leases` is set. This order lets
@@ -59,12 +64,19 @@ impl<'a> Batch<'a> {
         let mut answers = Vec::new();
         for job in jobs {
             let mark = self.rows.writes.count();
-            let answer = match job {
-                Job::Own(request) => self.answer(request),
-                _ => Request::decode(&job.bytes())
-                    .map_err(Refusal::from)
-                    .and_then(|it| self.answer(&it)),
+            let decoded;
+            let request = match job {
+                Job::Own(request) => Ok(&**request),
+                _ => {
+                    decoded = Request::decode(&job.bytes());
+                    decoded.as_ref().map_err(|reason| Refusal::Failed(reason.to_string()))
+                }
             };
+            let is_alone = request.as_ref().is_ok_and(|request| request.is_alone());
+            if is_alone && !answers.is_empty() {
+                break;
+            }
+            let answer = request.and_then(|request| self.answer(request));
             if answer.is_err() {
                 self.rows.writes.undo(mark);
             }
@@ -73,10 +85,11 @@ impl<'a> Batch<'a> {
                 break;
             }
             answers.push(answer.encode().into());
-            if self.rows.created.len() >= CREATED_MAX {
+            if is_alone || self.rows.created.len() >= CREATED_MAX {
                 break;
             }
         }
+        let keeps_leases = keeps_leases || !self.tables.is_empty();
         while let Some(id) =
             self.lessor.due().filter(|_| !keeps_leases && self.rows.writes.size() < ENDED_SIZE)
         {
@@ -91,7 +104,12 @@ impl<'a> Batch<'a> {
                 break;
             }
         }
-        let mut writes = self.rows.finish();
+        let mut writes = self.tables;
+        let removes = !writes.is_empty() && !writes.takes_space();
+        writes.append(self.rows.finish());
+        if removes {
+            writes.mark_as_cleanup();
+        }
         if self.wants_digest {
             writes.digest();
         }
@@ -107,8 +125,14 @@ impl<'a> Batch<'a> {
             Request::Open { ref table, ref types } => self.open(table, types)?,
             Request::Commit { ref reads, ref writes } => {
                 reads.iter().try_for_each(|read| self.compare(read))?;
-                writes.iter().try_for_each(|change| self.write(change))?;
+                let passes = reads.iter().filter(|read| read.place == Place::Pass);
+                let passes: Vec<&str> = passes.map(|read| read.table.as_str()).collect();
+                writes.iter().try_for_each(|change| self.write(change, &passes))?;
             }
+            Request::Guard(ref guard) => self.guard(guard)?,
+            Request::Clear(ref table) => self.clear(table)?,
+            Request::Drop(ref table) => self.rename(table, None)?,
+            Request::Rename { ref from, ref to } => self.rename(from, Some(to))?,
             Request::Grant { lease, ttl_ms } => {
                 self.rows.grant(lease, ttl_ms)?;
                 self.check_room()?;
@@ -134,7 +158,7 @@ impl<'a> Batch<'a> {
                 self.rows.set_own(TOKEN.into(), Some(token.encode()));
                 let life = Life { keeps: false, end: End::With(lease) };
                 let value = Some(Put { bytes: holder.clone().into(), expiry: life });
-                self.write(&Change { table: table.clone(), key: key.clone(), value })?;
+                self.write(&Change { table: table.clone(), key: key.clone(), value }, &[])?;
                 self.lessor.start(lease, Duration::from_millis(ttl_ms));
                 (self.term, token).write(&mut body);
             }
@@ -142,7 +166,7 @@ impl<'a> Batch<'a> {
         Ok(body)
     }
 
-    const fn check_room(&self) -> Result<(), Refusal> {
+    pub(super) const fn check_room(&self) -> Result<(), Refusal> {
         if self.rows.writes.size() <= self.room {
             return Ok(());
         }
@@ -162,16 +186,8 @@ impl<'a> Batch<'a> {
             if table.as_ref().is_some_and(|table| !table.info().ordered) {
                 return Err(slotcask::Error::NotOrdered { table: name.into() }.into());
             }
-            let key = [b"t", name.as_bytes()].concat();
-            let known = match self.rows.get(OWN, &key)? {
-                Some(known) => Some(String::from_utf8_lossy(&known).into_owned()),
-                None if table.is_none() => None,
-                // The map may be older than the cluster.
-                None => {
-                    self.rows.store.map_types(name)?.map(|(key, value)| format!("{key} to {value}"))
-                }
-            };
-            match known {
+            let key = types_key(name);
+            match types_of(self.rows.store, name, self.rows.get(OWN, &key)?)? {
                 Some(known) if known != types => return Err(Refusal::Types(known)),
                 Some(_) => {}
                 None => self.rows.set_own(key, Some(types.into())),
@@ -196,14 +212,31 @@ impl<'a> Batch<'a> {
                 })?;
                 hasher.finish()
             }
+            Place::Pass => read.digest,
+            Place::Types => {
+                let row = self.rows.get(OWN, &types_key(&read.table))?;
+                let types = types_of(self.rows.store, &read.table, row)?;
+                types.map_or(read.digest, |types| Hasher::of_value(Some(types.as_bytes())))
+            }
         };
         if digest == read.digest { Ok(()) } else { Err(Refusal::Conflict) }
     }
 
-    fn write(&mut self, Change { table, key, value }: &Change) -> Result<(), Refusal> {
+    /// `passes` names the guarded tables that the request may write to.
+    fn write(
+        &mut self,
+        Change { table, key, value }: &Change,
+        passes: &[&str],
+    ) -> Result<(), Refusal> {
         // A pair that the table refuses would stop all members.
         let bytes = value.as_ref().map_or(&[][..], |put| &put.bytes);
-        self.rows.store.open_cask(table)?.check_pair(key, bytes)?;
+        let stored = self.existing(table)?;
+        stored.check_pair(key, bytes)?;
+        if let Some(guard) = guard_of(&stored)
+            && (stored.bar() == Bar::Migrated || !passes.contains(&table.as_str()))
+        {
+            return Err(Refusal::Guarded(guard));
+        }
         let Some(Put { bytes, expiry: life }) = value else {
             if self.rows.expiry(table, key)?.is_some() {
                 self.rows.attach(table, key, None)?;

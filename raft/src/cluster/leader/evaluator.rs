@@ -16,6 +16,7 @@ use crate::cluster::leader::batch::Batch;
 use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::queue::{Queue, Request};
+use crate::cluster::leader::tables::guarded_in;
 use crate::cluster::wire::message::Outcome;
 use crate::cluster::wire::request::{Answer, READ_INDEX};
 use crate::consensus::Node;
@@ -330,6 +331,10 @@ impl Evaluator {
         }
         // If a preparation fails, the first request gets the error.
         self.queue.put_back(kind, batch.split_off(answers.len().max(1).min(batch.len())));
+        if evaluated.writes.is_alone {
+            // Reads hide the expired values until the next batch removes them.
+            writes = WriteSet::new();
+        }
         let (size, removed) = (evaluated.writes.size(), writes.size());
         // If the write set and the deletes of expired values do not fit together, propose only the deletes and rerun
         // the requests.
@@ -348,7 +353,18 @@ impl Evaluator {
             // The requests are repeated until old entries are purged.
             Fate::NotDone
         } else {
-            self.propose(&mut batch, writes.encode(head)).await
+            let command = writes.encode(head);
+            let is_checked = kind == Kind::Own || !store.has_guards();
+            match if is_checked { None } else { guarded_in(&store, &command) } {
+                None => self.propose(&mut batch, command).await,
+                Some(table) => {
+                    tracing::error!(
+                        table,
+                        "the application wrote to a guarded table; its batch was dropped"
+                    );
+                    Fate::Unknown
+                }
+            }
         };
         let fate = if is_put_off && fate == Fate::Applied { Fate::Void } else { fate };
         let outcome = match fate {

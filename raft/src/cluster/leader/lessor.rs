@@ -80,6 +80,11 @@ fn hash_of(table: &str, key: &[u8]) -> [u8; 16] {
     hasher.finish().to_le_bytes()
 }
 
+/// Key of the row that names the lease of a key.
+pub(crate) fn lease_key(table: &str, key: &[u8]) -> Vec<u8> {
+    row_key(b'h', None, &hash_of(table, key))
+}
+
 /// Size of the three writes that remove an attached key.
 fn size_of_removal(table: &str, key: &[u8]) -> u64 {
     (3 * WRITE_REST + 64 + table.len() + key.len()) as u64
@@ -124,7 +129,7 @@ impl Rows<'_> {
 
     /// The lease to which a key is attached.
     pub(crate) fn lease_of(&self, table: &str, key: &[u8]) -> Result<Option<LeaseId>> {
-        let row = self.get(OWN, &row_key(b'h', None, &hash_of(table, key)))?;
+        let row = self.get(OWN, &lease_key(table, key))?;
         Ok(row.map(|row| LeaseId::decode(&row)).transpose()?)
     }
 
@@ -158,6 +163,19 @@ impl Rows<'_> {
     pub(crate) fn attached(&self, id: LeaseId) -> Result<BTreeSet<(String, Vec<u8>)>> {
         let rows = self.own_rows(row_key(b'k', Some(id), &[]))?;
         rows.iter().map(|(_, name)| Ok(Field::decode(name)?)).collect()
+    }
+
+    /// The table, key and lease of each attached key whose table is wanted.
+    pub(crate) fn leased_in(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<(String, Vec<u8>, LeaseId)>> {
+        let mut leased = Vec::new();
+        for (id, _) in self.leases()? {
+            let keys = self.attached(id)?.into_iter().filter(|(table, _)| is_wanted(table));
+            leased.extend(keys.map(|(table, key)| (table, key, id)));
+        }
+        Ok(leased)
     }
 
     /// Ends a lease, and removes its keys.

@@ -7,3 +7,4 @@ pub(crate) mod job;
 pub(crate) mod lessor;
 pub(crate) mod overlay;
 mod queue;
+pub(crate) mod tables;

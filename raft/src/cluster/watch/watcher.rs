@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::ids::Entry;
 use crate::store::{Payload, TableMachine, Write, Writes};
 use slotcask::watch::Previous;
+use slotcask_format::guards::GUARDS_TABLE;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -251,6 +252,9 @@ impl Watcher {
 
     /// Adds the events of an entry.
     fn add(&mut self, entry: &Entry) -> Result<()> {
+        if self.events.back().is_some_and(Event::is_last) {
+            return Ok(());
+        }
         let (watch, index) = (&self.watch, entry.id.index);
         let next = Position { index: index + 1, number: 0, ..self.read };
         let Payload::Command(command) = Payload::decode(&entry.payload)? else {
@@ -265,12 +269,13 @@ impl Watcher {
             at.map(|at| Arc::clone(&kept[at].1))
         });
         let (mut events, mut is_watched, mut number) = (Vec::new(), false, 0);
-        let mut table = None;
+        let (mut table, mut is_rename, mut is_gone) = (None, false, false);
         for write in writes {
             let key = match write {
                 Write::Digest => continue,
                 Write::Table(name) | Write::Ordered(name) => {
                     is_watched = watch.table.as_ref().is_none_or(|own| own == name);
+                    is_rename = name == GUARDS_TABLE;
                     table = watch.table.is_none().then(|| Arc::from(name));
                     continue;
                 }
@@ -278,6 +283,11 @@ impl Watcher {
                 Write::Clear => None,
             };
             number += 1;
+            if let (true, Write::Put { key, value, .. }) = (is_rename, write) {
+                let is_named = |own: &String| [key, value].contains(&own.as_bytes());
+                is_gone = watch.table.as_ref().is_some_and(is_named);
+                continue;
+            }
             if !is_watched || number <= self.read.number || key.is_some_and(|key| !watch.has(key)) {
                 continue;
             }
@@ -310,6 +320,9 @@ impl Watcher {
             self.events.extend(events);
         }
         self.read = next;
+        if is_gone && !self.watch.machine().is_void(index)? {
+            self.end(EventKind::Canceled { reason: "the table was dropped or renamed".to_owned() });
+        }
         Ok(())
     }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use slotcask::{Lease, LeaseId, LeasedKey};
 use slotcask_format::Reason;
 use slotcask_format::bytes::Reader;
+use slotcask_format::guards::GuardKind;
 use slotcask_typed::Span;
 use std::ops::Bound;
 use std::time::Duration;
@@ -49,6 +50,17 @@ pub(crate) enum Request {
         lease: LeaseId,
         ttl_ms: u64,
     },
+    /// Creates a table whose name makes it the guard of an existing one.
+    Guard(String),
+    /// Removes all rows of a table.
+    Clear(String),
+    /// Drops a table with its guards.
+    Drop(String),
+    /// Renames a table with its guards, and replaces any table of the new name.
+    Rename {
+        from: String,
+        to: String,
+    },
 }
 
 /// A read of a transaction, with a digest of its result.
@@ -69,6 +81,10 @@ pub(crate) enum Place {
         descending: bool,
         limit: u64,
     },
+    /// The transaction maintains the indexes of the table, or the table is a guard. There is no digest.
+    Pass,
+    /// The names of the map's types, which a drop or a rename may change.
+    Types,
 }
 
 /// A put, or a delete if there is no value.
@@ -131,6 +147,9 @@ pub(crate) enum Refusal {
     Types(String),
     /// An error of the leader's store.
     Failed(String),
+    /// A write lacks the pass for the guard of this name.
+    Guarded(String),
+    NoSuchTable(String),
 }
 
 /// Digest of a sequence of byte strings.
@@ -159,11 +178,17 @@ impl Hasher {
 }
 
 impl Request {
+    /// Returns whether the request changes tables as a whole, and so needs a batch of its own.
+    pub(crate) const fn is_alone(&self) -> bool {
+        matches!(self, Self::Guard(_) | Self::Clear(_) | Self::Drop(_) | Self::Rename { .. })
+    }
+
     /// Returns whether the request may be sent again after an unknown outcome.
     pub(crate) fn is_repeatable(&self) -> bool {
         match self {
             Self::Commit { writes, .. } => writes.is_empty(),
             Self::Grant { .. } | Self::Revoke(_) | Self::Lock { .. } => false,
+            Self::Clear(_) | Self::Drop(_) | Self::Rename { .. } => false,
             _ => true,
         }
     }
@@ -188,6 +213,10 @@ kinds! { Request, "request":
     8 => Leases(lease),
     9 => Keys(lease),
     10 => Lock { table, key, holder, lease, ttl_ms },
+    12 => Guard(guard),
+    13 => Clear(table),
+    14 => Drop(table),
+    15 => Rename { from, to },
 }
 
 kinds! { Refusal, "answer":
@@ -198,10 +227,18 @@ kinds! { Refusal, "answer":
     6 => TooLarge { size, max },
     7 => Types(found),
     8 => Failed(why),
+    9 => Guarded(guard),
+    10 => NoSuchTable(table),
 }
 
 kinds! { Answer, "answer": 1 => Ok(body), else Err }
-kinds! { Place, "read": 1 => Value(key), 2 => Expiry(key), 3 => Range { descending, limit, span }, }
+kinds! { Place, "read":
+    1 => Value(key),
+    2 => Expiry(key),
+    3 => Range { descending, limit, span },
+    4 => Pass,
+    5 => Types,
+}
 kinds! { Bound<Vec<u8>>, "bound": 1 => Unbounded, 2 => Included(key), 3 => Excluded(key), }
 kinds! { Option<Put<Life>>, "write": 1 => None, else Some }
 kinds! { End, "write": 2 => Never, 3 => After(ms), 4 => At(ms), 5 => With(lease), }
@@ -242,7 +279,13 @@ impl From<Reason> for Refusal {
 
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
-        Self::Store(match refusal {
+        Self::from(match refusal {
+            Refusal::Guarded(guard) => {
+                let (kind, table) =
+                    GuardKind::of_name(&guard).unwrap_or((GuardKind::Indexes, &guard));
+                slotcask::Error::guarded(kind, table)
+            }
+            Refusal::NoSuchTable(table) => slotcask::Error::NoSuchTable { table },
             Refusal::Conflict => slotcask::Error::Conflict,
             Refusal::NoSuchLease(id) => slotcask::Error::NoSuchLease { id },
             Refusal::LeaseExists(id) => slotcask::Error::LeaseExists { id },
@@ -267,7 +310,13 @@ mod tests {
         let (table, key, lease) = ("t".to_owned(), b"k".to_vec(), LeaseId::new(7).unwrap());
         let span = (Bound::Excluded(key.clone()), Bound::Unbounded);
         let range = Place::Range { span, descending: true, limit: 3 };
-        let reads = [Place::Value(key.clone()), Place::Expiry(Vec::new()), range];
+        let reads = [
+            Place::Value(key.clone()),
+            Place::Expiry(Vec::new()),
+            range,
+            Place::Pass,
+            Place::Types,
+        ];
         let reads = reads.map(|place| Read { table: table.clone(), place, digest: 9 }).into();
         let ends = [End::Never, End::After(1), End::At(2), End::With(lease)];
         let values =
@@ -278,6 +327,10 @@ mod tests {
             Request::Commit { reads, writes },
             Request::Open { table: table.clone(), types: "u8 to u8".to_owned() },
             Request::Leases(None),
+            Request::Guard(table.clone()),
+            Request::Clear(table.clone()),
+            Request::Drop(table.clone()),
+            Request::Rename { from: table.clone(), to: "u".to_owned() },
             Request::Lock { table, key, holder: Vec::new(), lease, ttl_ms: 5 },
         ] {
             let frame = request.encode();

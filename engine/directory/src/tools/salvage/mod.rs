@@ -377,6 +377,13 @@ impl Salvage {
                     self.tables.insert(ddl.table, state);
                 }
                 DdlAction::Drop => drop(self.tables.remove(&ddl.table)),
+                DdlAction::Rename(names) => {
+                    for (table, name) in names {
+                        if let Some(state) = self.tables.get_mut(table) {
+                            state.schema.name.clone_from(name);
+                        }
+                    }
+                }
                 DdlAction::Clear => {
                     if let Some(state) = self.tables.get_mut(&ddl.table) {
                         state.clear_sequence = sequence;

@@ -1,8 +1,8 @@
 //! Encodes live records and passes them on in pieces.
 
 use slotcask_format::checksum::Seed;
-use slotcask_format::record::{FLAG_LZ4, Record, RecordKind, SLOT_NONE};
-use slotcask_format::schema::{Ddl, DdlAction};
+use slotcask_format::record::{FLAG_LZ4, Record, SLOT_NONE};
+use slotcask_format::schema::Ddl;
 use slotcask_shard::Result;
 
 /// Bytes of records in a piece.
@@ -32,11 +32,7 @@ impl<'a> Out<'a> {
     /// Adds a change of the catalogue.
     pub fn change(&mut self, sequence: u64, ddl: &Ddl) -> Result<()> {
         let value = ddl.encode();
-        let kind = match ddl.action {
-            DdlAction::Create(_) => RecordKind::CreateTable,
-            DdlAction::Drop => RecordKind::DropTable,
-            DdlAction::Clear => RecordKind::ClearTable,
-        };
+        let kind = ddl.action.record_kind();
         let (key, extension, flags) = (&[][..], &[][..], 0);
         let (epoch, table, slot) = (self.epoch, ddl.table, SLOT_NONE);
         self.push(&Record {

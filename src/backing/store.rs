@@ -1,0 +1,173 @@
+//! The tables of a store as the backing of indexes, queues and migrations.
+
+use super::{Backing, Failure, Living, Running};
+use crate::cask::CaskTable;
+use crate::either::{MapTable, either};
+use crate::map::MapTableView;
+use crate::options::WriteOptions;
+use crate::pool::Pool;
+use crate::snapshot::Snapshot;
+use crate::store::{Store, StoreInner};
+use crate::transact::{Transaction, TransactionBackend};
+use slotcask_cask::CacheLimits;
+use slotcask_format::guards::GuardKind;
+use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX};
+use slotcask_shard::{Bar, Error, Reads, Result};
+use slotcask_typed::{BackendTable, RowsAt};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+impl Failure for Error {
+    fn of_store(&self) -> Option<&Error> {
+        Some(self)
+    }
+
+    fn is_too_large(&self) -> bool {
+        matches!(self, Self::BatchTooLarge { .. })
+    }
+}
+
+impl MapTable {
+    pub(crate) fn inner(&self) -> &Arc<StoreInner> {
+        either!(self, table => &table.store)
+    }
+
+    pub(crate) fn store(&self) -> Store {
+        Store { inner: Arc::clone(self.inner()) }
+    }
+
+    pub(crate) fn check_readable(&self) -> Result<()> {
+        self.inner().check_readable(self.head())
+    }
+
+    fn indexes<'a>(&self, known: Option<&'a Self>) -> Result<Option<Cow<'a, Self>>> {
+        self.check_readable()?;
+        if let Some(known) = known.filter(|known| known.check_readable().is_ok()) {
+            return Ok(Some(Cow::Borrowed(known)));
+        }
+        if self.head().bar() == Bar::None && !self.inner().role.follows() {
+            return Ok(None);
+        }
+        let guard = match self.store().open_cask(&GuardKind::Indexes.name_for(self.name())) {
+            Err(Error::NoSuchTable { .. }) => None,
+            guard => Some(Cow::Owned(Self::Cask(guard?))),
+        };
+        // After a rename, the name leads to the guard of another table.
+        self.check_readable().map(|()| guard)
+    }
+}
+
+impl Backing for MapTable {
+    type Backend = TransactionBackend;
+    type Snapshot = Snapshot;
+    type View = MapTableView;
+
+    fn name(&self) -> &str {
+        self.name()
+    }
+
+    fn pool(&self) -> &Pool {
+        &self.inner().pool
+    }
+
+    fn random(&self) -> u64 {
+        let mut bytes = [0; 8];
+        self.inner().env.entropy.fill(&mut bytes);
+        u64::from_le_bytes(bytes)
+    }
+
+    fn transact<T>(
+        &self,
+        options: &WriteOptions,
+        f: impl FnMut(&Transaction) -> Result<T>,
+    ) -> Result<T> {
+        self.store().transact_with(options, f)
+    }
+
+    fn snapshot(&self) -> Result<Snapshot> {
+        Snapshot::open(self.inner(), Reads::All)
+    }
+
+    fn view(&self, snapshot: &Snapshot) -> MapTableView {
+        self.at(snapshot)
+    }
+
+    fn life_at(&self, snapshot: &Snapshot, key: &[u8]) -> Result<Option<WriteOptions>> {
+        let expires_ms = match self {
+            Self::Fixed(table) => table.at(snapshot).expires_ms(key)?,
+            Self::Cask(table) => table.at(snapshot).record(key, true)?.map(|it| it.deadline_ms()),
+        };
+        Ok(expires_ms.map(WriteOptions::ending))
+    }
+
+    fn living(
+        &self,
+        running: Running<'_, TransactionBackend>,
+        key: &[u8],
+    ) -> Result<Option<Living>> {
+        either!(self, table => table.living(running, key))
+    }
+
+    fn check_guardable(&self, kind: GuardKind) -> Result<()> {
+        let is_cache = matches!(self, Self::Cask(table) if table.limits() != CacheLimits::new());
+        let is_spread = self.head().schema.placement == Placement::Hashed;
+        let reason = if is_cache && kind == GuardKind::Indexes {
+            "has a size limit, and evictions would leave entries in its indexes; use a map without limits"
+        } else if is_spread && self.inner().shard_count > 1 {
+            "lies on several shards; copy the store to one shard (`slotcask reshard DIR TO --shards 1`), or use a pinned map"
+        } else if kind.name_for(self.name()).len() > TABLE_NAME_LEN_MAX {
+            "has a name that leaves no room for the prefix of its guard; use a name of at most 237 bytes"
+        } else {
+            return Ok(());
+        };
+        let option = if kind == GuardKind::Indexes { "indexes" } else { "migration" };
+        Err(Error::Options { option, reason: format!("map {:?} {reason}", self.name()) })
+    }
+
+    fn add_guard(&self, kind: GuardKind) -> Result<Self> {
+        let store = self.inner();
+        store.check_writable("guard a table")?;
+        self.check_guardable(kind)?;
+        let guard = store.add_guard(self.head(), kind).map_err(|it| it.refusing("a new table"))?;
+        Ok(Self::Cask(CaskTable::new(Arc::clone(store), guard.into_cask()?)))
+    }
+
+    fn drop_guard(&self) -> Result<()> {
+        self.check_readable()?;
+        self.store().drop_table(self.name())
+    }
+
+    fn indexes_at<'a>(
+        &self,
+        _: &Snapshot,
+        known: Option<&'a Self>,
+    ) -> Result<Option<Cow<'a, Self>>> {
+        self.indexes(known)
+    }
+
+    fn indexes_in<'a>(
+        &self,
+        _: &mut TransactionBackend,
+        known: Option<&'a Self>,
+    ) -> Result<Option<Cow<'a, Self>>> {
+        self.indexes(known)
+    }
+
+    fn pass(&self, backend: &mut TransactionBackend, guard: Option<&Self>) -> Result<()> {
+        backend.pass(self, guard.map_or(Bar::None, |guard| Bar::Indexed(guard.id())))
+    }
+
+    fn pass_as_guard(&self, backend: &mut TransactionBackend) -> Result<()> {
+        backend.pass(self, Bar::Guard)
+    }
+
+    fn stage_passing(
+        &self,
+        backend: &mut TransactionBackend,
+        key: &[u8],
+        value: Option<&[u8]>,
+        options: Option<&WriteOptions>,
+    ) -> Result<()> {
+        backend.passing(|backend| BackendTable::stage(self, backend, key, value, options))
+    }
+}

@@ -1,0 +1,214 @@
+//! Builds and removes indexes while the map is in use.
+//!
+//! A build first creates the guard, and then adds the index to the list. From that commit on, each write maintains the
+//! index. The build then adds the entries of the older rows, in steps that commit together with their cursor. It ends at
+//! the row that was the last one after that commit, so writers that append cannot keep it running.
+
+use super::stored::{self, LIST, State, Stored};
+use super::table::{IndexedTable, Known, Maintained};
+use crate::backing::{Backing, GuardKind, Outcome, Rest, after, read_some, step};
+use crate::options::{Durability, WriteOptions};
+use slotcask_format::mutants;
+use slotcask_shard::Error;
+use slotcask_typed::{ReadRows, Transaction, span_of_prefix};
+use std::ops::Bound::Included;
+use std::sync::Arc;
+
+/// Number of rows and entries that each call of `build_indexes` compares.
+const SAMPLE: usize = 64;
+/// A crash loses steps only together with their cursor, and the commit that ends the work makes all of them durable.
+const SOON: WriteOptions = WriteOptions {
+    durability: Some(Durability::Buffered),
+    timeout: None,
+    vanish: None,
+    keeps_ttl: false,
+};
+
+impl<R: Backing> IndexedTable<R> {
+    pub(super) fn build(&self) -> Outcome<(), R> {
+        let known = self.current()?;
+        if self.with_declared(&known.list)? != known.list {
+            self.rows().add_guard(GuardKind::Indexes)?;
+            self.change_list(|list| self.with_declared(list).map(|new| *list = new))?;
+        }
+        self.sweep()?;
+        let known = self.current()?;
+        let mut unbuilt = known.list.iter().filter(|index| index.state == State::Building);
+        unbuilt.try_for_each(|index| self.fill(index))?;
+        self.verify(SAMPLE).map(drop)
+    }
+
+    pub(super) fn drop_index(&self, name: &str) -> Outcome<bool, R> {
+        let mut had_it = false;
+        self.change_list(|list| {
+            had_it = list.iter().any(|it| it.name == name && it.state != State::Retired);
+            list.iter_mut().filter(|it| it.name == name).for_each(|it| it.state = State::Retired);
+            Ok(())
+        })?;
+        let known = self.current()?;
+        match &known.guard {
+            Some(guard) if known.list.iter().all(|it| it.state == State::Retired) => {
+                guard.drop_guard()?
+            }
+            _ => self.sweep()?,
+        }
+        Ok(had_it)
+    }
+
+    fn current(&self) -> Outcome<Arc<Known<R>>, R> {
+        self.known_at(&self.rows().snapshot()?)
+    }
+
+    /// Returns the list as this handle declares it.
+    fn with_declared(&self, list: &[Stored]) -> Result<Vec<Stored>, Error> {
+        let (declared, mut list) = (&self.0.declared.indexes, list.to_vec());
+        for index in list.iter_mut().filter(|index| index.state != State::Retired) {
+            let is_outdated = !declared.iter().any(|it| index.is(it))
+                && declared.iter().any(|it| it.name == index.name && it.version > index.version);
+            match is_outdated {
+                true => index.state = State::Retired,
+                false => _ = self.declaration_of(index)?,
+            }
+        }
+        // An earlier version is declared only so that this handle can write until a later one has replaced it.
+        for index in declared {
+            let covers = |it: &Stored| {
+                it.state != State::Retired && it.name == index.name && it.version >= index.version
+            };
+            if list.iter().any(covers) || self.has_later_version(index.name, index.version) {
+                continue;
+            }
+            let Some(number) = (1..u8::MAX).find(|n| list.iter().all(|it| it.number != *n)) else {
+                let reason = "the map has 254, counting those that are being removed".to_owned();
+                return Err(Error::Options { option: "indexes", reason });
+            };
+            list.push(Stored {
+                number,
+                token: self.rows().random(),
+                state: State::Building,
+                name: index.name.to_owned(),
+                version: index.version,
+                is_unique: index.is_unique,
+                key_type: index.key_type.clone(),
+            });
+        }
+        Ok(list)
+    }
+
+    pub(super) fn has_later_version(&self, name: &str, version: u32) -> bool {
+        self.0.declared.indexes.iter().any(|it| it.name == name && it.version > version)
+    }
+
+    /// Changes the list in a transaction. No-op for a map without a guard.
+    fn change_list(
+        &self,
+        mut f: impl FnMut(&mut Vec<Stored>) -> Result<(), Error>,
+    ) -> Outcome<(), R> {
+        self.rows().transact(&WriteOptions::new(), |transaction| {
+            transaction.with_reads(|backend, reads| {
+                let known = self.known_in((backend, reads))?;
+                let (Some(guard), mut list) = (&known.guard, known.list.clone()) else {
+                    return Ok(());
+                };
+                f(&mut list)?;
+                if list == known.list {
+                    return Ok(());
+                }
+                guard.pass_as_guard(backend)?;
+                let is_building = |old: &Stored| list.contains(old) && old.state == State::Building;
+                for index in
+                    known.list.iter().filter(|it| it.state == State::Building && !is_building(it))
+                {
+                    guard.stage_passing(backend, &index.cursor_key(), None, None)?;
+                }
+                guard.stage_passing(backend, LIST, Some(&stored::encode(&list)), None)
+            })
+        })
+    }
+
+    /// Returns the guard, with a pass for it, if the list still has this index in this state.
+    fn guard_of(
+        &self,
+        transaction: &Transaction<R::Backend>,
+        index: &Stored,
+    ) -> Outcome<Option<R>, R> {
+        transaction.with_reads(|backend, reads| {
+            let known = self.known_in((backend, reads))?;
+            let guard = known.guard.clone().filter(|_| known.list.contains(index));
+            guard.iter().try_for_each(|guard| guard.pass_as_guard(backend))?;
+            Ok(guard)
+        })
+    }
+
+    /// Adds the entries of all rows, and marks the index as built.
+    fn fill(&self, index: &Stored) -> Outcome<(), R> {
+        let rows = self.rows();
+        let indexes = Maintained { stored: vec![0], declared: vec![self.declaration_of(index)?] };
+        let last = rows.scan_keys(Some((after(None), after(None))), true)?.next().transpose()?;
+        if let Some((last, _)) = last {
+            while step(rows, &SOON, |it, limit| {
+                self.fill_some(it, (index, &indexes), &last, limit)
+            })? {}
+        }
+        self.change_list(|list| {
+            list.iter_mut().filter(|it| *it == index).for_each(|it| it.state = State::Built);
+            Ok(())
+        })
+    }
+
+    /// Adds the entries of the rows after the cursor, up to `last`. Returns whether more may follow.
+    fn fill_some(
+        &self,
+        transaction: &Transaction<R::Backend>,
+        (index, indexes): (&Stored, &Maintained),
+        last: &[u8],
+        limit: usize,
+    ) -> Outcome<bool, R> {
+        let Some(guard) = self.guard_of(transaction, index)? else { return Ok(false) };
+        let (rows, list) = (self.rows(), std::slice::from_ref(index));
+        let cursor = transaction.get_row(&guard, &index.cursor_key())?;
+        let (found, rest) =
+            read_some(transaction, rows, &(after(cursor), Included(last.to_vec())), limit)?;
+        transaction.with_reads(|backend, reads| {
+            for (row, _) in &found {
+                let Some((value, life)) = rows.living((backend, reads), row)? else { continue };
+                let life =
+                    if mutants::active("entry_outlives_row") { WriteOptions::new() } else { life };
+                let entries = self.entries((list, indexes), row, &value).map_err(|mut error| {
+                    error.reason += &format!(" (row {})", (self.0.declared.show_row)(row));
+                    ReadRows::malformed(rows, error)
+                })?;
+                for entry in entries {
+                    self.check_free((backend, reads), (&guard, list, indexes), &entry, row)?;
+                    guard.stage_passing(backend, &entry.0, Some(row), Some(&life))?;
+                }
+            }
+            let Rest::After(cursor) = &rest else { return Ok(false) };
+            guard.stage_passing(backend, &index.cursor_key(), Some(cursor), None).map(|()| true)
+        })
+    }
+
+    /// Removes the entries of the retired indexes, and then takes these off the list.
+    fn sweep(&self) -> Outcome<(), R> {
+        for index in self.current()?.list.iter().filter(|index| index.state == State::Retired) {
+            let mut span = span_of_prefix(vec![index.number]);
+            while let Rest::After(key) = step(self.rows(), &SOON, |transaction, limit| {
+                let Some(guard) = self.guard_of(transaction, index)? else { return Ok(Rest::None) };
+                let (entries, rest) = read_some(transaction, &guard, &span, limit)?;
+                transaction.with_backend(|backend| {
+                    entries
+                        .iter()
+                        .try_for_each(|(key, _)| guard.stage_passing(backend, key, None, None))
+                })?;
+                Ok(rest)
+            })? {
+                span.0 = after(Some(key));
+            }
+            self.change_list(|list| {
+                list.retain(|it| it != index);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+}

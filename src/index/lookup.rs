@@ -1,0 +1,302 @@
+//! Lookups in an index. An entry counts only if its row exists, and still has the entry's key.
+
+use super::declared::Index;
+use super::stored::{State, Stored};
+use super::table::{IndexedTable, Known};
+use crate::backing::{Backing, Outcome, after};
+use slotcask_shard::Error;
+use slotcask_typed::{
+    AsKey, Key, KeyPrefix, KeyRange, Malformed, Map, Pairs, Place, ReadRows, Span, TransactIndex,
+    Transaction, Value, offload, span_of_prefix,
+};
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+/// The lookups of an index with keys `I`, in a map from `K` to `V`; see [`IndexedMap::by`](crate::IndexedMap::by). Each
+/// lookup reads one snapshot, and returns the keys and values of rows. They fail with `Error::IndexBuilding` until the
+/// index is built.
+pub struct By<K, V: Value, I, R: Backing> {
+    table: IndexedTable<R>,
+    index: Index<V::Item, I>,
+    /// `None` for a new snapshot at each lookup.
+    snapshot: Option<R::Snapshot>,
+    types: PhantomData<fn() -> K>,
+}
+
+/// The keys that a lookup wants.
+enum Wanted {
+    /// Bounds that are encoded as whole keys.
+    Range(Span),
+    /// The start of keys that are encoded as inner fields.
+    Prefix(Vec<u8>),
+}
+
+/// Iterator over the rows that a lookup finds: in the order of their keys in the index, then of their own keys. A row
+/// comes once for each of its keys that match. `.rev()` begins with the last one.
+pub struct Found<K, V: Value, I, R: Backing> {
+    by: By<K, V, I, R>,
+    wanted: Option<Wanted>,
+    is_descending: bool,
+    open: Option<Open<R>>,
+}
+
+struct Open<R: Backing> {
+    index: Stored,
+    entries: Pairs<Vec<u8>, Vec<u8>, R::View>,
+    rows: R::View,
+}
+
+type Row<K, V> = (K, <V as Value>::Item);
+
+impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
+    pub(super) const fn new(table: IndexedTable<R>, index: Index<V::Item, I>) -> Self {
+        Self { table, index, snapshot: None, types: PhantomData }
+    }
+
+    /// Returns the lookups as of a snapshot.
+    #[must_use]
+    pub fn at(&self, snapshot: &R::Snapshot) -> Self {
+        Self { snapshot: Some(snapshot.clone()), ..self.clone() }
+    }
+
+    /// Returns the row that has `key`. If the index is not unique, that is the row with the lowest key of its own.
+    ///
+    /// # Errors
+    /// `IndexBuilding`, `IndexChanged`, and the errors of reads.
+    pub fn get<Q: AsKey<I> + ?Sized>(&self, key: &Q) -> Outcome<Option<Row<K, V>>, R> {
+        self.all(key).next().transpose()
+    }
+
+    /// Iterates over the rows that have `key`.
+    pub fn all<Q: AsKey<I> + ?Sized>(&self, key: &Q) -> Found<K, V, I, R> {
+        let mut prefix = Vec::new();
+        key.write(&mut prefix, Place::Inner);
+        self.find(Wanted::Prefix(prefix))
+    }
+
+    /// Iterates over the rows with keys in `range`.
+    pub fn range(&self, range: impl KeyRange<I>) -> Found<K, V, I, R> {
+        self.find(Wanted::Range(range.span()))
+    }
+
+    /// Iterates over the rows with a key prefix: the first parts of a tuple, or the beginning of a string.
+    pub fn prefix<P: KeyPrefix<I> + ?Sized>(&self, prefix: &P) -> Found<K, V, I, R> {
+        let mut bytes = Vec::new();
+        prefix.write_inner_prefix(&mut bytes);
+        self.find(Wanted::Prefix(bytes))
+    }
+
+    /// Iterates over the whole index.
+    pub fn iter(&self) -> Found<K, V, I, R> {
+        self.find(Wanted::Prefix(Vec::new()))
+    }
+
+    fn find(&self, wanted: Wanted) -> Found<K, V, I, R> {
+        Found { by: self.clone(), wanted: Some(wanted), is_descending: false, open: None }
+    }
+
+    /// Finds the index among the stored ones.
+    fn stored<'a>(&self, known: &'a Known<R>) -> Result<(&'a R, &'a Stored), Error> {
+        let Index { name, version, is_unique, .. } = self.index;
+        let is_it =
+            |it: &&Stored| it.state == State::Built && it.name == name && it.version == version;
+        let Some((guard, index)) = known.guard.as_ref().zip(known.list.iter().find(is_it)) else {
+            if self.table.0.declared.position(name, version).is_none() {
+                let reason = format!(
+                    "{name:?} is not declared in version {version}; pass it to `indexed_map`"
+                );
+                return Err(Error::Options { option: "indexes", reason });
+            }
+            let table = self.table.rows().name().to_owned();
+            return Err(Error::IndexBuilding { table, index: name.to_owned() });
+        };
+        match index.difference(is_unique, &I::type_name()) {
+            Some(reason) => Err(self.table.changed(name, reason)),
+            None => Ok((guard, index)),
+        }
+    }
+
+    fn typed<T>(&self, decoded: Result<T, Malformed>) -> Outcome<T, R> {
+        decoded.map_err(|error| ReadRows::malformed(self.table.rows(), error))
+    }
+
+    /// The range of the entries that a lookup wants.
+    fn entries(&self, index: &Stored, wanted: &Wanted) -> Outcome<Span, R> {
+        let all_of = |prefix: &[u8]| span_of_prefix([&[index.number], prefix].concat());
+        let (from, to) = match wanted {
+            Wanted::Prefix(prefix) => return Ok(all_of(prefix)),
+            Wanted::Range(span) => span,
+        };
+        let of_key = |key: &[u8]| {
+            let mut inner = Vec::new();
+            self.typed(I::of_bytes(key))?.write(&mut inner, Place::Inner);
+            Ok::<_, R::Error>(all_of(&inner))
+        };
+        // The number of an index is below 255, so the entries of each key have an end.
+        let key_of = |bound: Bound<Vec<u8>>| match bound {
+            Included(key) | Excluded(key) => key,
+            Unbounded => vec![u8::MAX],
+        };
+        let from = match from {
+            Included(key) => of_key(key)?.0,
+            Excluded(key) => Included(key_of(of_key(key)?.1)),
+            Unbounded => all_of(&[]).0,
+        };
+        let to = match to {
+            Included(key) => of_key(key)?.1,
+            Excluded(key) => Excluded(key_of(of_key(key)?.0)),
+            Unbounded => all_of(&[]).1,
+        };
+        Ok((from, to))
+    }
+
+    /// Decodes the row of an entry. Returns `None` if the row no longer has the entry.
+    fn row(
+        &self,
+        index: &Stored,
+        entry: &[u8],
+        row: &[u8],
+        value: &[u8],
+    ) -> Outcome<Option<Row<K, V>>, R> {
+        let value = self.typed(V::of_value(value))?;
+        let mut bytes = Vec::new();
+        let has_entry = (self.index.keys)(&value).iter().any(|key| {
+            bytes.clear();
+            bytes.push(index.number);
+            key.write(&mut bytes, Place::Inner);
+            entry.starts_with(&bytes)
+        });
+        Ok(has_entry.then_some((self.typed(K::of_bytes(row))?, value)))
+    }
+}
+
+impl<K, V, I, R> By<K, V, I, R>
+where
+    K: Key + Send + 'static,
+    V: Value<Item: Send> + 'static,
+    I: Key + 'static,
+    R: Backing,
+{
+    /// As [`By::get`], as a future for any executor.
+    ///
+    /// # Errors
+    /// As [`By::get`].
+    pub async fn get_async<Q: AsKey<I> + ?Sized>(&self, key: &Q) -> Outcome<Option<Row<K, V>>, R> {
+        Ok(self.all(key).collect_async(1).await?.pop())
+    }
+}
+
+impl<K: Key, V: Value, I: Key, R: Backing> TransactIndex<R::Backend> for By<K, V, I, R> {
+    type Key = I;
+    type Row = Row<K, V>;
+
+    fn rows_in(
+        &self,
+        transaction: &Transaction<R::Backend>,
+        span: &Span,
+        limit: usize,
+    ) -> Outcome<Vec<Row<K, V>>, R> {
+        let known =
+            transaction.with_reads(|backend, reads| self.table.known_in((backend, reads)))?;
+        let (guard, index) = self.stored(&known)?;
+        let (mut span, mut found) =
+            (self.entries(index, &Wanted::Range(span.clone()))?, Vec::new());
+        while found.len() < limit {
+            let wanted = limit - found.len();
+            let entries = transaction.get_rows(guard, &span, wanted)?;
+            let is_last = entries.len() < wanted;
+            for (entry, row) in entries {
+                if let Some(value) = transaction.get_row(self.table.rows(), &row)? {
+                    found.extend(self.row(index, &entry, &row, &value)?);
+                }
+                span.0 = after(Some(entry));
+            }
+            if is_last {
+                break;
+            }
+        }
+        transaction.with_reads(|_, _| Ok(found))
+    }
+}
+
+impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
+    /// Reverses the order, as `.rev()` does. Unlike that, it leaves [`Found::collect_async`] available.
+    #[must_use]
+    pub const fn descending(mut self) -> Self {
+        self.is_descending = !self.is_descending;
+        self
+    }
+
+    fn next_at(&mut self, is_back: bool) -> Outcome<Option<Row<K, V>>, R> {
+        let by = &self.by;
+        if let Some(wanted) = self.wanted.take() {
+            let snapshot = by.snapshot.clone().map_or_else(|| by.table.rows().snapshot(), Ok)?;
+            let known = by.table.known_at(&snapshot)?;
+            let (guard, index) = by.stored(&known)?;
+            let entries = Map::new(guard.view(&snapshot)).range(by.entries(index, &wanted)?);
+            let rows = by.table.rows().view(&snapshot);
+            self.open = Some(Open { index: index.clone(), entries, rows });
+        }
+        let Some(Open { index, entries, rows }) = &mut self.open else { return Ok(None) };
+        let is_back = is_back != self.is_descending;
+        while let Some(entry) = if is_back { entries.next_back() } else { entries.next() } {
+            let (entry, row) = entry?;
+            let found = rows.get_with(&row, |value| by.row(index, &entry, &row, value))?;
+            if let Some(found) = found.transpose()?.flatten() {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl<K, V, I, R> Found<K, V, I, R>
+where
+    K: Key + Send + 'static,
+    V: Value<Item: Send> + 'static,
+    I: Key + 'static,
+    R: Backing,
+{
+    /// Reads the first `limit` rows on another thread, as a future for any executor.
+    ///
+    /// # Errors
+    /// The first error of the iterator.
+    pub async fn collect_async(self, limit: usize) -> Outcome<Vec<Row<K, V>>, R> {
+        let rows = self.by.table.rows().clone();
+        offload(|work| rows.spawn(work), move || self.take(limit).collect()).await
+    }
+}
+
+impl<K: Key, V: Value, I: Key, R: Backing> Iterator for Found<K, V, I, R> {
+    type Item = Outcome<Row<K, V>, R>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_at(false).transpose()
+    }
+}
+
+impl<K: Key, V: Value, I: Key, R: Backing> DoubleEndedIterator for Found<K, V, I, R> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.next_at(true).transpose()
+    }
+}
+
+impl<K, V: Value, I, R: Backing> Clone for By<K, V, I, R> {
+    fn clone(&self) -> Self {
+        let (table, snapshot) = (self.table.clone(), self.snapshot.clone());
+        Self { table, index: self.index, snapshot, types: PhantomData }
+    }
+}
+
+impl<K, V: Value, I, R: Backing> fmt::Debug for By<K, V, I, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("By").field(&self.table.rows().name()).field(&self.index).finish()
+    }
+}
+
+impl<K, V: Value, I, R: Backing> fmt::Debug for Found<K, V, I, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Found").field("by", &self.by).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,256 @@
+//! Writes to a map with indexes.
+
+use super::declared::Declarations;
+use super::stored::{self, LIST, State, Stored};
+use crate::backing::{Backend, Backing, Outcome, Running};
+use crate::options::WriteOptions;
+use parking_lot::RwLock;
+use slotcask_format::mutants;
+use slotcask_shard::Error;
+use slotcask_typed::{Malformed, ReadRows, TransactionBackend};
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+/// The table under an [`IndexedMap`](crate::IndexedMap).
+pub struct IndexedTable<R>(pub(super) Arc<Shared<R>>);
+
+pub(super) struct Shared<R> {
+    pub rows: R,
+    pub declared: Declarations,
+    /// The indexes as they were last seen.
+    known: RwLock<Arc<Known<R>>>,
+}
+
+/// The indexes of a map at some moment.
+pub(super) struct Known<R> {
+    pub guard: Option<R>,
+    /// The encoded list.
+    bytes: Vec<u8>,
+    pub list: Vec<Stored>,
+    /// The indexes that writers maintain, or the reason why this handle cannot.
+    maintained: Result<Maintained, Error>,
+}
+
+/// Some indexes, by their positions in the stored list and among the declared ones.
+#[derive(Default)]
+pub(super) struct Maintained {
+    pub stored: Vec<usize>,
+    pub declared: Vec<usize>,
+}
+
+/// The key of an entry, and the position of its index in [`Maintained`].
+pub(super) type Entry = (Vec<u8>, usize);
+
+impl<R> IndexedTable<R> {
+    pub(super) fn new(rows: R, declared: Declarations) -> Self {
+        let maintained = Ok(Maintained::default());
+        let known = Known { guard: None, bytes: Vec::new(), list: Vec::new(), maintained };
+        Self(Arc::new(Shared { rows, declared, known: RwLock::new(Arc::new(known)) }))
+    }
+
+    /// The table that holds the rows. It refuses writes while the map has indexes.
+    pub fn rows(&self) -> &R {
+        &self.0.rows
+    }
+}
+
+impl<R: Backing> IndexedTable<R> {
+    /// The indexes in a transaction, which conflicts if they change.
+    pub(super) fn known_in(
+        &self,
+        (backend, reads): Running<'_, R::Backend>,
+    ) -> Outcome<Arc<Known<R>>, R> {
+        let known = Arc::clone(&self.0.known.read());
+        let guard = self.rows().indexes_in(backend, known.guard.as_ref())?;
+        let mut bytes = None;
+        if let Some(guard) = &guard {
+            let read;
+            (bytes, read) = guard.look(backend, LIST)?;
+            reads.push(read);
+        }
+        Ok(self.learn(&known, guard, bytes.unwrap_or_default())?.unwrap_or(known))
+    }
+
+    /// The indexes at a snapshot.
+    pub(super) fn known_at(&self, snapshot: &R::Snapshot) -> Outcome<Arc<Known<R>>, R> {
+        let known = Arc::clone(&self.0.known.read());
+        let guard = self.rows().indexes_at(snapshot, known.guard.as_ref())?;
+        let read = guard.as_ref().map(|guard| guard.view(snapshot).get_with(LIST, <[u8]>::to_vec));
+        let bytes = read.transpose()?.flatten().unwrap_or_default();
+        Ok(self.learn(&known, guard, bytes)?.unwrap_or(known))
+    }
+
+    /// Decodes and remembers the list, unless it is the known one.
+    fn learn(
+        &self,
+        known: &Known<R>,
+        guard: Option<Cow<'_, R>>,
+        bytes: Vec<u8>,
+    ) -> Outcome<Option<Arc<Known<R>>>, R> {
+        let is_same = matches!((&guard, &known.guard), (None, None) | (Some(Cow::Borrowed(_)), _));
+        if is_same && bytes == known.bytes {
+            return Ok(None);
+        }
+        let guard = guard.map(Cow::into_owned);
+        let list = stored::decode(&bytes)
+            .map_err(|error| ReadRows::malformed(guard.as_ref().unwrap_or(self.rows()), error))?;
+        let mut maintained = Maintained::default();
+        let is_ignored = |index: &Stored| {
+            index.state == State::Retired
+                || index.state == State::Building && mutants::active("build_before_guard")
+        };
+        let mut used = list.iter().enumerate().filter(|(_, index)| !is_ignored(index));
+        let checked = used.try_for_each(|(at, index)| {
+            maintained.declared.push(self.declaration_of(index)?);
+            maintained.stored.push(at);
+            Ok(())
+        });
+        let known =
+            Arc::new(Known { guard, bytes, list, maintained: checked.map(|()| maintained) });
+        *self.0.known.write() = Arc::clone(&known);
+        Ok(Some(known))
+    }
+
+    /// The position of a stored index among the declared ones.
+    pub(super) fn declaration_of(&self, index: &Stored) -> Result<usize, Error> {
+        let Some(at) = self.0.declared.position(&index.name, index.version) else {
+            let table = self.rows().name().to_owned();
+            let index = Some((index.name.clone(), index.version));
+            return Err(Error::IndexNotDeclared { table, index });
+        };
+        let declared = &self.0.declared.indexes[at];
+        match index.difference(declared.is_unique, &declared.key_type) {
+            Some(reason) => Err(self.changed(&index.name, reason)),
+            None => Ok(at),
+        }
+    }
+
+    pub(super) fn changed(&self, index: &str, reason: String) -> Error {
+        Error::IndexChanged {
+            table: self.rows().name().to_owned(),
+            index: index.to_owned(),
+            reason,
+        }
+    }
+
+    /// The distinct entries of a row in some indexes, sorted.
+    pub(super) fn entries(
+        &self,
+        (list, indexes): (&[Stored], &Maintained),
+        row: &[u8],
+        value: &[u8],
+    ) -> Result<Vec<Entry>, Malformed> {
+        let mut entries = Vec::with_capacity(indexes.stored.len());
+        (self.0.declared.keys)(value, &indexes.declared, &mut |at, key| {
+            entries.push((list[indexes.stored[at]].entry(key, row), at));
+        })?;
+        entries.sort_unstable();
+        entries.dedup();
+        Ok(entries)
+    }
+
+    /// Refuses an entry of a unique index that another row has. The other row counts only if it still has the key: at the
+    /// end of a lease, rows and entries go at different moments.
+    pub(super) fn check_free(
+        &self,
+        (backend, reads): Running<'_, R::Backend>,
+        (guard, list, indexes): (&R, &[Stored], &Maintained),
+        entry: &Entry,
+        row: &[u8],
+    ) -> Outcome<(), R> {
+        let index = &list[indexes.stored[entry.1]];
+        if !index.is_unique {
+            return Ok(());
+        }
+        let owner = guard.living((backend, reads), &entry.0)?.map(|(owner, _)| owner);
+        let Some(owner) = owner.filter(|owner| owner != row) else { return Ok(()) };
+        let Some((value, _)) = self.rows().living((backend, reads), &owner)? else { return Ok(()) };
+        if self.entries((list, indexes), &owner, &value).is_ok_and(|all| !all.contains(entry)) {
+            return Ok(());
+        }
+        // Report the duplicate only if the reads belong to one moment.
+        backend.compare(reads)?;
+        let declared = &self.0.declared;
+        Err(Error::Duplicate {
+            table: self.rows().name().into(),
+            index: index.name.as_str().into(),
+            key: (declared.indexes[indexes.declared[entry.1]].show)(&entry.0[1..]),
+            owner: (declared.show_row)(&owner),
+            row: (declared.show_row)(row),
+        }
+        .into())
+    }
+
+    /// Stages a put, or a delete if there is no value, and the changes of its entries. After an error nothing is staged,
+    /// or the transaction cannot commit.
+    pub(super) fn stage_with_entries(
+        &self,
+        (backend, reads): Running<'_, R::Backend>,
+        row: &[u8],
+        value: Option<&[u8]>,
+        options: Option<&WriteOptions>,
+    ) -> Outcome<(), R> {
+        let (rows, known) = (self.rows(), self.known_in((backend, reads))?);
+        let indexes = known.maintained.as_ref().map_err(Clone::clone)?;
+        rows.pass(backend, known.guard.as_ref())?;
+        let Some(guard) = known.guard.as_ref().filter(|_| !indexes.stored.is_empty()) else {
+            return rows.stage_passing(backend, row, value, options);
+        };
+        guard.pass_as_guard(backend)?;
+        options.map_or(Ok(()), WriteOptions::check_for_one_put)?;
+        let wanted = options.copied().unwrap_or_else(|| backend.options());
+        let old = rows.living((backend, reads), row)?;
+        let old_end = old.as_ref().map(|(_, life)| life.vanish);
+        let vanish = old_end.filter(|_| wanted.keeps_ttl).unwrap_or(wanted.vanish);
+        let life = WriteOptions { vanish, ..WriteOptions::new() };
+
+        let entries_of = |value: &[u8]| self.entries((&known.list, indexes), row, value);
+        let new = value.map(entries_of).transpose().map_err(|error| rows.unstorable(error))?;
+        // A row that cannot be decoded must remain removable. Lookups skip any entries that it leaves.
+        let mut gone = old.and_then(|(value, _)| entries_of(&value).ok()).unwrap_or_default();
+        let mut added = new.unwrap_or_default();
+        // The entries of a row that expires, or has expired, are written again: they need the new time.
+        let is_lasting = old_end == Some(None);
+        let stay: Vec<bool> = gone.iter().map(|entry| added.binary_search(entry).is_ok()).collect();
+        if is_lasting && vanish.is_none() {
+            added.retain(|entry| gone.binary_search(entry).is_err());
+        }
+        let mut stay = stay.into_iter();
+        gone.retain(|_| stay.next() == Some(false));
+
+        for entry in &added {
+            self.check_free((backend, reads), (guard, &known.list, indexes), entry, row)?;
+        }
+        let mut removed = Vec::with_capacity(gone.len());
+        for (entry, at) in gone {
+            let index = &known.list[indexes.stored[at]];
+            let is_ours = !index.is_unique
+                || is_lasting && index.state == State::Built
+                || guard.living((backend, reads), &entry)?.is_some_and(|(owner, _)| owner == row);
+            removed.extend(is_ours.then_some(entry));
+        }
+
+        rows.stage_passing(backend, row, value, value.and(Some(&life)))?;
+        let life = if mutants::active("entry_outlives_row") { WriteOptions::new() } else { life };
+        let changes = removed.iter().map(|entry| (entry, None, None));
+        let mut changes =
+            changes.chain(added.iter().map(|(entry, _)| (entry, Some(row), Some(&life))));
+        let staged = changes
+            .try_for_each(|(entry, row, life)| guard.stage_passing(backend, entry, row, life));
+        staged.inspect_err(|error| backend.spoil(error.clone()))
+    }
+}
+
+impl<R> Clone for IndexedTable<R> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<R: fmt::Debug> fmt::Debug for IndexedTable<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut table = f.debug_struct("IndexedTable");
+        table.field("rows", self.rows()).field("indexes", &self.0.declared.indexes).finish()
+    }
+}

@@ -1,0 +1,80 @@
+//! Compares the entries of indexes with their rows.
+
+use super::stored::{State, Stored};
+use super::table::{IndexedTable, Maintained};
+use crate::backing::{Backing, Outcome};
+use crate::options::WriteOptions;
+use slotcask_shard::Error;
+use slotcask_typed::{ReadRows, span_of_prefix};
+
+/// In a store, a lease removes its rows and their entries one after another.
+fn is_leased(life: Option<WriteOptions>) -> bool {
+    life.is_some_and(|life| life.lease_id().is_some())
+}
+
+impl<R: Backing> IndexedTable<R> {
+    /// Compares the first `limit` rows and entries of each declared index. Returns the number of these entries.
+    pub(super) fn verify(&self, limit: usize) -> Outcome<u64, R> {
+        let (snapshot, mut count) = (self.rows().snapshot()?, 0);
+        let known = self.known_at(&snapshot)?;
+        for declared in &self.0.declared.indexes {
+            let stored = known.list.iter().find(|it| it.is(declared) && it.state == State::Built);
+            match known.guard.as_ref().zip(stored) {
+                Some((guard, index)) => count += self.compare(&snapshot, guard, index, limit)?,
+                None if self.has_later_version(declared.name, declared.version) => {}
+                None => {
+                    let table = self.rows().name().to_owned();
+                    return Err(Error::IndexBuilding { table, index: declared.name.into() }.into());
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    fn compare(
+        &self,
+        snapshot: &R::Snapshot,
+        guard: &R,
+        index: &Stored,
+        limit: usize,
+    ) -> Outcome<u64, R> {
+        let (rows, entries) = (self.rows().view(snapshot), guard.view(snapshot));
+        let at = self.declaration_of(index)?;
+        let indexes = Maintained { stored: vec![0], declared: vec![at] };
+        let entries_of = |row: &[u8], value: &[u8]| {
+            let found = self.entries((std::slice::from_ref(index), &indexes), row, value);
+            found.map_err(|error| rows.malformed(error))
+        };
+        let differs = |row: &[u8], what: &str, entry: &[u8]| {
+            let declared = &self.0.declared;
+            let (row, key) = ((declared.show_row)(row), (declared.indexes[at].show)(&entry[1..]));
+            Err(self.changed(&index.name, format!("row {row} {what} {key}")).into())
+        };
+        for pair in rows.scan_all(false)?.take(limit) {
+            let (row, value) = pair?;
+            let life = self.rows().life_at(snapshot, &row)?;
+            for (entry, _) in entries_of(&row, &value)? {
+                if entries.get_with(&entry, |owner| owner == row)? != Some(true) {
+                    if !is_leased(life) {
+                        return differs(&row, "has no entry for the key", &entry);
+                    }
+                } else if guard.life_at(snapshot, &entry)?.map(|it| it.vanish)
+                    != life.map(|it| it.vanish)
+                {
+                    return differs(&row, "expires at another time than its entry for", &entry);
+                }
+            }
+        }
+        let mut count = 0;
+        for pair in entries.scan(span_of_prefix(vec![index.number]), false)?.take(limit) {
+            let (entry, row) = pair?;
+            let own = rows.get_with(&row, |value| entries_of(&row, value))?.transpose()?;
+            if own.is_some_and(|own| own.iter().any(|(key, _)| *key == entry)) {
+                count += 1;
+            } else if !is_leased(guard.life_at(snapshot, &entry)?) {
+                return differs(&row, "has an entry for a key that it lacks,", &entry);
+            }
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,226 @@
+//! Takes jobs, and waits for them. A waiting worker watches the keys of due jobs, and sleeps until the earliest time that
+//! it knows of.
+
+use super::job::{Claim, Job};
+use super::rows::{DUE, Progress, body_key, dead_key, due_key, no_body, split_due};
+use super::{Queue, Shared, later};
+use crate::backing::{Backing, Failure, Outcome};
+use slotcask_shard::Error;
+use slotcask_typed::{RowChange, RowWatcher, Transaction, Value, Watched, offload, span_of_prefix};
+use std::ops::Bound::Included;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+/// Maximum number of jobs in a take.
+const COUNT_MAX: usize = 4096;
+/// A take adds no further job once its bodies have this many bytes.
+const BYTES_MAX: usize = 16 << 20;
+
+/// The result of one look at the queue.
+struct Look<R> {
+    jobs: Vec<(Claim<R>, Vec<u8>)>,
+    /// The time of the transaction.
+    now_ms: u64,
+    /// When to look again, if there were no jobs.
+    next_ms: u64,
+}
+
+/// The wait between two looks. Its times are those of the pool's clock.
+struct Pause {
+    /// A moment, by this clock and by the queue's.
+    began: (Duration, u64),
+    until: Duration,
+}
+
+impl Pause {
+    fn new<R>(now: Duration, look: &Look<R>, until: Duration) -> Self {
+        let mut pause = Self { began: (now, look.now_ms), until };
+        pause.end_by(look.next_ms);
+        pause
+    }
+
+    fn end_by(&mut self, due_ms: u64) {
+        let left = Duration::from_millis(due_ms.saturating_sub(self.began.1));
+        self.until = self.until.min(self.began.0.saturating_add(left));
+    }
+
+    /// Takes note of a change. Returns false if the watch has ended; the next look then finds out why.
+    fn note<E>(&mut self, change: Option<Result<RowChange, E>>) -> bool {
+        match change {
+            Some(Ok(RowChange::Put { key, .. })) => {
+                self.end_by(split_due(&key).map_or(0, |it| it.0))
+            }
+            Some(Ok(_)) => {}
+            Some(Err(_)) | None => return false,
+        }
+        true
+    }
+}
+
+impl<R: Backing> Shared<R> {
+    fn look(self: &Arc<Self>, mut count: usize, lease: Duration) -> Outcome<Look<R>, R> {
+        loop {
+            match self.transact(|transaction| self.look_in(transaction, count, lease)) {
+                Err(error) if error.is_too_large() && count > 1 => count /= 2,
+                look => return look,
+            }
+        }
+    }
+
+    fn look_in(
+        self: &Arc<Self>,
+        transaction: &Transaction<R::Backend>,
+        count: usize,
+        lease: Duration,
+    ) -> Outcome<Look<R>, R> {
+        let (now_ms, all) = (transaction.now_ms()?, span_of_prefix(vec![DUE]));
+        let due = (all.0.clone(), Included(due_key(now_ms, u128::MAX).to_vec()));
+        let due = transaction.get_rows(&self.table, &due, count)?;
+        let mut look = Look { jobs: Vec::with_capacity(due.len()), now_ms, next_ms: now_ms };
+        if due.is_empty() {
+            let first = transaction.get_rows(&self.table, &all, 1)?.pop();
+            look.next_ms =
+                first.map_or(Ok(u64::MAX), |it| self.typed(split_due(&it.0)).map(|it| it.0))?;
+        }
+        let (due_ms, mut bytes) = (later(now_ms, lease), 0);
+        for (key, progress) in due {
+            let ((_, id), progress) =
+                (self.typed(split_due(&key))?, self.typed(Progress::decode(&progress))?);
+            if progress.attempt() >= self.retry.attempts {
+                self.shift(transaction, &key, &dead_key(id), progress.returned())?;
+                continue;
+            }
+            let Some(body) = transaction.get_row(&self.table, &body_key(id))? else {
+                // Another worker may have finished the job since this transaction read it.
+                return transaction.with_reads(|_, _| self.typed(no_body()));
+            };
+            let progress = progress.taken();
+            self.shift(transaction, &key, &due_key(due_ms, id), progress)?;
+            bytes += body.len();
+            look.jobs.push((Claim { queue: Arc::clone(self), id, due_ms, progress }, body));
+            if bytes >= BYTES_MAX {
+                break;
+            }
+        }
+        Ok(look)
+    }
+
+    fn watch(&self) -> Outcome<R::Watcher, R> {
+        self.table.watch(Watched::Prefix(vec![DUE]), None)
+    }
+}
+
+/// Refuses a take that could return nothing, or whose lease has ended when it returns.
+fn check(count: usize, lease: Duration) -> Result<usize, Error> {
+    let (option, reason) = match (count, lease) {
+        (0, _) => ("count", "take at least one job"),
+        (_, Duration::ZERO) => {
+            ("lease", "give the worker time: at its end, other workers get the job")
+        }
+        _ => return Ok(count.min(COUNT_MAX)),
+    };
+    Err(Error::Options { option, reason: reason.to_owned() })
+}
+
+impl<V: Value, R: Backing> Queue<V, R> {
+    /// Takes the first `count` jobs that are due, or fewer. If none is, waits up to `wait` for one, without polling. No other
+    /// worker gets these jobs before `lease` has passed.
+    ///
+    /// Workers conflict at the head of the queue, so take many jobs at once: up to 4,096, or 16 MiB. A job whose body this
+    /// program cannot decode is left out, and uses up an attempt.
+    ///
+    /// # Errors
+    /// `Error::Options` if `count` or `lease` is zero; the errors of transactions and of watches.
+    pub fn take(
+        &self,
+        count: usize,
+        lease: Duration,
+        wait: Duration,
+    ) -> Outcome<Vec<Job<V, R>>, R> {
+        let (count, queue, pool) = (check(count, lease)?, &self.shared, self.shared.table.pool());
+        let (until, mut watcher) = (pool.now().saturating_add(wait), None);
+        loop {
+            let mut look = queue.look(count, lease)?;
+            let jobs = self.decode(&mut look);
+            if !jobs.is_empty() || look.next_ms > look.now_ms && pool.now() >= until {
+                return Ok(jobs);
+            }
+            // A job may have come between the look and the start of the watch, so look again.
+            let Some(changes) = &mut watcher else {
+                watcher = (look.next_ms > look.now_ms).then(|| queue.watch()).transpose()?;
+                continue;
+            };
+            let mut pause = Pause::new(pool.now(), &look, until);
+            while let Some(left) = pause.until.checked_sub(pool.now()).filter(|it| !it.is_zero()) {
+                let change = changes.recv_timeout(left.min(Duration::from_secs(3600)));
+                if (change.is_some() || changes.has_ended()) && !pause.note(change) {
+                    watcher = None;
+                    break;
+                }
+            }
+        }
+    }
+
+    /// As [`Queue::take`], as a future for any executor. Its wait occupies no thread. If the future is dropped while it takes
+    /// jobs, they come back when their lease ends.
+    ///
+    /// # Errors
+    /// As [`Queue::take`].
+    pub async fn take_async(
+        &self,
+        count: usize,
+        lease: Duration,
+        wait: Duration,
+    ) -> Outcome<Vec<Job<V, R>>, R> {
+        let (count, table) = (check(count, lease)?, &self.shared.table);
+        let pool = table.pool();
+        let (until, mut watcher) = (pool.now().saturating_add(wait), None::<R::Watcher>);
+        loop {
+            let queue = Arc::clone(&self.shared);
+            let mut look =
+                offload(|work| table.spawn(work), move || queue.look(count, lease)).await?;
+            {
+                let jobs = self.decode(&mut look);
+                if !jobs.is_empty() || look.next_ms > look.now_ms && pool.now() >= until {
+                    return Ok(jobs);
+                }
+            }
+            let Some(changes) = &mut watcher else {
+                if look.next_ms > look.now_ms {
+                    let queue = Arc::clone(&self.shared);
+                    watcher = Some(offload(|work| table.spawn(work), move || queue.watch()).await?);
+                }
+                continue;
+            };
+            let (mut pause, mut alarm) = (Pause::new(pool.now(), &look, until), None);
+            let goes_on = std::future::poll_fn(|context| {
+                while pool.now() < pause.until {
+                    let Poll::Ready(change) = changes.poll_recv(context) else {
+                        alarm.replace(pool.alarm(pause.until, context.waker())?);
+                        return Poll::Pending;
+                    };
+                    if !pause.note(change) {
+                        return Poll::Ready(Ok(false));
+                    }
+                }
+                Poll::Ready(Ok::<_, Error>(true))
+            });
+            if !goes_on.await? {
+                watcher = None;
+            }
+        }
+    }
+
+    fn decode(&self, look: &mut Look<R>) -> Vec<Job<V, R>> {
+        let decode = |(claim, body): (Claim<R>, Vec<u8>)| match V::of_value(&body) {
+            Ok(body) => Some(Job { body, claim }),
+            Err(error) => {
+                let (queue, id) = (self.shared.table.name(), claim.id.to_string());
+                tracing::warn!(queue, id, %error, "the body of a job cannot be decoded");
+                None
+            }
+        };
+        look.jobs.drain(..).filter_map(decode).collect()
+    }
+}

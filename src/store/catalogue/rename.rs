@@ -1,0 +1,110 @@
+//! Renames of tables.
+//!
+//! One change of the catalogue gives new names to a table and its guards, and hidden names to the tables that they replace.
+//! Those are dropped afterwards; if a crash prevents that, the next opening drops them. A renamed table keeps its id and
+//! its rows, but its handles end.
+
+use crate::store::StoreInner;
+use crate::store::catalogue::{Catalogue, is_hidden};
+use crate::store::names::NamedTable;
+use slotcask_format::guards::{GuardKind, discarded_name, is_discarded};
+use slotcask_format::schema::{Ddl, DdlAction, TABLE_NAME_LEN_MAX};
+use slotcask_shard::{Bar, Error, Result};
+use std::sync::atomic::Ordering;
+
+/// The names of a table and of all guards that it may have.
+fn family(name: &str) -> impl Iterator<Item = String> {
+    [name.to_owned()].into_iter().chain(GuardKind::ALL.map(|kind| kind.name_for(name)))
+}
+
+impl StoreInner {
+    /// Refuses a rename that no store could make.
+    pub(crate) fn check_rename(&self, from: &str, to: &str) -> Result<()> {
+        self.id_of(from)?;
+        let names = self.names.read();
+        let mut moved = family(from).zip(family(to)).filter(|(old, _)| names.contains_key(old));
+        let is_own = |name: &&str| {
+            is_hidden(name) || GuardKind::of_name(name).is_some() || *name == crate::map::TYPES
+        };
+        let reason = if let Some(name) = [from, to].into_iter().find(is_own) {
+            format!("a rename cannot use the name {name:?}, which belongs to slotcask")
+        } else if to.is_empty() || moved.any(|(_, new)| new.len() > TABLE_NAME_LEN_MAX) {
+            format!("a name has 1 to {TABLE_NAME_LEN_MAX} bytes, with the prefix of its guard")
+        } else {
+            return Ok(());
+        };
+        Err(Error::Schema { table: to.to_owned(), reason })
+    }
+
+    /// Renames the table `from`, which must have the id `id`, and replaces any table `to`.
+    pub(crate) fn rename_table(&self, (from, id): (&str, u32), to: &str) -> Result<()> {
+        let catalogue = &mut *self.lock_catalogue()?;
+        self.check_rename(from, to)?;
+        if self.id_of(from)? != id {
+            return Err(Error::TableDropped { table: from.to_owned() });
+        }
+        if from == to {
+            return Ok(());
+        }
+        let mut moves = self.found(family(from).zip(family(to)));
+        moves.extend(self.discards(to));
+        self.move_all(catalogue, moves)
+    }
+
+    /// Drops a table and its guards at once.
+    pub(super) fn discard(&self, catalogue: &mut Catalogue, name: &str) -> Result<()> {
+        self.move_all(catalogue, self.discards(name))
+    }
+
+    /// Pairs the tables that exist with their new names.
+    fn found(&self, moves: impl Iterator<Item = (String, String)>) -> Vec<(NamedTable, String)> {
+        let names = self.names.read();
+        moves.filter_map(|(old, new)| Some((names.get(&old)?.clone(), new))).collect()
+    }
+
+    fn discards(&self, name: &str) -> Vec<(NamedTable, String)> {
+        let mut moves = self.found(family(name).map(|old| (old, String::new())));
+        moves.iter_mut().for_each(|(table, new)| *new = discarded_name(table.id));
+        moves
+    }
+
+    fn move_all(&self, catalogue: &mut Catalogue, moves: Vec<(NamedTable, String)>) -> Result<()> {
+        self.require_guards(catalogue)?;
+        let action =
+            DdlAction::Rename(moves.iter().map(|(it, new)| (it.id, new.clone())).collect());
+        let ddl = Ddl { number: catalogue.ddl_last + 1, table: moves[0].0.id, action };
+        let changed = self.change(catalogue, &ddl, Vec::new());
+        if changed.is_err() && catalogue.interrupted.is_none() {
+            return changed;
+        }
+        let mut names = self.names.write();
+        self.names_taken.fetch_add(1, Ordering::Release);
+        for (table, _) in &moves {
+            if let Some(cause) = &catalogue.interrupted {
+                let _ = table.interrupted.set(cause.clone());
+            }
+            table.dropped.store(true, Ordering::Release);
+            self.set_bar(table, Bar::Gone);
+        }
+        changed?;
+        moves.iter().for_each(|(table, _)| drop(names.remove(&table.schema.name)));
+        names.extend(moves.iter().map(|(table, new)| (new.clone(), table.renamed(new))));
+        moves.iter().for_each(|(_, new)| self.set_bars(&names, new));
+        drop(names);
+        self.drop_discarded_in(catalogue);
+        Ok(())
+    }
+
+    /// Drops the tables that a rename had replaced before the last opening ended.
+    pub(crate) fn drop_discarded(&self) {
+        self.drop_discarded_in(&mut self.catalogue.lock());
+    }
+
+    fn drop_discarded_in(&self, catalogue: &mut Catalogue) {
+        let names: Vec<String> =
+            self.names.read().keys().filter(|name| is_discarded(name)).cloned().collect();
+        if let Err(error) = names.iter().try_for_each(|name| self.drop_in(catalogue, name)) {
+            tracing::warn!(%error, "could not drop a replaced table; the next opening does");
+        }
+    }
+}
