@@ -28,12 +28,12 @@ const KEEPALIVE_RETRIES: u32 = 3;
 
 /// Maximum length of a frame that fits in the peer's socket buffer, so that the peer's kernel acknowledges it even
 /// while the peer is busy.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(slotcask_portable)))]
 const SHORT: usize = 4 << 10;
 
 /// Maximum unsent bytes in the socket (`TCP_NOTSENT_LOWAT`). Without this limit, a write would block until a third of
 /// the socket buffer is free, and a slow peer would look stalled.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(slotcask_portable)))]
 const UNSENT_MAX: u32 = 64 << 10;
 
 /// Maximum payload of a frame from a follower.
@@ -61,7 +61,7 @@ pub(super) struct Wire {
     /// Maximum time without any transferred byte.
     stall: Duration,
     /// Current `TCP_USER_TIMEOUT`: how long the kernel waits for the peer's acknowledgements.
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(slotcask_portable)))]
     confirmed_within: Duration,
     /// Called when bytes have arrived.
     on_bytes: Option<Box<dyn Fn() + Send>>,
@@ -80,14 +80,14 @@ impl Channel {
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE);
         let keepalive = keepalive.with_interval(KEEPALIVE_INTERVAL).with_retries(KEEPALIVE_RETRIES);
         socket.set_tcp_keepalive(&keepalive).map_err(disconnected)?;
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", not(slotcask_portable)))]
         socket.set_tcp_notsent_lowat(UNSENT_MAX).map_err(disconnected)?;
         let wire = Wire {
             stream,
             clock,
             deadline: Duration::ZERO,
             stall,
-            #[cfg(target_os = "linux")]
+            #[cfg(all(target_os = "linux", not(slotcask_portable)))]
             confirmed_within: Duration::ZERO,
             on_bytes: None,
         };
@@ -111,7 +111,7 @@ impl Channel {
 
     fn send_within(&mut self, frame: &Frame, within: Duration) -> Result<(), SessionEnd> {
         let (head, records) = frame.encode_parts();
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", not(slotcask_portable)))]
         self.wire.limit_confirmation(head.len() + records.len(), self.stall)?;
         self.wire.begin(within);
         for part in [&head[..], records] {
@@ -218,7 +218,7 @@ impl Wire {
 
     /// Sets `TCP_USER_TIMEOUT` for a frame of `len` bytes: the kernel closes the connection if the peer acknowledges
     /// nothing for that long. This timeout also overrides the timeout of the keepalive probes; see tcp(7).
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(slotcask_portable)))]
     fn limit_confirmation(&mut self, len: usize, stall: Duration) -> Result<(), SessionEnd> {
         let within = match len {
             ..=SHORT => KEEPALIVE_IDLE + KEEPALIVE_INTERVAL * KEEPALIVE_RETRIES,
@@ -299,7 +299,7 @@ mod tests {
     use std::sync::mpsc;
 
     /// Only a long frame extends the time for which the peer may be silent.
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(slotcask_portable)))]
     #[test]
     fn an_idle_peer_that_died_is_noticed_soon() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -7,6 +7,7 @@
 //! on x86-64 is terabytes away from the places where the kernel puts other mappings. A table never replaces a mapping
 //! that it finds in its range: it fails to grow.
 
+use slotcask_io::system::kernel_text;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -17,7 +18,7 @@ const ALIGN: usize = 32 << 20;
 const END: usize = 1 << 48;
 
 static UNCLAIMED: LazyLock<Mutex<Unclaimed>> = LazyLock::new(|| {
-    let maps = if cfg!(miri) { None } else { std::fs::read_to_string("/proc/self/maps").ok() };
+    let maps = if cfg!(miri) { None } else { kernel_text("/proc/self/maps") };
     Mutex::new(Unclaimed::within(largest_gap(&maps.unwrap_or_default())))
 });
 

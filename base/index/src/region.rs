@@ -1,6 +1,7 @@
 //! A range of addresses whose start is accessible. The accessible part grows, and nothing in it ever moves.
 
 use crate::error::Refused;
+use slotcask_io::system::{self, Advice};
 use slotcask_io::{TableBytes, check_memory};
 use std::io::Error;
 use std::ptr::NonNull;
@@ -103,7 +104,7 @@ impl Region {
         counted.add(to - from);
         self.open.store(to, Ordering::Release);
         if self.is_advised() {
-            self.madvise(from, to, libc::MADV_HUGEPAGE);
+            self.madvise(from, to, Advice::HugePages);
         }
         Ok(())
     }
@@ -119,7 +120,7 @@ impl Region {
     pub(crate) fn advise(&self) {
         let _growing = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.is_advised.swap(true, Ordering::Relaxed) {
-            self.madvise(0, usize::MAX, libc::MADV_HUGEPAGE);
+            self.madvise(0, usize::MAX, Advice::HugePages);
         }
     }
 
@@ -141,9 +142,9 @@ impl Region {
         self.populated.fetch_max(target, Ordering::Relaxed);
         if done == 0 && huge_pages {
             // Pages touched before huge pages were requested are small, so collapse them.
-            self.madvise(0, used / STEP * STEP + STEP, libc::MADV_COLLAPSE);
+            self.madvise(0, used / STEP * STEP + STEP, Advice::Collapse);
         }
-        self.madvise(done.max(used / STEP * STEP), target, libc::MADV_POPULATE_WRITE);
+        self.madvise(done.max(used / STEP * STEP), target, Advice::Populate);
         true
     }
 
@@ -151,6 +152,9 @@ impl Region {
     /// rest of a huge page and any prefaulted pages. The caller guarantees that nothing after `used` was written or is
     /// being written. Returns whether memory was released.
     pub(crate) fn trim(&self, used: usize) -> bool {
+        if !system::TAKES_ADVICE {
+            return false;
+        }
         let grew = self.seen.swap(used, Ordering::Relaxed) != used;
         if grew || used < HUGE_FROM || self.trimmed.load(Ordering::Relaxed) == used {
             return false;
@@ -163,7 +167,7 @@ impl Region {
         }
         self.populated.store(from, Ordering::Relaxed);
         // The range contained zeros and reads as zeros again; its pages are allocated on the next access.
-        self.madvise(from, to, libc::MADV_DONTNEED);
+        self.madvise(from, to, Advice::Release);
         true
     }
 
@@ -174,20 +178,18 @@ impl Region {
         let to = to.next_multiple_of(STEP).max(self.populated.fetch_min(from, Ordering::Relaxed));
         // The regions of a small table share their pages.
         if self.rest != Rest::None {
-            self.madvise(from, to, libc::MADV_DONTNEED);
+            self.madvise(from, to, Advice::Release);
         }
     }
 
     /// Calls `madvise` on the accessible bytes between two offsets. The advice must preserve the contents, or the range
     /// must be unused. Errors are ignored: they mean that the kernel lacks this advice or is short of memory,
     /// and pages are then faulted in on first use.
-    fn madvise(&self, from: usize, to: usize, advice: libc::c_int) {
+    fn madvise(&self, from: usize, to: usize, advice: Advice) {
         let len = to.min(self.open_len()).saturating_sub(from);
-        let start = self.base.as_ptr().wrapping_add(from).cast();
-        // SAFETY: the range is empty, or lies within the accessible part. HUGEPAGE, COLLAPSE and POPULATE_WRITE
-        // preserve the contents, even under concurrent access. DONTNEED zeroes the range. That is sound because the
-        // range is borrowed only as atomic words, for which any value is valid at any time.
-        unsafe { libc::madvise(start, len, advice) };
+        let start = self.base.as_ptr().wrapping_add(from);
+        // SAFETY: the range is empty, or lies within the accessible part, which is borrowed only as atomic words.
+        unsafe { system::advise(start, len, advice) };
     }
 }
 
@@ -208,7 +210,7 @@ pub(crate) fn map(
     access: libc::c_int,
 ) -> std::io::Result<NonNull<libc::c_void>> {
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-    let flags = if start.is_null() { flags } else { flags | libc::MAP_FIXED_NOREPLACE };
+    let flags = if start.is_null() { flags } else { flags | system::MAP_AT_FREE_ADDRESS };
     // SAFETY: without `MAP_FIXED`, a new private anonymous mapping affects no existing memory.
     let mapping = unsafe { libc::mmap(start, len, access, flags, -1, 0) };
     let in_use =
@@ -217,7 +219,7 @@ pub(crate) fn map(
         let error = Error::last_os_error();
         return Err(if error.raw_os_error() == Some(libc::EEXIST) { in_use() } else { error });
     }
-    // Kernels before 4.17 take the address as a hint.
+    // macOS, and Linux before 4.17, take the address as a hint.
     if !start.is_null() && mapping != start {
         // SAFETY: the mapping was just made, and nothing refers to it.
         unsafe { libc::munmap(mapping, len) };
@@ -226,7 +228,9 @@ pub(crate) fn map(
     Ok(NonNull::new(mapping).expect("the system maps nothing at address 0"))
 }
 
+// Other systems have no claims.
 #[cfg(test)]
+#[cfg(all(target_os = "linux", not(slotcask_portable)))]
 mod tests {
     use super::*;
     use crate::addresses::Claim;

@@ -8,6 +8,7 @@
 
 use crate::limits::TableBytes;
 use crate::pages::{Pages, STEP};
+use crate::system::{self, Advice};
 use parking_lot::{Mutex, MutexGuard};
 use std::alloc::{Layout, handle_alloc_error};
 use std::fmt;
@@ -188,7 +189,7 @@ unsafe fn discard(start: NonNull<u8>, len: usize) {
     if len > 0 {
         // SAFETY: the range lies within the caller's bytes. It stays mapped, and afterwards holds
         // either zeros or its old contents.
-        unsafe { libc::madvise(start.as_ptr().add(skipped).cast(), len, libc::MADV_DONTNEED) };
+        unsafe { system::advise(start.as_ptr().add(skipped), len, Advice::Release) };
     }
 }
 

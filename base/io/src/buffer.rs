@@ -1,6 +1,7 @@
 //! Buffers that O_DIRECT accepts.
 
 use crate::pages::STEP;
+use crate::system::{self, Advice};
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -76,11 +77,10 @@ impl AlignedBuf {
         let whole = capacity.next_multiple_of(STEP);
         let buf =
             Self::with_capacity(if whole - capacity <= capacity / 8 { whole } else { capacity });
-        #[cfg(all(target_os = "linux", not(miri)))]
-        if buf.capacity >= STEP {
+        if !cfg!(miri) && buf.capacity >= STEP {
             // SAFETY: a buffer of this capacity is a mapping of its own, and the advice keeps its contents. Errors are
             // ignored: small pages are slower but correct.
-            unsafe { libc::madvise(buf.data.cast(), buf.capacity, libc::MADV_HUGEPAGE) };
+            unsafe { system::advise(buf.data, buf.capacity, Advice::HugePages) };
         }
         buf
     }

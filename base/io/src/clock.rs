@@ -1,10 +1,8 @@
 //! Monotonic and wall clocks.
 
+use crate::system::BOOT_CLOCK;
 use std::fmt::Debug;
-#[cfg(target_os = "linux")]
 use std::sync::atomic::{AtomicU64, Ordering};
-#[cfg(not(target_os = "linux"))]
-use std::time::Instant;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The engine's source of time.
@@ -19,7 +17,7 @@ pub trait Clock: Send + Sync + Debug {
     }
 }
 
-/// The system clock. On Linux its monotonic time keeps running during suspend, so that values still
+/// The system clock. Its monotonic time keeps running during suspend, so that values still
 /// expire on time.
 #[derive(Debug)]
 pub struct SystemClock {
@@ -27,14 +25,13 @@ pub struct SystemClock {
 }
 
 /// Time since some fixed moment.
-#[cfg(target_os = "linux")]
 fn since_boot() -> Duration {
     // Offset of the boot clock from the monotonic clock in nanoseconds, or one of the two markers
     // below. The first measurement is kept, so that all later readings use the same time base.
     static AHEAD: AtomicU64 = AtomicU64::new(NOT_LOOKED);
     const NOT_LOOKED: u64 = u64::MAX;
     const REFUSED: u64 = u64::MAX - 1;
-    let clock = libc::CLOCK_BOOTTIME;
+    let clock = BOOT_CLOCK;
     let mut ahead = AHEAD.load(Ordering::Relaxed);
     if ahead == NOT_LOOKED {
         let found = ahead_of_monotonic(clock);
@@ -47,14 +44,12 @@ fn since_boot() -> Duration {
 
 /// Returns how far `clock` is ahead of the monotonic clock, which stops during suspend. Returns
 /// `None` if `clock` is unavailable, as in some sandboxes and on kernels before 2.6.39.
-#[cfg(target_os = "linux")]
 fn ahead_of_monotonic(clock: libc::clockid_t) -> Option<Duration> {
     Some(time_of(clock)?.saturating_sub(time_of(libc::CLOCK_MONOTONIC)?))
 }
 
 /// Reads `clock`. If it is unavailable, returns the monotonic clock plus `ahead`, the offset
 /// measured at first use. This keeps time continuous if the process enters a sandbox later.
-#[cfg(target_os = "linux")]
 fn time_by(clock: libc::clockid_t, ahead: Option<Duration>) -> Duration {
     let time = ahead.and_then(|_| time_of(clock));
     time.unwrap_or_else(|| {
@@ -64,7 +59,6 @@ fn time_by(clock: libc::clockid_t, ahead: Option<Duration>) -> Duration {
 }
 
 /// Reads a kernel clock. Returns `None` if the clock is unavailable.
-#[cfg(target_os = "linux")]
 fn time_of(clock: libc::clockid_t) -> Option<Duration> {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is exclusively borrowed for the call, which writes a whole timespec or
@@ -72,13 +66,6 @@ fn time_of(clock: libc::clockid_t) -> Option<Duration> {
     let answer = unsafe { libc::clock_gettime(clock, &raw mut time) };
     (answer == 0)
         .then(|| Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32))
-}
-
-/// Time since some fixed moment.
-#[cfg(not(target_os = "linux"))]
-fn since_boot() -> Duration {
-    static FIRST: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
-    FIRST.get_or_init(Instant::now).elapsed()
 }
 
 impl SystemClock {
@@ -113,7 +100,6 @@ impl Clock for SystemClock {
 mod tests {
     use super::*;
 
-    #[cfg(target_os = "linux")]
     #[test]
     fn a_clock_that_is_refused_has_another_in_its_place() {
         let refused = 1 << 20;
@@ -124,10 +110,9 @@ mod tests {
         assert!(instead >= before && instead <= time_of(libc::CLOCK_MONOTONIC).unwrap());
     }
 
-    #[cfg(target_os = "linux")]
     #[test]
     fn a_clock_that_is_refused_later_goes_on_from_where_it_was() {
-        let boot = libc::CLOCK_BOOTTIME;
+        let boot = BOOT_CLOCK;
         let ahead = ahead_of_monotonic(boot);
         assert!(ahead.is_some(), "this kernel has no boot-time clock");
         // The two clocks are read at slightly different moments.

@@ -14,16 +14,21 @@ pub struct OsEntropy;
 
 impl Entropy for OsEntropy {
     fn fill(&self, bytes: &mut [u8]) {
-        let mut rest = bytes;
-        while !rest.is_empty() {
-            // SAFETY: `rest` is valid for writes of `rest.len()` bytes; getrandom writes no more than that.
-            let got = unsafe { libc::getrandom(rest.as_mut_ptr().cast(), rest.len(), 0) };
-            if got < 0 {
-                let error = std::io::Error::last_os_error();
-                assert!(error.kind() == std::io::ErrorKind::Interrupted, "getrandom: {error}");
-                continue;
-            }
-            rest = &mut rest[got as usize..];
-        }
+        crate::system::fill_random(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Some systems return at most 256 bytes per call.
+    #[test]
+    fn a_long_buffer_is_filled_to_its_end() {
+        let mut bytes = [0; 1008];
+        OsEntropy.fill(&mut bytes);
+        let pieces: std::collections::BTreeSet<_> = bytes.chunks(16).collect();
+        assert_eq!(pieces.len(), bytes.len() / 16);
+        assert!(!pieces.contains(&[0; 16][..]));
     }
 }

@@ -9,6 +9,7 @@
 //! releases the descriptors that would keep the parent's locks alive after the parent dies. A child
 //! created by a raw system call, bypassing the C library, is not detected.
 
+use crate::system;
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicPtr, AtomicU8, AtomicU32, Ordering};
 
@@ -206,14 +207,13 @@ fn give_up_descriptors() {
             continue;
         }
         if instead == NONE {
-            // SAFETY: the call takes no pointers.
-            instead = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) };
+            instead = system::open_dummy();
         }
         if instead == NONE {
             return;
         }
-        // SAFETY: the call takes no pointers. `fd` belongs to a value of this crate, which does not use it in a child.
-        unsafe { libc::dup3(instead, fd, libc::O_CLOEXEC) };
+        // SAFETY: `fd` belongs to a value of this crate, which does not use it in a child.
+        unsafe { system::replace_descriptor(fd, instead) };
         // Unregister the number, because the child may close it and reuse it for its own file.
         let _ = place.compare_exchange(fd, NONE, Ordering::AcqRel, Ordering::Relaxed);
     }

@@ -13,7 +13,6 @@ pub mod error;
 mod fork;
 mod forked;
 mod guarded;
-mod heap;
 mod held;
 mod limits;
 pub mod os;
@@ -23,6 +22,7 @@ mod retry;
 mod side_by_side;
 #[cfg(feature = "sim")]
 pub mod sim;
+pub mod system;
 mod words;
 
 pub use block_pool::{Block, BlockPool};
@@ -34,7 +34,6 @@ pub use error::{IoError, IoErrorKind, Result};
 pub use fork::{Process, Using};
 pub use forked::ForkedChild;
 pub use guarded::GuardedDisk;
-pub use heap::{give_back, return_large_blocks};
 pub use held::{held_bytes, hold, lend};
 pub use limits::{
     FreeMemory, NoMemory, TableBytes, check_memory, machine_bytes, resident_limit, table_bytes,
@@ -45,6 +44,7 @@ pub use prefetch::{prefetch, prefetch_at};
 pub use side_by_side::side_by_side;
 #[cfg(feature = "sim")]
 pub use sim::{SimDisk, SimOptions, sim_env};
+pub use system::{give_back, return_large_blocks};
 pub use words::{STEP_WORDS, Words};
 
 use std::sync::Arc;

@@ -11,7 +11,9 @@
 //! | `vm.overcommit_memory = 2` | writable private mappings of all processes |
 //!
 //! The limit of a control group is not among them: it refuses no allocation, and ends the process instead.
+//! Only Linux reports what the limits count, so all checks pass on other systems.
 
+use crate::system::{self, kernel_text};
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -69,7 +71,7 @@ impl FreeMemory {
         let [data, addresses] = soft_limits();
         let data = data.filter(|_| counted == Counted::All);
         data.or(addresses)?;
-        let status = std::fs::read_to_string("/proc/self/status").ok()?;
+        let status = kernel_text("/proc/self/status")?;
         let left = |max: Option<u64>, field, limit| {
             Some(Self { bytes: max?.saturating_sub(bytes_in(&status, field)?), limit })
         };
@@ -81,13 +83,13 @@ impl FreeMemory {
     fn of_machine() -> Option<Self> {
         static IS_STRICT: OnceLock<bool> = OnceLock::new();
         let is_strict = || {
-            let mode = std::fs::read_to_string("/proc/sys/vm/overcommit_memory");
-            mode.is_ok_and(|mode| mode.trim() == "2")
+            let mode = kernel_text("/proc/sys/vm/overcommit_memory");
+            mode.is_some_and(|mode| mode.trim() == "2")
         };
         if cfg!(miri) || !IS_STRICT.get_or_init(is_strict) {
             return None;
         }
-        let info = std::fs::read_to_string("/proc/meminfo").ok()?;
+        let info = kernel_text("/proc/meminfo")?;
         let (max, used) = (bytes_in(&info, "CommitLimit:")?, bytes_in(&info, "Committed_AS:")?);
         let limit = "the commit limit (vm.overcommit_ratio, with vm.overcommit_memory=2)";
         Some(Self { bytes: max.saturating_sub(used), limit })
@@ -118,18 +120,15 @@ pub(crate) fn check_addresses(what: &'static str, bytes: u64) -> Result<(), NoMe
 /// Returns the size of the machine's memory and swap space, if it is known.
 #[must_use]
 pub fn machine_bytes() -> Option<u64> {
-    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
-    Some(bytes_in(&info, "MemTotal:")? + bytes_in(&info, "SwapTotal:")?)
+    system::machine_bytes()
 }
 
 /// Returns the most memory that the process can keep resident: the machine's memory, or the lower limit of a control
 /// group.
 #[must_use]
 pub fn resident_limit() -> Option<u64> {
-    let read = |path: &Path| std::fs::read_to_string(path).ok();
-    let machine = read(Path::new("/proc/meminfo")).and_then(|info| bytes_in(&info, "MemTotal:"));
-    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    machine.into_iter().chain(group_limit(&groups, read)).min()
+    let groups = kernel_text("/proc/self/cgroup").unwrap_or_default();
+    system::physical_bytes().into_iter().chain(group_limit(&groups, |path| kernel_text(path))).min()
 }
 
 /// Returns the lowest limit on memory among the control groups in `/proc/self/cgroup` and their ancestors.
@@ -185,7 +184,7 @@ fn soft_limits() -> [Option<u64>; 2] {
 }
 
 /// Reads a line such as `VmData:  1024 kB`.
-fn bytes_in(text: &str, field: &str) -> Option<u64> {
+pub(crate) fn bytes_in(text: &str, field: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(field))?;
     value.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
 }
@@ -204,6 +203,13 @@ mod tests {
         };
         let limits = ["0::/a/b\n", "5:cpu:/a\n4:memory:/host/path\n0::/a\n", "0::/\n", ""];
         assert_eq!(limits.map(|it| group_limit(it, read)), [Some(300), Some(200), None, None]);
+    }
+
+    /// The size bounds the addresses that a fixed table reserves.
+    #[test]
+    fn the_memory_of_the_machine_is_known() {
+        let (physical, with_swap) = (system::physical_bytes().unwrap(), machine_bytes().unwrap());
+        assert!(physical >= 64 << 20 && physical <= with_swap, "{physical} and {with_swap} bytes");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Anonymous memory mappings that are aligned to huge pages.
 
 use crate::limits::check_memory;
+use crate::system::{self, Advice};
 use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
 use std::ptr::NonNull;
@@ -101,34 +102,27 @@ impl Pages {
 
     /// Requests huge pages for the untouched part. Errors are ignored: small pages are slower but correct.
     pub(crate) fn advise_huge(&self) {
-        #[cfg(target_os = "linux")]
-        self.advise(0..self.len.next_multiple_of(STEP), libc::MADV_HUGEPAGE);
+        self.advise(0..self.len.next_multiple_of(STEP), Advice::HugePages);
     }
 
     /// Collapses the complete huge pages within the first `len` bytes. Takes a few hundred
     /// microseconds per huge page.
     fn collapse(&self, len: usize) {
-        #[cfg(target_os = "linux")]
-        self.advise(0..len / STEP * STEP, libc::MADV_COLLAPSE);
-        #[cfg(not(target_os = "linux"))]
-        let _ = len;
+        self.advise(0..len / STEP * STEP, Advice::Collapse);
     }
 
     /// Zeroes the mapping from step `first` on, and releases that memory. Returns false if the system does not support
     /// that. The mapping may be borrowed only through `words`.
     pub(crate) fn give_back(&self, first: usize) -> bool {
-        // On other systems the advice may keep the content.
-        cfg!(target_os = "linux") && self.advise(first * STEP..self.len, libc::MADV_DONTNEED)
+        self.advise(first * STEP..self.len, Advice::Release)
     }
 
-    fn advise(&self, range: Range<usize>, advice: libc::c_int) -> bool {
+    fn advise(&self, range: Range<usize>, advice: Advice) -> bool {
         debug_assert!(range.end <= self.len.next_multiple_of(STEP));
-        let start = self.base.as_ptr().wrapping_add(range.start).cast();
-        // SAFETY: the range is within the mapping, which extends to the next multiple of `STEP`. HUGEPAGE and COLLAPSE
-        // preserve the contents. DONTNEED zeroes the range, but only `give_back` passes that advice. During `give_back`
-        // the mapping is borrowed only as atomic words, for which any value is valid at any time.
-        let result = unsafe { libc::madvise(start, range.len(), advice) };
-        result == 0
+        let start = self.base.as_ptr().wrapping_add(range.start);
+        // SAFETY: the range is within the mapping, which extends to the next multiple of `STEP`. Only `give_back`
+        // passes `Release`, and during that call the mapping is borrowed only as atomic words.
+        unsafe { system::advise(start, range.len(), advice) }
     }
 }
 

@@ -52,17 +52,28 @@ pub(crate) trait RawFile: Send + Sync + Debug {
         finish: &mut Finish<'_>,
         arrived: &mut Arrived<'_>,
     ) -> io::Result<()> {
-        let mut there = 0;
-        while there < buf.len() {
-            let end = buf.len().min(there + piece_len);
-            finish(offset + there as u64, &mut buf[there..end])?;
-            there = end;
-            if arrived(&mut buf[..there]).is_break() {
-                break;
-            }
-        }
-        Ok(())
+        read_each_piece(offset, buf, piece_len, finish, arrived)
     }
+}
+
+/// Reads one piece after the other, without read-ahead.
+pub(crate) fn read_each_piece(
+    offset: u64,
+    buf: &mut [u8],
+    piece_len: usize,
+    finish: &mut Finish<'_>,
+    arrived: &mut Arrived<'_>,
+) -> io::Result<()> {
+    let mut there = 0;
+    while there < buf.len() {
+        let end = buf.len().min(there + piece_len);
+        finish(offset + there as u64, &mut buf[there..end])?;
+        there = end;
+        if arrived(&mut buf[..there]).is_break() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Callback that reads a whole piece, retrying as necessary.

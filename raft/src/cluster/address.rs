@@ -24,6 +24,7 @@ const NAMED_EVERY: Duration = Duration::from_millis(250);
 /// Idle time before TCP keepalive probes begin, and their interval.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(5);
 /// Time without an acknowledgement after which the kernel closes a connection.
+#[cfg(target_os = "linux")]
 const LOST_AFTER: Duration = Duration::from_secs(30);
 
 /// Maximum number of connections that wait to be accepted.

@@ -1,6 +1,8 @@
-//! The system calls that std does not offer, wrapped so that callers need no unsafe code.
+//! The system calls that std does not offer, wrapped so that callers need no unsafe code. Those
+//! that differ between systems are in [`crate::system`].
 
 use super::lock::Mode;
+use crate::system::{DESCRIPTORS_MAX, TRANSFER_LEN_MAX};
 use std::ffi::CString;
 use std::io;
 use std::mem::MaybeUninit;
@@ -12,15 +14,23 @@ use std::path::Path;
 const FILE_MODE: libc::c_uint = 0o600;
 
 /// Converts a negative return value to the error in `errno`.
-pub(super) fn check(result: libc::c_int) -> io::Result<libc::c_int> {
+pub(crate) fn check(result: libc::c_int) -> io::Result<libc::c_int> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
+}
+
+/// Returns whether the error means that the file system does not support the call.
+pub(crate) fn is_unsupported(error: &io::Error) -> bool {
+    // ENOTSUP and EOPNOTSUPP are one number on Linux, and two on macOS.
+    let codes = [libc::EINVAL, libc::ENOTSUP, libc::EOPNOTSUPP, libc::ENOSYS];
+    error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
 fn count(result: libc::ssize_t) -> io::Result<usize> {
     usize::try_from(result).map_err(|_| io::Error::last_os_error())
 }
 
-fn signed(offset: u64) -> io::Result<libc::off_t> {
+/// Converts an offset or size to the type that the calls take.
+pub(crate) fn signed(offset: u64) -> io::Result<libc::off_t> {
     libc::off_t::try_from(offset).map_err(|_| io::Error::from_raw_os_error(libc::EFBIG))
 }
 
@@ -34,97 +44,32 @@ pub(super) fn open(path: &Path, flags: libc::c_int) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Turns O_DIRECT on or off for an open file. Fails with EINVAL if the file system does not support
-/// it.
-pub(super) fn set_direct(fd: BorrowedFd<'_>, on: bool) -> io::Result<()> {
-    // SAFETY: F_GETFL takes no argument and `fd` is open.
-    let flags = check(unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_GETFL) })?;
-    let flags = if on { flags | libc::O_DIRECT } else { flags & !libc::O_DIRECT };
-    // SAFETY: F_SETFL takes an int and `fd` is open.
-    check(unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_SETFL, flags) })?;
-    Ok(())
-}
-
-/// Returns the alignment in bytes that direct I/O on `fd` requires, or `None` if the kernel does
-/// not report it. 0 means that the file does not support direct I/O.
-pub(super) fn direct_alignment(fd: BorrowedFd<'_>) -> Option<u32> {
-    let mut stat = MaybeUninit::<libc::statx>::zeroed();
-    // SAFETY: the path is an empty NUL-terminated string, AT_EMPTY_PATH makes the call use `fd`
-    // itself, and `stat` has room for one statx.
-    let result = unsafe {
-        libc::statx(
-            fd.as_raw_fd(),
-            c"".as_ptr(),
-            libc::AT_EMPTY_PATH,
-            libc::STATX_DIOALIGN,
-            stat.as_mut_ptr(),
-        )
-    };
-    if result != 0 {
-        return None;
-    }
-    // SAFETY: all zeros is a valid statx (it has only integers), and the call has filled in `stat`.
-    let stat = unsafe { stat.assume_init() };
-    if stat.stx_mask & libc::STATX_DIOALIGN == 0 {
-        return None;
-    }
-    if stat.stx_dio_offset_align == 0 || stat.stx_dio_mem_align == 0 {
-        return Some(0);
-    }
-    Some(stat.stx_dio_offset_align.max(stat.stx_dio_mem_align))
-}
-
 /// pread(2).
 pub(super) fn pread(fd: BorrowedFd<'_>, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
     let offset = signed(offset)?;
-    // SAFETY: `buf` is valid for writes of `buf.len()` bytes for the length of the call.
-    count(unsafe { libc::pread(fd.as_raw_fd(), buf.as_mut_ptr().cast(), buf.len(), offset) })
+    let len = buf.len().min(TRANSFER_LEN_MAX);
+    // SAFETY: `buf` is valid for writes of `len` bytes for the length of the call.
+    count(unsafe { libc::pread(fd.as_raw_fd(), buf.as_mut_ptr().cast(), len, offset) })
 }
 
 /// pwrite(2). The caller must check [`size_limit`] first, because a write beyond it kills the
 /// process.
 pub(super) fn pwrite(fd: BorrowedFd<'_>, offset: u64, data: &[u8]) -> io::Result<usize> {
     let offset = signed(offset)?;
-    // SAFETY: `data` is valid for reads of `data.len()` bytes for the length of the call.
-    count(unsafe { libc::pwrite(fd.as_raw_fd(), data.as_ptr().cast(), data.len(), offset) })
-}
-
-/// fdatasync(2).
-pub(super) fn fdatasync(fd: BorrowedFd<'_>) -> io::Result<()> {
-    // SAFETY: the call takes no pointers and `fd` is open.
-    check(unsafe { libc::fdatasync(fd.as_raw_fd()) }).map(drop)
-}
-
-/// fsync(2).
-pub(super) fn fsync(fd: BorrowedFd<'_>) -> io::Result<()> {
-    // SAFETY: the call takes no pointers and `fd` is open.
-    check(unsafe { libc::fsync(fd.as_raw_fd()) }).map(drop)
-}
-
-/// fallocate(2), mode 0, from the start of the file.
-pub(super) fn fallocate(fd: BorrowedFd<'_>, size: u64) -> io::Result<()> {
-    let size = signed(size)?;
-    // SAFETY: the call takes no pointers and `fd` is open.
-    check(unsafe { libc::fallocate(fd.as_raw_fd(), 0, 0, size) }).map(drop)
-}
-
-/// fallocate(2) with `FALLOC_FL_UNSHARE_RANGE`: gives the range blocks that no other file shares.
-pub(super) fn unshare(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<()> {
-    let (offset, len) = (signed(offset)?, signed(len)?);
-    // SAFETY: the call takes no pointers and `fd` is open.
-    let result =
-        unsafe { libc::fallocate(fd.as_raw_fd(), libc::FALLOC_FL_UNSHARE_RANGE, offset, len) };
-    check(result).map(drop)
+    let len = data.len().min(TRANSFER_LEN_MAX);
+    // SAFETY: `data` is valid for reads of `len` bytes for the length of the call.
+    count(unsafe { libc::pwrite(fd.as_raw_fd(), data.as_ptr().cast(), len, offset) })
 }
 
 /// ftruncate(2).
-pub(super) fn ftruncate(fd: BorrowedFd<'_>, size: u64) -> io::Result<()> {
+pub(crate) fn ftruncate(fd: BorrowedFd<'_>, size: u64) -> io::Result<()> {
     let size = signed(size)?;
     // SAFETY: the call takes no pointers and `fd` is open.
     check(unsafe { libc::ftruncate(fd.as_raw_fd(), size) }).map(drop)
 }
 
 /// Free space of the file system at `path` for unprivileged users, in bytes.
+#[allow(clippy::useless_conversion, reason = "block counts have 32 bits on macOS")]
 pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
     let path = CString::new(path.as_os_str().as_bytes())
         .map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
@@ -134,17 +79,19 @@ pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
     check(unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) })?;
     // SAFETY: the call succeeded, so it initialised `stat`.
     let stat = unsafe { stat.assume_init() };
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    Ok(u64::from(stat.f_bavail).saturating_mul(stat.f_frsize))
 }
 
 /// Returns the device, inode and size of an open file.
-pub(super) fn identity(fd: BorrowedFd<'_>) -> io::Result<(u64, u64, u64)> {
+#[allow(clippy::unnecessary_cast, reason = "device numbers are `i32` on macOS")]
+pub(crate) fn identity(fd: BorrowedFd<'_>) -> io::Result<(u64, u64, u64)> {
     let mut stat = MaybeUninit::<libc::stat>::uninit();
     // SAFETY: `stat` has room for one stat.
     check(unsafe { libc::fstat(fd.as_raw_fd(), stat.as_mut_ptr()) })?;
     // SAFETY: the call succeeded, so it initialised `stat`.
     let stat = unsafe { stat.assume_init() };
-    Ok((stat.st_dev, stat.st_ino, u64::try_from(stat.st_size).unwrap_or(0)))
+    // The cast is that of `MetadataExt::dev`, with whose result callers compare.
+    Ok((stat.st_dev as u64, stat.st_ino, u64::try_from(stat.st_size).unwrap_or(0)))
 }
 
 /// Non-blocking flock(2), exclusive or shared. Fails with EWOULDBLOCK if a conflicting lock is
@@ -181,13 +128,14 @@ pub(super) fn descriptor_limit() -> u64 {
     descriptor_limits().map_or(1024, |limits| limits.rlim_cur)
 }
 
-/// Raises the soft limit on descriptors to the hard one.
+/// Raises the soft limit on descriptors to the hard one, or to the most that the system accepts.
 pub(super) fn raise_descriptor_limit() -> io::Result<()> {
     let mut limits = descriptor_limits()?;
-    if limits.rlim_cur == limits.rlim_max {
+    let most = DESCRIPTORS_MAX.map_or(limits.rlim_max, |max| max.min(limits.rlim_max));
+    if limits.rlim_cur >= most {
         return Ok(());
     }
-    limits.rlim_cur = limits.rlim_max;
+    limits.rlim_cur = most;
     // SAFETY: `limits` is valid for reads for the length of the call.
     check(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limits) }).map(drop)
 }
@@ -198,17 +146,4 @@ fn descriptor_limits() -> io::Result<libc::rlimit> {
     check(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, limits.as_mut_ptr()) })?;
     // SAFETY: the call succeeded, so it initialised `limits`.
     Ok(unsafe { limits.assume_init() })
-}
-
-/// sched_setscheduler(2) for the calling thread: SCHED_BATCH, unless it already has a special policy.
-pub(super) fn schedule_as_batch() -> io::Result<()> {
-    // SAFETY: the call takes no pointers.
-    if check(unsafe { libc::sched_getscheduler(0) })? != libc::SCHED_OTHER {
-        return Ok(());
-    }
-    // SAFETY: the struct contains only integers, for which zero is valid. A batch thread's priority
-    // is 0.
-    let param = unsafe { MaybeUninit::<libc::sched_param>::zeroed().assume_init() };
-    // SAFETY: `param` is valid for reads for the length of the call, which acts on the calling thread alone.
-    check(unsafe { libc::sched_setscheduler(0, libc::SCHED_BATCH, &raw const param) }).map(drop)
 }

@@ -10,6 +10,7 @@
 use super::calls;
 use super::pool::with_descriptor;
 use crate::retry::uninterrupted;
+use crate::system;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::Metadata;
@@ -63,7 +64,7 @@ impl Dirs {
     /// Syncs the directory that is currently at `path`.
     pub(super) fn sync(&self, path: &Path) -> io::Result<()> {
         let dir = self.get(path)?;
-        uninterrupted(|| calls::fsync(dir.fd.as_fd()))
+        uninterrupted(|| system::sync_all(dir.fd.as_fd()))
     }
 
     fn get(&self, path: &Path) -> io::Result<Arc<Dir>> {

@@ -1,18 +1,18 @@
 //! Files and directories of the operating system.
 
-use super::copies::{self, Overwrites};
+use super::calls::is_unsupported;
 use super::dirs::{Dirs, UsedDirs};
 use super::file::OsRaw;
 use super::lock::{Mode, OsLock, OsLockedName};
 use super::owner::inherit_owner;
 use super::pool::{Names, with_descriptor};
 use super::pooled::PooledRaw;
-use super::ring::Rings;
 use super::{calls, lock, owner};
 use crate::buffer::AlignedBuf;
 use crate::disk::{DirEntry, Disk, File, FileLock, LockedName, OpenMode, Stat};
 use crate::error::{IoError, Result};
 use crate::retry::{BLOCK, RetryFile, uninterrupted};
+use crate::system::{self, Overwrites, Rings};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -28,9 +28,9 @@ const DIR_MODE: u32 = 0o700;
 /// a fallback and reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OsOptions {
-    /// Open files with O_DIRECT, bypassing the page cache.
+    /// Open files with O_DIRECT (F_NOCACHE on macOS), bypassing the page cache.
     pub direct: bool,
-    /// Use io_uring for concurrent reads and writes.
+    /// Use io_uring for concurrent reads and writes. Ignored on systems other than Linux.
     pub uring: bool,
 }
 
@@ -84,7 +84,7 @@ impl Shared {
         if !matches!(mode, OpenMode::Create | OpenMode::ReadWrite) {
             return Overwrites::InPlace;
         }
-        let overwrites = copies::overwrites(fd, mode == OpenMode::Create);
+        let overwrites = system::overwrites(fd, mode == OpenMode::Create);
         if overwrites == Overwrites::Copied {
             self.fall_back(COPIED, || {
                 format!(
@@ -125,15 +125,15 @@ impl Shared {
         if !self.direct {
             return Ok(false);
         }
-        let why = match calls::direct_alignment(fd) {
+        let why = match system::direct_alignment(fd) {
             Some(0) => "its file system has none".to_owned(),
             Some(align) if align > BLOCK as u32 => {
                 format!("it needs an alignment of {align} bytes")
             }
-            _ => match uninterrupted(|| calls::set_direct(fd, true)) {
+            _ => match uninterrupted(|| system::set_direct(fd, true)) {
                 Ok(()) if self.is_direct(fd, mode)? => return Ok(true),
                 Ok(()) => {
-                    uninterrupted(|| calls::set_direct(fd, false))?;
+                    uninterrupted(|| system::set_direct(fd, false))?;
                     "its file system accepts it and then refuses each read and write".to_owned()
                 }
                 Err(error) if is_unsupported(&error) => "its file system has none".to_owned(),
@@ -151,11 +151,6 @@ impl Shared {
     }
 }
 
-/// Returns whether the error means that the file system does not support the call.
-fn is_unsupported(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP | libc::ENOSYS))
-}
-
 /// Returns the warning for when io_uring is unavailable or has failed.
 pub(super) fn ring_sentence(error: &io::Error) -> String {
     format!(
@@ -171,7 +166,7 @@ impl OsDisk {
         let probed = options.uring.then(Rings::probe);
         let (rings, refused) = match probed {
             None => (None, None),
-            Some(Ok(rings)) => (Some(rings), None),
+            Some(Ok(rings)) => (rings, None),
             Some(Err(error)) => (None, Some(error)),
         };
         let shared = Shared {

@@ -1,12 +1,11 @@
 //! One open file of the operating system.
 
 use super::calls;
-use super::copies::{self, Overwrites};
 use super::disk::{RING_FAILED, Shared, ring_sentence};
-use super::pieces::Pieces;
 use crate::buffer::AlignedBuf;
 use crate::disk::{Arrived, Write};
-use crate::retry::{BLOCK, Finish, RawFile, uninterrupted};
+use crate::retry::{BLOCK, Finish, RawFile, read_each_piece, uninterrupted};
+use crate::system::{self, Overwrites};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
@@ -65,7 +64,7 @@ impl RawFile for OsRaw {
     }
 
     fn fdatasync(&self) -> io::Result<()> {
-        calls::fdatasync(self.fd.as_fd())
+        system::sync_data(self.fd.as_fd())
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -81,15 +80,8 @@ impl RawFile for OsRaw {
             return Ok(());
         }
         // Retry interruptions here, not in the caller, so that `before` remains the original size.
-        let done = match uninterrupted(|| calls::fallocate(self.fd.as_fd(), size)) {
-            Err(error)
-                if matches!(
-                    error.raw_os_error(),
-                    Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL)
-                ) =>
-            {
-                self.write_zeros(size)
-            }
+        let done = match uninterrupted(|| system::allocate(self.fd.as_fd(), size)) {
+            Err(error) if calls::is_unsupported(&error) => self.write_zeros(size),
             other => other,
         };
         if done.is_err()
@@ -109,7 +101,7 @@ impl RawFile for OsRaw {
 
     fn claim(&self, offset: u64, len: u64) -> io::Result<()> {
         match self.overwrites {
-            Overwrites::MayBeShared => copies::claim(self.fd.as_fd(), offset, len),
+            Overwrites::MayBeShared => system::claim(self.fd.as_fd(), offset, len),
             Overwrites::InPlace | Overwrites::Copied => Ok(()),
         }
     }
@@ -160,17 +152,11 @@ pub(super) fn read_pieces(
     finish: &mut Finish<'_>,
     arrived: &mut Arrived<'_>,
 ) -> io::Result<()> {
-    let ring = match &shared.rings {
-        // One piece gains nothing from a ring.
-        Some(rings) if buf.len() > piece_len => rings.take(),
-        _ => None,
+    // One piece gains nothing from a ring.
+    let Some(rings) = shared.rings.as_ref().filter(|_| buf.len() > piece_len) else {
+        return read_each_piece(offset, buf, piece_len, finish, arrived);
     };
-    let mut pieces = Pieces::new(fd, ring, offset, buf, piece_len);
-    let done = pieces.read(finish, arrived);
-    let (ring, failed) = pieces.end();
-    if let Some(rings) = &shared.rings {
-        rings.give_back(ring);
-    }
+    let (done, failed) = rings.read_pieces(fd, offset, buf, piece_len, finish, arrived);
     if let Some(error) = failed {
         shared.fall_back(RING_FAILED, || ring_sentence(&error));
     }

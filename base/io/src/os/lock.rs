@@ -6,7 +6,7 @@
 //!
 //! The kernel releases a killed process's lock when the last reference to the open lock file is dropped. The process's
 //! io_uring writes may still be running at that point. Every ring therefore holds a reference to every held lock (see
-//! `ring.rs`), which the kernel drops only after the ring's last write. Because of these references, closing the file
+//! `system/linux/ring.rs`), which the kernel drops only after the ring's last write. Because of these references, closing the file
 //! does not unlock it, so locks are released explicitly.
 //!
 //! A forked child holds none of its parent's locks: it releases the descriptors (see `fork.rs`),
@@ -23,7 +23,7 @@ use crate::retry::uninterrupted;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -121,15 +121,17 @@ impl Drop for OsLock {
 }
 
 /// The current generation of the held locks.
-pub(super) fn generation() -> u64 {
+#[cfg(all(target_os = "linux", not(slotcask_portable)))]
+pub(crate) fn generation() -> u64 {
     GENERATION.load(Ordering::Acquire)
 }
 
 /// Passes the descriptors of all held locks and the current generation to the callback. The descriptors stay open
 /// during the call.
-pub(super) fn with_held<T>(with: impl FnOnce(&[RawFd], u64) -> T) -> T {
+#[cfg(all(target_os = "linux", not(slotcask_portable)))]
+pub(crate) fn with_held<T>(with: impl FnOnce(&[std::os::fd::RawFd], u64) -> T) -> T {
     let held = HELD.get().lock();
-    let fds: Vec<RawFd> = held.values().map(|holding| holding.fd.as_raw_fd()).collect();
+    let fds: Vec<_> = held.values().map(|holding| holding.fd.as_raw_fd()).collect();
     with(&fds, generation())
 }
 

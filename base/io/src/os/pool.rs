@@ -10,6 +10,7 @@
 use super::calls;
 use crate::fork::PerProcess;
 use crate::retry::uninterrupted;
+use crate::system;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::collections::BTreeMap;
 use std::io;
@@ -155,7 +156,7 @@ impl PooledFd {
             ));
         }
         if self.direct {
-            uninterrupted(|| calls::set_direct(fd.as_fd(), true))?;
+            uninterrupted(|| system::set_direct(fd.as_fd(), true))?;
         }
         self.used.store(true, Ordering::Relaxed);
         // This is the only blocking write lock; the pool uses `try_write`. It waits only briefly,

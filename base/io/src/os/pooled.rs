@@ -7,6 +7,7 @@ use super::mapping::Mapping;
 use super::pool::PooledFd;
 use crate::disk::Arrived;
 use crate::retry::{Finish, RawFile};
+use crate::system;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -83,7 +84,7 @@ impl RawFile for PooledRaw {
     }
 
     fn fdatasync(&self) -> io::Result<()> {
-        calls::fdatasync(self.fd.borrow()?.as_fd())
+        system::sync_data(self.fd.borrow()?.as_fd())
     }
 
     fn len(&self) -> io::Result<u64> {

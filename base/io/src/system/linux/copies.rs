@@ -6,21 +6,12 @@
 //! files are therefore marked to be overwritten in place. On XFS, shared blocks are copied before
 //! the write, at a point where a failure is still harmless.
 
-use super::calls::{self, check};
+use super::files::unshare;
+use crate::os::calls::check;
+use crate::system::Overwrites;
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, BorrowedFd};
-
-/// Behaviour of a file system on overwrites.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Overwrites {
-    /// Data is overwritten in place.
-    InPlace,
-    /// Data is overwritten in place, unless a copy of the file shares the block.
-    MayBeShared,
-    /// Data is written to a new block, which needs free space.
-    Copied,
-}
 
 /// File system magic numbers, as returned by statfs(2).
 const BTRFS: u32 = 0x9123_683e;
@@ -34,7 +25,7 @@ const NO_COPY: libc::c_long = 0x0080_0000;
 
 /// Determines the overwrite behaviour of `fd`, which is open for writing. On btrfs, a new, empty file (`is_new`) is
 /// marked to be overwritten in place.
-pub(super) fn overwrites(fd: BorrowedFd<'_>, is_new: bool) -> Overwrites {
+pub(crate) fn overwrites(fd: BorrowedFd<'_>, is_new: bool) -> Overwrites {
     match file_system(fd) {
         Ok(XFS) => Overwrites::MayBeShared,
         Ok(ZFS | BCACHEFS) => Overwrites::Copied,
@@ -126,10 +117,10 @@ fn is_shared(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<bool> {
 ///
 /// # Errors
 /// Fails with ENOSPC if there is no room. The file's contents are unchanged.
-pub(super) fn claim(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<()> {
+pub(crate) fn claim(fd: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<()> {
     // A file system that cannot report shared blocks does not share any.
     if is_shared(fd, offset, len).unwrap_or(false) {
-        calls::unshare(fd, offset, len)?;
+        unshare(fd, offset, len)?;
     }
     Ok(())
 }

@@ -1,8 +1,10 @@
 //! Concurrent writes with io_uring.
 
-use super::lock;
-use crate::disk::Write;
+use super::pieces::Pieces;
+use crate::disk::{Arrived, Write};
 use crate::fork::{KeptFromChildren, Process};
+use crate::os::lock;
+use crate::retry::Finish;
 use io_uring::{EnterFlags, IoUring, Probe, opcode, types};
 use parking_lot::Mutex;
 use std::fmt;
@@ -29,18 +31,18 @@ const WRITE_LEN_MAX: usize = 1 << 30;
 /// A thread-safe pool of idle rings. A thread takes a ring for exclusive use. The ring must either have been created by
 /// that thread or have no owner.
 #[derive(Debug, Default)]
-pub(super) struct Rings {
+pub(crate) struct Rings {
     idle: Mutex<Vec<Ring>>,
 }
 
 impl Rings {
-    /// Creates the pool with one ring, which tests that io_uring works.
+    /// Creates the pool with one ring, which tests that io_uring works. Only other systems return `None`.
     ///
     /// # Errors
     /// Fails if the kernel lacks io_uring or a needed operation, or forbids it.
-    pub(super) fn probe() -> io::Result<Self> {
+    pub(crate) fn probe() -> io::Result<Option<Self>> {
         let ring = Ring::new()?;
-        Ok(Self { idle: Mutex::new(vec![ring]) })
+        Ok(Some(Self { idle: Mutex::new(vec![ring]) }))
     }
 
     /// Tries each write once, filling `results` in order. No write is in flight on return.
@@ -48,7 +50,7 @@ impl Rings {
     /// # Errors
     /// Fails if no ring can be created or the ring fails. `results` is then empty, and any of the
     /// writes may have happened.
-    pub(super) fn write_each(
+    pub(crate) fn write_each(
         &self,
         fd: BorrowedFd<'_>,
         writes: &[Write<'_>],
@@ -66,10 +68,24 @@ impl Rings {
         Ok(())
     }
 
-    /// Takes a ring for reading, if one is available. The ring need not hold the file locks, because reads that outlive
-    /// a killed process are harmless.
-    pub(super) fn take(&self) -> Option<Ring> {
-        self.take_idle().or_else(|| Ring::new().ok())
+    /// Reads in pieces with read-ahead, or without it if no ring is available. Returns the result of the read, and the
+    /// error of a ring that has failed.
+    pub(crate) fn read_pieces(
+        &self,
+        fd: BorrowedFd<'_>,
+        offset: u64,
+        buf: &mut [u8],
+        piece_len: usize,
+        finish: &mut Finish<'_>,
+        arrived: &mut Arrived<'_>,
+    ) -> (io::Result<()>, Option<io::Error>) {
+        // The ring need not hold the file locks, because reads that outlive a killed process are harmless.
+        let ring = self.take_idle().or_else(|| Ring::new().ok());
+        let mut pieces = Pieces::new(fd, ring, offset, buf, piece_len);
+        let done = pieces.read(finish, arrived);
+        let (ring, failed) = pieces.end();
+        self.give_back(ring);
+        (done, failed)
     }
 
     /// Takes an idle ring that this thread may use.
@@ -81,7 +97,7 @@ impl Rings {
     }
 
     /// Returns a ring to the pool. It must have no requests queued or in flight.
-    pub(super) fn give_back(&self, ring: Option<Ring>) {
+    fn give_back(&self, ring: Option<Ring>) {
         let Some(ring) = ring else { return };
         let mut idle = self.idle.lock();
         // The rings of exited threads are never taken again, so they drift to the front and are

@@ -1,0 +1,14 @@
+//! Requests about the pages of a mapping.
+
+/// A request about the pages of a private anonymous mapping. See [`advise`](super::advise).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Advice {
+    /// Use huge pages for the untouched part.
+    HugePages,
+    /// Move the touched part to huge pages.
+    Collapse,
+    /// Allocate the pages now.
+    Populate,
+    /// Release the pages, which then read as zeros. All other requests preserve the contents.
+    Release,
+}

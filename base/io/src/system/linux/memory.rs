@@ -1,0 +1,47 @@
+//! Advice on mappings, and the kernel's reports on memory.
+
+use crate::limits::bytes_in;
+use crate::system::Advice;
+use std::path::Path;
+
+/// Whether [`advise`] can have an effect on this system.
+pub const TAKES_ADVICE: bool = true;
+
+/// The flag that makes `mmap` fail if the requested addresses are in use. Without it, the address
+/// is a hint, so callers must check the result.
+pub const MAP_AT_FREE_ADDRESS: libc::c_int = libc::MAP_FIXED_NOREPLACE;
+
+/// Applies `advice` to `len` bytes from `start`, which is aligned to a page. Returns false if the
+/// system lacks or refuses it.
+///
+/// # Safety
+/// The range must be empty, or lie in a private anonymous mapping that the caller owns. For
+/// [`Advice::Release`], it may be borrowed only as atomic words.
+#[inline]
+pub unsafe fn advise(start: *mut u8, len: usize, advice: Advice) -> bool {
+    let advice = match advice {
+        Advice::HugePages => libc::MADV_HUGEPAGE,
+        Advice::Collapse => libc::MADV_COLLAPSE,
+        Advice::Populate => libc::MADV_POPULATE_WRITE,
+        Advice::Release => libc::MADV_DONTNEED,
+    };
+    // SAFETY: the caller owns the range. Only DONTNEED changes the contents, and any value is valid
+    // for an atomic word at any time.
+    unsafe { libc::madvise(start.cast(), len, advice) == 0 }
+}
+
+/// Reads a file of `/proc` or `/sys`. Returns `None` if the system has no such file.
+pub fn kernel_text(path: impl AsRef<Path>) -> Option<String> {
+    std::fs::read_to_string(path).ok()
+}
+
+/// Returns the size of the machine's memory.
+pub(crate) fn physical_bytes() -> Option<u64> {
+    bytes_in(&kernel_text("/proc/meminfo")?, "MemTotal:")
+}
+
+/// Returns the size of the machine's memory and swap space.
+pub(crate) fn machine_bytes() -> Option<u64> {
+    let info = kernel_text("/proc/meminfo")?;
+    Some(bytes_in(&info, "MemTotal:")? + bytes_in(&info, "SwapTotal:")?)
+}
