@@ -143,26 +143,31 @@ fn fills_up_and_opens_again(kind: &str) {
 }
 
 #[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
 fn a_fixed_table_fills_up_and_opens_again() {
     fills_up_and_opens_again("fixed");
 }
 
 #[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
 fn an_ordered_fixed_table_fills_up_and_opens_again() {
     fills_up_and_opens_again("ordered-fixed");
 }
 
 #[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
 fn a_cask_table_fills_up_and_opens_again() {
     fills_up_and_opens_again("cask");
 }
 
 #[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
 fn an_ordered_cask_table_fills_up_and_opens_again() {
     fills_up_and_opens_again("ordered-cask");
 }
 
 #[test]
+#[cfg_attr(slotcask_portable, ignore = "without claims, a table reserves its addresses")]
 fn default_tables_take_few_addresses() {
     for limit in ["-v 1000000", "-c 0"] {
         let dir = tempfile::tempdir().unwrap();

@@ -27,6 +27,7 @@ fn put(table: &mut SlotWriter, key: u32) {
 }
 
 #[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
 fn tables_take_memory_as_they_grow_where_none_is_promised_ahead() {
     alone(|| {
         limit_data(LIMIT);

@@ -144,6 +144,7 @@ fn offsets_inside_blocks_are_a_programmers_error() {
 }
 
 #[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux has O_DIRECT")]
 fn a_file_system_without_direct_io_is_used_through_the_page_cache_and_said_once() {
     // procfs has no O_DIRECT on any kernel.
     let disk = OsDisk::new(OsOptions { direct: true, uring: false });
