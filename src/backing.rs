@@ -5,6 +5,7 @@ mod rows;
 mod steps;
 mod store;
 
+pub use crate::index::INDEX_LIST;
 pub use crate::migrate::{MIGRATIONS, Migrations, Pair, Source};
 pub use crate::pool::Pool;
 pub use crate::queue::QueueOf;
@@ -106,10 +107,12 @@ pub trait Backing:
     /// Refuses a table that cannot have this guard.
     fn check_guardable(&self, kind: GuardKind) -> Outcome<(), Self>;
 
-    /// Creates a guard unless the table has it, and returns the guard.
-    fn add_guard(&self, kind: GuardKind) -> Outcome<Self, Self>;
+    /// Creates a guard unless the table has it, and returns the guard. With the name of a `migration` that is complete, it
+    /// guards no table that has taken this one's name since.
+    fn add_guard(&self, kind: GuardKind, migration: Option<&str>) -> Outcome<Self, Self>;
 
-    /// Drops this table, which is a guard.
+    /// Drops this table, a guard whose list of indexes the caller has seen empty. No-op if it is gone, or replaced by a guard
+    /// in use.
     fn drop_guard(&self) -> Outcome<(), Self>;
 
     /// Returns the guard that holds the indexes, if the snapshot may have one. `known` is an earlier result.

@@ -23,7 +23,7 @@ use crate::options::{Durability, TableOptions, WriteOptions};
 use crate::store::{NamedTable, Store};
 use crate::table::Table;
 use slotcask_format::schema::{Placement, TableSchema};
-use slotcask_shard::{Error, Result};
+use slotcask_shard::{Bar, Error, Result};
 use slotcask_typed::{Key, Value};
 use std::borrow::Borrow;
 
@@ -148,7 +148,7 @@ impl Store {
         let options = options.borrow().clone().ordered(true);
         let map = self.open_map(name, options.placement(), || options.schema(name))?;
         if let (MapTable::Cask(table), Some(limits)) = (map.table(), options.limits()) {
-            if table.shared.is_barred() {
+            if matches!(table.bar(), Bar::Indexed(_)) {
                 return Err(table.shared.refusal());
             }
             table.set_limits(limits);

@@ -3,7 +3,7 @@
 //! The map [`MIGRATIONS`] has a row for each migration that is complete, which commits together with its last writes. A
 //! migration of rows first guards the old map against all writes. That guard holds its cursor.
 
-use crate::backing::{Backing, GuardKind, Outcome, Rest, after, read_some, step};
+use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_some, step};
 use crate::either::MapTable;
 use crate::options::{Durability, WriteOptions};
 use crate::store::Store;
@@ -180,7 +180,15 @@ impl<R: Backing> Migrations<R> {
             return Ok(false);
         }
         let (table, old) = (self.0.table(), old.source());
-        let guard = self.freeze(name, old, new.source())?;
+        // Another caller may complete the migration at any time, and then drop or rename its maps.
+        let unless_complete = |error: R::Error| match self.0.contains(name) {
+            Ok(true) if error.of_store().is_some_and(has_lost_table) => Ok(false),
+            _ => Err(error.into()),
+        };
+        let guard = match self.freeze(name, old, new.source()) {
+            Ok(guard) => guard,
+            Err(error) => return unless_complete(error),
+        };
         let mut failure = None;
         let mut copy = |transaction: &Running<R>, rows: &[(Vec<u8>, Vec<u8>)]| {
             for (key, _) in rows {
@@ -227,7 +235,10 @@ impl<R: Backing> Migrations<R> {
                 progress = table.transact(&soon, |it| copy(it, &left_out)).and(progress);
             }
         }
-        let progress = progress.map_err(|error| failure.unwrap_or_else(|| error.into()))?;
+        let progress = match progress {
+            Ok(progress) => progress,
+            Err(error) => return failure.map_or_else(|| unless_complete(error), Err),
+        };
         table.transact(&WriteOptions::new(), |transaction| transaction.get(&self.0, name))?;
         Ok(progress == Progress::Completed)
     }
@@ -247,7 +258,7 @@ impl<R: Backing> Migrations<R> {
                 .into_iter()
                 .try_for_each(|it| transaction.get_rows(it, &nothing, 1).map(drop))
         })?;
-        let guard = old.add_guard(GuardKind::Migrated)?;
+        let guard = old.add_guard(GuardKind::Migrated, Some(name))?;
         table.transact(&WriteOptions::new(), |transaction| {
             let is_stale = transaction.get_row(&guard, name.as_bytes())?.is_some()
                 && transaction.get_rows(new, &all, 1)?.is_empty();
@@ -255,6 +266,13 @@ impl<R: Backing> Migrations<R> {
         })?;
         Ok(guard)
     }
+}
+
+const fn has_lost_table(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::TableDropped { .. } | Error::NoSuchTable { .. } | Error::SchemaMismatch { .. }
+    )
 }
 
 fn set_cursor<R: Backing>(

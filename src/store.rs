@@ -181,9 +181,14 @@ impl Store {
     /// the drop, the table is gone, and the next opening completes the drop. After [`Error::NotEnoughReplicas`], the
     /// table is gone here, but followers may still have it.
     pub fn drop_table(&self, name: &str) -> Result<()> {
+        self.drop_if(name, None)
+    }
+
+    /// With an `id`, drops the table only if it still has this name.
+    pub(crate) fn drop_if(&self, name: &str, id: Option<u32>) -> Result<()> {
         self.inner.check_writable("drop a table")?;
         visible(name)?;
-        self.inner.drop_table(name).map_err(|error| error.refusing("to drop a table"))?;
+        self.inner.drop_table(name, id).map_err(|error| error.refusing("to drop a table"))?;
         self.inner.await_followers()
     }
 
@@ -240,9 +245,14 @@ impl Store {
     /// [`Error::CatalogueInterrupted`], so that no newly written row is cleared along with the old rows. After
     /// [`Error::NotEnoughReplicas`], the table is empty here, but followers may still have its rows.
     pub fn clear_table(&self, name: &str) -> Result<()> {
+        self.clear_if(name, None)
+    }
+
+    /// With an `id`, clears the table only if it still has this name.
+    pub(crate) fn clear_if(&self, name: &str, id: Option<u32>) -> Result<()> {
         self.inner.check_writable("clear a table")?;
         visible(name)?;
-        self.inner.clear_table(name).map_err(|error| error.refusing("to clear a table"))?;
+        self.inner.clear_table(name, id).map_err(|error| error.refusing("to clear a table"))?;
         self.inner.await_followers()
     }
 

@@ -285,6 +285,13 @@ pub const TARGETS: &[Target] = &[
         reseal: None,
         layout: None,
     },
+    Target {
+        name: "index_list",
+        run: typed_key::index_list,
+        seeds: typed_key::index_lists,
+        reseal: None,
+        layout: None,
+    },
     listed!("resp", server::resp),
     listed!("restore", rdb::payload),
     listed!("rdb", rdb::file),

@@ -124,7 +124,7 @@ impl Backing for MapTable {
         Err(Error::Options { option, reason: format!("map {:?} {reason}", self.name()) })
     }
 
-    fn add_guard(&self, kind: GuardKind) -> Result<Self> {
+    fn add_guard(&self, kind: GuardKind, _: Option<&str>) -> Result<Self> {
         let store = self.inner();
         store.check_writable("guard a table")?;
         self.check_guardable(kind)?;
@@ -133,8 +133,10 @@ impl Backing for MapTable {
     }
 
     fn drop_guard(&self) -> Result<()> {
-        self.check_readable()?;
-        self.store().drop_table(self.name())
+        match self.store().drop_if(self.name(), Some(self.id())) {
+            Err(Error::TableDropped { .. }) => Ok(()),
+            dropped => dropped,
+        }
     }
 
     fn indexes_at<'a>(

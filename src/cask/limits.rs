@@ -2,7 +2,7 @@
 
 use crate::cask::CaskTable;
 use slotcask_cask::CacheLimits;
-use slotcask_shard::WaitPolicy;
+use slotcask_shard::{Bar, WaitPolicy};
 
 impl CaskTable {
     /// The limits of the table, if it serves as a cache.
@@ -24,8 +24,11 @@ impl CaskTable {
     /// # Ok::<(), slotcask::Error>(())
     /// ```
     pub fn set_limits(&self, limits: CacheLimits) {
-        if self.shared.is_barred() {
-            return tracing::warn!(table = self.name(), "a guarded table takes no size limits");
+        if matches!(self.bar(), Bar::Indexed(_)) {
+            return tracing::warn!(
+                table = self.name(),
+                "a table with indexes takes no size limits"
+            );
         }
         self.shared.set_limits(limits);
         self.store.shards.iter().for_each(|shard| shard.evict_soon());

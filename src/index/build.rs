@@ -6,7 +6,7 @@
 
 use super::stored::{self, LIST, State, Stored};
 use super::table::{IndexedTable, Known, Maintained};
-use crate::backing::{Backing, GuardKind, Outcome, Rest, after, read_some, step};
+use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_some, step};
 use crate::options::{Durability, WriteOptions};
 use slotcask_format::mutants;
 use slotcask_shard::Error;
@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// Number of rows and entries that each call of `build_indexes` compares.
 const SAMPLE: usize = 64;
+/// Number of runs of a change whose guard keeps being dropped.
+const TRIES: usize = 4;
 /// A crash loses steps only together with their cursor, and the commit that ends the work makes all of them durable.
 const SOON: WriteOptions = WriteOptions {
     durability: Some(Durability::Buffered),
@@ -26,33 +28,54 @@ const SOON: WriteOptions = WriteOptions {
 
 impl<R: Backing> IndexedTable<R> {
     pub(super) fn build(&self) -> Outcome<(), R> {
-        let known = self.current()?;
-        if self.with_declared(&known.list)? != known.list {
-            self.rows().add_guard(GuardKind::Indexes)?;
-            self.change_list(|list| self.with_declared(list).map(|new| *list = new))?;
-        }
+        self.beside_drops(|| {
+            while let known = self.current()?
+                && self.with_declared(&known.list)? != known.list
+            {
+                known.closed_guard().map_or(Ok(()), R::drop_guard)?;
+                self.rows().add_guard(GuardKind::Indexes, None)?;
+                self.change_list(|list| self.with_declared(list).map(|new| *list = new))?;
+            }
+            Ok(())
+        })?;
         self.sweep()?;
         let known = self.current()?;
         let mut unbuilt = known.list.iter().filter(|index| index.state == State::Building);
         unbuilt.try_for_each(|index| self.fill(index))?;
-        self.verify(SAMPLE).map(drop)
+        self.verify(Some(SAMPLE)).map(drop)
     }
 
     pub(super) fn drop_index(&self, name: &str) -> Outcome<bool, R> {
         let mut had_it = false;
-        self.change_list(|list| {
-            had_it = list.iter().any(|it| it.name == name && it.state != State::Retired);
-            list.iter_mut().filter(|it| it.name == name).for_each(|it| it.state = State::Retired);
-            Ok(())
+        self.beside_drops(|| {
+            self.change_list(|list| {
+                had_it = list.iter().any(|it| it.name == name && it.state != State::Retired);
+                list.iter_mut()
+                    .filter(|it| it.name == name)
+                    .for_each(|it| it.state = State::Retired);
+                // The entries go with the guard.
+                if list.iter().all(|it| it.state == State::Retired) {
+                    list.clear();
+                }
+                Ok(())
+            })
         })?;
-        let known = self.current()?;
-        match &known.guard {
-            Some(guard) if known.list.iter().all(|it| it.state == State::Retired) => {
-                guard.drop_guard()?
-            }
-            _ => self.sweep()?,
-        }
+        self.beside_drops(|| {
+            self.sweep()?;
+            self.current()?.closed_guard().map_or(Ok(()), R::drop_guard)
+        })?;
         Ok(had_it)
+    }
+
+    /// Runs `f`, and again if another caller has dropped the guard under it.
+    fn beside_drops(&self, mut f: impl FnMut() -> Outcome<(), R>) -> Outcome<(), R> {
+        for _ in 1..TRIES {
+            match f().as_ref().map_err(|error| (error, error.of_store())) {
+                Err((_, Some(Error::TableDropped { .. } | Error::SnapshotOver { .. }))) => {}
+                result => return result.copied().map_err(|(error, _)| error.clone()),
+            }
+        }
+        f()
     }
 
     fn current(&self) -> Outcome<Arc<Known<R>>, R> {
@@ -99,7 +122,7 @@ impl<R: Backing> IndexedTable<R> {
         self.0.declared.indexes.iter().any(|it| it.name == name && it.version > version)
     }
 
-    /// Changes the list in a transaction. No-op for a map without a guard.
+    /// Changes the list in a transaction. No-op for a map without a guard, or whose guard waits for its drop.
     fn change_list(
         &self,
         mut f: impl FnMut(&mut Vec<Stored>) -> Result<(), Error>,
@@ -111,7 +134,7 @@ impl<R: Backing> IndexedTable<R> {
                     return Ok(());
                 };
                 f(&mut list)?;
-                if list == known.list {
+                if list == known.list || known.closed_guard().is_some() {
                     return Ok(());
                 }
                 guard.pass_as_guard(backend)?;

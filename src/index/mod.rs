@@ -24,6 +24,7 @@ mod verify;
 
 pub use declared::{AnyIndex, Index};
 pub use lookup::{By, Found};
+pub use stored::LIST as INDEX_LIST;
 #[doc(hidden)]
 pub use stored::recode_index_list;
 pub use table::IndexedTable;
@@ -112,7 +113,7 @@ impl<K: Key + Debug + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, 
     /// # Errors
     /// `IndexChanged` for the first difference; `IndexBuilding`; the errors of reads.
     pub fn verify_indexes(&self) -> Outcome<u64, R> {
-        self.0.table().verify(usize::MAX)
+        self.0.table().verify(None)
     }
 
     /// Returns the lookups of one of the map's indexes.

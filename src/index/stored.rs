@@ -2,7 +2,7 @@
 //!
 //! | key | value |
 //! | --- | --- |
-//! | `00` | the list of indexes: a [`Stored`] for each |
+//! | `00` | the list of indexes: a [`Stored`] for each. Once it is empty, it stays so until the table is dropped |
 //! | `00`, number | during a build, the key of the last row that it has covered |
 //! | number, key in a unique index | the key of the row |
 //! | number, key in another index, key of the row | the key of the row |
@@ -11,7 +11,7 @@ use super::declared::Declared;
 use slotcask_typed::{AsKey, Key, Malformed, Place};
 
 /// Key of the list of indexes.
-pub(super) const LIST: &[u8] = &[0];
+pub const LIST: &[u8] = &[0];
 
 /// The state of an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -25,11 +25,18 @@ pub(super) struct Shared<R> {
 /// The indexes of a map at some moment.
 pub(super) struct Known<R> {
     pub guard: Option<R>,
-    /// The encoded list.
-    bytes: Vec<u8>,
+    /// The encoded list; `None` before the first index.
+    bytes: Option<Vec<u8>>,
     pub list: Vec<Stored>,
     /// The indexes that writers maintain, or the reason why this handle cannot.
     maintained: Result<Maintained, Error>,
+}
+
+impl<R> Known<R> {
+    /// The guard, if it has lost its last index and waits for its drop.
+    pub(super) fn closed_guard(&self) -> Option<&R> {
+        self.guard.as_ref().filter(|_| self.bytes.as_ref().is_some_and(Vec::is_empty))
+    }
 }
 
 /// Some indexes, by their positions in the stored list and among the declared ones.
@@ -45,7 +52,7 @@ pub(super) type Entry = (Vec<u8>, usize);
 impl<R> IndexedTable<R> {
     pub(super) fn new(rows: R, declared: Declarations) -> Self {
         let maintained = Ok(Maintained::default());
-        let known = Known { guard: None, bytes: Vec::new(), list: Vec::new(), maintained };
+        let known = Known { guard: None, bytes: None, list: Vec::new(), maintained };
         Self(Arc::new(Shared { rows, declared, known: RwLock::new(Arc::new(known)) }))
     }
 
@@ -69,7 +76,7 @@ impl<R: Backing> IndexedTable<R> {
             (bytes, read) = guard.look(backend, LIST)?;
             reads.push(read);
         }
-        Ok(self.learn(&known, guard, bytes.unwrap_or_default())?.unwrap_or(known))
+        Ok(self.learn(&known, guard, bytes)?.unwrap_or(known))
     }
 
     /// The indexes at a snapshot.
@@ -77,7 +84,7 @@ impl<R: Backing> IndexedTable<R> {
         let known = Arc::clone(&self.0.known.read());
         let guard = self.rows().indexes_at(snapshot, known.guard.as_ref())?;
         let read = guard.as_ref().map(|guard| guard.view(snapshot).get_with(LIST, <[u8]>::to_vec));
-        let bytes = read.transpose()?.flatten().unwrap_or_default();
+        let bytes = read.transpose()?.flatten();
         Ok(self.learn(&known, guard, bytes)?.unwrap_or(known))
     }
 
@@ -86,14 +93,14 @@ impl<R: Backing> IndexedTable<R> {
         &self,
         known: &Known<R>,
         guard: Option<Cow<'_, R>>,
-        bytes: Vec<u8>,
+        bytes: Option<Vec<u8>>,
     ) -> Outcome<Option<Arc<Known<R>>>, R> {
         let is_same = matches!((&guard, &known.guard), (None, None) | (Some(Cow::Borrowed(_)), _));
         if is_same && bytes == known.bytes {
             return Ok(None);
         }
         let guard = guard.map(Cow::into_owned);
-        let list = stored::decode(&bytes)
+        let list = stored::decode(bytes.as_deref().unwrap_or_default())
             .map_err(|error| ReadRows::malformed(guard.as_ref().unwrap_or(self.rows()), error))?;
         let mut maintained = Maintained::default();
         let is_ignored = |index: &Stored| {

@@ -13,14 +13,15 @@ fn is_leased(life: Option<WriteOptions>) -> bool {
 }
 
 impl<R: Backing> IndexedTable<R> {
-    /// Compares the first `limit` rows and entries of each declared index. Returns the number of these entries.
-    pub(super) fn verify(&self, limit: usize) -> Outcome<u64, R> {
+    /// Compares all rows and entries of each declared index, and returns the number of entries. With a `sample`, it only looks
+    /// for the entries of that many rows, and passes over rows that cannot be decoded.
+    pub(super) fn verify(&self, sample: Option<usize>) -> Outcome<u64, R> {
         let (snapshot, mut count) = (self.rows().snapshot()?, 0);
         let known = self.known_at(&snapshot)?;
         for declared in &self.0.declared.indexes {
             let stored = known.list.iter().find(|it| it.is(declared) && it.state == State::Built);
             match known.guard.as_ref().zip(stored) {
-                Some((guard, index)) => count += self.compare(&snapshot, guard, index, limit)?,
+                Some((guard, index)) => count += self.compare(&snapshot, guard, index, sample)?,
                 None if self.has_later_version(declared.name, declared.version) => {}
                 None => {
                     let table = self.rows().name().to_owned();
@@ -36,7 +37,7 @@ impl<R: Backing> IndexedTable<R> {
         snapshot: &R::Snapshot,
         guard: &R,
         index: &Stored,
-        limit: usize,
+        sample: Option<usize>,
     ) -> Outcome<u64, R> {
         let (rows, entries) = (self.rows().view(snapshot), guard.view(snapshot));
         let at = self.declaration_of(index)?;
@@ -50,10 +51,11 @@ impl<R: Backing> IndexedTable<R> {
             let (row, key) = ((declared.show_row)(row), (declared.indexes[at].show)(&entry[1..]));
             Err(self.changed(&index.name, format!("row {row} {what} {key}")).into())
         };
-        for pair in rows.scan_all(false)?.take(limit) {
+        for pair in rows.scan_all(false)?.take(sample.unwrap_or(usize::MAX)) {
             let (row, value) = pair?;
             let life = self.rows().life_at(snapshot, &row)?;
-            for (entry, _) in entries_of(&row, &value)? {
+            let own = entries_of(&row, &value);
+            for (entry, _) in if sample.is_some() { own.unwrap_or_default() } else { own? } {
                 if entries.get_with(&entry, |owner| owner == row)? != Some(true) {
                     if !is_leased(life) {
                         return differs(&row, "has no entry for the key", &entry);
@@ -65,8 +67,11 @@ impl<R: Backing> IndexedTable<R> {
                 }
             }
         }
+        if sample.is_some() {
+            return Ok(0);
+        }
         let mut count = 0;
-        for pair in entries.scan(span_of_prefix(vec![index.number]), false)?.take(limit) {
+        for pair in entries.scan(span_of_prefix(vec![index.number]), false)? {
             let (entry, row) = pair?;
             let own = rows.get_with(&row, |value| entries_of(&row, value))?.transpose()?;
             if own.is_some_and(|own| own.iter().any(|(key, _)| *key == entry)) {

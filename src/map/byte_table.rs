@@ -81,7 +81,7 @@ impl ReadRows for MapTable {
 impl BulkRows for MapTable {
     fn clear(&self) -> Result<()> {
         self.check_readable()?;
-        self.store().clear_table(self.name())
+        self.store().clear_if(self.name(), Some(self.id()))
     }
 
     fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {

@@ -185,9 +185,10 @@ impl StoreInner {
         Ok(())
     }
 
-    /// Drops a table, and its guards with it.
-    pub(crate) fn drop_table(&self, name: &str) -> Result<()> {
+    /// Drops a table, and its guards with it. With an `id`, only if that table still has the name.
+    pub(crate) fn drop_table(&self, name: &str, id: Option<u32>) -> Result<()> {
         let catalogue = &mut *self.lock_catalogue()?;
+        self.check_id(name, id)?;
         if self.has_guard(name) {
             self.discard(catalogue, name)
         } else {
@@ -227,8 +228,10 @@ impl StoreInner {
         Ok(())
     }
 
-    pub(crate) fn clear_table(&self, name: &str) -> Result<()> {
+    /// Clears a table. With an `id`, only if that table still has the name.
+    pub(crate) fn clear_table(&self, name: &str, id: Option<u32>) -> Result<()> {
         let mut catalogue = self.lock_catalogue()?;
+        self.check_id(name, id)?;
         let id = self.id_of(name)?;
         self.names.read().get(name).map_or(Ok(()), |table| table.check_bar())?;
         let ddl = Ddl { number: catalogue.ddl_last + 1, table: id, action: DdlAction::Clear };
@@ -373,6 +376,16 @@ impl StoreInner {
                 NamedTable::Cask(shared) => SlotBudget::new(&shared.schema),
             };
             *table = parts.finish(table.id, table.schema.clone(), budget);
+        }
+    }
+
+    /// Refuses a change through a handle whose name has passed to another table. The caller holds the catalogue lock.
+    fn check_id(&self, name: &str, id: Option<u32>) -> Result<()> {
+        match id {
+            Some(id) if self.id_of(name).ok() != Some(id) => {
+                Err(Error::TableDropped { table: name.to_owned() })
+            }
+            _ => Ok(()),
         }
     }
 

@@ -12,5 +12,6 @@ mod cask;
 #[cfg(feature = "replication")]
 mod copies;
 mod faults;
+mod layers;
 mod models;
 mod processes;

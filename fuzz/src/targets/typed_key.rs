@@ -1,4 +1,4 @@
-//! Keys of typed maps.
+//! Keys of typed maps, and the list of indexes, which consists of such keys.
 
 use crate::target::Outcome;
 use slotcask::{AsKey, Key};
@@ -20,4 +20,23 @@ pub fn seeds() -> Vec<Vec<u8>> {
         (String::new(), None, (Vec::new(), '\0', false), [0, 65_535], f32::NAN, "größer".into()),
     ];
     keys.iter().map(AsKey::<Mixed>::to_bytes).collect()
+}
+
+/// A list of indexes has only one encoding.
+pub fn index_list(data: &[u8]) -> Outcome {
+    let Some(again) = slotcask::recode_index_list(data) else { return Outcome::Rejected };
+    assert_eq!(again, data);
+    Outcome::Accepted
+}
+
+/// A list with a built index, and one with a further index that is being built.
+pub fn index_lists() -> Vec<Vec<u8>> {
+    type Fields = ((u8, u64, u8), String, u32, bool, String);
+    let mut list = Vec::new();
+    let indexes = [((1, 99, 2), "email", 1, true, "String"), ((2, 7, 1), "a\0ge", 3, false, "u32")];
+    let add = |index| {
+        AsKey::<Fields>::write(index, &mut list, slotcask::Place::Inner);
+        list.clone()
+    };
+    indexes.iter().map(add).collect()
 }

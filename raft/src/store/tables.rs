@@ -260,7 +260,9 @@ impl TableMachine {
             let entries = log.read_up_to(next..end, REPLAY_LEN)?;
             let Some(last) = entries.last() else { break };
             next = last.id.index + 1;
-            entries.iter().try_for_each(|entry| tables.apply(entry, false).map(drop))?;
+            driven::writing(|| {
+                entries.iter().try_for_each(|it| tables.apply(it, false).map(drop))
+            })?;
         }
         Ok(tables.store.close()?)
     }

@@ -11,6 +11,8 @@ mod crash;
 mod document;
 #[cfg(feature = "openraft")]
 mod example_program;
+#[cfg(feature = "cluster")]
+mod example_web;
 mod faults;
 mod machine;
 #[cfg(feature = "openraft")]

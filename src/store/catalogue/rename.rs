@@ -40,11 +40,14 @@ impl StoreInner {
     pub(crate) fn rename_table(&self, (from, id): (&str, u32), to: &str) -> Result<()> {
         let catalogue = &mut *self.lock_catalogue()?;
         self.check_rename(from, to)?;
-        if self.id_of(from)? != id {
-            return Err(Error::TableDropped { table: from.to_owned() });
-        }
+        self.check_id(from, Some(id))?;
         if from == to {
             return Ok(());
+        }
+        // Recovery completes a rename that one shard has logged, so the rows on the others must be durable first.
+        for shard in self.shards.iter().filter(|_| self.shards.len() > 1) {
+            let last = shard.lock().last_sequence();
+            shard.wait_durable(last, None)?;
         }
         let mut moves = self.found(family(from).zip(family(to)));
         moves.extend(self.discards(to));

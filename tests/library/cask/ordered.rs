@@ -318,20 +318,13 @@ fn tables_without_an_order_say_what_to_do() {
 }
 
 #[test]
-fn a_range_that_one_record_cannot_name_is_refused_whole() {
+fn a_range_that_one_record_cannot_name_is_deleted_in_parts() {
     let world = World::new(1);
     let store = world.open();
     let cask = store.create_cask("c", &CaskOptions::new().ordered(true)).unwrap();
     let pairs: Vec<_> = (0..3000_u64).map(|number| (key(number), [])).collect();
     cask.put_many(&pairs).unwrap();
-    let error = cask.delete_prefix("").unwrap_err();
-    let Error::RangeTooLarge { max, .. } = error else { panic!("{error}") };
-    assert_eq!(cask.len(), 3000);
-    let part = max as u64 - 2;
-    for from in (0..3000).step_by(part as usize) {
-        let removed = cask.delete_range(key(from)..key(from + part)).unwrap();
-        assert_eq!(removed, part.min(3000 - from));
-    }
+    assert_eq!(cask.delete_prefix("").unwrap(), 3000);
     assert!(cask.is_empty() && cask.first().unwrap().is_none());
     let error = cask.delete_range(vec![1; 70_000]..).unwrap_err();
     assert!(matches!(error, Error::KeyTooLong { .. }), "{error}");

@@ -122,7 +122,10 @@ fn needed_items_are_needed() {
 
 #[test]
 fn ddl_comes_back_and_has_numbers() {
-    for action in [DdlAction::Create(crate::samples::schema()), DdlAction::Drop, DdlAction::Clear] {
+    let rename = DdlAction::Rename(vec![(1, "new".to_owned()), (u32::MAX, "x".repeat(255))]);
+    for action in
+        [DdlAction::Create(crate::samples::schema()), DdlAction::Drop, DdlAction::Clear, rename]
+    {
         let ddl = Ddl { number: u64::MAX, table: u32::MAX, action };
         assert_eq!(Ddl::decode(&ddl.encode()), Ok(ddl.clone()));
         let mut longer = ddl.encode();

@@ -157,15 +157,16 @@ impl Backing for ClusterTable {
             .into())
     }
 
-    fn add_guard(&self, kind: GuardKind) -> Result<Self> {
+    fn add_guard(&self, kind: GuardKind, migration: Option<&str>) -> Result<Self> {
         self.check_guardable(kind)?;
         let guard = self.guard(kind);
         let what = if kind == GuardKind::Indexes { "an index" } else { "a migration of rows" };
-        self.link.change_tables(what, Request::Guard(guard.name().to_owned())).map(|()| guard)
+        let (name, migration) = (guard.name().to_owned(), migration.unwrap_or_default().to_owned());
+        self.link.change_tables(what, Request::Guard { guard: name, migration }).map(|()| guard)
     }
 
     fn drop_guard(&self) -> Result<()> {
-        self.link.change_tables("a drop", Request::Drop(self.name().to_owned()))
+        self.link.change_tables("a drop", Request::Unguard(self.name().to_owned()))
     }
 
     fn indexes_at<'a>(

@@ -1,16 +1,28 @@
 //! The watches behind the typed watches of a cluster's maps.
 
 use crate::cluster::embedded::ClusterTable;
+use crate::cluster::embedded::link::Link;
 use crate::cluster::watch::{Event, EventKind, Position, Watch, Watcher};
 use crate::error::{Error, Result};
+use parking_lot::Mutex;
 use slotcask_typed::{RowChange, RowWatcher, WatchRows, Watched};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 /// The watch under the [`Changes`](slotcask::Changes) of a cluster's map.
 #[derive(Debug)]
-pub struct ClusterWatcher(Watcher);
+pub struct ClusterWatcher {
+    link: Link,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    watcher: Mutex<Watcher>,
+    /// The future that waits while a thread of the pool reads the log.
+    waiting: Mutex<Option<Waker>>,
+}
 
 impl WatchRows for ClusterTable {
     type Position = Position;
@@ -21,7 +33,9 @@ impl WatchRows for ClusterTable {
             (watch, Watched::Key(key)) => watch.key(key),
             (watch, Watched::Prefix(prefix)) => watch.prefix(prefix),
         };
-        from.into_iter().fold(watch, Watch::from).start().map(ClusterWatcher)
+        let watcher = Mutex::new(from.into_iter().fold(watch, Watch::from).start()?);
+        let shared = Arc::new(Shared { watcher, waiting: Mutex::default() });
+        Ok(ClusterWatcher { link: self.link.clone(), shared })
     }
 }
 
@@ -47,23 +61,42 @@ impl RowWatcher for ClusterWatcher {
 
     fn recv_timeout(&mut self, timeout: Duration) -> Option<Result<RowChange>> {
         // Only the first event is no change, and it comes at once.
-        std::iter::from_fn(|| self.0.recv_timeout(timeout)).find_map(change_of)
+        std::iter::from_fn(|| self.shared.watcher.lock().recv_timeout(timeout)).find_map(change_of)
     }
 
     fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RowChange>>> {
-        while let Some(event) = ready!(self.0.poll_recv(context)) {
-            if let Some(change) = change_of(event) {
-                return Poll::Ready(Some(change));
-            }
+        if let Some(waker) = &mut *self.shared.waiting.lock() {
+            waker.clone_from(context.waker());
+            return Poll::Pending;
         }
-        Poll::Ready(None)
+        let mut watcher = self.shared.watcher.lock();
+        let end = loop {
+            if let Some(end) = ready!(watcher.poll_unread(context)) {
+                break end;
+            }
+            match watcher.try_buffered().map(change_of) {
+                Some(None) => {}
+                next => return Poll::Ready(next.flatten()),
+            }
+        };
+        *self.shared.waiting.lock() = Some(context.waker().clone());
+        let shared = Arc::clone(&self.shared);
+        let read = self.link.member.pool.spawn(Box::new(move || {
+            // A blocking call may have read these entries meanwhile.
+            shared.watcher.lock().read_up_to(end);
+            let waker = shared.waiting.lock().take();
+            waker.into_iter().for_each(Waker::wake);
+        }));
+        let Err(error) = read else { return Poll::Pending };
+        *self.shared.waiting.lock() = None;
+        Poll::Ready(Some(Err(error.into())))
     }
 
     fn has_ended(&self) -> bool {
-        self.0.has_ended()
+        self.shared.watcher.lock().has_ended()
     }
 
     fn position(&self) -> Position {
-        self.0.position()
+        self.shared.watcher.lock().position()
     }
 }

@@ -31,7 +31,7 @@ pub type Map<K, V> = slotcask_typed::Map<K, V, ClusterTable>;
 type Row = (Vec<u8>, Vec<u8>);
 
 /// Bytes of the deletes in one part of a large range delete.
-const PART_SIZE: usize = 512 << 10;
+const PART_SIZE: usize = 128 << 10;
 /// Number of snapshots that a read tries.
 const READS_MAX: usize = 4;
 

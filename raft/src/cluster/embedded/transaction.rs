@@ -201,13 +201,15 @@ impl Backend {
     fn check(&mut self, table: &ClusterTable, has_guards: bool) -> Result<()> {
         table.check_cluster(&self.link, "transaction")?;
         let is_known = |it: &ClusterTable| it.name == table.name && it.types == table.types;
-        match &table.types {
-            Some(types) if has_guards && !self.typed.iter().any(is_known) => {
-                self.typed.push(table.clone());
-                self.seen(table.name(), Place::Types, Hasher::of_value(Some(types.as_bytes())))
-            }
-            _ => Ok(()),
+        if !has_guards || self.typed.iter().any(is_known) {
+            return Ok(());
         }
+        self.typed.push(table.clone());
+        self.seen(
+            table.name(),
+            Place::Types,
+            Hasher::of_value(table.types.as_deref().map(str::as_bytes)),
+        )
     }
 
     /// Calls `f` with the snapshot, which the first call takes.

@@ -125,11 +125,13 @@ impl<'a> Batch<'a> {
             Request::Open { ref table, ref types } => self.open(table, types)?,
             Request::Commit { ref reads, ref writes } => {
                 reads.iter().try_for_each(|read| self.compare(read))?;
+                self.check_typed(reads, writes)?;
                 let passes = reads.iter().filter(|read| read.place == Place::Pass);
                 let passes: Vec<&str> = passes.map(|read| read.table.as_str()).collect();
                 writes.iter().try_for_each(|change| self.write(change, &passes))?;
             }
-            Request::Guard(ref guard) => self.guard(guard)?,
+            Request::Guard { ref guard, ref migration } => self.guard(guard, migration)?,
+            Request::Unguard(ref guard) => self.unguard(guard)?,
             Request::Clear(ref table) => self.clear(table)?,
             Request::Drop(ref table) => self.rename(table, None)?,
             Request::Rename { ref from, ref to } => self.rename(from, Some(to))?,
@@ -213,6 +215,7 @@ impl<'a> Batch<'a> {
                 hasher.finish()
             }
             Place::Pass => read.digest,
+            Place::Types if read.digest == Hasher::of_value(None) => read.digest,
             Place::Types => {
                 let row = self.rows.get(OWN, &types_key(&read.table))?;
                 let types = types_of(self.rows.store, &read.table, row)?;

@@ -2,10 +2,11 @@
 
 use crate::cluster::leader::batch::Batch;
 use crate::cluster::leader::overlay::OWN;
-use crate::cluster::wire::request::Refusal;
+use crate::cluster::wire::request::{Change, Place, Read, Refusal};
 use crate::store::{Write, Writes};
-use slotcask::backing::{Bar, GuardKind};
+use slotcask::backing::{Bar, GuardKind, INDEX_LIST, MIGRATIONS};
 use slotcask::{CaskTable, Store};
+use std::collections::BTreeSet;
 
 /// Key of the row in [`OWN`] that has the types of a map.
 pub(crate) fn types_key(table: &str) -> Vec<u8> {
@@ -71,10 +72,34 @@ impl Batch<'_> {
         self.rows.table(name)?.ok_or_else(|| Refusal::NoSuchTable(name.to_owned()))
     }
 
-    pub(super) fn guard(&mut self, guard: &str) -> Result<(), Refusal> {
-        let (_, table) = GuardKind::of_name(guard).ok_or(Refusal::NoSuchTable(guard.to_owned()))?;
+    /// Makes a transaction run again if its member had not applied the first drop or rename, and so sent no types.
+    pub(super) fn check_typed(&self, reads: &[Read], writes: &[Change]) -> Result<(), Refusal> {
+        if !self.rows.store.has_guards() {
+            return Ok(());
+        }
+        let typed = reads.iter().filter(|read| read.place == Place::Types);
+        let typed: BTreeSet<&str> = typed.map(|read| read.table.as_str()).collect();
+        writes
+            .iter()
+            .all(|write| typed.contains(&*write.table))
+            .then_some(())
+            .ok_or(Refusal::Conflict)
+    }
+
+    pub(super) fn unguard(&mut self, guard: &str) -> Result<(), Refusal> {
+        match self.rows.get(guard, INDEX_LIST)? {
+            Some(list) if list.is_empty() => self.rename(guard, None),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn guard(&mut self, guard: &str, migration: &str) -> Result<(), Refusal> {
+        let (kind, table) =
+            GuardKind::of_name(guard).ok_or(Refusal::NoSuchTable(guard.to_owned()))?;
         self.required(table)?;
-        if self.rows.table(guard)?.is_none() {
+        let is_late = kind == GuardKind::Migrated
+            && self.rows.get(MIGRATIONS, migration.as_bytes())?.is_some();
+        if !is_late && self.rows.table(guard)?.is_none() {
             self.tables.require_guards();
             self.tables.create_ordered(guard);
         }

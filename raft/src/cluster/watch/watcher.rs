@@ -186,18 +186,8 @@ impl Watcher {
     /// Polls for the next event, as in `poll_fn(|context| watcher.poll_recv(context)).await`; `None` after the last one. A
     /// watcher that lags reads the disk.
     pub fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>> {
-        if self.events.is_empty() && !self.has_ended {
-            let mut state = self.watch.machine().progress.0.lock();
-            let (end, is_closed) = (state.end, state.is_closed);
-            if !is_closed && self.read.index >= end {
-                state.waiting.insert(self.id, context.waker().clone());
-                return Poll::Pending;
-            }
-            drop(state);
-            match is_closed {
-                true => self.end(EventKind::Canceled { reason: Error::Stopped.to_string() }),
-                false => self.read_more(end),
-            }
+        if let Some(end) = std::task::ready!(self.poll_unread(context)) {
+            self.read_more(end);
             if self.events.is_empty() {
                 // These entries produced no events. Yield to other tasks before reading more.
                 context.waker().wake_by_ref();
@@ -205,6 +195,25 @@ impl Watcher {
             }
         }
         Poll::Ready(self.try_buffered())
+    }
+
+    /// Completes with the end of the applied entries if the next event needs [`Watcher::read_up_to`], and with `None` if it
+    /// is buffered, or the watch has ended.
+    pub(crate) fn poll_unread(&mut self, context: &Context<'_>) -> Poll<Option<u64>> {
+        if !self.events.is_empty() || self.has_ended {
+            return Poll::Ready(None);
+        }
+        let mut state = self.watch.machine().progress.0.lock();
+        if state.is_closed {
+            drop(state);
+            self.end(EventKind::Canceled { reason: Error::Stopped.to_string() });
+            return Poll::Ready(None);
+        }
+        if self.read.index < state.end {
+            return Poll::Ready(Some(state.end));
+        }
+        state.waiting.insert(self.id, context.waker().clone());
+        Poll::Pending
     }
 
     /// True after the last event was taken.
@@ -227,6 +236,13 @@ impl Watcher {
             kind,
             table: None,
         });
+    }
+
+    /// Reads some of the entries before `end`, unless there are events already.
+    pub(crate) fn read_up_to(&mut self, end: u64) {
+        if self.events.is_empty() && !self.has_ended && self.read.index < end {
+            self.read_more(end);
+        }
     }
 
     /// Reads some of the entries before `end`.

@@ -50,8 +50,13 @@ pub(crate) enum Request {
         lease: LeaseId,
         ttl_ms: u64,
     },
-    /// Creates a table whose name makes it the guard of an existing one.
-    Guard(String),
+    /// Creates a table whose name makes it the guard of an existing one, unless the named migration is complete.
+    Guard {
+        guard: String,
+        migration: String,
+    },
+    /// Drops a guard if its list of indexes is empty.
+    Unguard(String),
     /// Removes all rows of a table.
     Clear(String),
     /// Drops a table with its guards.
@@ -83,7 +88,8 @@ pub(crate) enum Place {
     },
     /// The transaction maintains the indexes of the table, or the table is a guard. There is no digest.
     Pass,
-    /// The names of the map's types, which a drop or a rename may change.
+    /// The names of the map's types, which a drop or a rename may change; no digest for a table of bytes. Once the
+    /// cluster has the feature `guards`, a commit has this read for each table that it writes.
     Types,
 }
 
@@ -180,7 +186,14 @@ impl Hasher {
 impl Request {
     /// Returns whether the request changes tables as a whole, and so needs a batch of its own.
     pub(crate) const fn is_alone(&self) -> bool {
-        matches!(self, Self::Guard(_) | Self::Clear(_) | Self::Drop(_) | Self::Rename { .. })
+        matches!(
+            self,
+            Self::Guard { .. }
+                | Self::Unguard(_)
+                | Self::Clear(_)
+                | Self::Drop(_)
+                | Self::Rename { .. }
+        )
     }
 
     /// Returns whether the request may be sent again after an unknown outcome.
@@ -213,10 +226,11 @@ kinds! { Request, "request":
     8 => Leases(lease),
     9 => Keys(lease),
     10 => Lock { table, key, holder, lease, ttl_ms },
-    12 => Guard(guard),
+    12 => Guard { guard, migration },
     13 => Clear(table),
     14 => Drop(table),
     15 => Rename { from, to },
+    16 => Unguard(guard),
 }
 
 kinds! { Refusal, "answer":
@@ -327,7 +341,8 @@ mod tests {
             Request::Commit { reads, writes },
             Request::Open { table: table.clone(), types: "u8 to u8".to_owned() },
             Request::Leases(None),
-            Request::Guard(table.clone()),
+            Request::Guard { guard: table.clone(), migration: "001".to_owned() },
+            Request::Unguard(table.clone()),
             Request::Clear(table.clone()),
             Request::Drop(table.clone()),
             Request::Rename { from: table.clone(), to: "u".to_owned() },

@@ -7,6 +7,7 @@ mod costs;
 mod embedded;
 mod failures;
 mod health;
+mod layers;
 mod members;
 mod networks;
 mod reads;

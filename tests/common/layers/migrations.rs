@@ -1,0 +1,146 @@
+//! Migrations and renames.
+
+use super::db::{Error, Result, WriteOptions};
+use super::users::{EMAIL, User, check, own_user, users};
+use super::{HOUR, ids, open, plain};
+
+#[test]
+fn a_migration_applies_once_whoever_calls_it() {
+    let (store, _dir) = open();
+    let counts = store.map::<String, u32>("counts").unwrap();
+    let failed = store
+        .migrate("001", |tx| tx.put(&counts, "runs", &9).and(Err(slotcask::Error::Closed.into())));
+    assert!(failed.is_err() && counts.is_empty() && !store.is_migrated("001").unwrap());
+    let migrate = || {
+        store
+            .migrate("001", |tx| {
+                tx.put(&counts, "runs", &(tx.get(&counts, "runs")?.unwrap_or(0) + 1))
+            })
+            .unwrap()
+    };
+    let runs = std::thread::scope(|scope| {
+        [(); 4].map(|()| scope.spawn(migrate)).map(|it| it.join().unwrap())
+    });
+    assert_eq!(runs.iter().filter(|has_run| **has_run).count(), 1);
+    assert!(counts.get("runs").unwrap() == Some(1) && store.is_migrated("001").unwrap());
+}
+
+#[test]
+pub fn a_migration_of_rows_that_fails_half_way_resumes() {
+    let (store, _dir) = open();
+    let (old, new) = (store.map::<u32, u64>("old").unwrap(), users(&store).unwrap());
+    let lease = store.leases().grant(HOUR).unwrap();
+    old.put_many(&(0..1000).map(|id| (id, u64::from(id))).collect::<Vec<_>>()).unwrap();
+    old.expire_in(&1, HOUR).and(old.put_with(&2, &2, &WriteOptions::new().lease(lease))).unwrap();
+    new.build_indexes().unwrap();
+    let convert = |id: u32, variant| (id != 3).then(|| (id, own_user(id, variant)));
+    let fail_at = |last| {
+        store.try_migrate_rows("002", &old, &new, |id, variant| match id == last {
+            true => Err(Error::from(slotcask::Error::Closed)),
+            false => Ok(convert(id, variant)),
+        })
+    };
+    assert!(fail_at(400).is_err() && !store.is_migrated("002").unwrap());
+    assert!(
+        matches!(old.put(&0, &0), Err(Error::Migrated { .. }))
+            && matches!(old.clear(), Err(Error::Migrated { .. }))
+    );
+    // A new map that was cleared is filled from the start.
+    new.clear().unwrap();
+    assert!(fail_at(600).is_err());
+    let mut seen = Vec::new();
+    let resumed = store.migrate_rows("002", &old, &new, |id, variant| {
+        seen.push(id);
+        convert(id, variant)
+    });
+    assert!(resumed.unwrap() && seen[0] > 0 && !fail_at(0).unwrap());
+    assert!(new.iter().map(Result::unwrap).eq((0..1000).filter_map(|id| convert(id, id.into()))));
+    assert_eq!(
+        old.expiry(&1).unwrap().unwrap().deadline_ms(),
+        new.expiry(&1).unwrap().unwrap().deadline_ms()
+    );
+    store.leases().revoke(lease).unwrap();
+    assert_eq!((old.len(), new.get(&2).unwrap()), (999, None));
+    check(&store, &new).unwrap();
+    let same = store.migrate_rows("003", &new, &new, |id, user| Some((id, user)));
+    assert!(matches!(plain(same.unwrap_err()), slotcask::Error::Options { .. }));
+    store.drop_table("slotcask.migrated/old").unwrap();
+    old.put(&0, &0).unwrap();
+}
+
+#[test]
+fn a_rename_replaces_rows_types_indexes_and_leases_at_once() {
+    let (store, _dir) = open();
+    let (old, lease) =
+        (store.map::<u64, u64>("users").unwrap(), store.leases().grant(HOUR).unwrap());
+    let import = store.indexed_map::<u32, User>("import", &[&EMAIL]).unwrap();
+    import.build_indexes().unwrap();
+    let leased = WriteOptions::new().lease(lease);
+    old.put_with(&1, &1, &leased).unwrap();
+    import.put(&1, &own_user(1, 0)).and(import.put_with(&2, &own_user(2, 0), &leased)).unwrap();
+    let mut watches = (old.watch().start().unwrap(), import.watch().start().unwrap());
+    for (from, to) in [
+        ("missing", "users"),
+        ("import", ""),
+        ("import", "slotcask.indexes/x"),
+        ("import", &"x".repeat(250)),
+    ] {
+        assert!(store.rename_table(from, to).is_err(), "{from} to {to}");
+    }
+    store.rename_table("import", "import").and(store.rename_table("import", "users")).unwrap();
+    assert!(watches.0.any(|it| it.is_err()) && watches.1.any(|it| it.is_err()));
+    assert!(old.get(&1).is_err() && old.put(&1, &1).is_err() && old.clear().is_err());
+    assert!(
+        import.get(&1).is_err()
+            && import.put(&3, &own_user(3, 0)).is_err()
+            && import.by(&EMAIL).get("").is_err()
+    );
+    assert!(matches!(
+        plain(store.map::<u64, u64>("users").unwrap_err()),
+        slotcask::Error::SchemaMismatch { .. }
+    ));
+    let refused = store.map::<u32, User>("users").unwrap().put(&3, &own_user(3, 0));
+    assert!(matches!(refused, Err(Error::IndexNotDeclared { .. })));
+    let users = store.indexed_map::<u32, User>("users", &[&EMAIL]).unwrap();
+    assert_eq!(ids(users.by(&EMAIL).iter()), [1, 2]);
+    store.leases().revoke(lease).unwrap();
+    assert_eq!((ids(users.iter()), users.verify_indexes().unwrap()), (vec![1], 1));
+    assert!(store.map::<u8, u8>("import").unwrap().is_empty());
+    let names: Vec<_> = store
+        .tables()
+        .unwrap()
+        .into_iter()
+        .map(|it| it.name)
+        .filter(|it| it != "slotcask.types")
+        .collect();
+    assert_eq!(names, ["import", "slotcask.indexes/users", "users"]);
+}
+
+#[test]
+fn readers_see_all_of_an_import_or_none() {
+    let (store, _dir) = open();
+    let fill = |round: u32| {
+        let import = store.map::<u32, u32>("import").unwrap();
+        (0..4).for_each(|key| import.put(&key, &round).unwrap());
+        store.rename_table("import", "live").unwrap();
+    };
+    fill(0);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (1..15).for_each(fill));
+        while !writer.is_finished() {
+            let rows = store
+                .map::<u32, u32>("live")
+                .and_then(|live| live.iter().collect::<Result<Vec<_>>>());
+            match rows.map_err(plain) {
+                Ok(rows) => assert!(
+                    rows.len() == 4 && rows.iter().all(|row| row.1 == rows[0].1),
+                    "{rows:?}"
+                ),
+                Err(
+                    slotcask::Error::TableDropped { .. } | slotcask::Error::SnapshotOver { .. },
+                ) => {}
+                Err(error) => panic!("{error}"),
+            }
+        }
+    });
+}

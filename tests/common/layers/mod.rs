@@ -1,0 +1,31 @@
+//! Tests of indexes, queues, migrations and futures that run unchanged on a store and on a cluster. The parent module
+//! provides `db`, the names of either; `open`, which returns a new one; and `plain`, which converts its errors.
+
+mod futures;
+pub mod indexes;
+mod maps;
+pub mod migrations;
+pub mod queues;
+pub mod users;
+
+use super::{db, open, plain};
+use slotcask_io::{Clock, SystemClock};
+use std::time::Duration;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Repeats `look` until it returns true.
+#[track_caller]
+pub fn until(what: &str, mut look: impl FnMut() -> bool) {
+    let clock = SystemClock::new();
+    while !look() {
+        assert!(clock.monotonic() < PATIENCE, "waited too long for {what}");
+        std::thread::yield_now();
+    }
+}
+
+/// The keys of the rows that an iterator returns.
+fn ids<K, V>(rows: impl Iterator<Item = db::Result<(K, V)>>) -> Vec<K> {
+    rows.map(|row| row.unwrap().0).collect()
+}

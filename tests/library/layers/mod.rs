@@ -1,0 +1,23 @@
+//! Indexes, queues, migrations, renames and futures on a store.
+
+#[cfg(feature = "replication")]
+mod copies;
+mod edges;
+mod model;
+#[cfg(slotcask_mutants)]
+mod planted;
+mod renames;
+#[path = "../../common/layers/mod.rs"]
+mod shared;
+mod workers;
+
+use slotcask as db;
+
+fn open() -> (db::Store, tempfile::TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    (db::Options::new().log_size(16 << 20).open(dir.path().join("store")).unwrap(), dir)
+}
+
+const fn plain(error: db::Error) -> db::Error {
+    error
+}
