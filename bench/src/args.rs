@@ -11,7 +11,7 @@ use std::time::Duration;
 #[command(name = "compare", args_override_self = true)]
 pub struct Args {
     /// Number of keys for the data, tickets, open, memory and ordered rows, and for cask rows without an option of
-    /// their own; the public and writers rows use half as many, the ycsb rows a tenth
+    /// their own; the public and writers rows use half as many, the ycsb and app rows a tenth
     #[arg(long, value_name = "N", default_value_t = KEYS, default_value_if("tiny", "true", "10000"),
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub keys: u64,
@@ -27,11 +27,12 @@ pub struct Args {
     pub rounds: u64,
     /// Groups of rows: data, sync, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge,
     /// cask-space, cask-memory, cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold, public, ycsb,
-    /// writers, beside-load; `cask` and `ordered` select all groups with that prefix [default: all]
+    /// writers, beside-load, app-index, app-queue, app-async; `cask`, `ordered` and `app` select all groups with that
+    /// prefix [default: all]
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     pub only: Vec<String>,
-    /// Engines: slotcask, armdb-const, armdb-fixed, armdb-varmap, armdb-vartree, armdb-fixedtree, fjall, lmdb, redb
-    /// [default: all that are built in]
+    /// Engines: slotcask, armdb-const, armdb-fixed, armdb-varmap, armdb-vartree, armdb-fixedtree, armdb-typed,
+    /// armdb-zero, armdb-queue, armdb-varqueue, fjall, lmdb, redb [default: all that are built in]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub engines: Vec<String>,
     /// Directory for the stores; each gets a subdirectory that is removed afterwards

@@ -189,6 +189,16 @@ pub const ROWS: &[Row] = rows! {
     "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, cask"))] "2 writers, cask";
     "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, ordered"))] "2 writers, ordered";
     "beside-load" "us" Lower "sync" [] "sync put beside a load, p50" "sync put beside a load, p99.9";
+    "app-index" "us" Lower "buffered" [] "put by hand";
+    "app-index" "us" Lower "buffered" [(1.0 / 1.15, Against::Row("put by hand")), (1.0, BestPeer)] "indexed put";
+    "app-index" "us" Lower "sync" [] "put by hand, sync";
+    "app-index" "us" Lower "sync" [(1.0 / 1.15, Against::Row("put by hand, sync")), (1.0, BestPeer)]
+        "indexed put, sync";
+    "app-queue" "us" Lower "buffered" [(1.0, BestPeer)] "queue job" "queue job, 16 a call";
+    "app-queue" "us" Lower "sync" [(1.0, BestPeer)] "queue job, sync" "queue job, 16 a call, sync";
+    "app-async" "ns/op" Lower "" [] "get beside async, fixed" "get beside async, cask";
+    "app-async" "ns/op" Lower "" [(1.0 / 1.2, Against::Row("get beside async, fixed"))] "async get, fixed";
+    "app-async" "ns/op" Lower "" [(1.0 / 1.2, Against::Row("get beside async, cask"))] "async get, cask";
 };
 
 /// The row of that name.

@@ -3,9 +3,17 @@
 #[cfg(feature = "peers")]
 pub mod armdb;
 #[cfg(feature = "peers")]
+pub mod armdb_jobs;
+#[cfg(feature = "peers")]
+mod armdb_managed;
+#[cfg(feature = "peers")]
+pub mod armdb_users;
+#[cfg(feature = "peers")]
 pub mod fjall;
 #[cfg(feature = "peers")]
 pub mod lmdb;
 #[cfg(feature = "peers")]
 pub mod redb;
 pub mod slotcask;
+pub mod slotcask_jobs;
+pub mod slotcask_users;

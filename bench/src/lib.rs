@@ -13,12 +13,14 @@ mod costs;
 mod earlier;
 pub mod engine;
 pub mod engines;
+pub mod jobs;
 pub mod machine;
 pub mod measure;
 pub mod raw;
 mod report;
 pub mod rows;
 pub mod soak;
+pub mod users;
 mod values;
 pub mod workload;
 

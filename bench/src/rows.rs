@@ -3,12 +3,15 @@
 //!
 //! To add a row: name it in `bars.rs`, measure it in a function of the type [`Round`], and enter that in [`parts`].
 
+mod awaited;
 mod beside_load;
 mod cask;
 mod fixed;
+mod indexes;
 mod mixes;
 mod ordered;
 mod published;
+mod queues;
 mod space;
 mod stalls;
 mod stores;
@@ -19,10 +22,15 @@ use crate::child::{self, Task};
 use crate::costs::Meter;
 use crate::engine::{Engine, Outcome, Setup};
 use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed};
+use crate::engines::slotcask_jobs::SlotcaskQueue;
 #[cfg(feature = "peers")]
 use crate::engines::{armdb::*, fjall::Fjall, lmdb::Lmdb, redb::*};
+#[cfg(feature = "peers")]
+use crate::engines::{armdb_jobs::*, armdb_users::*};
 use crate::machine;
 use crate::report::Report;
+#[cfg(feature = "peers")]
+use crate::{jobs::Jobs, users::Users};
 use std::path::PathBuf;
 
 pub use fixed::{MANY, TICKETS};
@@ -50,6 +58,13 @@ pub struct Part {
 fn part<E: Engine>(group: &'static str, round: Round) -> Part {
     let child = child::perform::<E>;
     Part { group, engine: E::NAME, share: E::SHARE, once: false, round, child }
+}
+
+/// The part of a peer that is no [`Engine`], and so has no child processes.
+#[cfg(feature = "peers")]
+fn peer(group: &'static str, engine: &'static str, round: Round) -> Vec<Part> {
+    let child = |_: &Task| Err("this engine has no child processes".into());
+    vec![Part { group, engine, share: 1, once: false, round, child }]
 }
 
 fn once(mut parts: Vec<Part>) -> Vec<Part> {
@@ -102,6 +117,13 @@ pub fn parts() -> Vec<Part> {
         each!("ycsb", mixes::scans_and_inserts: SlotcaskCask; ArmdbVarTree, Fjall, Lmdb, RedbCask),
         each!("writers", writers::one_and_two),
         each!("beside-load", beside_load::synced_puts),
+        each!("app-index", indexes::declared_beside_by_hand),
+        #[cfg(feature = "peers")] peer("app-index", ArmdbTypedMap::NAME, indexes::peer::<ArmdbTypedMap>),
+        #[cfg(feature = "peers")] peer("app-index", ArmdbZeroMap::NAME, indexes::peer::<ArmdbZeroMap>),
+        each!("app-queue", queues::cycles::<SlotcaskQueue>),
+        #[cfg(feature = "peers")] peer("app-queue", ArmdbFixedQueue::NAME, queues::cycles::<ArmdbFixedQueue>),
+        #[cfg(feature = "peers")] peer("app-queue", ArmdbVarQueue::NAME, queues::cycles::<ArmdbVarQueue>),
+        each!("app-async", awaited::gets),
     ]
     .concat()
 }

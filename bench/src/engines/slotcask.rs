@@ -57,6 +57,11 @@ fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
     }
 }
 
+/// Opens a store with one shard, which transactions over arbitrary keys require. All other options are the defaults.
+pub fn open_one_shard(dir: &Path, durability: Durability) -> Outcome<Store> {
+    Ok(Options::new().durability(durability).shards(1).open(dir)?)
+}
+
 /// The common methods of both kinds of tables. `$table` contains the scans.
 macro_rules! common {
     ($reader:ident => $table:expr) => {
