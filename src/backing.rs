@@ -14,6 +14,7 @@ pub use slotcask_format::guards::GuardKind;
 pub use slotcask_shard::Bar;
 pub(crate) use steps::{Rest, after, read_some, step};
 
+use crate::cask::CaskTable;
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
 use slotcask_shard::Error;
@@ -40,6 +41,9 @@ pub trait Failure: From<Error> + Clone + Debug + Send + Sync + 'static {
 
     /// Returns whether a transaction was refused for its size.
     fn is_too_large(&self) -> bool;
+
+    /// Returns whether this is [`Error::Duplicate`], or its counterpart.
+    fn is_duplicate(&self) -> bool;
 }
 
 /// The backend of the transactions of a store or of a cluster.
@@ -73,6 +77,11 @@ pub trait Backing:
 
     /// Name of the table.
     fn name(&self) -> &str;
+
+    /// The table itself, if it is a cask table of a plain store.
+    fn as_cask(&self) -> Option<&CaskTable> {
+        None
+    }
 
     /// The threads for futures.
     fn pool(&self) -> &Pool;

@@ -126,6 +126,7 @@ pub(crate) fn set_expiry<T: WriteTable>(
 }
 
 /// Runs [`WriteTable::decide`], then waits for the requested durability.
+#[inline(always)]
 fn decide_durably<T: WriteTable, A>(
     table: &T,
     key: &[u8],

@@ -10,7 +10,7 @@ use crate::store::Store;
 use crate::transact::{Transaction, TransactionBackend};
 use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};
-use slotcask_typed::{Key, Map, ReadRows, TransactTable, Value};
+use slotcask_typed::{AsKey, Key, Map, ReadRows, TransactTable, Value};
 use std::ops::Bound::Unbounded;
 
 /// Name of the map from the names of complete migrations to their times, in milliseconds since 1970.
@@ -54,6 +54,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::transact`]; all keys must lie on shard 0. After an error, nothing is written, and the next call runs `f`.
+    /// If `f` returns `Ok`, the migration is complete, also after a rollback.
     pub fn migrate(&self, name: &str, f: impl FnMut(&Transaction) -> Result<()>) -> Result<bool> {
         self.migrations()?.once(name, f)
     }
@@ -62,8 +63,8 @@ impl Store {
     /// `None` to leave it out. Expiry times and leases are kept. Returns whether this call has completed the migration.
     ///
     /// From the start, `old` refuses all writes with [`Error::Migrated`]. It keeps its rows until you drop it. The rows are
-    /// copied in steps, and `f` may get a row more than once. After an error or a crash, the next call resumes; if `new` is
-    /// empty then, it starts over.
+    /// copied in steps, and `f` may get a row more than once. After an error or a crash, the next call resumes. It starts
+    /// over if `new` is another map, or was cleared.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -131,6 +132,13 @@ pub struct Migrations<R>(pub Map<String, u64, R>);
 
 type Running<R> = slotcask_typed::Transaction<<R as Backing>::Backend>;
 
+/// The value in the guard: the name of the new map, a witness, and the last key that was read.
+type Cursor = (String, Option<Witness>, Vec<u8>);
+
+/// Whether a copied row expires, and its key. The least one shows that the copies still exist: a clear of the new map removes
+/// it first.
+type Witness = (bool, Vec<u8>);
+
 /// The state of a migration of rows after a step.
 #[derive(PartialEq, Eq)]
 enum Progress {
@@ -191,6 +199,7 @@ impl<R: Backing> Migrations<R> {
         };
         let mut failure = None;
         let mut copy = |transaction: &Running<R>, rows: &[(Vec<u8>, Vec<u8>)]| {
+            let mut written = None::<Witness>;
             for (key, _) in rows {
                 let found =
                     transaction.with_reads(|backend, reads| old.living((backend, reads), key))?;
@@ -199,7 +208,11 @@ impl<R: Backing> Migrations<R> {
                     O::Key::of_bytes(key).and_then(|key| Ok((key, O::Value::of_value(&value)?)));
                 let (key, value) = row.map_err(|error| ReadRows::malformed(old, error))?;
                 match f(key, value) {
-                    Ok(Some((key, value))) => transaction.put_with(new, &key, &value, &life)?,
+                    Ok(Some((key, value))) => {
+                        transaction.put_with(new, &key, &value, &life)?;
+                        let witness = (life.vanish.is_some(), AsKey::<N::Key>::to_bytes(&key));
+                        written = written.take().into_iter().chain([witness]).min();
+                    }
                     Ok(None) => {}
                     Err(error) => {
                         failure = Some(error);
@@ -208,7 +221,7 @@ impl<R: Backing> Migrations<R> {
                     }
                 }
             }
-            Ok::<_, R::Error>(())
+            Ok::<_, R::Error>(written)
         };
         // The last commit makes all steps durable, and a crash loses none without its cursor.
         let (soon, mut progress) =
@@ -219,16 +232,31 @@ impl<R: Backing> Migrations<R> {
                 if transaction.get(&self.0, name)?.is_some() {
                     return Ok(Progress::Found);
                 }
-                let cursor = transaction.get_row(&guard, name.as_bytes())?;
+                let (mut written, cursor) = match cursor_of(transaction, &guard, name)? {
+                    // Somebody has cleared the new map meanwhile.
+                    Some((_, Some((false, key)), _))
+                        if transaction.get_row(new.source(), &key)?.is_none() =>
+                    {
+                        (None, None)
+                    }
+                    Some((_, written, read)) => (written, Some(read)),
+                    None => (None, None),
+                };
+                let is_first = cursor.is_none();
                 let (rows, rest) = read_some(transaction, old, &(after(cursor), Unbounded), limit)?;
                 match mutants::active("cursor_commits_alone") && rest != Rest::None {
                     true => left_out = rows,
-                    false => copy(transaction, &rows)?,
+                    false => written = copy(transaction, &rows)?.into_iter().chain(written).min(),
                 }
                 let Rest::After(cursor) = rest else {
+                    transaction.delete(&self.0, &begun(name))?;
                     transaction.put(&self.0, name, &transaction.now_ms()?)?;
                     return Ok(Progress::Completed);
                 };
+                if is_first {
+                    transaction.put(&self.0, &begun(name), &transaction.now_ms()?)?;
+                }
+                let cursor = AsKey::<Cursor>::to_bytes(&(new.source().name(), written, cursor));
                 set_cursor(transaction, &guard, name, Some(&cursor)).map(|()| Progress::GoesOn)
             });
             if !left_out.is_empty() {
@@ -243,13 +271,13 @@ impl<R: Backing> Migrations<R> {
         Ok(progress == Progress::Completed)
     }
 
-    /// Guards `old` against writes, and returns the guard. Resets the cursor if `new` is empty, as it is after a drop.
+    /// Guards `old` against writes, and returns the guard. Resets the cursor unless `new` has the rows before it.
     fn freeze(&self, name: &str, old: &R, new: &R) -> Outcome<R, R> {
         if old.name() == new.name() {
             let reason = "the new map must differ from the old one; fill another map, and rename it afterwards";
             return Err(Error::Options { option: "migration", reason: reason.to_owned() }.into());
         }
-        let (table, all) = (self.0.table(), (Unbounded, Unbounded));
+        let table = self.0.table();
         // Refuse maps of other shards or stores while the old one can still be written.
         table.transact(&WriteOptions::new(), |transaction| {
             transaction.get(&self.0, name)?;
@@ -260,8 +288,20 @@ impl<R: Backing> Migrations<R> {
         })?;
         let guard = old.add_guard(GuardKind::Migrated, Some(name))?;
         table.transact(&WriteOptions::new(), |transaction| {
-            let is_stale = transaction.get_row(&guard, name.as_bytes())?.is_some()
-                && transaction.get_rows(new, &all, 1)?.is_empty();
+            let is_stale = match cursor_of(transaction, &guard, name)? {
+                Some((map, ..)) if map != new.name() => true,
+                Some((_, Some((_, key)), _)) => transaction.get_row(new, &key)?.is_none(),
+                None if transaction.get(&self.0, &begun(name))?.is_some()
+                    && transaction.get_rows(old, &(Unbounded, Unbounded), 1)?.is_empty() =>
+                {
+                    let reason = format!(
+                        "{name:?} is unfinished, and its old map {:?} was dropped or renamed; put that map back, or use another name to go on without its rows",
+                        old.name()
+                    );
+                    return Err(Error::Options { option: "migration", reason }.into());
+                }
+                _ => false,
+            };
             if is_stale { set_cursor(transaction, &guard, name, None) } else { Ok(()) }
         })?;
         Ok(guard)
@@ -273,6 +313,20 @@ const fn has_lost_table(error: &Error) -> bool {
         error,
         Error::TableDropped { .. } | Error::NoSuchTable { .. } | Error::SchemaMismatch { .. }
     )
+}
+
+/// The key in [`MIGRATIONS`] while a migration of rows is unfinished.
+fn begun(name: &str) -> String {
+    format!("{name}\0begun")
+}
+
+fn cursor_of<R: Backing>(
+    transaction: &Running<R>,
+    guard: &R,
+    name: &str,
+) -> Outcome<Option<Cursor>, R> {
+    let cursor = transaction.get_row(guard, name.as_bytes())?.map(|it| Cursor::of_bytes(&it));
+    cursor.transpose().map_err(|error| ReadRows::malformed(guard, error))
 }
 
 fn set_cursor<R: Backing>(

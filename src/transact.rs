@@ -313,6 +313,7 @@ impl TransactionBackend {
     }
 
     /// Runs `f` at the time of the transaction.
+    #[inline(always)]
     fn at_own_time<T>(&mut self, f: impl FnOnce(&mut Self) -> T) -> T {
         let mut now_ms = self.now_ms.filter(|_| !mutants::active("transact_time_runs"));
         let result = at_one_time(&mut now_ms, || f(self));
@@ -322,6 +323,7 @@ impl TransactionBackend {
 
     /// Runs `join`, which adds a key to the batch. The first key determines the shard, and reads are compared from that
     /// moment on.
+    #[inline(always)]
     fn enter<T>(&mut self, join: impl FnOnce(&mut Batch) -> Result<T>) -> Result<T> {
         let is_first = self.batch.shard().is_none();
         let _mark = ReentryGuard::set(Closure::None);

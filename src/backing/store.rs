@@ -25,6 +25,10 @@ impl Failure for Error {
     fn is_too_large(&self) -> bool {
         matches!(self, Self::BatchTooLarge { .. })
     }
+
+    fn is_duplicate(&self) -> bool {
+        matches!(self, Self::Duplicate { .. })
+    }
 }
 
 impl MapTable {
@@ -64,6 +68,10 @@ impl Backing for MapTable {
 
     fn name(&self) -> &str {
         self.name()
+    }
+
+    fn as_cask(&self) -> Option<&CaskTable> {
+        if let Self::Cask(table) = self { Some(table) } else { None }
     }
 
     fn pool(&self) -> &Pool {

@@ -4,8 +4,9 @@
 //! index. The build then adds the entries of the older rows, in steps that commit together with their cursor. It ends at
 //! the row that was the last one after that commit, so writers that append cannot keep it running.
 
+use super::entries::Indexes;
 use super::stored::{self, LIST, State, Stored};
-use super::table::{IndexedTable, Known, Maintained};
+use super::table::{IndexedTable, Known};
 use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_some, step};
 use crate::options::{Durability, WriteOptions};
 use slotcask_format::mutants;
@@ -28,6 +29,25 @@ const SOON: WriteOptions = WriteOptions {
 
 impl<R: Backing> IndexedTable<R> {
     pub(super) fn build(&self) -> Outcome<(), R> {
+        self.declare()?;
+        let known = self.current()?;
+        for index in known.list.iter().filter(|index| index.state == State::Building) {
+            let filled = self.fill(index);
+            let is_duplicate = filled.as_ref().is_err_and(R::Error::is_duplicate);
+            // Otherwise no handle with only one of the two versions could correct the rows.
+            if is_duplicate
+                && known.list.iter().any(|it| it.name == index.name && self.is_outdated(it))
+            {
+                self.set_state(index, State::Retired)?;
+            }
+            filled?;
+        }
+        self.declare()?;
+        self.verify(Some(SAMPLE)).map(drop)
+    }
+
+    /// Makes the list what this handle declares, and removes the entries of the indexes that this retires.
+    fn declare(&self) -> Outcome<(), R> {
         self.beside_drops(|| {
             while let known = self.current()?
                 && self.with_declared(&known.list)? != known.list
@@ -36,13 +56,22 @@ impl<R: Backing> IndexedTable<R> {
                 self.rows().add_guard(GuardKind::Indexes, None)?;
                 self.change_list(|list| self.with_declared(list).map(|new| *list = new))?;
             }
+            self.sweep()
+        })
+    }
+
+    /// Returns whether this handle declares only later versions of a stored index.
+    fn is_outdated(&self, index: &Stored) -> bool {
+        index.state != State::Retired
+            && self.0.declared.position(&index.name, index.version).is_none()
+            && self.has_later_version(&index.name, index.version)
+    }
+
+    fn set_state(&self, index: &Stored, state: State) -> Outcome<(), R> {
+        self.change_list(|list| {
+            list.iter_mut().filter(|it| *it == index).for_each(|it| it.state = state);
             Ok(())
-        })?;
-        self.sweep()?;
-        let known = self.current()?;
-        let mut unbuilt = known.list.iter().filter(|index| index.state == State::Building);
-        unbuilt.try_for_each(|index| self.fill(index))?;
-        self.verify(Some(SAMPLE)).map(drop)
+        })
     }
 
     pub(super) fn drop_index(&self, name: &str) -> Outcome<bool, R> {
@@ -84,13 +113,18 @@ impl<R: Backing> IndexedTable<R> {
 
     /// Returns the list as this handle declares it.
     fn with_declared(&self, list: &[Stored]) -> Result<Vec<Stored>, Error> {
+        let has_successor = |old: &Stored| {
+            list.iter().any(|it| {
+                it.state == State::Built && it.name == old.name && it.version > old.version
+            })
+        };
         let (declared, mut list) = (&self.0.declared.indexes, list.to_vec());
         for index in list.iter_mut().filter(|index| index.state != State::Retired) {
-            let is_outdated = !declared.iter().any(|it| index.is(it))
-                && declared.iter().any(|it| it.name == index.name && it.version > index.version);
-            match is_outdated {
-                true => index.state = State::Retired,
-                false => _ = self.declaration_of(index)?,
+            if !self.is_outdated(index) {
+                self.declaration_of(index)?;
+            } else if !index.is_unique || index.state != State::Built || has_successor(index) {
+                // A unique index stays until its successor can refuse all duplicates.
+                index.state = State::Retired;
             }
         }
         // An earlier version is declared only so that this handle can write until a later one has replaced it.
@@ -166,29 +200,26 @@ impl<R: Backing> IndexedTable<R> {
     /// Adds the entries of all rows, and marks the index as built.
     fn fill(&self, index: &Stored) -> Outcome<(), R> {
         let rows = self.rows();
-        let indexes = Maintained { stored: vec![0], declared: vec![self.declaration_of(index)?] };
+        let indexes = Indexes::one(index, self.declaration_of(index)?);
         let last = rows.scan_keys(Some((after(None), after(None))), true)?.next().transpose()?;
         if let Some((last, _)) = last {
             while step(rows, &SOON, |it, limit| {
                 self.fill_some(it, (index, &indexes), &last, limit)
             })? {}
         }
-        self.change_list(|list| {
-            list.iter_mut().filter(|it| *it == index).for_each(|it| it.state = State::Built);
-            Ok(())
-        })
+        self.set_state(index, State::Built)
     }
 
     /// Adds the entries of the rows after the cursor, up to `last`. Returns whether more may follow.
     fn fill_some(
         &self,
         transaction: &Transaction<R::Backend>,
-        (index, indexes): (&Stored, &Maintained),
+        (index, indexes): (&Stored, &Indexes),
         last: &[u8],
         limit: usize,
     ) -> Outcome<bool, R> {
         let Some(guard) = self.guard_of(transaction, index)? else { return Ok(false) };
-        let (rows, list) = (self.rows(), std::slice::from_ref(index));
+        let rows = self.rows();
         let cursor = transaction.get_row(&guard, &index.cursor_key())?;
         let (found, rest) =
             read_some(transaction, rows, &(after(cursor), Included(last.to_vec())), limit)?;
@@ -197,13 +228,14 @@ impl<R: Backing> IndexedTable<R> {
                 let Some((value, life)) = rows.living((backend, reads), row)? else { continue };
                 let life =
                     if mutants::active("entry_outlives_row") { WriteOptions::new() } else { life };
-                let entries = self.entries((list, indexes), row, &value).map_err(|mut error| {
-                    error.reason += &format!(" (row {})", (self.0.declared.show_row)(row));
-                    ReadRows::malformed(rows, error)
-                })?;
-                for entry in entries {
-                    self.check_free((backend, reads), (&guard, list, indexes), &entry, row)?;
-                    guard.stage_passing(backend, &entry.0, Some(row), Some(&life))?;
+                let entries =
+                    indexes.entries(&self.0.declared, row, &value).map_err(|mut error| {
+                        error.reason += &format!(" (row {})", (self.0.declared.show_row)(row));
+                        ReadRows::malformed(rows, error)
+                    })?;
+                for entry in entries.iter() {
+                    self.check_free((backend, reads), (&guard, indexes), entry, row)?;
+                    guard.stage_passing(backend, entry.0, Some(row), Some(&life))?;
                 }
             }
             let Rest::After(cursor) = &rest else { return Ok(false) };

@@ -1,7 +1,7 @@
 //! Indexes as a program declares them.
 
 use slotcask_shard::{Error, Result};
-use slotcask_typed::{AsKey, Key, Malformed, Place, Value};
+use slotcask_typed::{Key, Malformed, Place, Value};
 use std::fmt::{self, Debug};
 
 /// Maximum number of indexes that a handle declares.
@@ -48,8 +48,11 @@ impl<T, I> Debug for Index<T, I> {
     }
 }
 
-/// Passes the encoded keys of a value to a function.
-type Encode<T> = Box<dyn Fn(&T, &mut dyn FnMut(&[u8])) + Send + Sync>;
+/// Appends an encoded key. It is encoded as if other fields followed it, so no key is a prefix of another.
+pub(super) type WriteKey<'a> = &'a dyn Fn(&mut Vec<u8>);
+
+/// Passes the keys of a value to a function.
+type Encode<T> = Box<dyn Fn(&T, &mut dyn FnMut(WriteKey<'_>)) + Send + Sync>;
 
 /// An [`Index`] over values `T`, with keys of any type.
 pub trait AnyIndex<T> {
@@ -61,19 +64,10 @@ impl<T: 'static, I: Key + Debug + 'static> AnyIndex<T> for Index<T, I> {
     fn erase(&self) -> (Declared, Encode<T>) {
         let Self { name, version, is_unique, keys } = *self;
         let show = |mut key: &[u8]| shown(I::read(&mut key, Place::Inner));
-        let encode = move |value: &T, found: &mut dyn FnMut(&[u8])| {
-            keys(value).iter().for_each(|key| Inner(key).lend(&mut *found));
+        let encode = move |value: &T, found: &mut dyn FnMut(WriteKey<'_>)| {
+            keys(value).iter().for_each(|key| found(&|out| key.write(out, Place::Inner)));
         };
         (Declared { name, version, is_unique, key_type: I::type_name(), show }, Box::new(encode))
-    }
-}
-
-/// A key that is encoded as if other fields followed it. No such key is a prefix of another.
-pub(super) struct Inner<'a, Q: ?Sized>(pub &'a Q);
-
-impl<I: Key> AsKey<Inner<'static, ()>> for Inner<'_, I> {
-    fn write(&self, out: &mut Vec<u8>, _: Place) {
-        self.0.write(out, Place::Inner);
     }
 }
 
@@ -98,7 +92,7 @@ pub struct Declared {
 }
 
 /// Decodes a value, and passes its keys in some indexes to a function, each with the position of its index in that list.
-type Keys = dyn Fn(&[u8], &[usize], &mut dyn FnMut(usize, &[u8])) -> std::result::Result<(), Malformed>
+type Keys = dyn Fn(&[u8], &[usize], &mut dyn FnMut(usize, WriteKey<'_>)) -> std::result::Result<(), Malformed>
     + Send
     + Sync;
 
@@ -124,13 +118,14 @@ impl Declarations {
                 return refuse(format!("{name:?} is declared twice in version {version}"));
             }
         }
-        let keys = move |value: &[u8], wanted: &[usize], found: &mut dyn FnMut(usize, &[u8])| {
-            let value = V::of_value(value)?;
-            for (at, index) in wanted.iter().enumerate() {
-                encoders[*index](&value, &mut |key| found(at, key));
-            }
-            Ok(())
-        };
+        let keys =
+            move |value: &[u8], wanted: &[usize], found: &mut dyn FnMut(usize, WriteKey<'_>)| {
+                let value = V::of_value(value)?;
+                for (at, index) in wanted.iter().enumerate() {
+                    encoders[*index](&value, &mut |key| found(at, key));
+                }
+                Ok(())
+            };
         Ok(Self { indexes, keys: Box::new(keys), show_row: |key| shown(K::of_bytes(key)) })
     }
 

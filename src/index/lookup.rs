@@ -108,6 +108,14 @@ impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
                 );
                 return Err(Error::Options { option: "indexes", reason });
             }
+            let is_later = |it: &&Stored| {
+                it.state != State::Retired && it.name == name && it.version > version
+            };
+            known
+                .list
+                .iter()
+                .filter(is_later)
+                .try_for_each(|it| self.table.declaration_of(it).map(drop))?;
             let table = self.table.rows().name().to_owned();
             return Err(Error::IndexBuilding { table, index: name.to_owned() });
         };

@@ -8,7 +8,9 @@
 //! | --- | --- |
 //! | `declared` | what the program says |
 //! | `stored` | what the guard holds |
+//! | `entries` | the entries of a row |
 //! | `table` | writes |
+//! | `direct` | the usual put of a store |
 //! | `rows` | the traits that maps and transactions use |
 //! | `lookup` | reads |
 //! | `build` | adds and removes indexes |
@@ -16,6 +18,8 @@
 
 mod build;
 mod declared;
+mod direct;
+mod entries;
 mod lookup;
 mod rows;
 mod stored;
@@ -88,10 +92,11 @@ impl<K: Key + Debug + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, 
 
     /// Builds the declared indexes that the map lacks, and removes earlier versions of them that are not declared. Other
     /// threads and members can write meanwhile, and can call this too. After a crash, the next call resumes. Call it at
-    /// each start: once all is built, it only compares the first rows with their entries.
+    /// each start: once all is built, it only looks for the entries of the first rows.
     ///
     /// # Errors
-    /// - `Duplicate` if two rows have the same key in a unique index. Change one of them, and call this again.
+    /// - `Duplicate` if two rows have the same key in a unique index. Change one of them, and call this again. If the index
+    ///   was to replace a unique one, that one stays, and the change needs a handle that declares it.
     /// - `IndexNotDeclared` if the map has an index that this handle lacks, or has in an earlier version only.
     /// - `IndexChanged` if an index was built by another function under the same version.
     /// - `Malformed` for a row that cannot be decoded, and the errors of writes.

@@ -85,6 +85,9 @@ impl<R: Backing> Rows for IndexedTable<R> {
     }
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Outcome<(), R> {
+        if self.put_directly(key, value, options)? {
+            return Ok(());
+        }
         self.via_transactions().put(key, value, options)
     }
 

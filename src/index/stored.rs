@@ -45,11 +45,6 @@ impl Stored {
         [0, self.number]
     }
 
-    /// The key of the entry of `row` under a key of the index.
-    pub(super) fn entry(&self, key: &[u8], row: &[u8]) -> Vec<u8> {
-        [&[self.number][..], key, if self.is_unique { &[] } else { row }].concat()
-    }
-
     /// Describes how a declaration with the same name and version differs.
     pub(super) fn difference(&self, is_unique: bool, key_type: &str) -> Option<String> {
         if self.is_unique != is_unique {

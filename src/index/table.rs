@@ -1,13 +1,15 @@
 //! Writes to a map with indexes.
 
 use super::declared::Declarations;
+use super::entries::{Entries, Entry, Indexes};
 use super::stored::{self, LIST, State, Stored};
 use crate::backing::{Backend, Backing, Outcome, Running};
 use crate::options::WriteOptions;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
+use slotcask_cask::Location;
 use slotcask_format::mutants;
 use slotcask_shard::Error;
-use slotcask_typed::{Malformed, ReadRows, TransactionBackend};
+use slotcask_typed::{ReadRows, TransactionBackend};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -26,10 +28,12 @@ pub(super) struct Shared<R> {
 pub(super) struct Known<R> {
     pub guard: Option<R>,
     /// The encoded list; `None` before the first index.
-    bytes: Option<Vec<u8>>,
+    pub bytes: Option<Vec<u8>>,
+    /// In a store, the place at which these bytes were last seen.
+    pub list_at: Mutex<Option<Location>>,
     pub list: Vec<Stored>,
     /// The indexes that writers maintain, or the reason why this handle cannot.
-    maintained: Result<Maintained, Error>,
+    pub maintained: Result<Indexes, Error>,
 }
 
 impl<R> Known<R> {
@@ -39,20 +43,16 @@ impl<R> Known<R> {
     }
 }
 
-/// Some indexes, by their positions in the stored list and among the declared ones.
-#[derive(Default)]
-pub(super) struct Maintained {
-    pub stored: Vec<usize>,
-    pub declared: Vec<usize>,
-}
-
-/// The key of an entry, and the position of its index in [`Maintained`].
-pub(super) type Entry = (Vec<u8>, usize);
-
 impl<R> IndexedTable<R> {
     pub(super) fn new(rows: R, declared: Declarations) -> Self {
-        let maintained = Ok(Maintained::default());
-        let known = Known { guard: None, bytes: None, list: Vec::new(), maintained };
+        let maintained = Ok(Indexes::default());
+        let known = Known {
+            guard: None,
+            bytes: None,
+            list_at: Mutex::default(),
+            list: Vec::new(),
+            maintained,
+        };
         Self(Arc::new(Shared { rows, declared, known: RwLock::new(Arc::new(known)) }))
     }
 
@@ -63,12 +63,16 @@ impl<R> IndexedTable<R> {
 }
 
 impl<R: Backing> IndexedTable<R> {
+    pub(super) fn last_known(&self) -> Arc<Known<R>> {
+        Arc::clone(&self.0.known.read())
+    }
+
     /// The indexes in a transaction, which conflicts if they change.
     pub(super) fn known_in(
         &self,
         (backend, reads): Running<'_, R::Backend>,
     ) -> Outcome<Arc<Known<R>>, R> {
-        let known = Arc::clone(&self.0.known.read());
+        let known = self.last_known();
         let guard = self.rows().indexes_in(backend, known.guard.as_ref())?;
         let mut bytes = None;
         if let Some(guard) = &guard {
@@ -81,7 +85,7 @@ impl<R: Backing> IndexedTable<R> {
 
     /// The indexes at a snapshot.
     pub(super) fn known_at(&self, snapshot: &R::Snapshot) -> Outcome<Arc<Known<R>>, R> {
-        let known = Arc::clone(&self.0.known.read());
+        let known = self.last_known();
         let guard = self.rows().indexes_at(snapshot, known.guard.as_ref())?;
         let read = guard.as_ref().map(|guard| guard.view(snapshot).get_with(LIST, <[u8]>::to_vec));
         let bytes = read.transpose()?.flatten();
@@ -102,19 +106,24 @@ impl<R: Backing> IndexedTable<R> {
         let guard = guard.map(Cow::into_owned);
         let list = stored::decode(bytes.as_deref().unwrap_or_default())
             .map_err(|error| ReadRows::malformed(guard.as_ref().unwrap_or(self.rows()), error))?;
-        let mut maintained = Maintained::default();
+        let mut maintained = Indexes::default();
         let is_ignored = |index: &Stored| {
             index.state == State::Retired
                 || index.state == State::Building && mutants::active("build_before_guard")
         };
-        let mut used = list.iter().enumerate().filter(|(_, index)| !is_ignored(index));
-        let checked = used.try_for_each(|(at, index)| {
+        let mut used = list.iter().filter(|index| !is_ignored(index));
+        let checked = used.try_for_each(|index| {
             maintained.declared.push(self.declaration_of(index)?);
-            maintained.stored.push(at);
+            maintained.stored.push(index.clone());
             Ok(())
         });
-        let known =
-            Arc::new(Known { guard, bytes, list, maintained: checked.map(|()| maintained) });
+        let known = Arc::new(Known {
+            guard,
+            bytes,
+            list_at: Mutex::default(),
+            list,
+            maintained: checked.map(|()| maintained),
+        });
         *self.0.known.write() = Arc::clone(&known);
         Ok(Some(known))
     }
@@ -141,39 +150,23 @@ impl<R: Backing> IndexedTable<R> {
         }
     }
 
-    /// The distinct entries of a row in some indexes, sorted.
-    pub(super) fn entries(
-        &self,
-        (list, indexes): (&[Stored], &Maintained),
-        row: &[u8],
-        value: &[u8],
-    ) -> Result<Vec<Entry>, Malformed> {
-        let mut entries = Vec::with_capacity(indexes.stored.len());
-        (self.0.declared.keys)(value, &indexes.declared, &mut |at, key| {
-            entries.push((list[indexes.stored[at]].entry(key, row), at));
-        })?;
-        entries.sort_unstable();
-        entries.dedup();
-        Ok(entries)
-    }
-
     /// Refuses an entry of a unique index that another row has. The other row counts only if it still has the key: at the
     /// end of a lease, rows and entries go at different moments.
     pub(super) fn check_free(
         &self,
         (backend, reads): Running<'_, R::Backend>,
-        (guard, list, indexes): (&R, &[Stored], &Maintained),
-        entry: &Entry,
+        (guard, indexes): (&R, &Indexes),
+        (entry, at): Entry<'_>,
         row: &[u8],
     ) -> Outcome<(), R> {
-        let index = &list[indexes.stored[entry.1]];
+        let index = &indexes.stored[at];
         if !index.is_unique {
             return Ok(());
         }
-        let owner = guard.living((backend, reads), &entry.0)?.map(|(owner, _)| owner);
+        let owner = guard.living((backend, reads), entry)?.map(|(owner, _)| owner);
         let Some(owner) = owner.filter(|owner| owner != row) else { return Ok(()) };
         let Some((value, _)) = self.rows().living((backend, reads), &owner)? else { return Ok(()) };
-        if self.entries((list, indexes), &owner, &value).is_ok_and(|all| !all.contains(entry)) {
+        if indexes.entries(&self.0.declared, &owner, &value).is_ok_and(|all| !all.contains(entry)) {
             return Ok(());
         }
         // Report the duplicate only if the reads belong to one moment.
@@ -182,7 +175,7 @@ impl<R: Backing> IndexedTable<R> {
         Err(Error::Duplicate {
             table: self.rows().name().into(),
             index: index.name.as_str().into(),
-            key: (declared.indexes[indexes.declared[entry.1]].show)(&entry.0[1..]),
+            key: (declared.indexes[indexes.declared[at]].show)(&entry[1..]),
             owner: (declared.show_row)(&owner),
             row: (declared.show_row)(row),
         }
@@ -206,46 +199,45 @@ impl<R: Backing> IndexedTable<R> {
         };
         guard.pass_as_guard(backend)?;
         options.map_or(Ok(()), WriteOptions::check_for_one_put)?;
-        let wanted = options.copied().unwrap_or_else(|| backend.options());
-        let old = rows.living((backend, reads), row)?;
+        let common = backend.options();
+        let (wanted, old) = (options.unwrap_or(&common), rows.living((backend, reads), row)?);
         let old_end = old.as_ref().map(|(_, life)| life.vanish);
         let vanish = old_end.filter(|_| wanted.keeps_ttl).unwrap_or(wanted.vanish);
         let life = WriteOptions { vanish, ..WriteOptions::new() };
+        // Puts without options of their own are cheaper.
+        let life = Some(&life).filter(|_| common.keeps_ttl || common.vanish != vanish);
 
-        let entries_of = |value: &[u8]| self.entries((&known.list, indexes), row, value);
-        let new = value.map(entries_of).transpose().map_err(|error| rows.unstorable(error))?;
+        let entries_of = |value: &[u8]| indexes.entries(&self.0.declared, row, value);
+        let new = value.map_or_else(|| Ok(Entries::default()), entries_of);
+        let new = new.map_err(|error| rows.unstorable(error))?;
         // A row that cannot be decoded must remain removable. Lookups skip any entries that it leaves.
-        let mut gone = old.and_then(|(value, _)| entries_of(&value).ok()).unwrap_or_default();
-        let mut added = new.unwrap_or_default();
-        // The entries of a row that expires, or has expired, are written again: they need the new time.
+        let old = old.and_then(|(value, _)| entries_of(&value).ok()).unwrap_or_default();
+        // The entries of a row that expires, or did, are written again: they need the new time.
         let is_lasting = old_end == Some(None);
-        let stay: Vec<bool> = gone.iter().map(|entry| added.binary_search(entry).is_ok()).collect();
-        if is_lasting && vanish.is_none() {
-            added.retain(|entry| gone.binary_search(entry).is_err());
-        }
-        let mut stay = stay.into_iter();
-        gone.retain(|_| stay.next() == Some(false));
+        let mut added =
+            new.iter().filter(|(it, _)| !is_lasting || vanish.is_some() || !old.contains(it));
+        added
+            .clone()
+            .try_for_each(|it| self.check_free((backend, reads), (guard, indexes), it, row))?;
 
-        for entry in &added {
-            self.check_free((backend, reads), (guard, &known.list, indexes), entry, row)?;
-        }
-        let mut removed = Vec::with_capacity(gone.len());
-        for (entry, at) in gone {
-            let index = &known.list[indexes.stored[at]];
-            let is_ours = !index.is_unique
-                || is_lasting && index.state == State::Built
-                || guard.living((backend, reads), &entry)?.is_some_and(|(owner, _)| owner == row);
-            removed.extend(is_ours.then_some(entry));
-        }
-
-        rows.stage_passing(backend, row, value, value.and(Some(&life)))?;
-        let life = if mutants::active("entry_outlives_row") { WriteOptions::new() } else { life };
-        let changes = removed.iter().map(|entry| (entry, None, None));
-        let mut changes =
-            changes.chain(added.iter().map(|(entry, _)| (entry, Some(row), Some(&life))));
-        let staged = changes
-            .try_for_each(|(entry, row, life)| guard.stage_passing(backend, entry, row, life));
-        staged.inspect_err(|error| backend.spoil(error.clone()))
+        rows.stage_passing(backend, row, value, value.and(life))?;
+        let lasting = WriteOptions::new();
+        let life = if mutants::active("entry_outlives_row") { Some(&lasting) } else { life };
+        let mut stage_entries = || {
+            for (entry, at) in old.iter().filter(|(entry, _)| !new.contains(entry)) {
+                let index = &indexes.stored[at];
+                let is_ours = !index.is_unique
+                    || is_lasting && index.state == State::Built
+                    || guard
+                        .living((backend, reads), entry)?
+                        .is_some_and(|(owner, _)| owner == row);
+                if is_ours {
+                    guard.stage_passing(backend, entry, None, None)?;
+                }
+            }
+            added.try_for_each(|(entry, _)| guard.stage_passing(backend, entry, Some(row), life))
+        };
+        stage_entries().inspect_err(|error| backend.spoil(error.clone()))
     }
 }
 

@@ -1,7 +1,8 @@
 //! Compares the entries of indexes with their rows.
 
+use super::entries::Indexes;
 use super::stored::{State, Stored};
-use super::table::{IndexedTable, Maintained};
+use super::table::IndexedTable;
 use crate::backing::{Backing, Outcome};
 use crate::options::WriteOptions;
 use slotcask_shard::Error;
@@ -41,9 +42,9 @@ impl<R: Backing> IndexedTable<R> {
     ) -> Outcome<u64, R> {
         let (rows, entries) = (self.rows().view(snapshot), guard.view(snapshot));
         let at = self.declaration_of(index)?;
-        let indexes = Maintained { stored: vec![0], declared: vec![at] };
+        let indexes = Indexes::one(index, at);
         let entries_of = |row: &[u8], value: &[u8]| {
-            let found = self.entries((std::slice::from_ref(index), &indexes), row, value);
+            let found = indexes.entries(&self.0.declared, row, value);
             found.map_err(|error| rows.malformed(error))
         };
         let differs = |row: &[u8], what: &str, entry: &[u8]| {
@@ -55,15 +56,16 @@ impl<R: Backing> IndexedTable<R> {
             let (row, value) = pair?;
             let life = self.rows().life_at(snapshot, &row)?;
             let own = entries_of(&row, &value);
-            for (entry, _) in if sample.is_some() { own.unwrap_or_default() } else { own? } {
-                if entries.get_with(&entry, |owner| owner == row)? != Some(true) {
+            let own = if sample.is_some() { own.unwrap_or_default() } else { own? };
+            for (entry, _) in own.iter() {
+                if entries.get_with(entry, |owner| owner == row)? != Some(true) {
                     if !is_leased(life) {
-                        return differs(&row, "has no entry for the key", &entry);
+                        return differs(&row, "has no entry for the key", entry);
                     }
-                } else if guard.life_at(snapshot, &entry)?.map(|it| it.vanish)
+                } else if guard.life_at(snapshot, entry)?.map(|it| it.vanish)
                     != life.map(|it| it.vanish)
                 {
-                    return differs(&row, "expires at another time than its entry for", &entry);
+                    return differs(&row, "expires at another time than its entry for", entry);
                 }
             }
         }
@@ -74,7 +76,7 @@ impl<R: Backing> IndexedTable<R> {
         for pair in entries.scan(span_of_prefix(vec![index.number]), false)? {
             let (entry, row) = pair?;
             let own = rows.get_with(&row, |value| entries_of(&row, value))?.transpose()?;
-            if own.is_some_and(|own| own.iter().any(|(key, _)| *key == entry)) {
+            if own.is_some_and(|own| own.contains(&entry)) {
                 count += 1;
             } else if !is_leased(guard.life_at(snapshot, &entry)?) {
                 return differs(&row, "has an entry for a key that it lacks,", &entry);

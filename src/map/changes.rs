@@ -27,6 +27,9 @@ impl WatchRows for MapTable {
             (watch, Watched::Prefix(prefix)) => watch.prefix(prefix),
         };
         let watcher = from.into_iter().fold(watch, |watch, from| watch.from(from)).start()?;
+        // A drop that is logged but not complete would escape the watch, so wait for its end.
+        drop(self.inner().catalogue.lock());
+        self.check_readable()?;
         Ok(MapWatcher { watcher, table: self.name().to_owned() })
     }
 }

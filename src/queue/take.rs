@@ -45,16 +45,20 @@ impl Pause {
         self.until = self.until.min(self.began.0.saturating_add(left));
     }
 
-    /// Takes note of a change. Returns false if the watch has ended; the next look then finds out why.
-    fn note<E>(&mut self, change: Option<Result<RowChange, E>>) -> bool {
+    /// Takes note of a change. Returns false if the watch has ended, and a new one may go on.
+    fn note<E: Failure>(&mut self, change: Option<Result<RowChange, E>>) -> Result<bool, E> {
         match change {
             Some(Ok(RowChange::Put { key, .. })) => {
                 self.end_by(split_due(&key).map_or(0, |it| it.0))
             }
             Some(Ok(_)) => {}
-            Some(Err(_)) | None => return false,
+            // The watch learns of a drop before reads do.
+            Some(Err(error)) if matches!(error.of_store(), Some(Error::TableDropped { .. })) => {
+                return Err(error);
+            }
+            Some(Err(_)) | None => return Ok(false),
         }
-        true
+        Ok(true)
     }
 }
 
@@ -154,7 +158,7 @@ impl<V: Value, R: Backing> Queue<V, R> {
             let mut pause = Pause::new(pool.now(), &look, until);
             while let Some(left) = pause.until.checked_sub(pool.now()).filter(|it| !it.is_zero()) {
                 let change = changes.recv_timeout(left.min(Duration::from_secs(3600)));
-                if (change.is_some() || changes.has_ended()) && !pause.note(change) {
+                if (change.is_some() || changes.has_ended()) && !pause.note(change)? {
                     watcher = None;
                     break;
                 }
@@ -200,11 +204,11 @@ impl<V: Value, R: Backing> Queue<V, R> {
                         alarm.replace(pool.alarm(pause.until, context.waker())?);
                         return Poll::Pending;
                     };
-                    if !pause.note(change) {
+                    if !pause.note(change)? {
                         return Poll::Ready(Ok(false));
                     }
                 }
-                Poll::Ready(Ok::<_, Error>(true))
+                Poll::Ready(Ok::<_, R::Error>(true))
             });
             if !goes_on.await? {
                 watcher = None;

@@ -98,7 +98,7 @@ macro_rules! transacted {
     ($table:ty) => {
         impl $table {
             /// Reads a key for a transaction, without the transaction's writes.
-            #[inline]
+            #[inline(always)]
             fn look_in(
                 &self,
                 backend: &mut TransactionBackend,

@@ -4,11 +4,12 @@
 use crate::counts::Counts;
 use crate::meter;
 use slotcask::{
-    CaskOptions, CaskTable, Durability, FixedMap, Options, Result, Store, TableOptions,
-    WriteOptions,
+    CaskOptions, CaskTable, Durability, FixedMap, Index, Options, Result, Retry, Store,
+    TableOptions, WriteOptions,
 };
 use std::hint::black_box;
 use std::path::Path;
+use std::time::Duration;
 
 /// Rows of a table, and calls of most operations.
 const ROWS: u64 = 16_000;
@@ -39,6 +40,8 @@ pub fn run(dir: &Path) -> Result<Counts> {
     fixed(&mut counts, &dir.join("fixed"))?;
     cask(&mut counts, &dir.join("cask"))?;
     ordered(&mut counts, &dir.join("ordered"))?;
+    maps(&mut counts, &dir.join("maps"))?;
+    layers(&mut counts, &dir.join("layers"))?;
     Ok(counts)
 }
 
@@ -146,5 +149,50 @@ fn ordered(counts: &mut Counts, dir: &Path) -> Result<()> {
     counts.measure("ordered: scan from disk", left, || {
         table.scan()?.try_for_each(|it| it.map(drop))
     })?;
+    store.close()
+}
+
+/// Typed maps without indexes, in both kinds of tables.
+fn maps(counts: &mut Counts, dir: &Path) -> Result<()> {
+    let store = &open(dir, 64 << 20)?;
+    let (numbers, texts) = (store.map::<u64, u64>("numbers")?, store.map::<u64, String>("texts")?);
+    counts.measure("map: put of a number", 4000, || {
+        synced(store, 4000, |n| numbers.put(&mix(n), &n))
+    })?;
+    counts.measure("map: get of a number", 4000, || each(4000, |n| numbers.get(&mix(n))))?;
+    counts.measure("map: put of a text", 4000, || {
+        synced(store, 4000, |n| texts.put(&mix(n), "a text"))
+    })?;
+    counts.measure("map: get of a text", 4000, || each(4000, |n| texts.get(&mix(n))))?;
+    let transaction = |n| {
+        store.transact(|tx| {
+            let (number, text) = (tx.get(&numbers, &mix(n))?, tx.get(&texts, &mix(n))?);
+            tx.put(&numbers, &mix(n), &number.map_or(0, |number| number + 1))?;
+            tx.put(&texts, &mix(n), &text.unwrap_or_default())
+        })
+    };
+    counts.measure("map: transaction", 4000, || synced(store, 4000, transaction))?;
+    store.close()
+}
+
+/// An indexed map, and a queue.
+fn layers(counts: &mut Counts, dir: &Path) -> Result<()> {
+    const OWN: Index<(u64, u16), u64> = Index::unique("own", 1, |value| vec![value.0]);
+    const SHARED: Index<(u64, u16), u16> = Index::new("shared", 1, |value| vec![value.1]);
+    let store = &open(dir, 64 << 20)?;
+    let map = store.indexed_map::<u64, (u64, u16)>("map", &[&OWN, &SHARED])?;
+    map.build_indexes()?;
+    let put = |n| map.put(&mix(n % 2000), &(mix(n), (n % 99) as u16));
+    counts.measure("index: put", 4000, || synced(store, 4000, put))?;
+    counts.measure("index: get", 2000, || each(2000, |n| map.by(&OWN).get(&mix(2000 + n))))?;
+    let queue = store.queue::<u64>("queue", Retry::attempts(1))?;
+    let job = |n| {
+        queue.push(&n)?;
+        queue
+            .take(1, Duration::from_secs(60), Duration::ZERO)?
+            .iter()
+            .try_for_each(|job| queue.ack(job))
+    };
+    counts.measure("queue: push, take and ack", 2000, || synced(store, 2000, job))?;
     store.close()
 }

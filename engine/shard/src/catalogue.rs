@@ -41,6 +41,8 @@ pub(crate) trait Tables {
     fn clear(&mut self, table: u32, sequence: u64);
     /// Removes a table.
     fn drop(&mut self, table: u32);
+    /// Notes that a table has a new name.
+    fn rename(&mut self, _table: u32) {}
 }
 
 impl Catalogue {
@@ -89,6 +91,7 @@ impl Catalogue {
                     if let Some(entry) = self.tables.get_mut(table) {
                         entry.schema.name.clone_from(name);
                     }
+                    tables.rename(*table);
                 }
             }
         }

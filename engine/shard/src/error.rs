@@ -468,8 +468,9 @@ pub enum Error {
     },
     /// The map has an index that this handle does not maintain.
     #[error(
-        "table {table:?} has {}, which this write would not maintain; write through `indexed_map` with all indexes of the map, or remove them (`drop_index`, or drop the table \"slotcask.indexes/\" followed by its name)",
-        index.as_ref().map_or_else(|| "indexes".to_owned(), |(name, version)| format!("the index {name:?} in version {version}"))
+        "table {table:?} has {}, which this handle does not declare; open it with `indexed_map` and all its indexes, update a program that is older than them, or remove them (`drop_index`, or drop the table {:?})",
+        index.as_ref().map_or_else(|| "indexes".to_owned(), |(name, version)| format!("the index {name:?} in version {version}")),
+        GuardKind::Indexes.name_for(table)
     )]
     IndexNotDeclared {
         /// Name of the table.
@@ -501,7 +502,8 @@ pub enum Error {
     },
     /// A migration has frozen the table.
     #[error(
-        "table {table:?} takes no writes, because a migration copies its rows or has copied them; write to the new map, or cancel the migration (drop the table \"slotcask.migrated/\" followed by its name)"
+        "table {table:?} takes no writes, because a migration copies its rows or has copied them; write to the new map, or cancel the migration (drop the table {:?})",
+        GuardKind::Migrated.name_for(table)
     )]
     Migrated {
         /// Name of the table.

@@ -198,6 +198,11 @@ impl Tables for Changing<'_> {
         }
     }
 
+    /// Earlier snapshots would show rows that the table never had under this name.
+    fn rename(&mut self, table: u32) {
+        self.state.past.iter_mut().for_each(|past| past.forget_table(table));
+    }
+
     fn drop(&mut self, table: u32) {
         self.state.past.iter_mut().for_each(|past| past.forget_table(table));
         self.state.set_table(table, None);

@@ -193,6 +193,7 @@ where
     }
 
     /// Returns the value of `key`, taking the transaction's own writes into account.
+    #[inline]
     pub fn get<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Item<G, T>>, Error>
     where
         T: TransactTable<G>,
@@ -232,6 +233,7 @@ where
         self.stage(table, key, value, Some(options))
     }
 
+    #[inline]
     fn stage<T, Q, W>(
         &self,
         table: &T,

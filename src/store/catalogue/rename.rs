@@ -4,6 +4,8 @@
 //! Those are dropped afterwards; if a crash prevents that, the next opening drops them. A renamed table keeps its id and
 //! its rows, but its handles end.
 
+use crate::map::TYPES;
+use crate::migrate::MIGRATIONS;
 use crate::store::StoreInner;
 use crate::store::catalogue::{Catalogue, is_hidden};
 use crate::store::names::NamedTable;
@@ -24,7 +26,9 @@ impl StoreInner {
         let names = self.names.read();
         let mut moved = family(from).zip(family(to)).filter(|(old, _)| names.contains_key(old));
         let is_own = |name: &&str| {
-            is_hidden(name) || GuardKind::of_name(name).is_some() || *name == crate::map::TYPES
+            is_hidden(name)
+                || GuardKind::of_name(name).is_some()
+                || [TYPES, MIGRATIONS].contains(name)
         };
         let reason = if let Some(name) = [from, to].into_iter().find(is_own) {
             format!("a rename cannot use the name {name:?}, which belongs to slotcask")

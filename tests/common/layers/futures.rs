@@ -9,7 +9,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-struct Bell(Sender<()>);
+pub struct Bell(pub Sender<()>);
 
 impl Wake for Bell {
     fn wake(self: Arc<Self>) {

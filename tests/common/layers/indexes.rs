@@ -90,7 +90,7 @@ fn no_other_handle_writes_past_an_index() {
         early.retain(|_, _| false).map(drop),
         early.clear(),
         store.clear_table("users"),
-        store.clear_table("slotcask.indexes/users").or_else(|_| early.clear()),
+        store.clear_table("slotcask.indexes/users"),
         bytes.put("key", "value"),
         batch.commit(),
         partly.put(&2, &bob),
@@ -150,6 +150,25 @@ fn a_changed_function_needs_a_new_version() {
     // The list and three entries: those of the old version are gone.
     let guard = store.tables().unwrap().into_iter().find(|it| it.name == "slotcask.indexes/users");
     assert_eq!(guard.unwrap().len, 4);
+}
+
+#[test]
+fn a_unique_index_stays_until_its_next_version_is_built() {
+    const LOWER: Index<User, String> =
+        Index::unique("email", 2, |user| vec![user.0.to_lowercase()]);
+    let (store, _dir) = open();
+    let [old, new] =
+        [&EMAIL, &LOWER].map(|it| store.indexed_map::<u32, User>("users", &[it]).unwrap());
+    old.build_indexes().unwrap();
+    old.put_many(&[(1, user("A", "", "")), (2, user("a", "", "")), (3, user("z", "", ""))])
+        .unwrap();
+    assert!(matches!(new.build_indexes(), Err(Error::Duplicate { .. })));
+    assert!(matches!(new.put(&4, &user("z", "", "")), Err(Error::IndexNotDeclared { .. })));
+    assert!(matches!(old.put(&4, &user("z", "", "")), Err(Error::Duplicate { .. })));
+    old.remove(&2).and_then(|_| new.build_indexes()).unwrap();
+    assert!(matches!(new.put(&4, &user("Z", "", "")), Err(Error::Duplicate { .. })));
+    assert!(matches!(old.by(&EMAIL).get("z"), Err(Error::IndexNotDeclared { .. })));
+    assert_eq!(new.verify_indexes().unwrap(), 2);
 }
 
 #[test]

@@ -4,12 +4,16 @@ use super::db::{Error, Result, WriteOptions};
 use super::users::{EMAIL, User, check, own_user, users};
 use super::{HOUR, ids, open, plain};
 
+/// Any error that stores and clusters have.
+fn failure() -> Error {
+    Error::JobLost { queue: String::new(), id: String::new(), attempt: 0 }
+}
+
 #[test]
 fn a_migration_applies_once_whoever_calls_it() {
     let (store, _dir) = open();
     let counts = store.map::<String, u32>("counts").unwrap();
-    let failed = store
-        .migrate("001", |tx| tx.put(&counts, "runs", &9).and(Err(slotcask::Error::Closed.into())));
+    let failed = store.migrate("001", |tx| tx.put(&counts, "runs", &9).and(Err(failure())));
     assert!(failed.is_err() && counts.is_empty() && !store.is_migrated("001").unwrap());
     let migrate = || {
         store
@@ -36,7 +40,7 @@ pub fn a_migration_of_rows_that_fails_half_way_resumes() {
     let convert = |id: u32, variant| (id != 3).then(|| (id, own_user(id, variant)));
     let fail_at = |last| {
         store.try_migrate_rows("002", &old, &new, |id, variant| match id == last {
-            true => Err(Error::from(slotcask::Error::Closed)),
+            true => Err(failure()),
             false => Ok(convert(id, variant)),
         })
     };
@@ -69,6 +73,43 @@ pub fn a_migration_of_rows_that_fails_half_way_resumes() {
 }
 
 #[test]
+fn a_migration_starts_over_when_its_copies_are_gone() {
+    let (store, _dir) = open();
+    let [old, first, second] =
+        ["old", "first", "second"].map(|name| store.map::<u32, u32>(name).unwrap());
+    old.put_many(&(0..600).map(|id| (id, id)).collect::<Vec<_>>()).unwrap();
+    let copy = |new, last| {
+        store.try_migrate_rows("001", &old, new, |id, value| match id == last {
+            true => Err(failure()),
+            false => Ok(Some((id, value))),
+        })
+    };
+    // Another map, which has the first row that was copied.
+    second.put(&0, &9).unwrap();
+    assert!(copy(&first, 500).is_err() && copy(&second, 550).is_err());
+    assert_eq!(second.get(&0).unwrap(), Some(0));
+    // The old map is missing.
+    store.rename_table("old", "away").unwrap();
+    let empty = store.map::<u32, u32>("old").unwrap();
+    let refused = store.migrate_rows("001", &empty, &second, |id, value| Some((id, value)));
+    assert!(matches!(plain(refused.unwrap_err()), slotcask::Error::Options { .. }));
+    store.rename_table("away", "old").unwrap();
+    // A clear was interrupted.
+    second.delete_range(..100).unwrap();
+    let (old, mut is_cleared) = (store.map::<u32, u32>("old").unwrap(), false);
+    let completed = store.migrate_rows("001", &old, &second, |id, value| {
+        // Another one comes between two steps.
+        if id == 256 && !std::mem::replace(&mut is_cleared, true) {
+            std::thread::scope(|scope| {
+                scope.spawn(|| second.delete_range(..).unwrap()).join().unwrap()
+            });
+        }
+        Some((id, value))
+    });
+    assert!(completed.unwrap() && is_cleared && second.len() == 600);
+}
+
+#[test]
 fn a_rename_replaces_rows_types_indexes_and_leases_at_once() {
     let (store, _dir) = open();
     let (old, lease) =
@@ -82,11 +123,13 @@ fn a_rename_replaces_rows_types_indexes_and_leases_at_once() {
     for (from, to) in [
         ("missing", "users"),
         ("import", ""),
+        ("import", "slotcask.migrations"),
         ("import", "slotcask.indexes/x"),
         ("import", &"x".repeat(250)),
     ] {
         assert!(store.rename_table(from, to).is_err(), "{from} to {to}");
     }
+    let earlier = store.snapshot().unwrap();
     store.rename_table("import", "import").and(store.rename_table("import", "users")).unwrap();
     assert!(watches.0.any(|it| it.is_err()) && watches.1.any(|it| it.is_err()));
     assert!(old.get(&1).is_err() && old.put(&1, &1).is_err() && old.clear().is_err());
@@ -103,6 +146,10 @@ fn a_rename_replaces_rows_types_indexes_and_leases_at_once() {
     assert!(matches!(refused, Err(Error::IndexNotDeclared { .. })));
     let users = store.indexed_map::<u32, User>("users", &[&EMAIL]).unwrap();
     assert_eq!(ids(users.by(&EMAIL).iter()), [1, 2]);
+    assert!(matches!(
+        plain(users.at(&earlier).get(&1).unwrap_err()),
+        slotcask::Error::SnapshotOver { .. }
+    ));
     store.leases().revoke(lease).unwrap();
     assert_eq!((ids(users.iter()), users.verify_indexes().unwrap()), (vec![1], 1));
     assert!(store.map::<u8, u8>("import").unwrap().is_empty());

@@ -1,7 +1,7 @@
 //! Tests of indexes, queues, migrations and futures that run unchanged on a store and on a cluster. The parent module
 //! provides `db`, the names of either; `open`, which returns a new one; and `plain`, which converts its errors.
 
-mod futures;
+pub mod futures;
 pub mod indexes;
 mod maps;
 pub mod migrations;

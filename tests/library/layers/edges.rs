@@ -107,3 +107,28 @@ fn a_range_of_any_size_is_deleted_from_both_kinds_of_tables() {
         assert!(store.map::<u32, u8>(name).unwrap().keys().map(Result::unwrap).eq([0, 9_999]));
     }
 }
+
+#[test]
+fn a_drop_ends_the_wait_of_a_worker_whatever_the_number_of_shards() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Options::new().shards(4).log_size(32 << 20).open(dir.path().join("store")).unwrap();
+    for _ in 0..10 {
+        let queue = store.queue::<u8>("queue", slotcask::Retry::attempts(1)).unwrap();
+        let (bell, rung) = std::sync::mpsc::channel();
+        let waker = Waker::from(std::sync::Arc::new(super::shared::futures::Bell(bell)));
+        let mut take = pin!(queue.take_async(1, Duration::MAX, Duration::MAX));
+        let mut poll = || take.as_mut().poll(&mut Context::from_waker(&waker));
+        // The take waits once its steps ring no more.
+        while poll().is_pending() && rung.recv_timeout(Duration::from_millis(50)).is_ok() {}
+        std::thread::scope(|scope| {
+            scope.spawn(|| store.drop_table("queue").unwrap());
+            let ended = loop {
+                rung.recv_timeout(Duration::from_secs(120)).expect("the take is woken");
+                if let Poll::Ready(ended) = poll() {
+                    break ended;
+                }
+            };
+            assert!(matches!(ended, Err(Error::TableDropped { .. })));
+        });
+    }
+}

@@ -97,7 +97,7 @@ impl ShardGuard<'_> {
     /// # Errors
     /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that
     /// case.
-    #[inline]
+    #[inline(always)]
     pub fn write(&mut self, mut row: Row<'_>, change: &Change<'_>) -> Result<u64, WriteBlocked> {
         self.admit(change.size, change.urgency(), move |_| row.is_absent().into())?;
         match &mut row {

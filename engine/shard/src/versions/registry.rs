@@ -298,7 +298,7 @@ impl OpenSnapshot {
                 "The disk was full or nearly full, and the store needed the files that snapshots kept: free some space, or close snapshots sooner".to_owned()
             }
             None if lost.tables.contains(&table) => {
-                "The table was cleared or dropped since".to_owned()
+                "The table was cleared, renamed or dropped since".to_owned()
             }
             None => return Ok(()),
         };

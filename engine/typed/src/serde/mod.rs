@@ -6,8 +6,8 @@ use crate::key::Malformed;
 use crate::names::short_name;
 use crate::value::{AsValue, Value};
 use options::Readable;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
 use std::marker::PhantomData;
 
 /// Values of type `T`, stored as MessagePack with field names: `map::<String, Serde<Session>>`, then
@@ -19,6 +19,15 @@ use std::marker::PhantomData;
 #[derive(Debug)]
 pub struct Serde<T>(PhantomData<fn() -> T>);
 
+/// A value of which nothing is read. Decoding an `Option` of it fails only at the end of the input.
+struct Unread;
+
+impl<'de> Deserialize<'de> for Unread {
+    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        Ok(Self)
+    }
+}
+
 impl<T: Serialize + DeserializeOwned> Value for Serde<T> {
     type Item = T;
 
@@ -27,6 +36,13 @@ impl<T: Serialize + DeserializeOwned> Value for Serde<T> {
     }
 
     fn of_value(mut bytes: &[u8]) -> Result<T, Malformed> {
+        // This reader copies no field names, but cannot count the bytes that it leaves.
+        let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
+        if let Ok(value) = T::deserialize(&mut reader)
+            && Option::<Unread>::deserialize(&mut reader).is_err()
+        {
+            return Ok(value);
+        }
         let value = rmp_serde::from_read(&mut bytes);
         let value = value.map_err(|error| Malformed::new(short_name::<T>(), error.to_string()))?;
         match bytes.len() {

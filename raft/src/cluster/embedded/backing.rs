@@ -23,6 +23,10 @@ impl Failure for Error {
     fn is_too_large(&self) -> bool {
         matches!(self, Self::TooLarge { .. })
     }
+
+    fn is_duplicate(&self) -> bool {
+        matches!(self, Self::Duplicate { .. })
+    }
 }
 
 impl Timed for Backend {

@@ -15,6 +15,9 @@ use std::time::Duration;
 /// Prefix of the names of the cluster's own tables.
 const RESERVED: &str = "raft-";
 
+/// Maximum wait of an opening for this member. After a restart, it may have many entries to apply.
+const CATCH_UP_TIME: Duration = Duration::from_secs(120);
+
 fn check_name(name: &str, may_be_guard: bool) -> Result<()> {
     let is_reserved = name.starts_with(RESERVED) || name.starts_with('\0');
     let reason = if is_reserved || !(1..=TABLE_NAME_LEN_MAX).contains(&name.len()) {
@@ -31,7 +34,7 @@ fn check_name(name: &str, may_be_guard: bool) -> Result<()> {
 
 impl Cluster {
     /// Opens the ordered map `name` with keys `K` and values `V`, or creates it on all members. The names of both types are
-    /// recorded, and compared at later openings.
+    /// recorded, and compared at later openings. A member that lags gets two minutes to catch up.
     ///
     /// # Errors
     /// [`slotcask::Error::SchemaMismatch`] if the map has other types; [`slotcask::Error::Schema`] for an invalid name;
@@ -57,7 +60,9 @@ impl Cluster {
         let known = Some(types.as_str()).filter(|types| !types.is_empty()).map(Arc::from);
         let (table, expected) = (name.to_owned(), types.clone());
         match self.link.ask(Request::Open { table: table.clone(), types })? {
-            (Ok(_), index) => self.link.wait_for(index)?,
+            (Ok(_), index) => {
+                _ = self.link.member.node.handler().wait_applied(index, CATCH_UP_TIME)?
+            }
             (Err(Refusal::Types(found)), _) => {
                 let what = "a map from";
                 return Err(slotcask::Error::SchemaMismatch { table, what, expected, found }.into());
@@ -82,7 +87,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::drop_table`]; [`Error::IndexNotDeclared`] and [`Error::Migrated`] for a guarded table.
     pub fn clear_table(&self, name: &str) -> Result<()> {
-        check_name(name, false)?;
+        check_name(name, true)?;
         self.link.change_tables("a clear", Request::Clear(name.to_owned()))
     }
 
