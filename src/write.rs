@@ -144,7 +144,7 @@ fn without_deadlines(schema: &TableSchema, options: &WriteOptions) -> Error {
 }
 
 /// Stores a pair. Returns its shard and sequence.
-#[inline(always)]
+#[inline]
 pub(crate) fn put<T: WriteTable>(
     table: &T,
     key: &[u8],

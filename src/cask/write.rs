@@ -19,13 +19,13 @@ impl WriteTable for CaskTable {
         &self.shared
     }
 
-    #[inline]
+    #[inline(always)]
     fn locate<'a>(&'a self, key: &'a [u8]) -> (usize, HashedKey<'a>) {
         let route = self.route(key);
         (route.shard, HashedKey::Cask(&self.shared, route.hash))
     }
 
-    #[inline]
+    #[inline(always)]
     fn prefetch_put(&self, shard: usize, key: HashedKey<'_>) {
         if let HashedKey::Cask(table, hash) = key {
             self.keydir(shard).prefetch_put(hash);

@@ -23,7 +23,7 @@ impl StoreInner {
 
     /// Applies a put, and the puts that other writers have posted meanwhile. If another writer has the lock, that
     /// writer may apply this put. See [`Shard::lock_or_post`] for `touch`. Returns the sequence.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn accept_put(
         &self,
         (shard, key, change): (usize, HashedKey<'_>, &Change<'_>),
@@ -33,7 +33,7 @@ impl StoreInner {
         let shard = &self.shards[shard];
         match shard.lock_or_post(key, change, touch) {
             Turn::Locked(guard) => self.accept_locked((shard, guard), policy, |guard| {
-                let sequence = guard.write(guard.find(key)?, change)?;
+                let sequence = guard.write_inline(guard.find(key)?, change)?;
                 guard.serve_posts();
                 Ok(sequence)
             }),

@@ -19,13 +19,13 @@ impl WriteTable for Table {
         &self.shared
     }
 
-    #[inline]
+    #[inline(always)]
     fn locate<'a>(&'a self, key: &'a [u8]) -> (usize, HashedKey<'a>) {
         let shard = self.store.route(&self.shared.schema.placement, key);
         (shard, HashedKey::Fixed(&self.shared, index_hash(self.store.hash_seed, key), key))
     }
 
-    #[inline]
+    #[inline(always)]
     fn prefetch_put(&self, shard: usize, key: HashedKey<'_>) {
         if let HashedKey::Fixed(_, hash, _) = key {
             self.reader(shard).prefetch(hash);

@@ -97,8 +97,21 @@ impl ShardGuard<'_> {
     /// # Errors
     /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that
     /// case.
+    #[inline]
+    pub fn write(&mut self, row: Row<'_>, change: &Change<'_>) -> Result<u64, WriteBlocked> {
+        self.write_inline(row, change)
+    }
+
+    /// As [`ShardGuard::write`], without a call. A plain put takes 3 % more instructions if the compiler makes one.
+    ///
+    /// # Errors
+    /// As [`ShardGuard::write`].
     #[inline(always)]
-    pub fn write(&mut self, mut row: Row<'_>, change: &Change<'_>) -> Result<u64, WriteBlocked> {
+    pub fn write_inline(
+        &mut self,
+        mut row: Row<'_>,
+        change: &Change<'_>,
+    ) -> Result<u64, WriteBlocked> {
         self.admit(change.size, change.urgency(), move |_| row.is_absent().into())?;
         match &mut row {
             Row::Fixed(at, _, None) => at.slot = self.reserve_slot(at.table)?,
@@ -109,7 +122,7 @@ impl ShardGuard<'_> {
     }
 
     /// Reserves a free slot.
-    #[inline]
+    #[inline(always)]
     pub(super) fn reserve_slot(&mut self, id: u32) -> Result<u32, WriteBlocked> {
         let state = self.state();
         state.inserts += 1;
@@ -142,7 +155,7 @@ impl ShardGuard<'_> {
 
     /// Appends the record of a change, and applies the change. The caller reserved a slot and room in the log under the
     /// same lock. `flags` are further flags of the record.
-    #[inline]
+    #[inline(always)]
     pub(super) fn apply(&mut self, row: Row<'_>, change: &Change<'_>, flags: u8) -> u64 {
         let sequence = self.next_sequence();
         if self.state_ref().past.is_some() {
@@ -190,7 +203,7 @@ impl ShardGuard<'_> {
         })
     }
 
-    #[inline]
+    #[inline(always)]
     fn change_slot(
         &mut self,
         at: SlotPlace,
