@@ -64,7 +64,8 @@ impl Store {
     ///
     /// From the start, `old` refuses all writes with [`Error::Migrated`]. It keeps its rows until you drop it. The rows are
     /// copied in steps, and `f` may get a row more than once. After an error or a crash, the next call resumes. It starts
-    /// over if `new` is another map, or was cleared.
+    /// over if `new` has another name, or lacks the lowest key that was copied. Change neither map until the migration is
+    /// complete: it does not notice other changes.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
