@@ -1,12 +1,14 @@
 //! Random writes to an indexed map, with expiry, leases and builds, while the power fails at random calls of
 //! the disk. The rows must equal those of a model, and the indexes the rows.
 
-use super::shared::users::{IDS, User, Users, Write, check, own_user, users};
+use super::shared::users::{EMAIL, IDS, User, Users, Write, check, own_user, users};
 use crate::common::{ROOT, Random, tiny, with_seeds, world};
-use slotcask::{LeaseId, Result, Store};
+use slotcask::{Index, LeaseId, Result, Store};
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{Clock, Env, SimDisk};
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -81,6 +83,22 @@ struct Life {
     before: Model,
 }
 
+/// Runs a builder that dies after it has computed `keys` cities or tags. Later writes then meet a build in progress.
+fn build_partly(store: &Store, keys: u64) -> Result<()> {
+    thread_local! {
+        static LEFT: Cell<u64> = const { Cell::new(0) };
+    }
+    fn counted<T>(keys: T) -> T {
+        LEFT.set(LEFT.get().checked_sub(1).unwrap_or_else(|| resume_unwind(Box::new("dead"))));
+        keys
+    }
+    const CITY: Index<User, String> = Index::new("city", 1, |user| counted(vec![user.1.clone()]));
+    const TAG: Index<User, char> = Index::new("tag", 1, |user| counted(user.2.chars().collect()));
+    LEFT.set(keys);
+    let users: Users = store.indexed_map("users", &[&EMAIL, &CITY, &TAG])?;
+    catch_unwind(AssertUnwindSafe(|| users.build_indexes())).unwrap_or(Ok(()))
+}
+
 const LEASE: LeaseId = LeaseId::new(7).unwrap();
 
 impl Life {
@@ -109,7 +127,8 @@ impl Life {
                     store.leases().revoke(LEASE)?;
                     store.leases().grant_as(LEASE, Duration::from_secs(1 << 20))?;
                 }
-                2 | 3 if !*is_built => {
+                2 if !*is_built => build_partly(store, 1 + self.random.below(2 * IDS))?,
+                3 if !*is_built => {
                     users.build_indexes()?;
                     *is_built = true;
                 }
