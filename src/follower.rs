@@ -243,10 +243,9 @@ impl Follower {
     ) -> Result<Self> {
         let client = options.client(leader.into());
         if options.heir.is_none() {
-            circle::refuse(path.as_ref(), &client)?;
+            circle::refuse(&options.store.env(), path.as_ref(), &client)?;
         }
-        let system = OsOptions { direct: options.store.direct_io, uring: options.store.io_uring };
-        let env = Env::system(system);
+        let env = options.store.env();
         let mut dir = CopyDir::open(env, path.as_ref(), options.store, &client.leader)?;
         dir.drops_old = options.drops_old;
         if let (Some(store), Some(heir)) = (dir.store(), options.heir) {
@@ -316,7 +315,8 @@ impl Follower {
     pub fn is_unfinished(path: impl AsRef<Path>) -> bool {
         let env = Env::system(OsOptions::default());
         let is_begun = env.disk.stat(&path.as_ref().join(NEXT)).is_ok_and(|next| next.is_some());
-        is_begun && !matches!(look(&env, path.as_ref()), Ok(Found::Store(..)))
+        let found = look(&env, path.as_ref());
+        is_begun && !matches!(found, Ok(Found::Store(..)) | Err(Error::KeyNeeded { .. }))
     }
 
     /// Returns whether the leader has handed its store over to this follower ([`crate::Leader::hand_over`]). If so,

@@ -54,6 +54,7 @@ mod copy;
 #[doc(hidden)]
 pub mod driven;
 mod either;
+mod encryption;
 mod error_fuse;
 mod expiry;
 mod fixed_map;
@@ -122,6 +123,9 @@ pub use options::{
 pub use ordered::{Keys, OrderedTable, Page, Range};
 #[doc(inline)]
 pub use slotcask_cask::{CacheLimits, Eviction};
+#[cfg(feature = "encryption")]
+#[doc(inline)]
+pub use slotcask_crypt::{EncryptionKeys, InvalidKeys};
 #[doc(inline)]
 pub use slotcask_directory::LOG_SIZE_DEFAULT;
 pub use slotcask_format::history::{Epoch, EpochKind, History};

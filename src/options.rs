@@ -74,6 +74,8 @@ pub struct Options {
     pub(crate) follow: bool,
     /// The leader's epoch at which its history diverged from this copy's.
     pub(crate) went_on: Option<Arc<Epoch>>,
+    #[cfg(feature = "encryption")]
+    pub(crate) keys: Option<crate::EncryptionKeys>,
 }
 
 /// Default of [`Options::scrub_rate`], in bytes per second.
@@ -125,6 +127,8 @@ impl Default for Options {
             promote: false,
             follow: false,
             went_on: None,
+            #[cfg(feature = "encryption")]
+            keys: None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Tools for stores that are not open for writing: check, dump, repair.
 
+#[cfg(feature = "encryption")]
+mod rekey;
 mod repair;
 mod reshard;
 mod salvage;
@@ -15,8 +17,11 @@ pub use salvage::{SalvageReport, salvage};
 pub use slotcask_directory::tools::{
     CheckReport, Finding, Severity, check, dump_changes, dump_log, dump_manifest, dump_slots,
 };
+#[cfg(feature = "encryption")]
+pub use {rekey::rekey, slotcask_crypt::RekeyReport};
 
-/// Verifies every file of the store in the directory `path`, as [`check`] does.
+/// Verifies every file of the store in the directory `path`, as [`check`] does. For an encrypted store, call [`check`]
+/// with [`crate::Options::env`].
 ///
 /// # Errors
 /// As [`check`].

@@ -1,9 +1,9 @@
 //! The type of a target, and the list of all targets.
 
 use crate::targets::{
-    compressed, double_write, etcd, extension, file_name, flush, frame, hint, history, log_scan,
-    lua, manifest, page_map, raft, range_delete, rdb, reader, record, schema, segment, slot,
-    slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
+    compressed, double_write, etcd, extension, file_name, flush, frame, hint, history, key,
+    log_scan, lua, manifest, page_map, raft, range_delete, rdb, reader, record, schema, segment,
+    slot, slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
 use slotcask_node::fuzzing as server;
@@ -224,6 +224,14 @@ pub const TARGETS: &[Target] = &[
         reseal: Some(superblock::reseal),
         layout: Some(slotcask_format::superblock::Superblock::LAYOUT),
     },
+    Target {
+        name: "key_header",
+        run: key::header,
+        seeds: golden!("key_header"),
+        reseal: Some(key::reseal),
+        layout: Some(slotcask_format::key_header::KeyHeader::LAYOUT),
+    },
+    Target { name: "key_file", run: key::file, seeds: key::files, reseal: None, layout: None },
     Target {
         name: "history",
         run: history::target,

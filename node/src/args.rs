@@ -2,8 +2,8 @@
 
 use crate::commands::{
     aside, backup, check, clear, cluster, completions, copy, create, del, demo, drop, dump, etcd,
-    export, get, merge, promote, put, raft_check, raft_dump, redis, repair, reshard, restore,
-    salvage, scan, stat, status, switchover, ttl, watch,
+    export, get, merge, promote, put, raft_check, raft_dump, redis, rekey, repair, reshard,
+    restore, salvage, scan, stat, status, switchover, ttl, watch,
 };
 use crate::output::Global;
 use crate::serve::args::ServeArgs;
@@ -47,6 +47,15 @@ pub struct Cli {
     /// Common options.
     #[command(flatten)]
     pub global: Global,
+    /// File with the keys of encrypted stores; new stores are encrypted with its first key
+    #[arg(
+        long,
+        global = true,
+        env = "SLOTCASK_KEY_FILE",
+        value_name = "FILE",
+        help_heading = "Common options"
+    )]
+    pub key_file: Option<PathBuf>,
     /// The command to run.
     #[command(subcommand)]
     pub command: Command,
@@ -185,6 +194,8 @@ pub enum Command {
     Backup(backup::BackupArgs),
     /// Create a store from a backup, in a new directory
     Restore(restore::RestoreArgs),
+    /// Change the key of an encrypted store
+    Rekey(rekey::RekeyArgs),
     /// Show role, lag and followers of a store
     Status(status::StatusArgs),
     /// Make a follower's copy writable

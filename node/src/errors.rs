@@ -151,8 +151,7 @@ fn without_advice(error: &Error) -> String {
 
 impl From<IoError> for Failure {
     fn from(error: IoError) -> Self {
-        let (exit, help) = io_meaning(&error);
-        Self::new(exit, error.to_string(), help)
+        Error::from(error).into()
     }
 }
 
@@ -265,6 +264,15 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
             Exit::Usage,
             "do not remove lock files: a killed process gives its lock back by itself. Make sure that no process has the store open; then \
              `slotcask repair DIR --adopt --yes` gives it a new one",
+        ),
+        Error::WrongKey { .. } => (
+            Exit::Usage,
+            "give its key with --key-file; after an interrupted `slotcask rekey`, run that again with both keys",
+        ),
+        Error::KeyNeeded { .. } => (Exit::Usage, "give its key with --key-file"),
+        Error::NotEncrypted { .. } => (
+            Exit::Usage,
+            "leave out --key-file and SLOTCASK_KEY_FILE; to encrypt a store, copy it with `slotcask backup STORE TO --new-key-file FILE`",
         ),
         Error::Compression { .. } => {
             (Exit::Usage, "use a slotcask that has this compression, or a newer one")

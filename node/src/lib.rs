@@ -13,6 +13,7 @@ mod commands;
 mod errors;
 mod events;
 mod formats;
+mod keys;
 mod load;
 mod logging;
 mod marks;

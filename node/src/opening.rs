@@ -3,10 +3,10 @@
 use crate::errors::Failure;
 use slotcask::watch::Watch;
 use slotcask::{
-    CaskOptions, CaskTable, Compression, Error, Expiry, Options, OrderedTable, Placement, Range,
-    Store, Table, TableInfo, TableOptions, WriteOptions,
+    CaskOptions, CaskTable, Compression, Error, Expiry, OrderedTable, Placement, Range, Store,
+    Table, TableInfo, TableOptions, WriteOptions,
 };
-use slotcask_io::{Env, OsOptions};
+use slotcask_io::Env;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -54,7 +54,7 @@ pub fn is_of_member(dir: &Path) -> bool {
 /// # Errors
 /// Errors of the store.
 pub fn for_writing(dir: &Path, wait: Duration) -> Result<Store, Failure> {
-    Ok(Options::new().create(false).lock_timeout(wait).open(dir)?)
+    Ok(crate::keys::options().create(false).lock_timeout(wait).open(dir)?)
 }
 
 /// Opens a store for writing. If it does not exist and `may_create` is set, creates it with default options.
@@ -62,7 +62,7 @@ pub fn for_writing(dir: &Path, wait: Duration) -> Result<Store, Failure> {
 /// # Errors
 /// Errors of the store.
 pub fn for_loading(dir: &Path, may_create: bool, wait: Duration) -> Result<Store, Failure> {
-    Options::new().create(may_create).lock_timeout(wait).open(dir).map_err(|error| {
+    crate::keys::options().create(may_create).lock_timeout(wait).open(dir).map_err(|error| {
         let is_missing = !may_create && matches!(error, Error::NotAStore { .. });
         let mut failure = Failure::from(error);
         if is_missing {
@@ -77,7 +77,7 @@ pub fn for_loading(dir: &Path, may_create: bool, wait: Duration) -> Result<Store
 /// # Errors
 /// Errors of the store.
 pub fn for_reading(dir: &Path, wait: Duration) -> Result<Store, Failure> {
-    Ok(Options::new().create(false).read_only(true).lock_timeout(wait).open(dir)?)
+    Ok(crate::keys::options().create(false).read_only(true).lock_timeout(wait).open(dir)?)
 }
 
 /// Opens an existing store for writing if `is_changed` is set, else for reading.
@@ -88,9 +88,9 @@ pub fn for_change(dir: &Path, is_changed: bool, wait: Duration) -> Result<Store,
     if is_changed { for_writing(dir, wait) } else { for_reading(dir, wait) }
 }
 
-/// The disk and clock of the operating system, for offline tools.
+/// The disk and clock of the operating system, with the keys of the process, for offline tools.
 pub fn environment() -> Env {
-    Env::system(OsOptions::default())
+    crate::keys::options().env()
 }
 
 /// A table of either kind.

@@ -4,7 +4,7 @@ use crate::args::{self, Command};
 use crate::errors::{Exit, Failure};
 use crate::logging::{self, LogFormat, complain, one_line};
 use crate::output::{Global, Output};
-use crate::{bench, commands, load, signals};
+use crate::{bench, commands, keys, load, signals};
 use clap::error::ErrorKind;
 use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,14 +19,18 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Err(error) => return refuse_usage(&error, asks_for_json(&arguments)),
     };
     say_panics_in_one_line();
-    // `serve` starts logging itself, after it has read its options from a file.
-    if !matches!(cli.command, Command::Serve(_)) {
+    // `serve` starts logging and reads its keys itself, after it has read its options from a file.
+    let is_server = matches!(cli.command, Command::Serve(_));
+    if !is_server {
         logging::start(LogFormat::Text, &logging::filter_or("warn"));
     }
     signals::survive_file_size_limit();
 
     let mut output = Output::new(cli.global);
     let command = AssertUnwindSafe(|| {
+        if !is_server {
+            keys::adopt(cli.key_file.as_deref())?;
+        }
         let exit = dispatch(&cli.command, &mut output)?;
         output.finish()?;
         Ok(exit)
@@ -60,6 +64,7 @@ pub fn dispatch(command: &Command, output: &mut Output) -> Result<Exit, Failure>
         Command::Merge(args) => commands::merge::run(args, output),
         Command::Backup(args) => commands::backup::run(args, output),
         Command::Restore(args) => commands::restore::run(args, output),
+        Command::Rekey(args) => commands::rekey::run(args, output),
         Command::Status(args) => commands::status::run(args, output),
         Command::Promote(args) => commands::promote::run(args, output),
         Command::Switchover(args) => commands::switchover::run(args, output),

@@ -296,7 +296,18 @@ pub enum Error {
     Log(LogError),
     /// The disk failed.
     #[error(transparent)]
-    Io(#[from] IoError),
+    Io(IoError),
+}
+
+impl From<IoError> for Error {
+    fn from(error: IoError) -> Self {
+        // The errors of encrypted files are the same as for a store.
+        match slotcask::Error::from(error) {
+            slotcask::Error::Io(error) => Self::Io(error),
+            slotcask::Error::Corrupt { path, reason, .. } => Self::Corrupt { path, reason },
+            error => Self::Store(error),
+        }
+    }
 }
 
 /// Converts in both directions between the variants that the errors of stores and of clusters have in common.
@@ -341,7 +352,7 @@ impl From<LogError> for Error {
     fn from(error: LogError) -> Self {
         match error {
             LogError::Poisoned { cause } => Self::Poisoned { cause },
-            LogError::Io(error) => Self::Io(error),
+            LogError::Io(error) => error.into(),
             error => Self::Log(error),
         }
     }

@@ -29,7 +29,7 @@ pub struct BackupReport {
 impl Store {
     /// Writes a backup to the directory `path`, which is empty or missing, while the store is in use. The backup shows
     /// all shards at a single moment, and contains each batch completely or not at all. It is a store with its own node
-    /// id, and can be opened as it is.
+    /// id, and can be opened as it is. The backup of an encrypted store has the same key.
     ///
     /// Until the backup is complete, merges are paused and old log segments are retained, so the store takes more disk
     /// space.
@@ -63,7 +63,24 @@ impl Store {
         path: impl AsRef<Path>,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<BackupReport> {
-        let (backup, parts) = Backup::begin(self, path.as_ref())?;
+        if slotcask_format::mutants::active("backup_in_plain") {
+            return self.backup_in(&Options::new().env(), path, progress);
+        }
+        self.backup_in(&self.inner.outside, path, progress)
+    }
+
+    /// As [`Store::backup_with`], in another environment. With [`Options::env`], this converts a store: the backup has
+    /// the keys of those options, or is plain if they have none.
+    ///
+    /// # Errors
+    /// As [`Store::backup`].
+    pub fn backup_in(
+        &self,
+        env: &Env,
+        path: impl AsRef<Path>,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<BackupReport> {
+        let (backup, parts) = Backup::begin_in(self, env, path.as_ref())?;
         let copy_all = |mut part: BackupPart| {
             while let Some(bytes) = backup.step(&mut part, PIECE)? {
                 progress(bytes);

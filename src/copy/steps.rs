@@ -8,6 +8,7 @@ use crate::copy::backup::{BackupReport, begin_copy};
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_directory::{look, mark_unfinished};
+use slotcask_io::Env;
 use slotcask_log::{Cursor, LogError};
 use slotcask_shard::{Error, Image, Result};
 use std::path::Path;
@@ -42,14 +43,23 @@ impl Backup {
     /// # Errors
     /// As [`Store::backup`].
     pub fn begin(source: &Store, root: &Path) -> Result<(Self, Vec<BackupPart>)> {
+        Self::begin_in(source, &source.inner.outside, root)
+    }
+
+    /// As [`Backup::begin`], with the environment of the backup.
+    pub(crate) fn begin_in(
+        source: &Store,
+        env: &Env,
+        root: &Path,
+    ) -> Result<(Self, Vec<BackupPart>)> {
         let inner = &source.inner;
         inner.check_maintained("back it up")?;
         let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
         let options = Options::new().huge_pages(inner.options.huge_pages);
         // A cluster sends its backups to members that may still run an earlier release.
         let options = Options { sorts: false, ..options };
-        let copy = begin_copy(&inner.outside, root, &superblock, source.history(), options)?;
-        mark_unfinished(&inner.outside, &copy.inner.root)?;
+        let copy = begin_copy(env, root, &superblock, source.history(), options)?;
+        mark_unfinished(env, &copy.inner.root)?;
         let parts = (0..inner.shards.len()).map(|shard| BackupPart { shard, ..Default::default() });
         Ok((Self { source: source.clone(), copy, bytes: AtomicU64::new(0) }, parts.collect()))
     }
@@ -97,8 +107,7 @@ impl Backup {
             }
             sequences.push(found);
         }
-        let source = &self.source.inner;
-        source.timer.pass_on(&source.outside, self.copy.path())?;
+        self.source.inner.timer.pass_on(&self.copy.inner.outside, self.copy.path())?;
         self.copy.release(self.source.history(), &sequences)?;
         Ok(BackupReport { sequences, bytes: self.bytes.into_inner() })
     }

@@ -5,7 +5,7 @@ use super::{Follower, FollowerOptions};
 use slotcask_directory::{Found, look};
 use slotcask_format::StoreId;
 use slotcask_format::superblock::{FEATURE_COPY, Superblock};
-use slotcask_io::{Env, OsOptions};
+use slotcask_io::Env;
 use slotcask_replication::client::{ClientOptions, ask};
 use slotcask_replication::end::{FOR_CLIENTS, SessionEnd};
 use slotcask_replication::position::{EpochId, FollowerId, Position};
@@ -45,7 +45,7 @@ impl Follower {
         leader: impl Into<String>,
         options: &FollowerOptions,
     ) -> Result<LeaderAnswer> {
-        let env = Env::system(OsOptions::default());
+        let env = options.store.env();
         let Found::Store(superblock, _) = look(&env, path.as_ref())? else {
             return Ok(LeaderAnswer::Free);
         };
@@ -54,11 +54,10 @@ impl Follower {
 }
 
 /// Returns an error if `path` holds a leader's store and the server at `client.leader` follows that store.
-pub(super) fn refuse(path: &Path, client: &ClientOptions) -> Result<()> {
-    let env = Env::system(OsOptions::default());
+pub(super) fn refuse(env: &Env, path: &Path, client: &ClientOptions) -> Result<()> {
     // Other faults of the directory are reported when it is opened.
-    let Ok(Found::Store(superblock, _)) = look(&env, path) else { return Ok(()) };
-    if is_copy(&superblock) || answer(&env, &superblock, client) != LeaderAnswer::Circle {
+    let Ok(Found::Store(superblock, _)) = look(env, path) else { return Ok(()) };
+    if is_copy(&superblock) || answer(env, &superblock, client) != LeaderAnswer::Circle {
         return Ok(());
     }
     let reason = format!(

@@ -54,6 +54,7 @@ impl CopyDir {
     /// # Errors
     /// Errors of opening a store.
     pub fn open(env: Env, path: &Path, mut options: Options, leader: &str) -> Result<Self> {
+        let env = options.encrypting(env);
         let (root, leader) = (env.disk.absolute(path)?, leader.to_owned());
         options.follow = true;
         let (state, held) = (Mutex::default(), Mutex::new(None));

@@ -33,8 +33,13 @@ impl PromotionLoss {
     /// Possible loss if the closed copy in `path` is promoted; `None` if the store is not a copy.
     #[must_use]
     pub fn of_directory(path: impl AsRef<Path>) -> Option<Self> {
-        let env = Env::system(OsOptions::default());
-        let Ok(Found::Store(superblock, _)) = look(&env, path.as_ref()) else { return None };
+        Self::of_directory_in(&Env::system(OsOptions::default()), path)
+    }
+
+    /// As [`PromotionLoss::of_directory`], in another environment. An encrypted copy needs [`crate::Options::env`].
+    #[must_use]
+    pub fn of_directory_in(env: &Env, path: impl AsRef<Path>) -> Option<Self> {
+        let Ok(Found::Store(superblock, _)) = look(env, path.as_ref()) else { return None };
         let is_copied = path.as_ref().join(NEXT).exists();
         let loss = if is_copied { Self::Copying } else { Self::NoLeader };
         is_copy(&superblock).then_some(loss)

@@ -16,7 +16,7 @@ use slotcask_directory::{
 use slotcask_format::StoreId;
 use slotcask_format::history::{Epoch, EpochKind, History};
 use slotcask_format::superblock::{FEATURE_COPY, FEATURES_NEW, Superblock};
-use slotcask_io::{Env, FileLock, OsOptions, Using};
+use slotcask_io::{Env, FileLock, Using};
 use slotcask_shard::{
     ClockMarks, Error, Leases, OpenedShard, RecoveryReport, Result, Shard, ShardContext,
     ShardOptions, Snapshots, Timer, WatchOptions, Watches, Worker, latest, open_shards,
@@ -34,7 +34,7 @@ impl Options {
     /// [`Error`]. Nothing on disk changes if the options are invalid, or if the store is locked, foreign, newer or
     /// corrupt.
     pub fn open(self, path: impl AsRef<Path>) -> Result<Store> {
-        let env = Env::system(OsOptions { direct: self.direct_io, uring: self.io_uring });
+        let env = self.env();
         self.open_in(env, path)
     }
 
@@ -50,7 +50,7 @@ impl Options {
             return Err(Error::Options { option: "path", reason: reason.to_owned() });
         }
         // Errors about a full disk should name the opening as the refused operation, not a write.
-        Store::open_with(env, path.as_ref(), self)
+        Store::open_with(self.encrypting(env), path.as_ref(), self)
             .map_err(|error| error.refusing("the opening of the store"))
     }
 }

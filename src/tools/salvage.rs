@@ -36,6 +36,7 @@ pub fn salvage(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
 
 fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
     let (superblock, _) = look(env, root)?.store(root)?;
+    slotcask_directory::tools::check_keys(env, root, superblock.shard_count.get())?;
     let (history, lost) = history_of(env, root, &superblock);
     let has_no_history = lost.is_some();
     let mut report = SalvageReport { rows: 0, findings: lost.into_iter().collect() };

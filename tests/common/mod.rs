@@ -67,7 +67,27 @@ pub fn store(seed: u64, shards: u32) -> (Store, SimDisk) {
 
 /// Creates a simulated environment and its disk.
 pub fn world(seed: u64) -> (Env, SimDisk) {
-    sim_env(seed, SimOptions::default())
+    world_with(seed, SimOptions::default())
+}
+
+/// Set in a process whose simulated disks are to be encrypted.
+pub const ENCRYPTED: &str = "SLOTCASK_TEST_ENCRYPTED";
+
+/// As [`world`], with options for the disk.
+pub fn world_with(seed: u64, options: SimOptions) -> (Env, SimDisk) {
+    #[cfg(feature = "encryption")]
+    if std::env::var_os(ENCRYPTED).is_some() {
+        slotcask_io::sim::layer_disks(|disk| {
+            let entropy = slotcask_io::sim::SimEntropy::new(disk.io_count() ^ disk.trace_hash());
+            let (disk, clock) = (
+                std::sync::Arc::new(disk.clone()),
+                std::sync::Arc::new(slotcask_io::sim::SimClock::new()),
+            );
+            let env = Env { disk, clock, entropy: std::sync::Arc::new(entropy) };
+            slotcask::EncryptionKeys::new([7; 32]).wrap(env).disk
+        });
+    }
+    sim_env(seed, options)
 }
 
 /// Opens the tiny store on a disk.

@@ -11,6 +11,8 @@ mod calls;
 mod cask;
 #[cfg(feature = "replication")]
 mod copies;
+#[cfg(feature = "encryption")]
+mod encryption;
 mod faults;
 mod layers;
 mod models;

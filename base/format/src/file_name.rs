@@ -65,6 +65,12 @@ pub enum ShardFile {
 }
 
 impl ShardFile {
+    /// False for files that only hold disk space: nothing reads what they contain.
+    #[must_use]
+    pub const fn has_content(self) -> bool {
+        !matches!(self, Self::Spare(_) | Self::Temporary)
+    }
+
     /// Returns the file name.
     #[must_use]
     pub fn name(&self) -> String {

@@ -100,5 +100,6 @@ pub fn tables() -> Vec<Layout> {
         crate::hint::HintTable::LAYOUT,
         crate::hint::HintEntry::LAYOUT,
         crate::hint::ShortEntry::LAYOUT,
+        crate::key_header::KeyHeader::LAYOUT,
     ]
 }

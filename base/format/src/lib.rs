@@ -22,6 +22,7 @@ pub mod guards;
 pub mod hint;
 pub mod history;
 pub mod kept;
+pub mod key_header;
 pub mod layout;
 pub mod lease;
 pub mod manifest;

@@ -423,6 +423,26 @@ pub const LAYERS: &[(&str, &str)] = &[
     ("cursor_commits_alone", "a migration commits its cursor before the rows that it covers"),
 ];
 
+/// Planted bugs of encrypted files. The tests of `base/crypt/` catch them; `backup_in_plain` is caught by
+/// `tests/library/encryption.rs`.
+pub const ENCRYPTION: &[(&str, &str)] = &[
+    ("header_not_synced", "a file grows before its header is durable"),
+    (
+        "trust_found_header",
+        "an empty file grows behind a header that a killed process did not sync",
+    ),
+    ("torn_header_is_damage", "a file whose creation was interrupted is refused"),
+    ("lend_without_header", "the reserve releases no space for the header of a new file"),
+    ("rewrap_without_sync", "a rotation writes both copies of a header before it syncs"),
+    ("rewrap_fixed_order", "a rotation overwrites the only valid copy of a header first"),
+    ("zeros_decrypted", "reserved space is read as random bytes"),
+    ("piece_decrypted_twice", "a read in pieces decrypts the earlier pieces again"),
+    ("stat_shows_header", "the length of a file includes its header"),
+    ("one_header", "the second copy of a header is not read"),
+    ("same_file_key", "all files have the same key"),
+    ("backup_in_plain", "the backup of an encrypted store is not encrypted"),
+];
+
 /// Returns all planted bugs that the explorer must catch.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     CORE.iter().chain(CASK).chain(REPLICATION).copied()
@@ -461,7 +481,8 @@ pub fn active(name: &str) -> bool {
             LOAD,
             WATCH,
             COLLECTIONS,
-            LAYERS
+            LAYERS,
+            ENCRYPTION
         ]
         .concat()
         .iter()

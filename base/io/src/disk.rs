@@ -177,6 +177,16 @@ pub trait Disk: Send + Sync + Debug {
     /// Describes each feature that this disk lacks (O_DIRECT, io_uring, ...) in one sentence, with
     /// advice.
     fn fallbacks(&self) -> Vec<String>;
+
+    /// Returns whether this disk encrypts its files.
+    fn is_encrypted(&self) -> bool {
+        false
+    }
+
+    /// Bytes that each file takes on the device beyond its size.
+    fn hidden_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// An open file. All methods may be called from several threads.
@@ -256,4 +266,9 @@ pub trait File: Send + Sync + Debug {
     /// # Errors
     /// Returns the operating system's error.
     fn truncate(&self, size: u64) -> Result<()>;
+
+    /// Describes damage that the opening of the file found and could do without.
+    fn notice(&self) -> Option<&'static str> {
+        None
+    }
 }

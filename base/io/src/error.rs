@@ -29,6 +29,14 @@ pub enum IoErrorKind {
     Moved,
     /// The file ends before the requested bytes.
     UnexpectedEof,
+    /// The file is encrypted, and none of the given keys fits.
+    WrongKey,
+    /// The disk encrypts its files, and this file is plain.
+    NotEncrypted,
+    /// Both copies of an encrypted file's own key are damaged.
+    KeyDamaged,
+    /// The file is encrypted in a format that only a newer release reads.
+    NewerCipher,
     /// Any other error, most often EIO.
     Other,
 }

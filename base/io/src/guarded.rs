@@ -129,4 +129,12 @@ impl Disk for GuardedDisk {
     fn fallbacks(&self) -> Vec<String> {
         self.disk.fallbacks()
     }
+
+    fn is_encrypted(&self) -> bool {
+        self.disk.is_encrypted()
+    }
+
+    fn hidden_bytes(&self) -> u64 {
+        self.disk.hidden_bytes()
+    }
 }

@@ -39,8 +39,8 @@ pub fn hold(disk: &dyn Disk, path: &Path, size: u64) -> Result<()> {
     held
 }
 
-/// Releases `bytes` (whole blocks) of the reservation at `path`, or all of it if it is smaller.
-/// Returns false if the reservation was empty.
+/// Releases `bytes` (whole blocks) of the reservation at `path`, or all of it if it is smaller. Adds the hidden bytes
+/// of a new file. Returns false if the reservation was empty.
 ///
 /// # Errors
 /// Returns the operating system's error.
@@ -49,7 +49,8 @@ pub fn lend(disk: &dyn Disk, path: &Path, bytes: u64) -> Result<bool> {
     if held == 0 {
         return Ok(false);
     }
-    disk.open(path, OpenMode::ReadWrite)?.truncate(held.saturating_sub(bytes))?;
+    let left = held.saturating_sub(bytes).saturating_sub(disk.hidden_bytes());
+    disk.open(path, OpenMode::ReadWrite)?.truncate(left)?;
     Ok(true)
 }
 

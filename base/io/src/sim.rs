@@ -50,8 +50,19 @@ pub use event::OpKind;
 pub use fault::{Fault, FaultError, OpFilter, Persistence};
 pub use state::{Profile, SimOptions};
 
-use crate::Env;
-use std::sync::Arc;
+use crate::{Disk, Env};
+use std::sync::{Arc, OnceLock};
+
+/// A function that puts a wrapper around a simulated disk.
+pub type Layer = fn(&SimDisk) -> Arc<dyn Disk>;
+
+static LAYER: OnceLock<Layer> = OnceLock::new();
+
+/// Makes [`env_of`] wrap all disks of this process in `layer`, so that whole explorations run encrypted. Only the first
+/// call has an effect.
+pub fn layer_disks(layer: Layer) {
+    let _ = LAYER.set(layer);
+}
 
 /// Creates a simulated environment with a [`SimDisk`], a [`SimClock`] and a [`SimEntropy`], seeded
 /// with `seed`. Also returns the disk itself, for the operations that [`crate::Disk`] lacks.
@@ -65,7 +76,7 @@ pub fn sim_env(seed: u64, options: SimOptions) -> (Env, SimDisk) {
 #[must_use]
 pub fn env_of(seed: u64, disk: &SimDisk) -> Env {
     Env {
-        disk: Arc::new(disk.clone()),
+        disk: LAYER.get().map_or_else(|| Arc::new(disk.clone()) as _, |layer| layer(disk)),
         clock: Arc::new(SimClock::new()),
         entropy: Arc::new(SimEntropy::new(seed)),
     }

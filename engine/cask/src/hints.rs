@@ -83,8 +83,9 @@ pub(crate) fn unless_unreadable<T>(
     path: &Path,
     result: std::result::Result<T, IoError>,
 ) -> Result<Option<T>> {
+    use IoErrorKind::{KeyDamaged, Other, UnexpectedEof};
     match result {
-        Err(error) if matches!(error.kind, IoErrorKind::Other | IoErrorKind::UnexpectedEof) => {
+        Err(error) if matches!(error.kind, Other | UnexpectedEof | KeyDamaged) => {
             tracing::warn!(path = %path.display(), %error, "rebuilding a hint that cannot be read");
             Ok(None)
         }

@@ -45,7 +45,7 @@ pub fn read_history(env: &Env, root: &Path, store: StoreId, shards: u8) -> Resul
     let path = root.join(HISTORY);
     let file = env.disk.open(&path, OpenMode::Read).map_err(|error| match error.kind {
         IoErrorKind::NotFound => Error::corrupt(&path, 0, "the history of epochs is missing"),
-        _ => Error::Io(error),
+        _ => error.into(),
     })?;
     let bytes = read_whole(file.as_ref(), &path, HISTORY_FILE_SIZE_MAX)?;
     History::decode_file(&bytes, store, shards).map_err(|reason| refuse(&path, 0, reason))

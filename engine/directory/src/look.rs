@@ -8,12 +8,12 @@
 use crate::files::{read_front, refuse};
 use crate::superblock::UNFINISHED;
 use crate::swap::is_pending;
-use slotcask_format::Reason;
 use slotcask_format::file_name::{
     HISTORY, LOCK, SUPERBLOCK, ShardFile, TEMPORARY, parse_shard_dir,
 };
 use slotcask_format::history::History;
 use slotcask_format::superblock::{SUPERBLOCK_FILE_SIZE, Superblock};
+use slotcask_format::{Reason, key_header};
 use slotcask_io::{DirEntry, Env, OpenMode};
 use slotcask_log::recovery::FIRST_MANIFEST;
 use slotcask_shard::{Error, Result};
@@ -72,6 +72,7 @@ pub fn look(env: &Env, root: &Path) -> Result<Found> {
                 Err(refuse(&path, 0, Reason::Range { what, found, max }))
             }
             Ok((superblock, damage)) => Ok(Found::Store(Box::new(superblock), damage)),
+            Err(_) if key_header::is_encrypted(&bytes) => Err(Error::KeyNeeded { path }),
             Err(reason) => Err(refuse(&path, 0, reason)),
         };
     }

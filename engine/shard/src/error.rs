@@ -535,9 +535,53 @@ pub enum Error {
         /// The write may have been applied, or may still be.
         may_be_applied: bool,
     },
+    /// The file is encrypted, and none of the given keys fits.
+    #[error(
+        "{}: it is encrypted with a key that was not given, and is not damaged; give that key, and after an interrupted rotation both the new key and the old one",
+        path.display()
+    )]
+    WrongKey {
+        /// Path of the file.
+        path: PathBuf,
+    },
+    /// The file is encrypted, and no key was given.
+    #[error(
+        "{}: it is encrypted, and no key was given; give its key with `Options::encryption`, which needs the cargo feature `encryption`",
+        path.display()
+    )]
+    KeyNeeded {
+        /// Path of the file.
+        path: PathBuf,
+    },
+    /// A key was given, and the file is not encrypted.
+    #[error(
+        "{}: it is not encrypted, but a key was given; open it without a key, and make an encrypted copy with `Store::backup_in`",
+        path.display()
+    )]
+    NotEncrypted {
+        /// Path of the file.
+        path: PathBuf,
+    },
     /// An operation on the disk failed.
     #[error(transparent)]
-    Io(#[from] IoError),
+    Io(IoError),
+}
+
+impl From<IoError> for Error {
+    #[cold]
+    fn from(error: IoError) -> Self {
+        match error.kind {
+            IoErrorKind::WrongKey => Self::WrongKey { path: error.path },
+            IoErrorKind::NotEncrypted => Self::NotEncrypted { path: error.path },
+            IoErrorKind::KeyDamaged => {
+                Self::Corrupt { path: error.path, at: 0, reason: error.message }
+            }
+            IoErrorKind::NewerCipher => {
+                Self::NewerFormat { path: error.path, reason: error.message }
+            }
+            _ => Self::Io(error),
+        }
+    }
 }
 
 /// Same as [`std::fmt::Display`], so that `unwrap`, `expect` and errors returned from `main` show the remedy.
@@ -575,7 +619,7 @@ impl Error {
         if error.is_out_of_resources() {
             Self::DiskFull { what: "a write", shard, cause: error.to_string() }
         } else {
-            Self::Io(error)
+            error.into()
         }
     }
 

@@ -9,6 +9,7 @@ pub mod flush;
 pub mod frame;
 pub mod hint;
 pub mod history;
+pub mod key;
 pub mod log_scan;
 pub mod lua;
 pub mod manifest;

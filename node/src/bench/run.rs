@@ -9,7 +9,7 @@ use crate::errors::{Exit, Failure};
 use crate::opening::environment;
 use crate::output::Output;
 use crate::signals::Interrupt;
-use slotcask::{Durability, Options, Store, Table, TableOptions, WriteOptions};
+use slotcask::{Durability, Store, Table, TableOptions, WriteOptions};
 use slotcask_io::{AlignedBuf, OpenMode};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -52,7 +52,7 @@ pub fn run(args: &BenchArgs, output: &mut Output) -> Result<Exit, Failure> {
 }
 
 fn make_store(directory: &Path, args: &BenchArgs) -> Result<Store, Failure> {
-    let mut options = Options::new().log_size(args.log_size);
+    let mut options = crate::keys::options().log_size(args.log_size);
     if let Some(shards) = args.shards {
         options = options.shards(shards);
     }

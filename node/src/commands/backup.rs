@@ -8,8 +8,10 @@ use crate::progress::Bytes;
 use crate::remote::{Place, Remote, SecretArgs};
 use crate::status::{Role, State, Status, lag};
 use crate::text::{display_size, printable, shell_word};
-use crate::{backup, opening};
+use crate::{backup, keys, opening};
 use serde_json::json;
+use slotcask::Options;
+use slotcask_io::Env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,8 +22,11 @@ Copies all live rows into a new directory, which is a separate store. `slotcask 
 While `slotcask serve` has the store open, use its address. The server creates the backup on its own machine, below \
 the directory of its option --backups, and continues to serve clients. TO is then a name in that directory.
 
+The backup of an encrypted store has the same key. --new-key-file and --decrypt convert a store.
+
 Examples:
   slotcask backup db /mnt/backups/db-monday
+  slotcask backup db db-encrypted --new-key-file db.key
   slotcask serve db --backups /mnt/backups
   slotcask backup 127.0.0.1:6379 db-tuesday";
 
@@ -38,6 +43,12 @@ pub struct BackupArgs {
     /// New or empty directory for the backup
     #[arg(value_name = "TO")]
     to: PathBuf,
+    /// Encrypt the backup with the first key of this file
+    #[arg(long, value_name = "FILE")]
+    new_key_file: Option<PathBuf>,
+    /// Write a plain backup of an encrypted store
+    #[arg(long, conflicts_with = "new_key_file")]
+    decrypt: bool,
     /// Authentication at the server
     #[command(flatten)]
     secret: SecretArgs,
@@ -45,10 +56,20 @@ pub struct BackupArgs {
 
 /// Makes a backup.
 pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
+    let converted = match &args.new_key_file {
+        Some(file) => Some(Options::new().encryption(keys::read(file)?).env()),
+        None => args.decrypt.then(|| Options::new().env()),
+    };
     let (to, bytes, sequences, source) = match Place::of(&args.of) {
         Place::Dir(dir) => {
-            let (bytes, sequences) = here(&dir, &args.to, output.wait())?;
+            let (bytes, sequences) = here(&dir, (&args.to, converted), output.wait())?;
             (args.to.clone(), bytes, sequences, None)
+        }
+        Place::Server(_) if converted.is_some() => {
+            return Err(Failure::usage(
+                "a server's backup has the server's key",
+                "make the backup without --new-key-file and --decrypt, then convert that backup: it is a store",
+            ));
         }
         Place::Server(address) => there(&mut Remote::connect(&address, &args.secret)?, &args.to)?,
     };
@@ -65,6 +86,9 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
         printable(&name),
         shell_word(&name)
     );
+    if let Some(file) = &args.new_key_file {
+        text += &format!(" --key-file {}", shell_word(&file.to_string_lossy()));
+    }
     if let Some(follower) = follower.filter(|follower| !is_current(follower)) {
         text += &format!(
             "\nthis is the copy of a follower that was behind its leader by {}",
@@ -86,10 +110,19 @@ fn is_current(follower: &Status) -> bool {
     follower.state == State::Following && follower.lag_seconds == Some(0.0)
 }
 
-fn here(dir: &Path, to: &Path, wait: Duration) -> Result<(u64, Vec<u64>), Failure> {
+/// Makes the backup of a closed store. `converted` is the environment of a backup with another key, or with none.
+fn here(
+    dir: &Path,
+    (to, converted): (&Path, Option<Env>),
+    wait: Duration,
+) -> Result<(u64, Vec<u64>), Failure> {
     let store = opening::for_writing(dir, wait).map_err(held)?;
     let bar = Bytes::new("backup", backup::size_of(&store)?);
-    let report = backup::make(&store, to, &|bytes| bar.set(bytes))?;
+    let progress = |bytes| bar.set(bytes);
+    let report = match converted {
+        Some(env) => backup::into_place(to, |dir| Ok(store.backup_in(&env, dir, &progress)?))?,
+        None => backup::make(&store, to, &progress)?,
+    };
     drop(bar);
     store.close()?;
     Ok((report.bytes, report.sequences))

@@ -2,6 +2,7 @@
 
 use crate::errors::{Exit, Failure, raft_failure};
 use crate::marks::Heads;
+use crate::opening::environment;
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::remote::{ANSWER_WITHIN, Remote, SEE_THE_LOG, SecretArgs, ask_again};
@@ -10,7 +11,7 @@ use crate::signals::Interrupt;
 use crate::text::{count, printable};
 use clap::Subcommand;
 use serde_json::{Value, json};
-use slotcask_raft::cluster::{leave, reset_with};
+use slotcask_raft::cluster::{leave_in, reset_in};
 use slotcask_redis::Value as StoredValue;
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -136,7 +137,8 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
         Action::Reset { from, dir, member } => {
-            let entry = reset_with(from, dir, member, advance_counters).map_err(copy_failure)?;
+            let entry = reset_in(environment(), from, dir, member, advance_counters)
+                .map_err(copy_failure)?;
             let name = dir.display().to_string();
             let mut text = format!("{} has the first member, at {member}", printable(&name));
             if entry > 0 {
@@ -146,7 +148,7 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
         Action::Leave { from, dir } => {
-            leave(from, dir).map_err(copy_failure)?;
+            leave_in(environment(), from, dir).map_err(copy_failure)?;
             let name = dir.display().to_string();
             output
                 .result(&json!({ "dir": name }), &format!("{} has the store", printable(&name)))?;

@@ -62,7 +62,7 @@ impl StoreArgs {
     }
 
     fn options(&self) -> Options {
-        let mut options = Options::new().create(true);
+        let mut options = crate::keys::options().create(true);
         if let Some(shards) = self.shards {
             options = options.shards(shards);
         }
@@ -137,7 +137,7 @@ fn without_table(args: &CreateArgs, is_new: bool, error: Error) -> Failure {
 }
 
 fn open_or_create(args: &CreateArgs, wait: Duration) -> Result<(Store, bool), Failure> {
-    match Options::new().create(false).lock_timeout(wait).open(&args.dir) {
+    match crate::keys::options().create(false).lock_timeout(wait).open(&args.dir) {
         Ok(_) if args.store.is_given() || args.table.is_none() => Err(Failure::usage(
             format!("{} is a store already", args.dir.display()),
             "its options cannot be changed any more; --table adds a table to it",

@@ -8,7 +8,7 @@ use crate::text::{count, parse_duration, printable};
 use crate::tls::TlsArgs;
 use clap::Subcommand;
 use serde_json::json;
-use slotcask::{Options, Store};
+use slotcask::Store;
 use slotcask_etcd::copy::{self, Copied, CopyError};
 use slotcask_etcd::{Client, load};
 use slotcask_net::tls::advice;
@@ -192,7 +192,7 @@ fn fill(
     let existed = dir.exists();
     let Copied { revision, source_revision, keys, leases, missed_revisions, .. } =
         into_place(dir, |dir| {
-            let store = Options::new().shards(1).open(dir)?;
+            let store = crate::keys::options().shards(1).open(dir)?;
             let copied = copy(&store).map_err(|error| {
                 let mut failure = explain(&error, source);
                 if existed {

@@ -21,6 +21,7 @@ pub mod put;
 pub mod raft_check;
 pub mod raft_dump;
 pub mod redis;
+pub mod rekey;
 pub mod repair;
 pub mod reshard;
 pub mod restore;

@@ -10,7 +10,7 @@ use crate::status::{
 };
 use crate::text::{count, printable};
 use serde_json::{Value, json};
-use slotcask::{Options, PromotionLoss};
+use slotcask::PromotionLoss;
 use slotcask_net::Secret;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -87,9 +87,10 @@ pub fn run(args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
 }
 
 fn promote_closed(dir: &Path, args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
-    let loss = PromotionLoss::of_directory(dir).map(|loss| loss.to_string());
+    let loss = PromotionLoss::of_directory_in(&crate::opening::environment(), dir)
+        .map(|loss| loss.to_string());
     refuse_loss(&dir.display().to_string(), loss, args)?;
-    let options = Options::new().lock_timeout(output.wait());
+    let options = crate::keys::options().lock_timeout(output.wait());
     let secret = Secret::find(args.secret.secret_file.as_deref())?;
     let store = promote_directory(dir, options, &args.from, secret.as_ref()).map_err(held)?;
     let rows: u64 = store.tables()?.iter().map(|table| table.len).sum();

@@ -5,7 +5,7 @@ use crate::opening::{environment, patiently};
 use crate::output::Output;
 use crate::text::count;
 use serde_json::json;
-use slotcask::{Options, tools};
+use slotcask::tools;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ fn text(actions: &[String], beyond: &[String], yes: bool) -> String {
 /// Performs the repairs that require opening the store.
 fn reopen(args: &RepairArgs, wait: Duration) -> Result<Vec<String>, Failure> {
     if args.yes {
-        let options = Options::new().create(false).lock_timeout(wait);
+        let options = crate::keys::options().create(false).lock_timeout(wait);
         options.adopt_copy(args.adopt).reset_time(args.reset_time).open(&args.dir)?.close()?;
     }
     let dir = args.dir.display();

@@ -8,7 +8,7 @@ use crate::progress::Bytes;
 use crate::text::{count, printable, shell_word};
 use serde_json::json;
 use slotcask::tools::{self, Severity};
-use slotcask::{Error, Options, Store};
+use slotcask::{Error, Store};
 use slotcask_io::{Disk, inherit_owner};
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
@@ -114,8 +114,11 @@ fn verify(backup: &Path, output: &Output) -> Result<(), Failure> {
             "restore another backup; `slotcask check BACKUP` lists all damage of this one",
         ));
     }
-    let store =
-        Options::new().create(false).read_only(true).lock_timeout(output.wait()).open(backup)?;
+    let store = crate::keys::options()
+        .create(false)
+        .read_only(true)
+        .lock_timeout(output.wait())
+        .open(backup)?;
     let is_copy = store.is_copy();
     store.close()?;
     if is_copy {
@@ -195,7 +198,7 @@ fn sync(path: &Path) -> Result<(), Failure> {
 
 /// Opens the copy as a separate store.
 fn open(dir: &Path, output: &Output) -> Result<Store, Failure> {
-    let options = Options::new().create(false).adopt_copy(true).lock_timeout(output.wait());
+    let options = crate::keys::options().create(false).adopt_copy(true).lock_timeout(output.wait());
     Ok(options.open(dir)?)
 }
 

@@ -5,7 +5,7 @@ mod config;
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::serve::{self, args::ServeArgs};
-use crate::{logging, signals};
+use crate::{keys, logging, signals};
 
 /// Runs the server.
 pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
@@ -21,7 +21,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         filter => filter,
     };
     logging::start(logged.log_format, filter);
-    let exit = serve::run(&merged?, output)?;
+    let merged = merged?;
+    keys::adopt(merged.key_file.as_deref())?;
+    let exit = serve::run(&merged, output)?;
     tracing::info!("the server has ended");
     Ok(exit)
 }

@@ -47,6 +47,7 @@ fn object(store: &Store) -> Result<Value, Failure> {
     Ok(json!({
         "id": store.id().to_string(),
         "shard_count": store.shard_count(),
+        "encrypted": store.is_encrypted(),
         "tables": tables(store)?.iter().map(table_object).collect::<Vec<_>>(),
         "shards": stats.shards.iter().map(shard_object).collect::<Vec<_>>(),
         "recovery": recovery_object(store.recovery()),
@@ -147,7 +148,8 @@ fn recovered_object(shard: &ShardRecovery) -> Value {
 
 fn text(store: &Store) -> Result<String, Failure> {
     let shards = count(u64::from(store.shard_count()), "shard");
-    let mut lines = vec![format!("store {}, {shards}", store.id())];
+    let encrypted = if store.is_encrypted() { ", encrypted" } else { "" };
+    let mut lines = vec![format!("store {}, {shards}{encrypted}", store.id())];
     lines.extend(tables(store)?.iter().map(table_line));
     for shard in &store.stats()?.shards {
         lines.extend(shard_lines(shard));

@@ -56,7 +56,8 @@ pub fn of_place(place: &Place, secret: &SecretArgs, output: &Output) -> Result<S
         Place::Dir(dir) => {
             let store = opening::for_reading(dir, output.wait()).map_err(held)?;
             let mut status = of_store(&store, State::Closed)?;
-            status.loss = PromotionLoss::of_directory(dir).map(|loss| loss.to_string());
+            status.loss = PromotionLoss::of_directory_in(&crate::opening::environment(), dir)
+                .map(|loss| loss.to_string());
             store.close()?;
             Ok(status)
         }

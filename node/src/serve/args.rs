@@ -72,6 +72,10 @@ pub struct ServeArgs {
     /// File with the secret, which clients send with AUTH
     #[arg(long, env = "SLOTCASK_SECRET_FILE", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
+    /// File with the keys that encrypt the files in DIR and the backups; see docs/operating/ENCRYPTION.md
+    // Replaces the common option, so that the configuration file can set it.
+    #[arg(long, env = "SLOTCASK_KEY_FILE", value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
     /// TOML file with these options, by their names
     #[arg(long, env = "SLOTCASK_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,

@@ -6,7 +6,7 @@ use crate::serve::args::ServeArgs;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::restored::advance_counters;
 use crate::serve::role::Role;
-use slotcask::{Options, Store};
+use slotcask::Store;
 use slotcask_etcd::EtcdExtension;
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
@@ -103,7 +103,7 @@ impl Member {
                 "make one with `openssl rand -hex 32`",
             ));
         };
-        let store = Options::new().value_cache(args.value_cache());
+        let store = crate::keys::options().value_cache(args.value_cache());
         let options = ClusterOptions::new(args.cluster.iter().cloned(), first)
             .timing(args.cluster_heartbeat, 4 * args.cluster_heartbeat);
         let mut options =

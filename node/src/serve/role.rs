@@ -229,7 +229,8 @@ impl Role {
 
 impl Means<'_> {
     fn options(&self) -> Options {
-        let options = Options::new().durability(Durability::Buffered).lock_timeout(self.wait);
+        let options =
+            crate::keys::options().durability(Durability::Buffered).lock_timeout(self.wait);
         // Keep log history long enough for followers to reconnect, so that interrupted copies can resume.
         let history = if self.replicate.is_some() { HISTORY_TIME } else { Duration::ZERO };
         // Keys can expire before the server listens for followers, whose subscribers need their names.
@@ -357,7 +358,7 @@ fn shared(secret: Option<&Secret>) -> Result<Option<slotcask::Secret>, Failure> 
 /// # Errors
 /// If the secret is unsuitable for replication.
 pub fn following(secret: Option<&Secret>) -> Result<FollowerOptions, Failure> {
-    let following = FollowerOptions::new();
+    let following = FollowerOptions::new().store(crate::keys::options());
     Ok(match shared(secret)? {
         Some(secret) => following.secret(secret),
         None => following,

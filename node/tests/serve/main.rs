@@ -17,6 +17,7 @@ mod common;
 mod damaged_records;
 mod databases;
 mod durable;
+mod encrypted;
 mod etcd;
 mod events;
 mod evicting;

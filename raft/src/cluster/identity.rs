@@ -5,7 +5,7 @@ use crate::consensus::field::{Field, fields};
 use crate::error::{Error, Result};
 use crate::machine::files;
 use slotcask_format::bytes::Reader;
-use slotcask_format::{Reason, Seed, StoreId};
+use slotcask_format::{Reason, Seed, StoreId, key_header};
 use slotcask_io::Env;
 use std::path::Path;
 
@@ -37,6 +37,9 @@ impl Identity {
     pub(crate) fn read(env: &Env, dir: &Path) -> Result<Option<Self>> {
         let Some(bytes) = files::read_small(env, dir, FILE)? else { return Ok(None) };
         let identity = Self::decode(&bytes).map_err(|reason| {
+            if key_header::is_encrypted(&bytes) {
+                return slotcask::Error::KeyNeeded { path: dir.join(FILE) }.into();
+            }
             if let Reason::Version { found, .. } = reason {
                 let reason = format!(
                     "{} has the cluster format {found}, and this release of slotcask reads {FORMAT}: start it with the release that wrote it",

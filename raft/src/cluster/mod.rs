@@ -71,7 +71,7 @@ pub use leader::evaluator::Evaluator;
 pub use options::ClusterOptions;
 pub use reads::Reading;
 pub use status::{ClusterStatus, MemberStatus};
-pub use stores::{is_store_of_member, leave, reset, reset_with};
+pub use stores::{is_store_of_member, leave, leave_in, reset, reset_in, reset_with};
 
 use crate::cluster::embedded::link::Link;
 use crate::cluster::leader::job;

@@ -7,7 +7,7 @@ use crate::consensus::NodeConfig;
 use crate::error::Result;
 use crate::log::RaftLogConfig;
 use slotcask::{Options, Secret, Store};
-use slotcask_io::Clock;
+use slotcask_io::{Clock, Env, OsOptions};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -55,6 +55,8 @@ pub struct ClusterOptions {
     pub(crate) connections_max: usize,
     pub(crate) on_restore: OnRestore,
     pub(crate) route: Option<Route>,
+    #[cfg(feature = "encryption")]
+    keys: Option<slotcask::EncryptionKeys>,
 }
 
 impl ClusterOptions {
@@ -77,6 +79,8 @@ impl ClusterOptions {
             disk_reserve: 128 << 20,
             clock: None,
             route: None,
+            #[cfg(feature = "encryption")]
+            keys: None,
             founding_delay: FOUNDING_DELAY,
             connections_max: 256,
             on_restore: |_| Ok(()),
@@ -113,6 +117,26 @@ impl ClusterOptions {
     pub fn store(mut self, options: Options) -> Self {
         self.store = options.flush_interval(Duration::from_secs(1));
         self
+    }
+
+    /// Encrypts all files of this member, as [`Options::encryption`] does for a store. Keys in the options of the store
+    /// or the log have the same effect. Each member may have other keys, or none. Needs the cargo feature `encryption`.
+    #[cfg(feature = "encryption")]
+    #[must_use]
+    pub fn encryption(mut self, keys: slotcask::EncryptionKeys) -> Self {
+        self.keys = Some(keys);
+        self
+    }
+
+    /// The environment of all files of the member.
+    pub(crate) fn env(&self) -> Env {
+        let mut env = Env::system(OsOptions::default());
+        env.clock = self.clock.clone().unwrap_or(env.clock);
+        #[cfg(feature = "encryption")]
+        if let Some(keys) = &self.keys {
+            return keys.wrap(env);
+        }
+        self.log.encrypting(self.store.encrypting(env))
     }
 
     /// Configuration of the Raft log. All members need the same segment size.

@@ -23,7 +23,7 @@ use crate::log::directory::create_dir;
 use crate::machine::{Handler, SnapshotPolicy};
 use crate::store::TableMachine;
 use parking_lot::Mutex;
-use slotcask_io::{Env, OsOptions};
+use slotcask_io::Env;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -80,6 +80,8 @@ fn open(env: &Env, dir: &Path, options: &ClusterOptions) -> Result<(RaftLog, Ide
         stores::convert(env, dir, address, options.on_restore)?;
     }
     stores::finish_conversion(env, dir)?;
+    // Refuses a wrong key before a missing log is created with it.
+    Identity::read(env, dir)?;
     let log = RaftLog::open_in(env.clone(), dir.join("log"), options.log.clone())?;
     let known = Identity::read(env, dir)?;
     if known.is_none() {
@@ -102,8 +104,7 @@ pub(crate) fn start(
     options: &ClusterOptions,
     application: Arc<dyn Application>,
 ) -> Result<(Link, Threads)> {
-    let mut env = Env::system(OsOptions::default());
-    env.clock = options.clock.clone().unwrap_or(env.clock);
+    let env = options.env();
     let dir = env.disk.absolute(dir)?;
     create_dir(&env, &dir)?;
     let (log, identity, Listening { listener, is_unresolved, .. }) = open(&env, &dir, options)?;

@@ -154,7 +154,14 @@ pub fn is_store_of_member(dir: impl AsRef<Path>) -> bool {
 /// # Errors
 /// If `from` belongs to no member, or is in use; errors of the store.
 pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
-    let env = Env::system(OsOptions::default());
+    leave_in(Env::system(OsOptions::default()), from, to)
+}
+
+/// As [`leave`], in another environment. An encrypted member needs [`Options::env`], and the copy gets the same key.
+///
+/// # Errors
+/// As [`leave`].
+pub fn leave_in(env: Env, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
     let (from, to) = (env.disk.absolute(from.as_ref())?, env.disk.absolute(to.as_ref())?);
     if Identity::read(&env, &from)?.is_none() {
         return Err(refused(format!("{} belongs to no member of a cluster", from.display())));
@@ -193,7 +200,21 @@ pub fn reset_with(
     address: &str,
     advance: fn(&Store) -> Result<()>,
 ) -> Result<u64> {
-    let env = Env::system(OsOptions::default());
+    reset_in(Env::system(OsOptions::default()), from, dir, address, advance)
+}
+
+/// As [`reset_with`], in another environment. An encrypted source needs [`Options::env`], and the new member gets the
+/// same key.
+///
+/// # Errors
+/// As [`reset_with`].
+pub fn reset_in(
+    env: Env,
+    from: impl AsRef<Path>,
+    dir: impl AsRef<Path>,
+    address: &str,
+    advance: fn(&Store) -> Result<()>,
+) -> Result<u64> {
     let (from, dir) = (env.disk.absolute(from.as_ref())?, env.disk.absolute(dir.as_ref())?);
     if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
         return Err(refused(format!(

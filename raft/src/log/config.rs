@@ -4,6 +4,7 @@ use crate::error::{Error, Result};
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use slotcask_format::superblock::{SEGMENT_COUNT_MIN, SEGMENT_SIZE_MAX, SEGMENT_SIZE_MIN};
+use slotcask_io::Env;
 use slotcask_log::LogConfig;
 use std::time::Duration;
 
@@ -30,6 +31,9 @@ pub struct RaftLogConfig {
     /// Start threads that flush, prepare segments and free space. Without them, the application calls
     /// [`crate::RaftLog::poll`]. Default: true.
     pub background: bool,
+    /// Keys that encrypt the log's files. Default: none.
+    #[cfg(feature = "encryption")]
+    pub encryption: Option<slotcask::EncryptionKeys>,
 }
 
 impl Default for RaftLogConfig {
@@ -41,11 +45,31 @@ impl Default for RaftLogConfig {
             cache_size_max: 64 << 20,
             flush_interval: Duration::from_millis(20),
             background: true,
+            #[cfg(feature = "encryption")]
+            encryption: None,
         }
     }
 }
 
 impl RaftLogConfig {
+    /// Encrypts the log's files, as [`slotcask::Options::encryption`] does for a store. Needs the cargo feature
+    /// `encryption`.
+    #[cfg(feature = "encryption")]
+    #[must_use]
+    pub fn encryption(mut self, keys: slotcask::EncryptionKeys) -> Self {
+        self.encryption = Some(keys);
+        self
+    }
+
+    /// Adds the keys of this configuration to `env`, unless it encrypts already.
+    pub(crate) fn encrypting(&self, env: Env) -> Env {
+        #[cfg(feature = "encryption")]
+        if let Some(keys) = &self.encryption {
+            return keys.wrap(env);
+        }
+        env
+    }
+
     /// Sets [`RaftLogConfig::segment_size`].
     #[must_use]
     pub const fn segment_size(mut self, bytes: u64) -> Self {

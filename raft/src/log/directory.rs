@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 use crate::format::{IDENTITY_FILE, IDENTITY_FILE_SIZE, Identity};
 use crate::log::config::RaftLogConfig;
 use slotcask_format::file_name::{LOCK, SUPERBLOCK, ShardFile, TEMPORARY};
-use slotcask_format::{BLOCK_SIZE, StoreId};
+use slotcask_format::{BLOCK_SIZE, StoreId, key_header};
 use slotcask_io::{AlignedBuf, Env, FileLock, IoErrorKind, OpenMode};
 use slotcask_log::recovery::Opening;
 use slotcask_log::{LogConfig, LogIdent};
@@ -48,6 +48,9 @@ pub(crate) fn identity(env: &Env, dir: &Path) -> Result<Option<Identity>> {
     file.read_at(0, &mut bytes)?;
     match Identity::decode(&bytes) {
         Ok(identity) => Ok(Some(identity)),
+        Err(_) if key_header::is_encrypted(&bytes) => {
+            Err(slotcask::Error::KeyNeeded { path }.into())
+        }
         Err(reason) => Err(Error::Corrupt { path, reason: reason.to_string() }),
     }
 }

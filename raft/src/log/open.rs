@@ -33,6 +33,7 @@ impl RaftLog {
     /// # Errors
     /// As [`RaftLog::open`].
     pub fn open_in(env: Env, dir: impl AsRef<Path>, config: RaftLogConfig) -> Result<Self> {
+        let env = config.encrypting(env);
         let dir = env.disk.absolute(dir.as_ref())?;
         config.of_log(config.segment_size)?;
         directory::create_dir(&env, &dir)?;

@@ -9,7 +9,7 @@ mod waits;
 use crate::random::Random;
 use crate::replicate;
 use slotcask::{Options, Store};
-use slotcask_io::sim::{CrashPlan, SimClock, SimEntropy};
+use slotcask_io::sim::{CrashPlan, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
 use std::error::Error;
 use std::sync::Arc;
@@ -83,8 +83,7 @@ impl Rig {
     }
 
     fn env(&mut self) -> Env {
-        let entropy = Arc::new(SimEntropy::new(self.random.word()));
-        Env { disk: Arc::new(self.disk.clone()), clock: self.clock.clone(), entropy }
+        Env { clock: self.clock.clone(), ..env_of(self.random.word(), &self.disk) }
     }
 
     fn create(&mut self, path: &str, shards: u32) -> slotcask::Result<Store> {

@@ -176,7 +176,7 @@ fn last_flush(disk: &SimDisk) -> (PathBuf, u64) {
         let words: Vec<&str> = line.split(' ').collect();
         if let ["shard", _, segment, "offset", offset, "flush", ..] = words[..] {
             let path = Path::new(ROOT).join("shard-000").join(segment);
-            last = (path, offset.parse().unwrap_or(0));
+            last = (path, crate::encrypted::on_disk(offset.parse().unwrap_or(0)));
         }
     };
     slotcask::tools::dump_log(&env, Path::new(ROOT), None, &mut seen)

@@ -3,9 +3,10 @@
 //! The child writes increasing numbers, and prints those that were acknowledged (`Sync`) or flushed (`Buffered`). After
 //! the kill, all printed numbers must be there, and each shard must hold a prefix of its writes.
 
+use crate::encrypted;
 use crate::model::value;
 use crate::random::Random;
-use slotcask::{CaskOptions, Durability, Options, Store, TableOptions};
+use slotcask::{CaskOptions, Durability, Store, TableOptions};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -45,7 +46,7 @@ const fn cask_len(n: u64) -> usize {
 /// Opens the store. A killed process keeps its lock for some milliseconds, until the kernel has completed its last
 /// writes.
 fn open(dir: &Path, durability: Durability) -> slotcask::Result<Store> {
-    Options::new()
+    encrypted::options()
         .durability(durability)
         .flush_interval(Duration::from_millis(5))
         .lock_timeout(Duration::from_secs(10))
@@ -95,13 +96,14 @@ pub fn run(cycles: u64, seed: u64, cask: bool) -> std::io::Result<Tally> {
     while tally.cycles < cycles && tally.violations.is_empty() {
         let dir = tempfile::tempdir()?;
         let path = dir.path().join("store");
-        let created = Options::new().shards(2).log_size(2 << 20).open(&path).and_then(|store| {
-            store.create_table("t", TableOptions::fixed(8, 24))?;
-            if cask {
-                store.create_cask("c", &CaskOptions::new())?;
-            }
-            store.close()
-        });
+        let created =
+            encrypted::options().shards(2).log_size(2 << 20).open(&path).and_then(|store| {
+                store.create_table("t", TableOptions::fixed(8, 24))?;
+                if cask {
+                    store.create_cask("c", &CaskOptions::new())?;
+                }
+                store.close()
+            });
         created.map_err(|error| std::io::Error::other(error.to_string()))?;
         let mut present = BTreeSet::new();
         for _ in 0..CYCLES_PER_STORE.min(cycles - tally.cycles) {
@@ -134,6 +136,7 @@ fn kill_one(dir: &Path, from: u64, is_sync: bool, count: u64) -> std::io::Result
         .arg("kill-child")
         .arg(dir)
         .args(["--from", &from.to_string()])
+        .args(encrypted::is_on().then_some("--encrypted"))
         .args(is_sync.then_some("--sync"))
         .stdout(Stdio::piped())
         .spawn()?;

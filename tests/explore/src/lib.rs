@@ -9,6 +9,7 @@ pub mod copies;
 pub mod crash;
 pub mod cuts;
 pub mod damage;
+pub mod encrypted;
 pub mod interleave;
 pub mod io_error;
 pub mod kill;

@@ -37,6 +37,9 @@ struct Args {
     /// Give the simulated stores flushes of one block, so that their small logs stream. A replay needs it too.
     #[arg(long, global = true)]
     streams: bool,
+    /// Encrypt all files. A replay needs it too.
+    #[arg(long, global = true, env = "SLOTCASK_EXPLORE_ENCRYPTED")]
+    encrypted: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -296,6 +299,9 @@ fn pair_of(text: &str) -> Result<(u64, u64), String> {
 fn main() -> ExitCode {
     let args = Args::parse();
     slotcask_explore::life::let_logs_stream(args.streams);
+    if args.encrypted {
+        slotcask_explore::encrypted::turn_on();
+    }
     let started = Instant::now();
     // Panics inside an explored store are reported as violations, together with their script.
     std::panic::set_hook(Box::new(|info| {

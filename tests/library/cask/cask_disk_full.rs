@@ -4,7 +4,7 @@
 use crate::common::{ROOT, b, crash, tiny};
 use slotcask::{CaskOptions, CaskTable, Error, Options, Store};
 use slotcask_io::sim::env_of;
-use slotcask_io::{Env, OpenMode, SimDisk, SimOptions, sim_env};
+use slotcask_io::{Env, OpenMode, SimDisk, SimOptions};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -14,7 +14,7 @@ const SHARDS: u32 = 2;
 
 fn full_world(seed: u64, blocks: u64) -> (Env, SimDisk) {
     let options = SimOptions { capacity_bytes: Some(blocks << 12), ..SimOptions::default() };
-    sim_env(seed, options)
+    crate::common::world_with(seed, options)
 }
 
 fn value(key: u64, len: usize) -> Vec<u8> {

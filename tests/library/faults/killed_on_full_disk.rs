@@ -5,7 +5,7 @@ use crate::common::{ROOT, b, crash, tiny};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions};
 use slotcask_format::file_name::{MERGE_RESERVE, shard_dir};
 use slotcask_io::sim::env_of;
-use slotcask_io::{Disk, Env, OpenMode, SimDisk, SimOptions, sim_env};
+use slotcask_io::{Disk, Env, OpenMode, SimDisk, SimOptions};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -14,7 +14,7 @@ const KEYS: u64 = 100;
 
 fn limited(seed: u64, blocks: u64) -> (Env, SimDisk) {
     let options = SimOptions { capacity_bytes: Some(blocks << 12), ..SimOptions::default() };
-    sim_env(seed, options)
+    crate::common::world_with(seed, options)
 }
 
 /// Allocates all free blocks for another file.

@@ -9,6 +9,7 @@ use slotcask_format::double_write::{self, DoubleWriteHeader, double_write_seed};
 use slotcask_format::flush::{FlushHeader, flush_seed};
 use slotcask_format::hint::{HINT_MAGIC, HintHeader, decode_hint};
 use slotcask_format::history::{HISTORY_MAGIC, History};
+use slotcask_format::key_header::{KEY_MAGIC, KeyHeader};
 use slotcask_format::manifest::{
     MANIFEST_MAGIC, ManifestHeader, ManifestRecordHeader, ManifestState, decode_record,
     manifest_seed,
@@ -59,6 +60,7 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
         "schema" | "cask_schema" | "compressed_schema" | "ordered_schema" => {
             show(TableSchema::decode(bytes))
         }
+        "key_header" => show(KeyHeader::decode(bytes)),
         "ddl" => show(Ddl::decode(bytes)),
         "slot_file_header" => slot_file(SLOT_FILE_MAGIC, bytes),
         "map_file_header" => slot_file(MAP_FILE_MAGIC, bytes),
@@ -148,6 +150,7 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
                 header(kind(STORE_MAGIC), &mut bytes[at..at + Superblock::SIZE]);
             }
         }
+        "key_header" => header(kind(KEY_MAGIC), bytes),
         "history" => header(kind(HISTORY_MAGIC), bytes),
         "segment_header" => header(kind(SEGMENT_MAGIC), bytes),
         "manifest_header" => header(kind(MANIFEST_MAGIC), bytes),

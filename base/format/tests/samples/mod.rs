@@ -20,6 +20,7 @@ use slotcask_format::flush::{FLUSH_MAGIC, FLUSH_RESTART, FlushHeader, flush_seed
 use slotcask_format::hint::{HintEntry, HintHeader, HintIdent, HintTable, encode_hint};
 use slotcask_format::history::{Epoch, EpochKind, History, HistoryHeader};
 use slotcask_format::kept::KeptSegment;
+use slotcask_format::key_header::KeyHeader;
 use slotcask_format::layout::Layout;
 use slotcask_format::manifest::{
     CleanEnd, DataFileState, DataOrigin, ManifestHeader, ManifestRecordHeader, ManifestState,
@@ -231,7 +232,31 @@ pub fn all() -> Vec<Golden> {
         ),
     ];
     all.extend(sorted::all());
+    all.push(golden(
+        "key_header",
+        "the first block of an encrypted file, without its zeros",
+        key_header().as_bytes().to_vec(),
+        &[(0, KeyHeader::LAYOUT)],
+    ));
     all
+}
+
+/// The file key 0, 1, .. 63, wrapped by a key of 32 bytes 0x11. A test of `slotcask-crypt` unwraps it.
+fn key_header() -> KeyHeader {
+    let mut header = KeyHeader::new(*b"nonce-of-the-golden-file");
+    header.wrapped = [
+        0xcd, 0x53, 0x89, 0x9f, 0xd4, 0x52, 0xd1, 0xfe, 0xbc, 0xb5, 0x88, 0x50, 0xb1, 0x97, 0x87,
+        0x89, 0x92, 0x72, 0x13, 0x67, 0xd2, 0xbe, 0x07, 0x70, 0x0d, 0xa8, 0x22, 0x07, 0xf5, 0xc0,
+        0x63, 0x65, 0x81, 0xae, 0xcc, 0x69, 0x68, 0x75, 0x58, 0xbf, 0xa2, 0x9a, 0x18, 0x0d, 0x3d,
+        0xd5, 0x3d, 0xc6, 0x14, 0x38, 0xf3, 0xab, 0xbe, 0xd0, 0xe4, 0x2e, 0x6b, 0x10, 0x98, 0xaa,
+        0x6d, 0xf2, 0x2b, 0x86,
+    ];
+    header.tag = [
+        0x42, 0x7e, 0x05, 0x08, 0x1c, 0xd4, 0x49, 0xf5, 0x41, 0xcc, 0x73, 0x82, 0xe6, 0x12, 0x6b,
+        0xf9,
+    ];
+    header.seal();
+    header
 }
 
 /// Returns an LZ4 value: `slotcask` as literals, a 51-byte match at distance 8, and the five final

@@ -1,5 +1,6 @@
 //! Verifies all checksums of a store without changing it.
 
+use crate::tools::keys::check_keys;
 use crate::tools::salvage::frames::{End, Finder, Frames};
 use crate::{kept_closed, look, read_history};
 use slotcask_cask::name_of;
@@ -134,6 +135,9 @@ pub fn check_closed(
     if let Some(reason) = damage {
         let reason = format!("one copy of the superblock is damaged: {reason}");
         report.add(Severity::Notice, &root.join(SUPERBLOCK), 0, reason);
+    }
+    for notice in check_keys(env, root, header.superblock.shard_count.get())? {
+        report.add(notice.severity, &notice.path, notice.at, notice.reason);
     }
     let mut sizes = Vec::new();
     for entry in env.disk.list(root)? {

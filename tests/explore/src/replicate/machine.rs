@@ -6,7 +6,7 @@ use slotcask::parts::{CopyDir, CopyOutcome, ReplicaReader, ReplicaWriter};
 use slotcask::{Durability, Error, Options, Store};
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_format::history::History;
-use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, SimClock, SimEntropy};
+use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, SimClock, env_of};
 use slotcask_io::{Clock, Disk, Env, SimDisk, SimOptions};
 use slotcask_replication::end::SessionEnd;
 use slotcask_replication::progress::Progress;
@@ -160,11 +160,7 @@ impl Machine {
 
     fn env(&mut self) -> Env {
         self.openings += 1;
-        Env {
-            disk: Arc::new(self.disk.clone()),
-            clock: self.clock.clone(),
-            entropy: Arc::new(SimEntropy::new(self.seed ^ self.openings)),
-        }
+        Env { clock: self.clock.clone(), ..env_of(self.seed ^ self.openings, &self.disk) }
     }
 
     fn options(&self) -> Options {

@@ -1,0 +1,107 @@
+//! Tests on the simulated disk. Each planted bug names the test that must reveal it.
+
+mod cipher;
+mod crashes;
+mod files;
+mod rotation;
+
+use crate::EncryptionKeys;
+use slotcask_io::sim::{CrashPlan, Profile, SimEntropy};
+use slotcask_io::{AlignedBuf, Env, OpenMode, Result, SimDisk, SimOptions};
+use std::path::Path;
+use std::sync::Arc;
+
+const BLOCK: usize = 4096;
+const FILE: &str = "/file";
+
+fn keys(bytes: &[u8]) -> EncryptionKeys {
+    let each = bytes.iter().map(|byte| EncryptionKeys::new([*byte; 32]));
+    each.reduce(|first, older| first.or(&older)).unwrap()
+}
+
+fn disk(profile: Profile) -> SimDisk {
+    SimDisk::new(SimOptions { profile, ..SimOptions::default() })
+}
+
+/// An environment whose random numbers differ from those of earlier ones on the same disk.
+fn plain(disk: &SimDisk) -> Env {
+    let entropy = Arc::new(SimEntropy::new(disk.image_hash() ^ disk.io_count()));
+    Env { entropy, ..slotcask_io::sim::env_of(1, disk) }
+}
+
+fn env(disk: &SimDisk, key: &[u8]) -> Env {
+    keys(key).wrap(plain(disk))
+}
+
+/// Blocks in which no two pieces of 16 bytes are equal.
+fn content(blocks: usize) -> AlignedBuf {
+    let words = (1..=(blocks * BLOCK / 8) as u64).flat_map(u64::to_le_bytes);
+    AlignedBuf::copy_of(&words.collect::<Vec<_>>())
+}
+
+fn write(env: &Env, path: &str, blocks: usize) -> Result<()> {
+    let file = env.disk.open(Path::new(path), OpenMode::Create)?;
+    file.write_at(0, &content(blocks))?;
+    file.sync()?;
+    env.disk.sync_dir(Path::new(path).parent().unwrap())
+}
+
+fn read(env: &Env, path: &str) -> Result<Vec<u8>> {
+    let file = env.disk.open(Path::new(path), OpenMode::Read)?;
+    let mut bytes = AlignedBuf::zeroed(file.size()? as usize / BLOCK * BLOCK);
+    if !bytes.is_empty() {
+        file.read_at(0, &mut bytes)?;
+    }
+    Ok(bytes.to_vec())
+}
+
+/// Runs `work` once for each of its events, which is the first to fail. Returns the disks as the next process finds them.
+fn killed<T>(disk: &SimDisk, work: impl Fn(&SimDisk) -> Result<T>) -> Vec<SimDisk> {
+    let mut found = Vec::new();
+    for event in disk.io_count().. {
+        let fork = disk.fork();
+        fork.stop_after(event);
+        let is_done = work(&fork).is_ok();
+        found.push(fork.after_kill());
+        if is_done {
+            break;
+        }
+        assert!(found.len() < 200, "the work fails without a kill");
+    }
+    found
+}
+
+/// States of a disk after a power loss.
+fn losses(disk: &SimDisk) -> impl Iterator<Item = SimDisk> {
+    let plans = [CrashPlan::keep_none(), CrashPlan::keep_all()];
+    plans.into_iter().chain((0..150).map(CrashPlan::random)).map(|mut plan| disk.crash(&mut plan))
+}
+
+#[cfg(slotcask_mutants)]
+#[test]
+fn every_planted_bug_is_caught() {
+    use slotcask_format::mutants::{ENCRYPTION, pick};
+    for (name, what) in ENCRYPTION {
+        let test: fn() = match *name {
+            "header_not_synced" | "torn_header_is_damage" => {
+                crashes::a_new_file_opens_after_any_power_loss
+            }
+            "trust_found_header" => crashes::the_file_of_a_killed_process_is_reused_safely,
+            "lend_without_header" => files::the_reserve_makes_room_for_a_new_file,
+            "rewrap_without_sync" | "rewrap_fixed_order" => {
+                rotation::no_crash_of_a_rotation_loses_a_file
+            }
+            "zeros_decrypted" => files::reserved_space_reads_as_zeros_and_written_zeros_are_hidden,
+            "piece_decrypted_twice" => files::pieces_arrive_decrypted,
+            "stat_shows_header" => files::sizes_exclude_the_header,
+            "one_header" => files::one_copy_of_the_header_is_enough,
+            "same_file_key" => files::equal_files_have_no_ciphertext_in_common,
+            "backup_in_plain" => continue,
+            _ => panic!("no test is meant to reveal {name}"),
+        };
+        pick(Some(name));
+        let is_missed = std::panic::catch_unwind(test).is_ok();
+        pick(None);
+        assert!(!is_missed, "{name}: {what}");
+    }
+}
