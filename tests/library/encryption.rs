@@ -191,7 +191,13 @@ fn a_rotation_leaves_only_the_new_key() {
 fn the_tests_of_full_disks_pass_encrypted() {
     let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
     let output = tests
-        .args(["killed_on_full_disk::", "cask_disk_full::"])
+        .args([
+            "killed_on_full_disk::",
+            "cask_disk_full::",
+            "cask_merge_room::",
+            "--skip",
+            "small_values",
+        ])
         .env(ENCRYPTED, "1")
         .output()
         .unwrap();

@@ -75,7 +75,7 @@ fn a_leader_its_follower_and_its_backup_have_their_own_keys() {
     run(&["restore", text(&monday), text(&restored), "--key-file", &first], 0);
     refused(&["promote", text(&copy), "--key-file", &first], "not given");
     assert!(json(&["status", text(&copy), "--key-file", &second], 0)["loss"].is_string());
-    run(&["promote", text(&copy), "--force", "--key-file", &second], 0);
+    run(&["promote", text(&copy), "--accept-loss", "--key-file", &second], 0);
     for (dir, file) in [(&*place.db(), &first), (text(&copy), &second), (text(&restored), &first)] {
         run(&["check", dir, "--key-file", file], 0);
         assert!(

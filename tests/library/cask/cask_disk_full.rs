@@ -4,7 +4,7 @@
 use crate::common::{ROOT, b, crash, tiny};
 use slotcask::{CaskOptions, CaskTable, Error, Options, Store};
 use slotcask_io::sim::env_of;
-use slotcask_io::{Env, OpenMode, SimDisk, SimOptions};
+use slotcask_io::{Disk, Env, OpenMode, SimDisk, SimOptions};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -36,9 +36,9 @@ fn fill(table: &CaskTable, len: usize, model: &mut Model) {
     panic!("the disk never became full");
 }
 
-/// Allocates all free blocks for another file.
-fn fill_the_rest(env: &Env) {
-    let file = env.disk.open(Path::new("/other"), OpenMode::Create).unwrap();
+/// Allocates all free blocks for a file of another program.
+fn fill_the_rest(disk: &SimDisk) {
+    let file = disk.open(Path::new("/other"), OpenMode::Create).unwrap();
     let mut size = 4096;
     while file.allocate(size).is_ok() {
         size += 4096;
@@ -91,11 +91,11 @@ fn reopened(seed: u64, disk: &SimDisk) -> (Store, CaskTable) {
 fn fill_delete_put(seed: u64, len: usize, segment: u64, order: impl Fn(&Model) -> Vec<u64>) {
     let (env, disk) = full_world(seed, segment / 4096 * 150);
     let options = tiny(SHARDS).segment_size(segment).log_size(u64::from(SHARDS) * 6 * segment);
-    let store = options.open_in(env.clone(), ROOT).unwrap();
+    let store = options.open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, len, &mut model);
-    fill_the_rest(&env);
+    fill_the_rest(&disk);
     check(&table, &model);
     let keys = order(&model);
     delete_all(&table, &mut model, &keys);
@@ -126,11 +126,11 @@ fn small_values_can_be_deleted_too() {
 #[test]
 fn a_store_that_was_closed_on_a_full_disk_opens_there() {
     let (env, disk) = full_world(200, 600);
-    let store = tiny(SHARDS).open_in(env.clone(), ROOT).unwrap();
+    let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, 2000, &mut model);
-    fill_the_rest(&env);
+    fill_the_rest(&disk);
     store.close().unwrap();
     drop((table, store));
     for round in 0..10 {
@@ -148,11 +148,11 @@ fn a_store_that_was_closed_on_a_full_disk_opens_there() {
 #[test]
 fn a_store_that_is_killed_again_and_again_on_a_full_disk_opens_there() {
     let (env, disk) = full_world(300, 600);
-    let store = tiny(SHARDS).open_in(env.clone(), ROOT).unwrap();
+    let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, 2000, &mut model);
-    fill_the_rest(&env);
+    fill_the_rest(&disk);
     let mut keys = scattered(&model);
     let mut image = crash(&disk);
     drop((table, store));
@@ -172,12 +172,12 @@ fn a_store_that_is_killed_again_and_again_on_a_full_disk_opens_there() {
 
 #[test]
 fn a_merge_on_a_full_disk_gives_space_back() {
-    let (env, _disk) = full_world(400, 600);
-    let store = tiny(SHARDS).open_in(env.clone(), ROOT).unwrap();
+    let (env, disk) = full_world(400, 600);
+    let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, 2000, &mut model);
-    fill_the_rest(&env);
+    fill_the_rest(&disk);
     let half: Vec<u64> = model.keys().copied().filter(|key| key % 2 == 0).collect();
     delete_all(&table, &mut model, &half);
     store.merge().unwrap();

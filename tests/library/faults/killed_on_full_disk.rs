@@ -161,10 +161,10 @@ fn again_and_again_before_anything_is_written() {
 fn again_and_again_while_it_is_written_to() {
     let (_env, disk, store) = full_of_slots(530);
     let mut image = killed_with(1, 1, &disk);
-    // The first write of an opening adds an epoch to the history file, which needs one block.
+    // The first write of an opening adds an epoch to the history file, which needs one block, and its hidden ones.
     let env = env_of(530, &image);
     let other = env.disk.open(Path::new("/other"), OpenMode::ReadWrite).unwrap();
-    other.truncate(other.size().unwrap() - 4096).unwrap();
+    other.truncate(other.size().unwrap() - 4096 - env.disk.hidden_bytes()).unwrap();
     drop(store);
     for round in 0..12 {
         let store = opened(531 + round, &image).unwrap_or_else(|error| panic!("{round}: {error}"));

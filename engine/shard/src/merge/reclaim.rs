@@ -115,6 +115,7 @@ impl Shard {
         let beyond = self.reserve_bytes().saturating_sub(wanted);
         if wanted > 0 && beyond > wanted / part {
             // The data files have become smaller. The caller holds the upkeep lock, so this space can be released.
+            let beyond = beyond.saturating_sub(self.env.disk.hidden_bytes());
             if let Err(error) = lend(&*self.env.disk, &self.reserve_path(), beyond) {
                 tracing::warn!(%error, "could not release reserved space for merges");
             }
@@ -139,9 +140,10 @@ impl Shard {
         self.keep_reserve_within(SHRUNK_PART);
     }
 
-    /// Additional reserved bytes for deletes, which need a log segment before they free any space.
+    /// Additional reserved bytes for deletes, which need a log segment before they free any space. That segment, a new
+    /// history and a hint are new files, which may have hidden blocks.
     fn reserve_ahead(&self) -> u64 {
-        self.log.step() + AHEAD
+        self.log.step() + AHEAD + 3 * self.env.disk.hidden_bytes()
     }
 
     fn keep_reserve_of(&self, wanted: u64) {
