@@ -146,6 +146,12 @@ impl Leader {
         self.server.older_follower()
     }
 
+    /// As [`Leader::older_follower`], for a release that does not know the Redis server's users.
+    #[must_use]
+    pub fn follower_without_users(&self) -> Option<SocketAddr> {
+        self.server.follower_without_users()
+    }
+
     /// Returns the time since the last acknowledgement of a follower.
     #[must_use]
     pub fn silence(&self, follower: &FollowerProgress) -> Duration {

@@ -16,7 +16,11 @@ sys.path.insert(0, str(HERE.parent))
 from servers import Server, ask
 
 UNITS = """type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3 type/stream type/stream-cgroups
-    sort geo hyperloglog keyspace scan multi scripting pubsub tracking bitops bitfield expire dump protocol other info-command""".split()
+    sort geo hyperloglog keyspace scan multi scripting pubsub tracking bitops bitfield expire dump protocol other info-command
+    acl acl-v2 auth""".split()
+
+# Each group of these units changes the users, and so gets a server of its own.
+OWN_SERVERS = ["acl", "acl-v2", "auth"]
 
 # The suite marks the tests that need these features.
 TAGS = {
@@ -32,6 +36,8 @@ COMMANDS = {
     "sync|psync": "Redis's replication stream",
     "save|bgrewriteaof": "Redis's own files (SAVE, AOF)",
     "fcall|fcall_ro": "FUNCTION, which the server lacks",
+    "migrate": "MIGRATE, which the server lacks",
+    "doctor|stats": "MEMORY DOCTOR and MEMORY STATS, which the server lacks",
 }
 UNIT_SECONDS = int(os.environ.get("SLOTCASK_SUITE_UNIT_SECONDS", 1800))
 TEST_SECONDS = int(os.environ.get("SLOTCASK_SUITE_TEST_SECONDS", 30))
@@ -48,6 +54,8 @@ def run(unit, server, suite):
     log = server.directory / "suite"
     with open(log, "wb") as output:
         environment = os.environ | {"SUITE_REASONS": str(suite / "reasons.tsv")}
+        if unit in OWN_SERVERS:
+            environment["SUITE_BINARY"] = str(server.binary)
         tests = subprocess.Popen(command, cwd=suite, env=environment, stdout=output, stderr=output, start_new_session=True)
     start = moved = time.time()
     commands = 0
@@ -77,7 +85,8 @@ def judge(output, skipped):
     passed, wrong = 0, []
     parts = re.split(r"^\[(ok|err|ignore|skip|exception|TIMEOUT|\d+/\d+ done)\]: ", output, flags=re.M)
     for status, text in zip(parts[1::2], parts[2::2]):
-        lacking = [reason for names, reason in COMMANDS.items() if re.search(f"unknown command '({names})'", text, re.I)]
+        missing = "unknown (sub)?command '({0})'|Command '({0})' not found"
+        lacking = [reason for names, reason in COMMANDS.items() if re.search(missing.format(names), text, re.I)]
         if status == "ok":
             passed += 1
         elif status == "ignore":
@@ -103,7 +112,7 @@ def main(source, binary, *units):
         lists = ["reasons.tsv", "reasons-7.0.tsv"] if is_7_0 else ["reasons.tsv"]
         (suite / "reasons.tsv").write_text("".join((HERE / name).read_text() for name in lists))
         with open(suite / "tests/support/util.tcl", "a") as support:
-            support.write((HERE / "prelude.tcl").read_text())
+            support.write((HERE / "prelude.tcl").read_text() + (HERE / "servers.tcl").read_text())
         for unit in units or UNITS:
             unit = f"type/{unit}" if f"type/{unit}" in UNITS else unit
             start = time.time()

@@ -302,6 +302,8 @@ pub const TARGETS: &[Target] = &[
     listed!("forwarded", server::forwarded),
     listed!("notes", server::notes),
     listed!("receipt", server::receipt),
+    listed!("user_row", server::user_row),
+    listed!("user_file", server::user_file),
     listed!("inspected", server::inspected),
     listed!("cjson", lua::cjson),
     listed!("cmsgpack", lua::cmsgpack),

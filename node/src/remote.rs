@@ -74,8 +74,28 @@ pub struct SecretArgs {
     /// File with the secret of the server [default: the secret in SLOTCASK_SECRET]
     #[arg(long, env = "SLOTCASK_SECRET_FILE", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
+    /// User at the server, whose password is then the secret [default: the user `default`]
+    #[arg(long, env = "SLOTCASK_USER", value_name = "NAME")]
+    pub user: Option<String>,
     #[command(flatten)]
     pub tls: TlsArgs,
+}
+
+impl SecretArgs {
+    /// The words of `AUTH`, if there is a user or a secret.
+    ///
+    /// # Errors
+    /// If the secret cannot be read.
+    pub fn login(&self) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+        let secret = Secret::find(self.secret_file.as_deref())?;
+        if secret.is_none() && self.user.is_none() {
+            return Ok(None);
+        }
+        // A user with `nopass` takes any password.
+        let password = secret.map_or(Vec::new(), |secret| secret.bytes().to_vec());
+        let words = [Some(b"AUTH".to_vec()), self.user.clone().map(Vec::from), Some(password)];
+        Ok(Some(words.into_iter().flatten().collect()))
+    }
 }
 
 /// A server that refuses connections for this long counts as stopped. A server that only changes its role keeps
@@ -153,10 +173,10 @@ impl Remote {
         args: &SecretArgs,
         within: Duration,
     ) -> Result<Self, Failure> {
-        let secret = Secret::find(args.secret_file.as_deref())?;
+        let login = args.login()?;
         let mut remote = Self::open(address, &args.tls, within)?;
-        if let Some(secret) = secret {
-            remote.ask(&[b"AUTH", secret.bytes()])?;
+        if let Some(words) = login {
+            remote.ask(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
         }
         Ok(remote)
     }
@@ -285,7 +305,11 @@ impl Remote {
         match code {
             "NOAUTH" | "WRONGPASS" => Failure::usage(
                 what,
-                "give the server's secret: --secret-file FILE, or SLOTCASK_SECRET",
+                "give the server's secret: --secret-file FILE, or SLOTCASK_SECRET; or --user NAME with that user's password in the file",
+            ),
+            "NOPERM" => Failure::usage(
+                what,
+                "give another user with --user NAME, or extend the user's permissions with ACL SETUSER",
             ),
             _ if text == TLS_ONLY => Failure::usage(
                 what,

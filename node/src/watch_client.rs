@@ -3,7 +3,6 @@
 use crate::errors::{Exit, Failure};
 use crate::remote::{ANSWER_WITHIN, Remote, SecretArgs};
 use redis_protocol::resp2::types::OwnedFrame;
-use slotcask_net::Secret;
 use slotcask_redis::WatchEvent;
 use std::time::Duration;
 
@@ -20,17 +19,17 @@ pub fn start(
     command: &[&[u8]],
     patience: Duration,
 ) -> Result<impl FnMut() -> Result<Option<WatchEvent>, Failure>, Failure> {
-    let found = Secret::find(secret.secret_file.as_deref())?;
+    let login = secret.login()?;
     let mut server = Remote::open(address, &secret.tls, ANSWER_WITHIN)?;
     // A paused server answers late.
     server.set_timeout(None);
     let frame =
         |server: &mut Remote| server.frame(CONTINUE).map_err(|it| Failure { exit: Exit::Io, ..it });
-    let auth = found.as_ref().map(|secret| [b"AUTH", secret.bytes()]);
+    let auth: Option<Vec<&[u8]>> = login.as_ref().map(|it| it.iter().map(Vec::as_slice).collect());
     for command in auth.iter().map(|auth| &auth[..]).chain([command]) {
         server.send(command)?;
         if let Some(OwnedFrame::Error(text)) = frame(&mut server)? {
-            let help = "see `slotcask watch --help`; a server that wants a secret takes it from --secret-file or SLOTCASK_SECRET";
+            let help = "see `slotcask watch --help`; a server that wants a secret takes it from --secret-file or SLOTCASK_SECRET, and a user from --user";
             return Err(Failure::usage(text.strip_prefix("ERR ").unwrap_or(&text), help));
         }
     }

@@ -26,8 +26,10 @@ pub(crate) fn accept(
         }
         frame => return Err(out_of_turn(frame.kind())),
     };
-    let mut exchange = secret.exchange(entropy, false).map_err(failed)?;
-    exchange.read(&message).map_err(|_| refused(ErrorCode::WrongSecret, WRONG_SECRET))?;
+    let exchanges = secret.accepted().map(|secret| secret.exchange(entropy, false));
+    let mut exchanges = exchanges.collect::<Result<Vec<_>, _>>().map_err(failed)?.into_iter();
+    let exchange = exchanges.find_map(|mut it| it.read(&message).is_ok().then_some(it));
+    let mut exchange = exchange.ok_or_else(|| refused(ErrorCode::WrongSecret, WRONG_SECRET))?;
     channel.send(&Frame::Handshake(exchange.write().map_err(failed)?))?;
     channel.seal(exchange.finish().map_err(failed)?);
     Ok(())

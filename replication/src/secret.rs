@@ -5,6 +5,7 @@
 //! Therefore the leader does no work for a follower before it has received a frame encrypted with the new keys.
 
 use crate::wire::{HANDSHAKE_LEN_MAX, OPENING_VERSION};
+use parking_lot::RwLock;
 use slotcask_io::Entropy;
 pub use snow::TransportState;
 use snow::params::{CipherChoice, DHChoice, HashChoice};
@@ -20,7 +21,10 @@ pub const SECRET_LEN_MIN: usize = 16;
 
 /// The secret that a leader and its followers share. Never included in logs, errors or `Debug` output.
 #[derive(Clone)]
-pub struct Secret(Arc<[u8; 32]>);
+pub struct Secret(Arc<RwLock<Keys>>);
+
+/// The key in use, and another one that a leader accepts.
+type Keys = ([u8; 32], Option<[u8; 32]>);
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -56,7 +60,24 @@ impl Secret {
         let derived =
             argon2::Argon2::default().hash_password_into(secret, b"slotcask replication", &mut key);
         derived.map_err(|_| SecretError::Memory)?;
-        Ok(Self(Arc::new(key)))
+        Ok(Self(Arc::new(RwLock::new((key, None)))))
+    }
+
+    /// Replaces this secret and all its clones by `new`. A leader also accepts followers with `other`. Open connections
+    /// continue.
+    pub fn rotate(&self, new: &Self, other: Option<&Self>) {
+        let keys = (new.key(), other.map(Self::key));
+        *self.0.write() = keys;
+    }
+
+    fn key(&self) -> [u8; 32] {
+        self.0.read().0
+    }
+
+    /// The secrets that a leader accepts.
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = Self> {
+        let (key, other) = *self.0.read();
+        std::iter::once(key).chain(other).map(|key| Self(Arc::new(RwLock::new((key, None)))))
     }
 
     /// Begins a key exchange. `follower` is true on the follower's side, which writes first.
@@ -81,9 +102,10 @@ impl Secret {
     ) -> Result<Exchange, snow::Error> {
         let random = Box::new(EnvRandom(Arc::clone(entropy)));
         let resolver = FallbackResolver::new(random, Box::new(DefaultResolver));
+        let key = self.key();
         let builder = Builder::with_resolver(PATTERN.parse()?, Box::new(resolver))
             .prologue(protocol)?
-            .psk(0, &self.0)?;
+            .psk(0, &key)?;
         let state = if initiator { builder.build_initiator() } else { builder.build_responder() };
         Ok(Exchange(state?))
     }

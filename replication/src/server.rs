@@ -184,7 +184,13 @@ impl ReplicationServer {
     /// The address of a connected follower that cannot copy a store with the required feature `redis_types`.
     #[must_use]
     pub fn older_follower(&self) -> Option<SocketAddr> {
-        self.shared.connections.older()
+        self.shared.connections.older(crate::wire::REDIS_TYPES_VERSION)
+    }
+
+    /// As [`Self::older_follower`], for the feature `redis_users`.
+    #[must_use]
+    pub fn follower_without_users(&self) -> Option<SocketAddr> {
+        self.shared.connections.older(crate::wire::REDIS_USERS_VERSION)
     }
 
     /// The last sessions that ended, oldest first.

@@ -184,6 +184,11 @@ pub trait LeaderStore: Send + Sync {
         false
     }
 
+    /// As `has_redis_types`, for the required feature `redis_users`.
+    fn has_redis_users(&self) -> bool {
+        false
+    }
+
     /// The follower that the store was handed over to, until that follower leads.
     fn heir(&self) -> Option<FollowerId> {
         None

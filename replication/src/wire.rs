@@ -24,7 +24,7 @@ pub use error::{ERROR_TEXT_LEN_MAX, ErrorCode, ErrorFrame, ErrorHeader};
 pub use frame::{Frame, HANDSHAKE_LEN_MAX, transfer_time};
 pub use header::{
     FRAME_MAGIC, FrameError, FrameHeader, FrameKind, GUARDS_VERSION, OPENING_VERSION,
-    PROTOCOL_VERSION, REDIS_TYPES_VERSION,
+    PROTOCOL_VERSION, REDIS_TYPES_VERSION, REDIS_USERS_VERSION,
 };
 pub use resume::{ImageMark, ImagePlace, ResumePayload};
 pub use shard_info::{EpochHeader, InfoHeader, ShardInfo, Verdict};

@@ -8,7 +8,7 @@ use crate::store::{Store, StoreInner};
 use parking_lot::Mutex;
 use slotcask_directory::look;
 use slotcask_format::history::History;
-use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES};
+use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES, FEATURE_REDIS_USERS};
 use slotcask_log::{Cursor, LogError};
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_replication::position::{FollowerId, HashSecret, StoreIdentity};
@@ -111,6 +111,10 @@ impl LeaderStore for ReplicaReader {
 
     fn has_guards(&self) -> bool {
         self.store.inner.role.has(FEATURE_GUARDS)
+    }
+
+    fn has_redis_users(&self) -> bool {
+        self.store.inner.role.has(FEATURE_REDIS_USERS)
     }
 
     fn history(&self) -> Arc<History> {

@@ -96,6 +96,10 @@ impl LeaderStore for Counted {
         self.source.has_guards()
     }
 
+    fn has_redis_users(&self) -> bool {
+        self.source.has_redis_users()
+    }
+
     fn history(&self) -> Arc<History> {
         self.source.history()
     }

@@ -18,6 +18,7 @@ use slotcask_format::mutants;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema};
 use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
+use slotcask_format::superblock::{FEATURE_REDIS_USERS, REDIS_USERS_TABLE};
 use slotcask_shard::{
     Bar, EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, small_bytes,
 };
@@ -38,7 +39,9 @@ pub(crate) struct Catalogue {
 
 /// Returns whether lists of tables leave this one out.
 pub(crate) fn is_hidden(name: &str) -> bool {
-    is_reserved(name) || is_discarded(name) || [REDIS_TYPES_TABLE, GUARDS_TABLE].contains(&name)
+    is_reserved(name)
+        || is_discarded(name)
+        || [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE].contains(&name)
 }
 
 impl StoreInner {
@@ -55,6 +58,7 @@ impl StoreInner {
         let feature = match schema.name.as_str() {
             REDIS_TYPES_TABLE => FEATURE_REDIS_TYPES,
             GUARDS_TABLE => FEATURE_GUARDS,
+            REDIS_USERS_TABLE => FEATURE_REDIS_USERS,
             _ => return Ok(()),
         };
         if self.role.has(feature) {

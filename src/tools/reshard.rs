@@ -11,6 +11,7 @@ use slotcask_format::LeaseId;
 use slotcask_format::guards::{GUARDS_TABLE, GuardKind, is_discarded};
 use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotKind;
+use slotcask_format::superblock::REDIS_USERS_TABLE;
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, SEGMENT_COUNT_MIN, Superblock};
 use slotcask_io::Env;
 use slotcask_shard::unguarded;
@@ -142,7 +143,7 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
     let mut report = ReshardReport { tables: listed.count(), rows: 0 };
     for table in tables {
         let mut schema = schema_in(copy, source, &table.schema);
-        if together.contains(&schema.name) {
+        if together.contains(&schema.name) || schema.name == REDIS_USERS_TABLE {
             schema.placement = Placement::Pinned(0);
         } else if let Some(shard) = pinned.get(&schema.name) {
             schema.placement = Placement::Pinned(*shard);

@@ -15,7 +15,8 @@ pub const FEATURES_REQUIRED: u64 = FEATURE_TORN_PAGE_PROTECTION
     | FEATURE_COPY
     | FEATURES_NEW
     | FEATURE_REDIS_TYPES
-    | FEATURE_GUARDS;
+    | FEATURE_GUARDS
+    | FEATURE_REDIS_USERS;
 /// Required features that are set when a store is created, or when an older store is opened for
 /// writing.
 pub const FEATURES_NEW: u64 = FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES | FEATURE_SORTED_FILES;
@@ -36,6 +37,11 @@ pub const FEATURE_REDIS_TYPES: u64 = 32;
 pub const REDIS_TYPES_TABLE: &str = "\0redis-types";
 /// Tables may have [write guards](crate::guards), and may have been renamed.
 pub const FEATURE_GUARDS: u64 = 64;
+/// The store has users of the Redis server, whose permissions earlier builds would ignore.
+pub const FEATURE_REDIS_USERS: u64 = 128;
+/// Name of the hidden cask table with these users. It stands for [`FEATURE_REDIS_USERS`], as
+/// [`REDIS_TYPES_TABLE`] does for its feature.
+pub const REDIS_USERS_TABLE: &str = "\0redis-users";
 /// Optional feature: the store was restored from a backup or a copy, and has begun no epoch since.
 pub const OPTIONAL_RESTORED: u64 = 1;
 /// Maximum number of shards in a store.

@@ -115,7 +115,7 @@ pub struct ServeArgs {
     /// intervals. A failover takes about 16 times as long
     #[arg(long, env = "SLOTCASK_CLUSTER_HEARTBEAT", value_name = "TIME", default_value = "100ms", value_parser = parse_heartbeat)]
     pub cluster_heartbeat: Duration,
-    /// Address and port for Redis Sentinel clients, which ask there for the current leader; no secret protects it
+    /// Address and port for Redis Sentinel clients, which ask there for the current leader; open to all without --sentinel-auth
     #[arg(long, env = "SLOTCASK_SENTINEL", value_name = "ADDRESS", value_parser = parse_address)]
     pub sentinel: Option<SocketAddr>,
     /// Name under which Sentinel clients look up the cluster
@@ -186,6 +186,9 @@ pub struct ServeArgs {
     /// Filter of log lines: a level, or levels by module, such as info,slotcask_log=debug
     #[arg(long, env = "RUST_LOG", value_name = "FILTER", default_value = "info")]
     pub log_filter: String,
+    /// Users of Redis clients
+    #[command(flatten)]
+    pub users: super::users::UserArgs,
     /// The port for etcd's API
     #[command(flatten)]
     pub etcd: super::etcd::EtcdArgs,

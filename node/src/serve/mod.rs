@@ -26,6 +26,7 @@ mod serving;
 mod signals;
 mod startup;
 mod status;
+mod users;
 
 pub use restored::advance_counters;
 pub use role::promote_directory;
@@ -39,6 +40,7 @@ mod tests {
         let page = concat!(
             include_str!("../../../docs/operating/SERVING.md"),
             include_str!("../../../docs/operating/TYPES.md"),
+            include_str!("../../../docs/operating/REDIS_USERS.md"),
             include_str!("../../../docs/operating/MIGRATION.md"),
             include_str!("../../../docs/operating/REPLICATION.md"),
             include_str!("../../../docs/operating/CLUSTER.md"),

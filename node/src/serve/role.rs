@@ -346,7 +346,7 @@ fn refuse_unfinished(dir: &Path) -> Result<(), Failure> {
 
 /// Converts the clients' secret for use in replication, which shares it.
 fn shared(secret: Option<&Secret>) -> Result<Option<slotcask::Secret>, Failure> {
-    let key = secret.map(|secret| slotcask::Secret::new(secret.bytes())).transpose();
+    let key = secret.map(super::users::for_replication).transpose();
     key.map_err(|error| {
         Failure::usage("the secret is not suitable for replication", error.to_string())
     })

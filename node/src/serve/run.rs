@@ -79,8 +79,10 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let replicate =
         args.replicate.map(|address| port_for_followers(address, output.wait())).transpose()?;
     let (secret, wait) = (secret.map(Arc::new), output.wait());
+    let users = super::users::start(args, secret.as_ref(), runtime)?;
     let sentinel = member.as_ref().zip(args.sentinel).map(|(member, address)| {
-        member.open_sentinel((address, &args.sentinel_name), runtime, wait)
+        let users = args.users.sentinel_auth.then(|| Arc::clone(&users));
+        member.open_sentinel((address, &args.sentinel_name), users, runtime, wait)
     });
     let args = &ServeArgs {
         replicate,
@@ -97,7 +99,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         args.threads.map_or(available_parallelism().map_or(1, usize::from) - 1, usize::from);
     let loops = Loops::start(threads, !args.no_io_uring).map_err(no_threads)?;
     let settings = ports::settings(args, &listeners);
-    let clients = Arc::new(Clients::new(settings, secret.clone(), clients_max()).on(loops));
+    let clients = Clients::new(settings, secret.clone(), clients_max()).with_users(users);
+    let clients = Arc::new(clients.on(loops));
     Box::leak(Box::new(Arc::clone(&clients)));
     // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.

@@ -81,6 +81,10 @@ impl Host for Serving {
         self.role.leader()?.older_follower()
     }
 
+    fn follower_without_users(&self) -> Option<std::net::SocketAddr> {
+        self.role.leader()?.follower_without_users()
+    }
+
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred> {
         self.member.as_ref()?.defer(command, arguments, is_muted)
     }

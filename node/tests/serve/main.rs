@@ -79,6 +79,7 @@ mod tutorial;
 mod type_marks;
 mod unix_socket;
 mod unknown_lag;
+mod users;
 mod waiters;
 mod waiting;
 mod watching;

@@ -132,7 +132,7 @@ impl Member {
             let is_older = needed.and_then(|feature| heard.knows(feature)) == Some(false);
             let why = match heard.trouble.or_else(|| heard.labels.get(NO_ROOM).cloned()) {
                 _ if is_older => {
-                    "it runs an earlier release, which lacks the types in use, or indexes and renames".to_owned()
+                    "it runs an earlier release, which lacks the types in use, or indexes and renames, or users".to_owned()
                 }
                 _ if !heard.is_reachable => "it does not answer; its log says why".to_owned(),
                 Some(trouble) => trouble,

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::machine::files;
 use slotcask_format::bytes::Reader;
 use slotcask_format::guards::GUARDS_TABLE;
-use slotcask_format::superblock::REDIS_TYPES_TABLE;
+use slotcask_format::superblock::{REDIS_TYPES_TABLE, REDIS_USERS_TABLE};
 use std::time::Duration;
 
 /// Interval of checks while a member has not been probed yet.
@@ -23,24 +23,25 @@ const PROBED_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) enum Feature {
     RedisTypes,
     Guards,
+    RedisUsers,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Self; 2] = [Self::RedisTypes, Self::Guards];
+    pub(crate) const ALL: [Self; 3] = [Self::RedisTypes, Self::Guards, Self::RedisUsers];
 
     /// Its label in the answer to a probe.
     pub(crate) const fn label(self) -> &'static str {
-        ["raft-redis-types", "raft-guards"][self as usize]
+        ["raft-redis-types", "raft-guards", "raft-redis-users"][self as usize]
     }
 
     /// The table that stands for it.
     pub(crate) const fn table(self) -> &'static str {
-        [REDIS_TYPES_TABLE, GUARDS_TABLE][self as usize]
+        [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE][self as usize]
     }
 
     /// Name of its file in a member's directory.
     const fn file(self) -> &'static str {
-        ["upgraded", "upgraded-guards"][self as usize]
+        ["upgraded", "upgraded-guards", "upgraded-redis-users"][self as usize]
     }
 }
 
@@ -50,6 +51,12 @@ impl Cluster {
     #[must_use]
     pub fn older_members(&self, within: Duration) -> Vec<String> {
         self.link.member.lacking(Feature::RedisTypes, within)
+    }
+
+    /// As [`Cluster::older_members`], for the feature `redis_users`.
+    #[must_use]
+    pub fn members_without_users(&self, within: Duration) -> Vec<String> {
+        self.link.member.lacking(Feature::RedisUsers, within)
     }
 }
 

@@ -33,7 +33,10 @@ impl Frozen {
         let tables = store.tables()?.into_iter();
         let tables =
             tables.filter(|table| table.kind == TableKind::Cask && table.name != row::TABLE);
-        let tables = tables.map(|table| store.open_cask(&table.name)).collect::<Result<_, _>>()?;
+        let tables = tables.map(|table| store.open_cask(&table.name));
+        let mut tables = tables.collect::<Result<Vec<_>, _>>()?;
+        // Lists of tables leave this one out.
+        tables.extend(store.open_cask(slotcask_format::superblock::REDIS_USERS_TABLE));
         Ok(Self { tables, snapshot: store.snapshot()? })
     }
 

@@ -8,7 +8,7 @@ use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
 #[cfg(feature = "cluster")]
 use slotcask_format::guards::GUARDS_TABLE;
-use slotcask_format::superblock::REDIS_TYPES_TABLE;
+use slotcask_format::superblock::{REDIS_TYPES_TABLE, REDIS_USERS_TABLE};
 
 /// Version of the encoding.
 const VERSION: u8 = 2;
@@ -30,6 +30,8 @@ const REDIS_TYPES: u8 = 9;
 /// As [`REDIS_TYPES`], for the feature `guards`. A put to this table renames the table of its key to its value, or drops
 /// it if the value is empty.
 const GUARDS: u8 = 10;
+/// As [`REDIS_TYPES`], for the feature `redis_users`.
+const REDIS_USERS: u8 = 11;
 
 /// Identifies a batch. Zero before the first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
@@ -168,6 +170,11 @@ impl WriteSet {
         self.select(REDIS_TYPES, REDIS_TYPES_TABLE);
     }
 
+    /// As [`WriteSet::require_redis_types`], for the feature `redis_users`.
+    pub fn require_redis_users(&mut self) {
+        self.select(REDIS_USERS, REDIS_USERS_TABLE);
+    }
+
     /// As [`WriteSet::require_redis_types`], for the feature `guards`.
     #[cfg(feature = "cluster")]
     pub(crate) fn require_guards(&mut self) {
@@ -277,7 +284,7 @@ impl<'a> Writes<'a> {
         let mut writes = Vec::with_capacity(count);
         for _ in 0..count {
             let write = match reader.u8()? {
-                kind @ (TABLE | ORDERED | REDIS_TYPES | GUARDS) => {
+                kind @ (TABLE | ORDERED | REDIS_TYPES | GUARDS | REDIS_USERS) => {
                     let name = std::str::from_utf8(reader.bytes()?);
                     let unknown = |_| Reason::Unknown { what: "name of a table", found: 0 };
                     let name = name.map_err(unknown)?;

@@ -26,8 +26,8 @@ struct Connection {
     who: Option<(FollowerId, u8)>,
     /// Port on which the follower accepts clients.
     client_port: Option<u16>,
-    /// The follower cannot copy a store with the feature `redis_types`.
-    is_older: bool,
+    /// The highest version of the protocol that the follower speaks, once it is known.
+    protocol: Option<u16>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -59,7 +59,7 @@ impl Connections {
             stream: Some(stream),
             who: None,
             client_port: None,
-            is_older: false,
+            protocol: None,
             thread: None,
         };
         open.connections.insert(number, connection);
@@ -93,17 +93,18 @@ impl Connections {
         }
     }
 
-    /// Records that the follower of connection `number` cannot copy a store with the feature `redis_types`.
-    pub(super) fn mark_as_older(&self, number: u64) {
+    /// Records the highest version of the protocol that the follower of connection `number` speaks.
+    pub(super) fn note_protocol(&self, number: u64, protocol: Option<u16>) {
         if let Some(connection) = self.open.lock().connections.get_mut(&number) {
-            connection.is_older = true;
+            connection.protocol = protocol;
         }
     }
 
-    /// The address of a connected follower that is marked as older.
-    pub(super) fn older(&self) -> Option<SocketAddr> {
+    /// The address of a connected follower that speaks only versions below `needed`.
+    pub(super) fn older(&self, needed: u16) -> Option<SocketAddr> {
+        let is_older = |one: &Connection| one.protocol.is_some_and(|protocol| protocol < needed);
         let open = self.open.lock();
-        let mut older = open.connections.values().filter(|one| one.is_older && one.who.is_some());
+        let mut older = open.connections.values().filter(|one| is_older(one) && one.who.is_some());
         older.find_map(|one| one.stream.as_ref()?.peer_addr().ok())
     }
 

@@ -7,7 +7,9 @@ use crate::durable::DurableEnd;
 use crate::end::SessionEnd;
 use crate::greeting;
 use crate::leader::{LeaderEffect, LeaderEvent, LeaderSession};
-use crate::wire::{ErrorCode, ErrorFrame, FrameError, GUARDS_VERSION, REDIS_TYPES_VERSION};
+use crate::wire::{
+    ErrorCode, ErrorFrame, FrameError, GUARDS_VERSION, REDIS_TYPES_VERSION, REDIS_USERS_VERSION,
+};
 use crate::work::LeaderWork;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -26,12 +28,16 @@ const HAS_REDIS_TYPES: &str = "the leader's store has Redis types or databases t
 
 const HAS_GUARDS: &str = "the leader's store has indexes, migrations or renamed tables that the release of this follower does not know: update the follower";
 
+const HAS_REDIS_USERS: &str = "the leader's store has users whose permissions the release of this follower would ignore: update the follower";
+
 /// Returns the error for a follower whose protocol is too old for the features of the store.
 fn too_old(shared: &Shared, protocol: u16) -> Option<ErrorFrame> {
     let (needed, text) = if protocol < REDIS_TYPES_VERSION && shared.store.has_redis_types() {
         (REDIS_TYPES_VERSION, HAS_REDIS_TYPES)
     } else if protocol < GUARDS_VERSION && shared.store.has_guards() {
         (GUARDS_VERSION, HAS_GUARDS)
+    } else if protocol < REDIS_USERS_VERSION && shared.store.has_redis_users() {
+        (REDIS_USERS_VERSION, HAS_REDIS_USERS)
     } else {
         return None;
     };
@@ -74,9 +80,8 @@ fn run(shared: &Shared, number: u64, channel: &mut Channel) -> (SessionEnd, Opti
     let mut shell = Shell { shared, number, work };
     let end = loop {
         let protocol = session.request().map(|request| request.protocol_max);
-        let older = protocol.filter(|protocol| *protocol < REDIS_TYPES_VERSION);
-        if older.is_some() && matches!(effect, LeaderEffect::Describe(_)) {
-            shared.connections.mark_as_older(number);
+        if matches!(effect, LeaderEffect::Describe(_)) {
+            shared.connections.note_protocol(number, protocol);
         }
         // The check follows the read of the frame's records, so no frame that needs a feature gets past it.
         if matches!(effect, LeaderEffect::Send(_))

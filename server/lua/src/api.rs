@@ -6,6 +6,7 @@ use crate::limits::check_time;
 use crate::number::number;
 use crate::script::Sha;
 use mlua::{Lua, LuaString, MultiValue, Table, Value, Variadic};
+use slotcask_resp::Arguments;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -147,7 +148,10 @@ fn set_repl(_: &Lua, values: Variadic<Value>) -> mlua::Result<()> {
 /// Returns whether the server has a command of this name.
 pub type IsCommand = fn(&[u8]) -> bool;
 
-/// `redis.acl_check_cmd(command, argument, ..)`. There is only one user, which may run all commands.
+/// Returns whether the user of a script may make a call.
+pub type Permissions = Box<dyn Fn(Arguments<'_>) -> bool + Send + Sync>;
+
+/// `redis.acl_check_cmd(command, argument, ..)`.
 fn acl_check_cmd(lua: &Lua, words: Variadic<Value>) -> mlua::Result<bool> {
     let name = words.first().cloned().unwrap_or(Value::Nil);
     let name = lua.coerce_string(name)?;
@@ -155,7 +159,9 @@ fn acl_check_cmd(lua: &Lua, words: Variadic<Value>) -> mlua::Result<bool> {
     if !name.zip(is_command).is_some_and(|(name, is_command)| is_command(&name.as_bytes())) {
         return Err(Fault::reply("ERR Invalid command passed to redis.acl_check_cmd()"));
     }
-    Ok(true)
+    let crate::interpreter::Words { bytes, places } = crate::interpreter::collect(lua, &words)?;
+    let permissions = lua.app_data_ref::<Permissions>();
+    Ok(permissions.is_none_or(|allow| allow(Arguments::new(&bytes, &places))))
 }
 
 /// The generator behind `math.random`. The same seed gives the same numbers as in Redis.

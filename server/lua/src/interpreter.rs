@@ -1,6 +1,6 @@
 //! An interpreter, which runs one script after another.
 
-use crate::api::{self, IsCommand, Random};
+use crate::api::{self, IsCommand, Permissions, Random};
 use crate::fault::{Fault, SANDBOX, check_error, place, show};
 pub use crate::limits::{Guard, Stop};
 use crate::limits::{
@@ -156,6 +156,14 @@ impl Interpreter {
     /// Changes the maximum memory for later scripts.
     pub fn set_memory_max(&mut self, memory_max: usize) {
         self.lua.set_app_data(MemoryMax(memory_max));
+    }
+
+    /// Sets the answers of `redis.acl_check_cmd` for later scripts. With `None`, every command is allowed.
+    pub fn set_permissions(&mut self, permissions: Option<Permissions>) {
+        match permissions {
+            Some(permissions) => drop(self.lua.set_app_data(permissions)),
+            None => drop(self.lua.remove_app_data::<Permissions>()),
+        }
     }
 
     /// Returns whether [`Interpreter::compile`] may take long for this script.
@@ -388,13 +396,13 @@ impl mlua::IntoLua for Word<'_> {
 }
 
 /// The arguments of a command.
-struct Words {
-    bytes: Vec<u8>,
-    places: Vec<(usize, usize)>,
+pub struct Words {
+    pub bytes: Vec<u8>,
+    pub places: Vec<(usize, usize)>,
 }
 
 /// Converts the arguments of a command.
-fn collect(lua: &Lua, words: &[Value]) -> mlua::Result<Words> {
+pub fn collect(lua: &Lua, words: &[Value]) -> mlua::Result<Words> {
     if words.is_empty() {
         return Err(Fault::reply(
             "ERR Please specify at least one argument for this redis lib call",

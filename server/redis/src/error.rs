@@ -1,5 +1,6 @@
 //! Errors of commands. They have the texts of Redis, because some clients compare them.
 
+use crate::acl::log::Denial;
 use crate::types::value::Unreadable;
 use slotcask::Error;
 use slotcask_resp::Arguments;
@@ -36,6 +37,8 @@ pub enum CommandError {
     NoSecret,
     #[error("WRONGPASS invalid username-password pair or user is disabled.")]
     WrongSecret,
+    #[error("{0}")]
+    Denied(Box<Denial>),
     #[error("ERR unknown subcommand '{name}'. Try {command} HELP.")]
     Subcommand { command: String, name: String },
     #[error(

@@ -1,6 +1,8 @@
 //! Entry points for the fuzz targets of the server's decoders. Each returns whether it accepted the input, and panics
 //! if an accepted input violates a property.
 
+use crate::acl::user::{Parsing, User};
+use crate::acl::{file, rows};
 use crate::backend::format::{self, Answer, Kind};
 use crate::pubsub::notes;
 use crate::receipts::row::Receipt;
@@ -69,6 +71,25 @@ pub fn receipt(data: &[u8]) -> bool {
     assert!(elements.into_iter().all(|element| row.add(element)));
     assert_eq!(row.finish().as_deref(), Some(data));
     true
+}
+
+/// Asserts that the row of a user gives the same user.
+fn check_user(user: &User) {
+    let again = rows::decode(&user.name, &rows::encode(user)).expect("an encoded user decodes");
+    assert_eq!((again.id, again.describe()), (user.id, user.describe()));
+    assert_eq!(again.is_unlimited(), user.is_unlimited());
+}
+
+/// The row of a user.
+#[must_use]
+pub fn user_row(data: &[u8]) -> bool {
+    rows::decode("user", data).inspect(check_user).is_some()
+}
+
+/// A file of `ACL LOAD`, which has the rules of `ACL SETUSER`.
+#[must_use]
+pub fn user_file(data: &[u8]) -> bool {
+    file::parse(data, Parsing::default()).inspect(|all| all.values().for_each(check_user)).is_ok()
 }
 
 /// A list in the table. Any bytes, stored as a string, must stay that string.

@@ -53,6 +53,11 @@ impl Pattern {
         Self { parts }
     }
 
+    /// Returns whether the pattern matches every text that begins with `prefix`. Only patterns that end with `*` count.
+    pub fn covers(&self, prefix: &[u8]) -> bool {
+        matches!(self.parts.last(), Some(Part::Any)) && self.matches(prefix)
+    }
+
     /// Returns whether the pattern matches all of `text`. Takes time proportional to the product of both lengths at
     /// most.
     pub fn matches(&self, text: &[u8]) -> bool {

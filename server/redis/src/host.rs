@@ -61,6 +61,11 @@ pub trait Host: Debug + Send + Sync {
         None
     }
 
+    /// As [`Host::older_follower`], for the feature `redis_users`.
+    fn follower_without_users(&self) -> Option<std::net::SocketAddr> {
+        None
+    }
+
     /// Prepares a watch of a table of the store.
     ///
     /// # Errors

@@ -4,9 +4,11 @@
 //! A `connection` reads commands, and finds them in the tables of `commands`. A command reads and writes `types` through
 //! a view of the `keyspace`, and records its `effects` on other clients. The `backend` commits the writes locally or in
 //! the cluster, and the answer is sent when they are durable. Commands that may block run on the threads of `lanes`.
+//! `acl` has the users and their permissions.
 
 #![forbid(unsafe_code)]
 
+mod acl;
 mod backend;
 mod commands;
 mod connection;
@@ -33,6 +35,8 @@ mod tracking;
 mod types;
 mod waiters;
 
+pub use acl::log::Denial;
+pub use acl::{Guest, UserOptions, Users};
 pub use backend::evaluate::Evaluator;
 pub use backend::replicas::{Count, Replicas, Wait};
 pub use commands::options::{integer, is, text};

@@ -14,7 +14,7 @@ use crate::receipts;
 use crate::settings::Settings;
 use crate::stats::counters::Counters;
 use parking_lot::Mutex;
-use slotcask::ShardStats;
+use slotcask::{CaskTable, ShardStats};
 use slotcask_raft::Cluster;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
@@ -59,6 +59,8 @@ pub struct Server {
     pub(crate) replicas: Option<Replicas>,
     /// Watches the keys for subscribers and trackers.
     pub(crate) listener: Listener,
+    /// The table of users, once it exists.
+    pub(crate) users_table: OnceLock<CaskTable>,
     /// Random id of this run.
     pub(crate) run_id: String,
     /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
@@ -104,11 +106,13 @@ impl Server {
             cluster,
             replicas,
             listener: Listener::new(runtime),
+            users_table: OnceLock::new(),
             run_id: run_id(),
             backpressure_from: u64::MAX.into(),
             sweeper: Mutex::default(),
             receipts: OnceLock::new(),
         });
+        server.adopt_users();
         server.keyspace.audience.configure(&server);
         if is_writable {
             let ((stop, stopped), own, runtime) = (channel(), Arc::clone(&server), runtime.clone());
@@ -158,6 +162,7 @@ impl Server {
     pub(crate) fn reset_counts(&self) {
         self.counters.reset(self.removed());
         self.counters.error_codes.reset();
+        self.clients.users.log.counts.iter().for_each(|count| count.store(0, Ordering::Relaxed));
         commands::reset_stats();
     }
 
@@ -188,11 +193,17 @@ impl Server {
         count
     }
 
-    /// Checks the timeouts of connections, the turns of waiters and the releases of members. Call it several times a second.
+    /// Checks the timeouts of connections, the turns of waiters, the users and the releases of members. Call it several
+    /// times a second.
     pub fn look(&self) {
         self.clients.look();
         self.clients.waiters.look(self);
         self.keyspace.note_releases();
+        self.refresh_users();
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| self.users_table.get().is_none()) {
+            // This saves the releases, so that the members need not be up when the first user is written.
+            drop(cluster.members_without_users(std::time::Duration::ZERO));
+        }
     }
 
     /// Estimates from the state of the shards when writes may begin to wait. Call it several times a second.

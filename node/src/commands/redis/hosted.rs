@@ -35,7 +35,8 @@ pub fn with_server<T>(
     socket.set_reuse_address(true).map_err(failed)?;
     socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).map_err(failed)?;
     let port = socket.local_addr().map_err(failed)?.as_socket().map_or(0, |at| at.port());
-    let access = SecretArgs { secret_file: Some(secret.path().into()), tls: TlsArgs::default() };
+    let access =
+        SecretArgs { secret_file: Some(secret.path().into()), user: None, tls: TlsArgs::default() };
     let connect = || Remote::connect(&format!("127.0.0.1:{port}"), &access);
     into_place(dir, |dir| {
         // The environment must not turn this server into a follower or a member.
@@ -45,7 +46,8 @@ pub fn with_server<T>(
         let matches =
             definition.get_matches_from(words.iter().map(OsStr::new).chain([dir.as_os_str()]));
         let args = ServeArgs::from_arg_matches(&matches).expect("the definition is its own");
-        let args = ServeArgs { secret_file: access.secret_file.clone(), ..args };
+        let mut args = ServeArgs { secret_file: access.secret_file.clone(), ..args };
+        args.users.is_internal = true;
         let mut output = Output::silent(Global { json: false, hex: false, wait });
         let server =
             std::thread::Builder::new().spawn(move || crate::serve::run(&args, &mut output));

@@ -12,7 +12,7 @@ use events::Event;
 use parking_lot::Mutex;
 use slotcask_net::socket::{bind, notice_loss};
 use slotcask_raft::cluster::gate::{Place, Standing};
-use slotcask_redis::{Pattern, is, selects_resp3, text};
+use slotcask_redis::{Guest, Pattern, Users, is, selects_resp3, text};
 use slotcask_resp::{Arguments, Next, REDIS_VERSION, Reader, Replies, RequestLimits};
 use socket2::SockRef;
 use std::collections::BTreeSet;
@@ -28,6 +28,8 @@ use view::{Fields, View};
 
 /// Interval of checks for changes of the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Interval of checks whether an idle connection has lost its user.
+const USERS_EVERY: Duration = Duration::from_secs(1);
 /// Maximum number of channels and patterns of a connection.
 const SUBSCRIPTIONS_MAX: usize = 64;
 /// Limits of a command.
@@ -42,6 +44,8 @@ struct Sentinel {
     member: Arc<Member>,
     /// Name of the cluster for clients.
     name: String,
+    /// Set if clients must log in.
+    users: Option<Arc<Users>>,
     /// The state that the published events describe.
     view: Mutex<Arc<View>>,
     /// The events of each change.
@@ -52,6 +56,7 @@ struct Sentinel {
 struct Session {
     sentinel: Arc<Sentinel>,
     id: u64,
+    guest: Option<Guest>,
     replies: Replies,
     /// Subscriptions: whether each is a pattern, and its name.
     subscribed: BTreeSet<(bool, Vec<u8>)>,
@@ -66,6 +71,7 @@ impl Member {
     pub fn open_sentinel(
         self: &Arc<Self>,
         (address, name): (SocketAddr, &str),
+        users: Option<Arc<Users>>,
         runtime: &Runtime,
         wait: Duration,
     ) -> Result<SocketAddr, Failure> {
@@ -75,7 +81,7 @@ impl Member {
         let address = listener.local_addr().map_err(failed)?;
         let (member, name) = (Arc::clone(self), name.to_owned());
         let (view, changes) = (Mutex::default(), broadcast::Sender::new(CHANGES_MAX));
-        let sentinel = Arc::new(Sentinel { member, name, view, changes });
+        let sentinel = Arc::new(Sentinel { member, name, users, view, changes });
         runtime.spawn(Arc::clone(&sentinel).announce());
         runtime.spawn(sentinel.accept(listener));
         Ok(address)
@@ -108,10 +114,11 @@ impl Sentinel {
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         let gate = descriptors::gate(Port::Sentinel);
         for id in 1.. {
-            let (stream, _, place) = descriptors::accept(&listener, &gate).await;
+            let (stream, address, place) = descriptors::accept(&listener, &gate).await;
             let (sentinel, replies) = (Arc::clone(&self), Replies::new(usize::MAX));
-            let session =
-                Session { sentinel, id, replies, subscribed: BTreeSet::new(), is_closing: false };
+            let guest = self.users.as_ref().map(|users| Guest::new(users, address));
+            let subscribed = BTreeSet::new();
+            let session = Session { sentinel, id, guest, replies, subscribed, is_closing: false };
             // An error means that the client has left.
             tokio::spawn(async move { drop(place.keep_for(session.serve(stream, &place)).await) });
         }
@@ -138,19 +145,27 @@ impl Session {
         notice_loss(&SockRef::from(&stream), PATIENCE);
         let (mut input, mut reader) = (BytesMut::new(), Reader::default());
         let mut changes = self.sentinel.changes.subscribe();
-        while !self.is_closing {
+        while !self.is_closing && !self.is_revoked() {
             match reader.next(&input, &LIMITS) {
                 Ok(Next::Command(arguments, len)) => {
                     self.replies.begin();
-                    self.answer(arguments);
+                    match self.guest.as_mut().map(|guest| guest.admit(arguments)) {
+                        Some(Err(error)) => self.replies.error(&error.to_string()),
+                        _ => self.answer(arguments),
+                    }
                     input.advance(len);
+                    if let Some(delay) = self.guest.as_mut().and_then(Guest::delay) {
+                        sleep(delay).await;
+                    }
                     let listens = !self.subscribed.is_empty();
                     place.set(if listens { Standing::Listening } else { Standing::Idle });
                 }
                 Ok(Next::Nothing(len)) => input.advance(len),
                 Ok(Next::Incomplete(_)) => tokio::select! {
                     read = stream.read_buf(&mut input) => self.is_closing = read? == 0,
+                    () = sleep(USERS_EVERY), if self.guest.is_some() => {}
                     events = changes.recv() => match events {
+                        _ if self.is_revoked() => {}
                         Ok(events) => events.iter().for_each(|event| self.publish(event)),
                         Err(_) => self.is_closing = true,
                     },
@@ -163,6 +178,10 @@ impl Session {
             timeout(PATIENCE, stream.write_all(&self.replies.take(BytesMut::new()))).await??;
         }
         Ok(())
+    }
+
+    fn is_revoked(&self) -> bool {
+        self.guest.as_ref().is_some_and(Guest::is_revoked)
     }
 
     fn publish(&mut self, (channel, message): &Event) {
@@ -202,7 +221,7 @@ impl Session {
             }
             ("info", _) => replies.text(&self.sentinel.info()),
             ("hello", _) => self.hello(arguments),
-            // Any password passes. A check would let strangers test guesses of the clients' secret.
+            // Without `--sentinel-auth` any password passes, so that strangers cannot test guesses here.
             ("auth", 2 | 3) => replies.ok(),
             ("client", 2) if is(arguments.get(1), "ID") => replies.count(self.id),
             ("client", 3 | 4) if is(arguments.get(1), "SETNAME") || is(arguments.get(1), "SETINFO") => replies.ok(),
@@ -249,6 +268,9 @@ impl Session {
                 Some(name) => self.subscribed.remove(&(is_pattern, name)),
                 None => false,
             };
+            if let (Some(guest), Some(name)) = (&self.guest, &name) {
+                guest.note_subscription(is_pattern, name, adds);
+            }
             self.replies.push(3);
             self.replies.bulk(word.as_bytes());
             self.replies.bulk_or_null(name.as_deref());

@@ -3,6 +3,7 @@
 pub mod attempts;
 mod verdicts;
 
+use crate::acl::rows::Change;
 use crate::backend::format::{self, Answer, Head, Kind, Watched};
 use crate::backend::prepared::Prepared;
 use crate::backend::reading::{self, Side};
@@ -10,6 +11,7 @@ use crate::backend::watching::AbsentWatches;
 use crate::commands::command::Route;
 use crate::commands::waiting::Attempt;
 use crate::commands::{self, CommandError, Context, Session, dispatch, find};
+use crate::connection::client::Client;
 use crate::effects::Effects;
 use crate::keyspace::view::{Evaluation, Scope, View};
 use crate::lanes;
@@ -84,6 +86,7 @@ impl Application for Evaluator {
         if let Some(prepared) = prepared.filter(|it| it.is_for(&server, &requests[0])) {
             return self.go_on(&server, prepared, room);
         }
+        server.refresh_users();
         let (mut batch, mut answers, mut len) =
             (Batch::new(&server, &self.absent, room), Vec::new(), 0);
         let mut building = None;
@@ -108,7 +111,11 @@ impl Application for Evaluator {
         });
         server.counters.add(&batch.tally);
         // If a value cannot be read to keep its expiry time, answer nothing, so that the requests run again.
-        let mut evaluated = writes.map(|writes| Evaluated { answers, writes }).unwrap_or_default();
+        let evaluated = writes.map(|mut writes| {
+            batch.changed_users.add_to(&mut writes);
+            Evaluated { answers, writes }
+        });
+        let mut evaluated = evaluated.unwrap_or_default();
         match building {
             Some(building) => {
                 self.go_on(&server, Prepared::new(&server, &requests[0], building, evaluated), room)
@@ -169,6 +176,9 @@ struct Batch<'a> {
     waiters: Vec<(Ticket, usize)>,
     /// The database of the current request.
     db: u8,
+    /// Stands in for the client of the current request.
+    client: Arc<Client>,
+    changed_users: Change,
     /// No command has run yet.
     is_first: bool,
     /// No more commands may run before the writes are applied.
@@ -194,6 +204,8 @@ impl<'a> Batch<'a> {
             waiter: None,
             waiters: Vec::new(),
             db: 0,
+            client: Arc::clone(&server.clients.placeholder),
+            changed_users: Change::default(),
             is_first: true,
             is_over: false,
         }
@@ -216,6 +228,7 @@ impl<'a> Batch<'a> {
         View::new(&self.server.keyspace, &mut self.evaluation)
             .begin_request(format::writer(request));
         (replies.resp3, self.db) = (head.resp3, head.db.unwrap_or(0));
+        self.client = self.server.clients.stand_in(head.user);
         let mut done = 0;
         let (mut watched, mut waiting) = (Watched::default(), None);
         match &head.kind {
@@ -309,7 +322,7 @@ impl<'a> Batch<'a> {
         session.attempt = self.attempt.take();
         let mut context = Context {
             server: self.server,
-            client: &self.server.clients.placeholder,
+            client: &self.client,
             session: &mut session,
             replies: &mut *replies,
             view: view.share(),
@@ -317,9 +330,13 @@ impl<'a> Batch<'a> {
         };
         let mut result = run(&mut context);
         self.attempt = session.attempt.take();
-        // The entries of a build come before the answer, so only the first command of a batch may have one.
+        // The entries of a build come before the answer, so only the first command of a batch may have one. A
+        // change of users needs the room of a whole entry, and later commands must see it.
+        let changes_users = !session.changed_users.is_empty();
         let is_first = std::mem::take(&mut self.is_first);
-        if matches!(result, Err(CommandError::Paused)) || view.has_builds() && !is_first {
+        if matches!(result, Err(CommandError::Paused))
+            || (view.has_builds() || changes_users) && !is_first
+        {
             view.undo(mark);
             replies.take_back();
             (self.tally, self.is_over) = (tally, true);
@@ -348,9 +365,13 @@ impl<'a> Batch<'a> {
             self.has_called |=
                 !messages.is_empty() && self.server.clients.waiters.led.lock().wake(messages);
             self.messages.append(messages);
+            if changes_users {
+                self.changed_users = std::mem::take(&mut session.changed_users);
+            }
         }
         session.inner_calls.count(&self.server.clients.slow_log, &self.server.counters.error_codes);
-        self.is_over = view.ends_batch() || self.tally.began() > self.began + BATCH_TIME;
+        self.is_over =
+            changes_users || view.ends_batch() || self.tally.began() > self.began + BATCH_TIME;
         true
     }
 
@@ -373,6 +394,7 @@ pub fn exec<'a>(
         context.replies.null_array();
         return Ok(());
     }
+    context.session.is_in_exec = true;
     context.replies.array(count);
     commands.try_for_each(|arguments| dispatch::call(context, arguments))
 }

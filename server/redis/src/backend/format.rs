@@ -14,7 +14,11 @@ use slotcask_resp::Arguments;
 /// Precedes the selected database and the real kind.
 const WITH_DATABASE: u8 = 4;
 
-/// Precedes the token of a client that tracks with `NOLOOP`, and then the database or the real kind.
+/// Precedes the id of a user other than `default`, and then the database or the real kind. Only stores with users have
+/// such requests, so every member knows them.
+const WITH_USER: u8 = 0x41;
+
+/// Precedes the token of a client that tracks with `NOLOOP`, and then the user, the database or the real kind.
 const WITH_WRITER: u8 = 0x40;
 
 /// Adds the token of its client to a request. A leader of an earlier release refuses the result.
@@ -36,6 +40,8 @@ pub struct Head {
     pub resp3: bool,
     /// The selected database; `None` if no command uses another one than 0.
     pub db: Option<u8>,
+    /// The id of the client's user; 0 for `default`.
+    pub user: u64,
     /// How the commands of the request run.
     pub kind: Kind,
 }
@@ -129,6 +135,9 @@ impl Head {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         out.u8(u8::from(self.resp3));
+        if self.user != 0 {
+            out.u8(WITH_USER).u64(self.user);
+        }
         if let Some(db) = self.db {
             out.u8(WITH_DATABASE).u8(db);
         }
@@ -196,6 +205,8 @@ impl Commands {
 /// Returns the name of the first command of a request of [`Kind::Each`], without decoding the others.
 pub fn first_name(request: &[u8]) -> Option<&[u8]> {
     let request = &request[writer(request).map_or(0, |_| 1 + size_of::<u64>())..];
+    let has_user = request.get(1) == Some(&WITH_USER);
+    let request = request.get(if has_user { 1 + size_of::<u64>() } else { 0 }..)?;
     let ([_, 1, command @ ..] | [_, WITH_DATABASE, _, 1, command @ ..]) = request else {
         return None;
     };
@@ -212,7 +223,11 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
     if writer(request).is_some() {
         reader.raw(1 + size_of::<u64>())?;
     }
-    let (db, kind) = match reader.u8()? {
+    let (user, next) = match reader.u8()? {
+        WITH_USER => (reader.u64()?, reader.u8()?),
+        next => (0, next),
+    };
+    let (db, kind) = match next {
         WITH_DATABASE => (Some(reader.u8()?), reader.u8()?),
         kind => (None, kind),
     };
@@ -261,7 +276,7 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
         }
         commands.ends.push(commands.places.len());
     }
-    Ok((Head { resp3, db, kind }, commands))
+    Ok((Head { resp3, db, user, kind }, commands))
 }
 
 impl Answer {
@@ -308,10 +323,9 @@ mod tests {
         let verdicts = Kind::Verdicts(vec![(1, Verdict::Confirm), (2, Verdict::Expire)]);
         let (exec, renew) = (Kind::Exec(watched.clone()), Kind::Renew(vec![3, 4]));
         let kinds = [Kind::Each, exec, Kind::Watch, sweep, pop, verdicts, renew];
-        for (kind, db) in
-            kinds.iter().flat_map(|kind| [(kind.clone(), None), (kind.clone(), Some(3))])
-        {
-            let head = Head { resp3: true, db, kind };
+        let callers = [(None, 0), (Some(3), 0), (None, 7), (Some(3), u64::MAX)];
+        for (kind, (db, user)) in kinds.iter().flat_map(|it| callers.map(|by| (it.clone(), by))) {
+            let head = Head { resp3: true, db, user, kind };
             let mut request = head.encode();
             add_command(&mut request, Arguments::new(b"setk", &[(0, 3), (3, 4), (4, 4)]));
             add_command(&mut request, Arguments::new(b"ping", &[(0, 4)]));

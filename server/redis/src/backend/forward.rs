@@ -8,9 +8,10 @@ use crate::backend::evaluate::attempts::is_push;
 use crate::backend::format::{self, Answer, Head, Kind, Watched, add_command};
 use crate::backend::reading::{self, Side};
 use crate::commands::command::{Flags, Route, Special};
+use crate::commands::options::is;
 use crate::commands::queue::Queue;
 use crate::commands::waiting::{self, Wait};
-use crate::commands::{Command, Session, databases, gate, monitor};
+use crate::commands::{Command, Session, acl, databases, gate, monitor};
 use crate::connection::client::Client;
 use crate::host::Deferred;
 use crate::receipts::member::Held;
@@ -24,8 +25,9 @@ use slotcask_resp::{Arguments, Replies};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Maximum bytes of a command. An entry of the log has at most 24 MiB.
 pub const COMMAND_MAX: usize = 23 << 20;
@@ -49,6 +51,11 @@ pub struct Asked {
     kind: Kind,
     /// As in [`Head`].
     db: Option<u8>,
+    user: u64,
+    /// A collected command changes users.
+    changes_users: bool,
+    /// This member has waited for the latest users, for the command at the front of the input.
+    pub has_caught_up: bool,
     /// The database that the collected transaction selects last.
     selects: Option<u8>,
     /// Where the collected commands run.
@@ -104,7 +111,7 @@ pub enum Taken {
 
 /// Intercepts a command that must run on the leader, or that the host defers.
 pub fn take(
-    server: &Server,
+    server: &Arc<Server>,
     (client, session): (&Client, &mut Session),
     replies: &mut Replies,
     command: Option<&'static Command>,
@@ -120,7 +127,13 @@ pub fn take(
     if let Some(queue) = session.queue.as_mut().filter(|queue| queue.size() > COMMAND_MAX) {
         queue.abort();
     }
+    let changes_users = command.special == Special::Acl && acl::is_change(arguments);
+    // The leader gets the text of this member's file. The local dispatcher has the errors.
+    let loaded = (changes_users && !is_queued && is(arguments.get(1), "LOAD"))
+        .then(|| acl::with_file(&server.clients.users, arguments));
+    let arguments = loaded.iter().flatten().flat_map(Queue::commands).next().unwrap_or(arguments);
     let kind = match command.special {
+        _ if matches!(loaded, Some(None)) => None,
         Special::Exec if session.queue.as_ref().is_some_and(|queue| !queue.is_aborted) => {
             Some(Kind::Exec(Watched::default()))
         }
@@ -128,6 +141,7 @@ pub fn take(
         _ if is_queued => None,
         // Scripts are stored on the leader, so script commands run there too.
         _ if command.is_write()
+            || changes_users
             || matches!(command.special, Special::Eval | Special::Script)
             || command.flags.contains(Flags::READONLY) && !session.asked.is_local =>
         {
@@ -161,6 +175,20 @@ pub fn take(
                 replies.ok();
                 return Taken::Yes;
             }
+            // These read the users. `HELLO` does so only with `AUTH`.
+            Special::Auth | Special::Hello | Special::Acl
+                if !is_queued
+                    && !session.asked.has_caught_up
+                    && (command.special != Special::Hello || arguments.len() > 4) =>
+            {
+                let server = Arc::clone(server);
+                session.asked.has_caught_up = true;
+                session.asked.deferred = Some(Box::pin(async move {
+                    server.catch_up_with_users().await;
+                    Vec::new()
+                }));
+                return Taken::Later;
+            }
             Special::Host(admin) if !is_queued => {
                 session.asked.deferred =
                     server.host.defer(admin, arguments, !session.wants_answers());
@@ -187,10 +215,13 @@ pub fn take(
         asked.selects = selected().last();
     }
     if !is_busy {
-        let head = Head { resp3: replies.resp3, db: uses_others.then_some(session.db), kind };
-        asked.db = head.db;
+        let (db, user) =
+            (uses_others.then_some(session.db), client.user_id.load(Ordering::Relaxed));
+        let head = Head { resp3: replies.resp3, db, user, kind };
+        (asked.db, asked.user, asked.changes_users) = (db, user, false);
         (asked.request, asked.kind, asked.route) = (head.encode(), head.kind, Route::default());
     }
+    asked.changes_users |= changes_users;
     let Some(queue) = queue else {
         asked.route = asked.route.max(route);
         asked.ends.push(add_command(&mut asked.request, arguments));
@@ -389,20 +420,33 @@ impl Asked {
             None => {
                 let (request, ends) =
                     (std::mem::take(&mut self.request), std::mem::take(&mut self.ends));
-                let head = Head { resp3, db: self.db, kind: std::mem::take(&mut self.kind) };
+                let kind = std::mem::take(&mut self.kind);
+                let head = Head { resp3, db: self.db, user: self.user, kind };
                 let route = Some(self.route).filter(|_| !self.is_lost);
                 let called_at = self.called_at.take_if(|_| !self.only_pushes);
                 let settles = called_at.is_some_and(|at| at.elapsed() < HOLD_MAX);
-                Box::pin(ask(
-                    Arc::clone(server),
-                    (route, settles, self.writer),
-                    head,
-                    request.into(),
-                    ends,
-                ))
+                let how = (route, settles, self.writer);
+                let asking = Box::pin(ask(Arc::clone(server), how, head, request.into(), ends));
+                match self.changes_users.then(|| Arc::clone(server)) {
+                    None => asking,
+                    // The connections of this member have the new rules before the answer comes.
+                    Some(server) => Box::pin(async move {
+                        let replied = asking.await;
+                        server.catch_up_with_users().await;
+                        replied
+                    }),
+                }
             }
         });
         true
+    }
+
+    /// Makes the connection wait, and then send these answers.
+    pub fn answer_after(&mut self, delay: Duration, bytes: Vec<u8>) {
+        self.asking = Some(Box::pin(async move {
+            tokio::time::sleep(delay).await;
+            Replied { bytes, ..Replied::default() }
+        }));
     }
 
     /// Returns whether commands were collected.

@@ -107,6 +107,7 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &Bytes) -> Result<A
         if reading.store().path() != server.keyspace.store().path() {
             return Err(unable("it has received a new copy of the store"));
         }
+        server.refresh_users();
         let need = match lane {
             None => run.go_on(&reading),
             Some(lane) => {
@@ -188,7 +189,7 @@ impl Run {
         let mut evaluation = Evaluation::of_frozen(Rc::clone(frozen), self.head.db.unwrap_or(0));
         let mut result = run(&mut Context {
             server: &self.server,
-            client: &self.server.clients.placeholder,
+            client: &self.server.clients.stand_in(self.head.user),
             session: &mut session,
             replies: &mut self.replies,
             view: View::new(&self.server.keyspace, &mut evaluation),

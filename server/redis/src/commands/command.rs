@@ -143,6 +143,7 @@ pub enum Special {
     ReadOnly,
     ReadWrite,
     Script,
+    Acl,
     /// The commands that run a script.
     Eval,
     /// The commands that begin and end subscriptions.

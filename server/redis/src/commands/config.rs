@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 /// Subcommands of `CONFIG`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "GET" -3 "GET <pattern>", "Settings whose names match the pattern, and their values.";
-    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events, tracking-table-max-keys and the settings of SLOWLOG, LATENCY and encodings. Other settings accept only their current value.";
+    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events, tracking-table-max-keys and the settings of ACL, SLOWLOG, LATENCY and encodings. Other settings accept only their current value.";
     "RESETSTAT" 2 "RESETSTAT", "Resets the counters of INFO.";
     "REWRITE" 2 "REWRITE", "Refused: settings are options of the command line.";
 };
@@ -22,6 +22,8 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
 const NOTIFY: &str = "notify-keyspace-events";
 const MAXMEMORY: &str = "maxmemory";
 const TRACKED: &str = "tracking-table-max-keys";
+const ACL_LOG: &str = "acllog-max-len";
+const ACL_CHANNELS: &str = "acl-pubsub-default";
 const POLICY: &str = "maxmemory-policy";
 const THRESHOLD: &str = "latency-monitor-threshold";
 const PERCENTILES: &str = "latency-tracking-info-percentiles";
@@ -58,6 +60,12 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ),
         (TRACKED, clients.tracked_keys_max.load(Ordering::Relaxed).to_string()),
     ]);
+    let (users, has_all_channels) = (&clients.users, clients.users.parsing().has_all_channels);
+    settings.extend([
+        (ACL_LOG, users.log.len_max.load(Ordering::Relaxed).to_string()),
+        (ACL_CHANNELS, if has_all_channels { "allchannels" } else { "resetchannels" }.to_owned()),
+        ("aclfile", users.options.file.iter().map(|path| path.display().to_string()).collect()),
+    ]);
     settings.extend(clients.encodings.all());
     let slow_log = slow_log::SETTINGS.into_iter().zip(clients.slow_log.settings());
     settings.extend(slow_log.map(|(name, value)| (name, value.to_string())));
@@ -93,6 +101,22 @@ fn change(
             if applies {
                 clients.tracked_keys_max.store(max, Ordering::Relaxed);
                 keyspace.tracking.shrink(max);
+            }
+        }
+        ACL_LOG => {
+            let max = encodings::number(value, &(0..=crate::acl::log::LEN_LIMIT))? as usize;
+            if applies {
+                clients.users.log.len_max.store(max, Ordering::Relaxed);
+            }
+        }
+        ACL_CHANNELS if !is(value, "allchannels") && !is(value, "resetchannels") => {
+            return Err(
+                "argument(s) must be one of the following: allchannels, resetchannels".into()
+            );
+        }
+        ACL_CHANNELS => {
+            if applies {
+                clients.users.has_all_channels.store(is(value, "allchannels"), Ordering::Relaxed);
             }
         }
         NOTIFY if applies => {

@@ -1,7 +1,7 @@
-//! `COMMAND` and `ACL`: describe the commands of the tables.
+//! `COMMAND`: describes the commands of the tables.
 
 use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
-use crate::commands::options::{is, text};
+use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, Pattern, table};
 use crate::connection::loading;
@@ -16,15 +16,8 @@ pub const COMMAND: &[Subcommand] = subcommands! {
     "DOCS" -2 "DOCS [<command-name> ...]", "Summaries of the named commands, or of all commands.";
 };
 
-/// Subcommands of `ACL`.
-pub const ACL: &[Subcommand] = subcommands! {
-    "CAT" -2 "CAT [<category>]", "All categories, or the commands of one.";
-    "USERS" 2 "USERS", "All users: default is the only one.";
-    "WHOAMI" 2 "WHOAMI", "The user of this connection.";
-};
-
 /// Redis's categories, in its order.
-const CATEGORIES: [&str; 21] = [
+pub const CATEGORIES: [&str; 21] = [
     "keyspace",
     "read",
     "write",
@@ -62,7 +55,7 @@ impl Command {
     }
 
     /// Returns whether the command is in a category of [`CATEGORIES`].
-    fn is_in(&self, category: &str) -> bool {
+    pub fn is_in(&self, category: &str) -> bool {
         let has = |flag| self.flags.contains(flag);
         let is_admin = has(Flags::ADMIN) || self.categories.contains(Categories::ADMIN);
         let is_implied = match category {
@@ -198,30 +191,4 @@ fn document(commands: Vec<&Command>, replies: &mut Replies) {
             replies.bulk(value.as_bytes());
         }
     }
-}
-
-/// `ACL CAT [category] | USERS | WHOAMI | HELP`.
-pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let word = subcommands::find(context, "ACL", ACL, arguments)?;
-    let replies = &mut *context.replies;
-    match (word, arguments.len()) {
-        (Some("WHOAMI"), _) => replies.bulk(b"default"),
-        (Some("USERS"), _) => {
-            replies.array(1);
-            replies.bulk(b"default");
-        }
-        (Some(_), 2) => {
-            replies.array(CATEGORIES.len());
-            CATEGORIES.iter().for_each(|category| replies.bulk(category.as_bytes()));
-        }
-        (Some(_), 3) => {
-            let word = arguments.get(2);
-            let unknown = || CommandError::Text(format!("ERR Unknown category '{}'", text(word)));
-            let category = category(word).ok_or_else(unknown)?;
-            names(replies, |command| command.is_in(category));
-        }
-        (Some(_), _) => return Err(subcommands::too_many("ACL", arguments)),
-        (None, _) => {}
-    }
-    Ok(())
 }

@@ -4,7 +4,8 @@
 use crate::commands::command::{Categories, Flags, Route, Special};
 use crate::commands::modes::Muted;
 use crate::commands::{
-    Command, CommandError, Context, gate, monitor, round, subcommands, table, transaction, waiting,
+    Command, CommandError, Context, acl, gate, monitor, round, subcommands, table, transaction,
+    waiting,
 };
 use crate::connection::answer_memory;
 use crate::keyspace::Touched;
@@ -94,8 +95,9 @@ fn run_command(
     let (mut is_rejected, mut touched) = (false, Touched::default());
     let result = match check(context, command, arguments) {
         Err(CommandError::Store(Error::WouldBlock)) => return Ran::MustBlock(Lane::Reads),
-        Err(error) => {
+        Err(mut error) => {
             is_rejected = true;
+            gate::report((&context.server.clients, context.client, context.session), &mut error);
             Err(transaction::reject(context.session, command, error))
         }
         Ok(command) if context.server.clients.pause.stops(command) => {
@@ -279,8 +281,11 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     let (begin, began) = (context.replies.len(), context.tally.began());
     let mark = context.view.mark();
     let command = table::find(arguments.get(0));
-    let checked = gate::admit(context.client, command, arguments)
+    let mut checked = gate::admit(context.client, command, arguments)
         .and_then(|command| check_role(context, command).map(|()| command));
+    if let Err(error) = &mut checked {
+        gate::report((&context.server.clients, context.client, context.session), error);
+    }
     let is_rejected = checked.is_err();
     let result = checked.and_then(|command| {
         context.view.join_transaction(command.is_write());
@@ -424,7 +429,9 @@ fn check(
         )));
     }
     if transaction::queues(context.session, command) {
-        if command.flags.contains(Flags::NO_MULTI) {
+        // A transaction may run twice, and the users do not change with its commit.
+        let changes_users = command.special == Special::Acl && acl::is_change(arguments);
+        if changes_users || command.flags.contains(Flags::NO_MULTI) {
             return Err(CommandError::text("ERR Command not allowed inside a transaction"));
         }
         // The leader runs the transaction, and has neither the client's connection nor its server's settings.

@@ -1,23 +1,20 @@
-//! Decides who may run a command. Commands pass here alone, in a transaction, in a script, and before they are
-//! forwarded to a cluster's leader. While there is no store, all but `AUTH`, `HELLO` and `QUIT` do.
+//! Decides who may run a command. Commands pass here alone, in a round, in a transaction, in a script, before they are
+//! forwarded to a cluster's leader, and again where they run. While there is no store, all but `AUTH`, `HELLO`, `RESET`
+//! and `QUIT` do.
 
-use crate::commands::Done;
+use crate::acl::log::Place;
+use crate::acl::needs::{Call, Need};
+use crate::acl::user::DEFAULT;
 use crate::commands::command::{Command, Flags};
+use crate::commands::{Done, Session, find};
 use crate::connection::client::Client;
+use crate::connection::clients::Clients;
 use crate::error::{self, CommandError};
-use slotcask_net::Secret;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
 
-/// Refuses a client that has not authenticated, unless the command is open to all.
-pub fn authorize(client: &Client, command: Option<&Command>) -> Done {
-    let is_open = || command.is_some_and(|command| command.flags.contains(Flags::NO_AUTH));
-    if client.trusted.load(Ordering::Relaxed) || is_open() {
-        Ok(())
-    } else {
-        Err(CommandError::NoSecret)
-    }
-}
+/// A connection, with the state of all connections.
+pub type Caller<'a> = (&'a Clients, &'a Client, &'a mut Session);
 
 /// Returns the command if it exists, takes these arguments, and the client may run it.
 pub fn admit(
@@ -28,32 +25,73 @@ pub fn admit(
     if let Some(command) = command.filter(|command| !command.takes(arguments.len())) {
         return Err(CommandError::ArgumentCount { command: command.name.to_owned() });
     }
-    authorize(client, command)?;
+    if !client.is_unlimited.load(Ordering::Relaxed) {
+        permit(client, command, arguments)?;
+    }
     command.ok_or_else(|| error::unknown(arguments))
 }
 
-/// Checks the arguments of `AUTH`, and trusts the client if they are right.
-pub fn log_in(secret: Option<&Secret>, client: &Client, arguments: Arguments<'_>) -> Done {
-    match arguments.len() {
-        1 => Err(CommandError::ArgumentCount { command: "auth".to_owned() }),
-        2 if secret.is_none() => Err(CommandError::text(
-            "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
-        )),
-        2 => authenticate(secret, client, (b"default", arguments.get(1))),
-        3 => authenticate(secret, client, (arguments.get(1), arguments.get(2))),
-        _ => Err(CommandError::Syntax),
+/// Checks a call with a valid number of arguments against the rules of the client's user.
+#[inline(never)]
+fn permit(client: &Client, command: Option<&Command>, arguments: Arguments<'_>) -> Done {
+    if command.is_some_and(|command| command.flags.contains(Flags::NO_AUTH)) {
+        return Ok(());
     }
+    let user = client.user().ok_or(CommandError::NoSecret)?;
+    let check = |command| user.check(&Call::new(command, arguments));
+    command.map_or(Ok(()), check).map_err(CommandError::Denied)
 }
 
-/// Checks user and secret. If the server has no secret, the default user may give any password.
+/// Returns whether the client may make a call with a valid number of arguments.
+pub fn allows(client: &Client, command: &Command, arguments: Arguments<'_>) -> bool {
+    client.is_unlimited.load(Ordering::Relaxed) || permit(client, Some(command), arguments).is_ok()
+}
+
+/// Returns whether the client may make a call that also reads keys which it does not name.
+pub fn reads_all_keys(client: &Client, arguments: Arguments<'_>) -> bool {
+    client.is_unlimited.load(Ordering::Relaxed)
+        || client.user().zip(find(arguments.get(0))).is_some_and(|(user, command)| {
+            let mut call = Call::new(command, arguments);
+            call.needs.push(Need::Prefix(b""));
+            user.check(&call).is_ok()
+        })
+}
+
+/// If the error is a denial, words it for the place of the command, and adds it to `ACL LOG`.
+#[cold]
+pub fn report((clients, client, session): (&Clients, &Client, &Session), error: &mut CommandError) {
+    let CommandError::Denied(denial) = error else { return };
+    denial.place = match session {
+        Session { is_in_script: true, .. } => Place::Script,
+        Session { is_in_exec: true, .. } => Place::Exec,
+        Session { queue: Some(_), .. } => Place::Multi,
+        _ => Place::Alone,
+    };
+    clients.users.log.add(denial, &clients.line_of(client));
+}
+
+/// Checks the arguments of `AUTH`, and logs the client in if they are right.
+pub fn log_in(caller: Caller<'_>, arguments: Arguments<'_>) -> Done {
+    let credentials = match arguments.len() {
+        1 => return Err(CommandError::ArgumentCount { command: "auth".to_owned() }),
+        2 if caller.0.users.is_default_open() => {
+            return Err(CommandError::text(
+                "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
+            ));
+        }
+        2 => (DEFAULT.as_bytes(), arguments.get(1)),
+        3 => (arguments.get(1), arguments.get(2)),
+        _ => return Err(CommandError::Syntax),
+    };
+    authenticate(caller, arguments.get(0), credentials)
+}
+
+/// Checks a name and a password that the client has sent with `command`.
 pub fn authenticate(
-    secret: Option<&Secret>,
-    client: &Client,
-    (user, given): (&[u8], &[u8]),
+    (clients, client, session): Caller<'_>,
+    command: &[u8],
+    credentials: (&[u8], &[u8]),
 ) -> Done {
-    if user != b"default" || !secret.is_none_or(|secret| secret.is(given)) {
-        return Err(CommandError::WrongSecret);
-    }
-    client.trusted.store(true, Ordering::Relaxed);
-    Ok(())
+    let caller = (client, &mut session.failed_logins);
+    clients.users.log_in(caller, command, credentials, || clients.line_of(client))
 }

@@ -104,6 +104,8 @@ fn stats(server: &Server, text: &mut String) {
     let [per_second, input, output] =
         server.counters.rates.each_ref().map(|it| it.load(Ordering::Relaxed));
     let channels = &server.clients.channels;
+    let [logins, denied_commands, denied_keys, denied_channels] =
+        server.clients.users.log.counts.each_ref().map(|it| it.load(Ordering::Relaxed));
     let [_, tracked_keys, tracked_items, tracked_prefixes] = server.keyspace.tracking.counts();
     fields!(text,
         "total_connections_received": connections,
@@ -125,6 +127,10 @@ fn stats(server: &Server, text: &mut String) {
         "tracking_total_keys": tracked_keys,
         "tracking_total_items": tracked_items,
         "tracking_total_prefixes": tracked_prefixes,
+        "acl_access_denied_auth": logins,
+        "acl_access_denied_cmd": denied_commands,
+        "acl_access_denied_key": denied_keys,
+        "acl_access_denied_channel": denied_channels,
     );
 }
 

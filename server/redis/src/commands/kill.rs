@@ -22,7 +22,7 @@ pub fn has_type(client: &Client, kind: &str) -> bool {
 }
 
 /// `CLIENT KILL address` and
-/// `CLIENT KILL [ID id] [TYPE type] [ADDR address] [LADDR address] [USER default] [SKIPME yes|no]`.
+/// `CLIENT KILL [ID id] [TYPE type] [ADDR address] [LADDR address] [USER name] [SKIPME yes|no]`.
 pub fn kill(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), CommandError> {
     let mut clients = context.server.clients.all();
     let has_address =
@@ -54,9 +54,9 @@ pub fn kill(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
                 let local = |client: &Client| client.local_address.map(|at| at.to_string());
                 clients.retain(|client| local(client) == Some(text(value)));
             } else if is(word, "USER") {
-                if value != b"default" {
-                    return Err(CommandError::Text(format!("ERR No such user '{}'", text(value))));
-                }
+                let unknown = || CommandError::Text(format!("ERR No such user '{}'", text(value)));
+                let user = context.server.clients.users.find(value).ok_or_else(unknown)?;
+                clients.retain(|client| client.user_name() == user.name);
             } else if is(word, "SKIPME") && (is(value, "yes") || is(value, "no")) {
                 spares_own = is(value, "yes");
             } else {

@@ -1,6 +1,7 @@
 //! The commands. Each group has a table of `command` entries in the file of its main commands. `table` finds an entry,
 //! `gate` decides whether the client may run it, and `dispatch` runs it.
 
+pub mod acl;
 mod bitfield;
 mod bits;
 pub mod command;
@@ -31,12 +32,12 @@ pub mod monitor;
 mod object;
 pub mod options;
 pub mod prefetch;
-mod publish;
+pub mod publish;
 pub mod queue;
 mod ranges;
 mod rename;
 pub mod round;
-mod script;
+pub mod script;
 pub mod server;
 pub mod session;
 mod sets;
@@ -45,7 +46,7 @@ mod sort;
 mod sorted_sets;
 mod streams;
 mod strings;
-mod subcommands;
+pub mod subcommands;
 mod subscribe;
 pub mod table;
 mod tracking;
@@ -58,6 +59,8 @@ pub use command::Command;
 pub use dispatch::{Ran, run};
 pub use table::{find, last_command};
 
+use crate::acl::login::Failures;
+use crate::acl::rows::Change;
 use crate::backend::forward::Asked;
 use crate::backend::replicas::Count;
 use crate::commands::modes::Muted;
@@ -103,6 +106,11 @@ pub struct Session {
     pub(crate) monitor: Option<Monitor>,
     /// A script has called the running command.
     pub(crate) is_in_script: bool,
+    /// `EXEC` has called the running command.
+    pub(crate) is_in_exec: bool,
+    pub(crate) failed_logins: Failures,
+    /// On the leader of a cluster: the rows of users that the running command writes.
+    pub(crate) changed_users: Change,
     /// The dump of `SLOTCASK.EXPORT`, until its end.
     exporting: Option<export::Exporting>,
     /// The options of `CLIENT TRACKING`, while it is on.

@@ -7,6 +7,7 @@
 //! | one that a member forwards | by that member, when it is sent; the leader shows the commands of scripts |
 //! | any other | when it has run |
 
+use crate::acl::login::Grant;
 use crate::commands::command::{Command, Special};
 use crate::commands::{Context, Done, Session, databases, table};
 use crate::connection::client::Client;
@@ -17,6 +18,7 @@ use slotcask_resp::Arguments;
 pub fn monitor(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     let monitors = &context.server.clients.monitors;
     context.session.monitor.get_or_insert_with(|| monitors.add(context.client));
+    context.client.grant(Grant::Monitor, b"");
     context.replies.ok();
     Ok(())
 }

@@ -16,7 +16,8 @@ pub fn send(context: &mut Context<'_>, arguments: Arguments<'_>, kind: Kind) -> 
     context.view.effects().publish(Some(kind), channel, text)
 }
 
-const PUBSUB: &[Subcommand] = subcommands! {
+/// Subcommands of `PUBSUB`.
+pub const PUBSUB: &[Subcommand] = subcommands! {
     "CHANNELS" -2 "CHANNELS [<pattern>]", "Lists the channels that have subscribers, optionally filtered by a pattern.";
     "NUMPAT" 2 "NUMPAT", "Number of patterns that have subscribers.";
     "NUMSUB" -2 "NUMSUB [<channel> ...]", "Number of subscribers of each channel, excluding pattern subscribers.";

@@ -3,7 +3,7 @@
 use crate::commands::command::{Command, Flags, Route, Special, commands};
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{self, CommandError, Context, Done, dispatch, monitor, server};
+use crate::commands::{self, CommandError, Context, Done, dispatch, gate, monitor, server};
 use crate::lanes::{Lane, may_block};
 use crate::stats::calls::Outcome;
 use bytes::BytesMut;
@@ -11,6 +11,7 @@ use slotcask::Error;
 use slotcask_lua::{Guard, Library, Script, Sha, Stop};
 use slotcask_resp::{Arguments, Replies};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// The group `scripting`.
@@ -105,6 +106,13 @@ fn run(
     }
     let (mut failed, mut last_error, db) = (None, None, context.view.db());
     context.session.is_in_script = true;
+    let limited = (!context.client.is_unlimited.load(Ordering::Relaxed)).then(|| {
+        let client = Arc::clone(context.client);
+        Box::new(move |words: Arguments<'_>| {
+            gate::admit(&client, commands::find(words.get(0)), words).is_ok()
+        }) as _
+    });
+    interpreter.set_permissions(limited);
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
         let answer = call(context, arguments, resp3, (is_read_only, &mut is_full));
         let answer = answer.map_err(|error| failed = Some(error)).ok()?;
@@ -219,7 +227,8 @@ fn call(
     Ok(replies.take(BytesMut::new()))
 }
 
-const SCRIPT: &[Subcommand] = subcommands! {
+/// Subcommands of `SCRIPT`.
+pub const SCRIPT: &[Subcommand] = subcommands! {
     "EXISTS" -3 "EXISTS <sha1> [<sha1> ...]", "Whether the server knows these scripts.";
     "FLUSH" -2 "FLUSH [ASYNC|SYNC]", "Empties the script cache.";
     "KILL" 2 "KILL", "Aborts long-running scripts. They write nothing.";

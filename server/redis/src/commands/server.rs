@@ -26,8 +26,8 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
     "command" -1 SLOW NONE describe::command, "Describes the supported commands",
         special: Special::Command, categories: Categories::CONNECTION, subcommands: describe::COMMAND;
-    "acl" -2 LOCAL NONE describe::acl, "Names the user, and the categories of commands",
-        subcommands: describe::ACL;
+    "acl" -2 LOCAL NONE super::acl::acl, "Manages users and their permissions",
+        special: Special::Acl, lane: Some(Lane::Statistics), subcommands: super::acl::SUBCOMMANDS;
     "module" -2 ADMIN NONE module, "Lists the modules: there are none",
         subcommands: MODULE;
     "monitor" 1 ALONE NONE monitor::monitor, "Streams the commands of all clients";

@@ -6,9 +6,8 @@ use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, Session, databases, gate, tracking};
-use crate::connection::client::Client;
+use crate::connection::client::{Client, Ended};
 use crate::connection::clients::Clients;
-use slotcask_net::Secret;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -96,7 +95,10 @@ pub fn start_over(
     if client.trusted.load(Ordering::Relaxed) {
         client.secret_due_ms.store(clients.now_ms(), Ordering::Relaxed);
     }
-    client.trusted.store(clients.secret.is_none(), Ordering::Release);
+    client.end_grants(|_| true);
+    if client.ended() != Ended::Revoked {
+        clients.users.start_over(client);
+    }
     client.name.lock().clear();
     replies.simple("RESET");
 }
@@ -108,16 +110,20 @@ pub fn readonly(_: &mut Context<'_>, _: Arguments<'_>) -> Done {
 
 /// `AUTH [username] password`.
 pub fn auth(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    gate::log_in(context.server.clients.secret.as_deref(), context.client, arguments)?;
+    context.server.refresh_users();
+    context.session.asked.has_caught_up = false;
+    gate::log_in((&context.server.clients, context.client, context.session), arguments)?;
     context.replies.ok();
     Ok(())
 }
 
 /// `HELLO [version [AUTH username password] [SETNAME name]]`.
 pub fn hello(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let (secret, is_master) =
-        (context.server.clients.secret.as_deref(), context.server.host.is_master());
-    greet((secret, is_master), context.client, context.replies, arguments)
+    let server = context.server;
+    server.refresh_users();
+    context.session.asked.has_caught_up = false;
+    let caller = (&*server.clients, &**context.client, &mut *context.session);
+    greet(caller, server.host.is_master(), context.replies, arguments)
 }
 
 /// Returns whether `HELLO` selects version 3 of the protocol. `resp3` is the current choice.
@@ -137,8 +143,8 @@ pub fn selects_resp3(arguments: Arguments<'_>, resp3: bool) -> Result<bool, Comm
 
 /// Runs `HELLO`, which needs no store.
 pub fn greet(
-    (secret, is_master): (Option<&Secret>, bool),
-    client: &Client,
+    (clients, client, session): gate::Caller<'_>,
+    is_master: bool,
     replies: &mut Replies,
     arguments: Arguments<'_>,
 ) -> Done {
@@ -161,9 +167,12 @@ pub fn greet(
         }
     }
     if let Some(credentials) = credentials {
-        gate::authenticate(secret, client, credentials)?;
+        gate::authenticate((clients, client, session), arguments.get(0), credentials)?;
     }
-    if gate::authorize(client, None).is_err() {
+    if !client.trusted.load(Ordering::Relaxed) {
+        if !clients.users.are_known() {
+            return Err(CommandError::text(crate::acl::login::UNKNOWN_USERS));
+        }
         return Err(CommandError::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         ));
@@ -262,6 +271,7 @@ pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
         Some(_) => {
             let mut listed = clients.all();
+            listed.retain(|client| client.ended() != Ended::Revoked);
             select_clients(&mut listed, arguments)?;
             let mut lines = String::new();
             listed.iter().for_each(|client| clients.describe(client, &mut lines));

@@ -4,7 +4,7 @@ use crate::commands::command::{Categories, Command, commands};
 use crate::commands::doubles::double;
 use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context, Done, sets};
+use crate::commands::{CommandError, Context, Done, gate, sets};
 use crate::keyspace::Until;
 use crate::types::value::Value;
 use slotcask_collections::{End, Hash, Kind, List, SortedSet};
@@ -238,6 +238,14 @@ impl<'a> Sort<'a> {
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE destination]`.
 fn sort(context: &mut Context<'_>, arguments: Arguments<'_>, may_store: bool) -> Done {
     let (mut sort, mut fetched) = (Sort::parse(arguments, may_store)?, 0);
+    let names_keys = |pattern: &Pattern<'_>| matches!(pattern, Pattern::Key { .. });
+    let by = sort.by.filter(names_keys).map(|_| "BY");
+    if let Some(option) = by.or_else(|| sort.gets.iter().any(names_keys).then_some("GET"))
+        && !gate::reads_all_keys(context.client, arguments)
+    {
+        let reason = "option of SORT denied due to insufficient ACL permissions.";
+        return Err(CommandError::Text(format!("ERR {option} {reason}")));
+    }
     let mut elements = sort.read(context, arguments.get(1))?;
     if !sort.keeps_order {
         elements = sort.order(context, elements, &mut fetched)?;

@@ -1,9 +1,11 @@
 //! Commands that subscribe to events.
 
+use crate::acl::login::Grant;
 use crate::commands::command::{Command, Special, commands};
 use crate::commands::options::is;
-use crate::commands::{CommandError, Context, Done, publish};
+use crate::commands::{CommandError, Context, Done, gate, publish};
 use crate::effects::Kind;
+use crate::keyspace::tables::Slot;
 use crate::pubsub::changes::{Changes, Wanted};
 use crate::pubsub::feed::{Feed, Subscriptions};
 use slotcask_resp::{Arguments, Replies};
@@ -102,8 +104,16 @@ pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             return Err(CommandError::Syntax);
         }
     }
+    // The patterns of a user describe the keys of the databases, not the rows of a program's tables.
+    let has_keys = context.server.keyspace.slot_named(&name).is_some_and(|it| it < Slot::PARTS);
+    if !has_keys && !gate::reads_all_keys(context.client, arguments) {
+        return Err(CommandError::text(
+            "NOPERM a watch of a table that is not a database needs the permission to read all keys",
+        ));
+    }
     let changes = Changes::start(context.server, &name, &wanted);
     let changes = changes.map_err(|error| CommandError::Text(format!("ERR {error}")))?;
+    context.client.grant(Grant::Watch, if has_keys { wanted.prefix } else { b"" });
     context.client.has_watched.store(true, Ordering::Relaxed);
     context.session.feed = Some(Feed::Events(changes));
     context.replies.ok();

@@ -1,5 +1,6 @@
 //! The subcommands of `CLIENT` for tracking.
 
+use crate::acl::login::Grant;
 use crate::commands::options::{integer, is, text};
 use crate::commands::{CommandError, Context, Done};
 use crate::connection::client::Client;
@@ -86,6 +87,7 @@ pub fn tracking(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut options = Options::parse(context, arguments)?;
     if is(arguments.get(2), "OFF") {
         context.session.tracking = None;
+        context.client.end_grants(|grant| grant == Grant::Tracking);
         context.replies.ok();
         return Ok(());
     }
@@ -102,6 +104,7 @@ pub fn tracking(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     let mut prefixes = check_prefixes(known, &options.prefixes)?;
     prefixes.extend(is_for_all_keys.then(Key::default));
+    prefixes.iter().for_each(|prefix| context.client.grant(Grant::Tracking, prefix));
     let new = || Box::new(Mode::new(context.server, context.client));
     let mode = context.session.tracking.get_or_insert_with(new);
     mode.configure(scope, options.receiver, options.ignores_own, prefixes);

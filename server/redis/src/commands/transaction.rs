@@ -126,7 +126,9 @@ pub fn exec(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     };
     // `EXEC` may be repeated, so a queued `UNWATCH` must not reach the watched keys.
     let watched = std::mem::take(&mut context.session.watched);
+    context.session.is_in_exec = true;
     let done = run(context, &queue, &watched);
+    context.session.is_in_exec = false;
     (context.session.queue, context.session.watched) = (Some(queue), watched);
     done
 }

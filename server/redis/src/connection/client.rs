@@ -1,5 +1,6 @@
 //! State of a connection that is shared with other tasks, and its timeouts.
 
+use crate::acl::login::Login;
 use crate::tracking::pushes::Pushes;
 use parking_lot::Mutex;
 use slotcask_net::Address;
@@ -51,8 +52,10 @@ pub enum Ended {
     Secret = 3,
     /// The server stops or changes its role.
     Drain = 4,
+    /// The client's user is gone, or has lost the permission for what the client receives.
+    Revoked = 5,
     /// The client did not read its answers in time, or the shutdown grace period is over.
-    Answer = 5,
+    Answer = 6,
 }
 
 impl Ended {
@@ -60,7 +63,7 @@ impl Ended {
     pub fn reason(self, patience: &Patience) -> Option<String> {
         let Patience { request, idle, .. } = patience;
         Some(match self {
-            Self::Not | Self::Drain | Self::Answer => return None,
+            Self::Not | Self::Drain | Self::Revoked | Self::Answer => return None,
             Self::Idle => format!("ERR no command came for {idle:?} (--idle-timeout)"),
             Self::Request => {
                 format!("ERR the command was not complete after {request:?} (--request-timeout)")
@@ -125,8 +128,13 @@ pub struct Client {
     ended: AtomicU8,
     /// Wakes the task of the connection.
     waker: Mutex<Option<Waker>>,
-    /// The client may send commands, because it gave the secret or none is needed.
+    /// The client has logged in, or needs no password.
     pub trusted: AtomicBool,
+    /// The client's user may do everything, so the gate need not look at its rules.
+    pub is_unlimited: AtomicBool,
+    /// The id of the client's last user.
+    pub user_id: AtomicU64,
+    pub(crate) login: Mutex<Login>,
     /// Start of the authentication timeout: the time of connecting, or of the last `RESET`.
     pub secret_due_ms: AtomicU64,
     /// The client uses version 3 of the protocol.
@@ -162,7 +170,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates the state of a new connection. `address` is the client's address, `local_address` the server's.
+    /// Creates the state of a new connection. `address` is the client's address, `local_address` the server's. A
+    /// `trusted` client may do everything.
     pub fn new(
         id: u64,
         (address, local_address): (Address, Option<Address>),
@@ -182,6 +191,9 @@ impl Client {
             ended: AtomicU8::new(0),
             waker: Mutex::default(),
             trusted: AtomicBool::new(trusted),
+            is_unlimited: AtomicBool::new(trusted),
+            user_id: AtomicU64::new(0),
+            login: Mutex::default(),
             secret_due_ms: AtomicU64::new(since_ms),
             resp3: AtomicBool::new(false),
             db: AtomicU8::new(0),
@@ -209,6 +221,7 @@ impl Client {
             2 => Ended::Request,
             3 => Ended::Secret,
             4 => Ended::Drain,
+            5 => Ended::Revoked,
             _ => Ended::Answer,
         }
     }

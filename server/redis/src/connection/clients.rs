@@ -3,6 +3,7 @@
 //! A single thread checks the timeouts of all connections several times a second. A command therefore only writes a
 //! timestamp, and needs no timer.
 
+use crate::acl::{UserOptions, Users};
 use crate::commands::encodings::Encodings;
 use crate::commands::{Session, find, last_command};
 use crate::connection::client::{Client, Ended, Phase};
@@ -81,8 +82,9 @@ pub struct Clients {
     max: AtomicUsize,
     /// A spare descriptor. It is closed to accept and refuse a connection when the process has run out of descriptors.
     spare: Mutex<Option<OwnedFd>>,
-    /// The secret that clients must send, if any.
+    /// The secret at the start of the process, if any.
     pub secret: Option<Arc<Secret>>,
+    pub(crate) users: Arc<Users>,
     /// Stands in for the real client when a member of a cluster runs forwarded commands.
     pub(crate) placeholder: Arc<Client>,
     pub(crate) counters: Arc<Counters>,
@@ -128,6 +130,7 @@ impl Clients {
             loops: None,
             max: max.into(),
             spare: Mutex::default(),
+            users: Arc::new(Users::new(secret.clone(), UserOptions::default())),
             secret,
             placeholder: Arc::new(Client::new(0, (nowhere, None), false, 0, true)),
             counters: Arc::default(),
@@ -155,6 +158,12 @@ impl Clients {
     #[must_use]
     pub fn on(self, loops: Loops) -> Self {
         Self { loops: Some(loops), ..self }
+    }
+
+    /// Checks logins and commands with these users.
+    #[must_use]
+    pub fn with_users(self, users: Arc<Users>) -> Self {
+        Self { users, ..self }
     }
 
     /// The runtime of a connection's task.
@@ -305,9 +314,10 @@ impl Clients {
             Address::Tcp(_) => (address, stream.local_addr().ok().map(Address::Tcp)),
             Address::Unix(_) => (address, Some(address)),
         };
-        let is_trusted = self.secret.is_none() && tls.is_none();
-        let client = Client::new(id, addresses, tls.is_some(), self.now_ms(), is_trusted);
-        let client = Arc::new(client);
+        let client = Arc::new(Client::new(id, addresses, tls.is_some(), self.now_ms(), false));
+        if tls.is_none() {
+            self.users.start_over(&client);
+        }
         all.insert(&client);
         drop(all);
         match tls {
@@ -438,7 +448,7 @@ impl Clients {
         let (output, library) = (output + messages, client.library.lock());
         let _ = writeln!(
             text,
-            "id={} addr={} laddr={local} name={} age={} idle={idle} flags={} db={db} sub={} psub={} ssub={} multi=-1 qbuf={input} qbuf-free={} argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={output} tot-mem={} cmd={} user=default redir={} resp={} lib-name={} lib-ver={}",
+            "id={} addr={} laddr={local} name={} age={} idle={idle} flags={} db={db} sub={} psub={} ssub={} multi=-1 qbuf={input} qbuf-free={} argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={output} tot-mem={} cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
             client.id,
             client.address,
             client.name.lock(),
@@ -450,6 +460,7 @@ impl Clients {
             room.saturating_sub(input),
             room + output,
             last_command(client.command.load(Ordering::Relaxed)),
+            client.user_name(),
             client.pushes.redirect.load(Ordering::Relaxed),
             if client.resp3.load(Ordering::Relaxed) { 3 } else { 2 },
             library[0],

@@ -43,10 +43,7 @@ impl Clients {
                 Err(error) => Err(Refusal::Failed(error)),
             };
             match shaken {
-                Ok(stream) => {
-                    client.trusted.store(clients.secret.is_none(), Ordering::Relaxed);
-                    clients.transfer(Transfer::new(client, stream));
-                }
+                Ok(stream) => clients.transfer(Transfer::new(client, stream)),
                 Err(refusal) => {
                     clients.report(&client, &refusal);
                     clients.remove(&client);

@@ -1,8 +1,9 @@
 //! Serves clients while there is no store, because it is being opened or a follower has no copy yet. Like Redis while it
 //! loads, the server reports its status, accepts some commands, and answers all others with a `LOADING` error.
 
+use crate::acl::login::UNKNOWN_USERS;
 use crate::backend::forward::Asked;
-use crate::commands::command::Special;
+use crate::commands::command::{Flags, Special};
 use crate::commands::options::is;
 use crate::commands::queue::Queue;
 use crate::commands::{Command, CommandError, Session, databases, describe, gate, server, session};
@@ -15,6 +16,7 @@ use crate::lanes::Lane;
 use slotcask_net::Accepting;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// A stage without a store. Dropping it passes the connections, with their unread commands, to the next stage.
 #[derive(Debug)]
@@ -78,24 +80,41 @@ pub fn run(
     host: &dyn LoadingHost,
     caller: (&Clients, &Client, &mut Session),
     replies: &mut Replies,
-    command: Option<&Command>,
+    command: Option<&'static Command>,
     arguments: Arguments<'_>,
 ) {
     replies.begin();
-    let max = caller.0.settings.answer_max;
-    let error = match answer(
-        host,
-        caller,
-        replies,
-        command.map_or(Special::No, |it| it.special),
-        arguments,
-    ) {
+    let (max, special) =
+        (caller.0.settings.answer_max, command.map_or(Special::No, |it| it.special));
+    let admitted = admit((caller.0, caller.1, &mut *caller.2), command, arguments);
+    let error = match admitted.and_then(|()| answer(host, caller, replies, special, arguments)) {
         Ok(()) if !replies.is_too_long() => return,
         Ok(()) => CommandError::AnswerTooLong { max },
         Err(error) => error,
     };
     replies.take_back();
     replies.error(&error.to_string());
+}
+
+/// Passes a command through the gate. A client that may do everything gets `LOADING` also for a malformed command.
+fn admit(
+    (clients, client, session): gate::Caller<'_>,
+    command: Option<&'static Command>,
+    arguments: Arguments<'_>,
+) -> Result<(), CommandError> {
+    let is_open = command.is_some_and(|command| command.flags.contains(Flags::NO_AUTH));
+    if is_open || client.is_unlimited.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    let mut error = match gate::admit(client, command, arguments) {
+        Ok(_) => return Ok(()),
+        Err(_) if !clients.users.are_known() => CommandError::text(UNKNOWN_USERS),
+        Err(_) if !client.trusted.load(Ordering::Relaxed) => CommandError::NoSecret,
+        Err(error) => error,
+    };
+    gate::report((clients, client, session), &mut error);
+    session.queue.iter_mut().for_each(Queue::abort);
+    Err(error)
 }
 
 fn answer(
@@ -105,16 +124,18 @@ fn answer(
     special: Special,
     arguments: Arguments<'_>,
 ) -> Result<(), CommandError> {
-    let (secret, word) = (clients.secret.as_deref(), arguments.get(1));
-    if !matches!(special, Special::Quit | Special::Hello | Special::Auth | Special::Reset) {
-        gate::authorize(client, None)?;
-    }
+    let word = arguments.get(1);
     match (special, &mut session.queue) {
         (Special::Quit, _) => session.closing = true,
         (Special::Hello, _) => {
-            return session::greet((secret, host.is_master()), client, replies, arguments);
+            return session::greet(
+                (clients, client, session),
+                host.is_master(),
+                replies,
+                arguments,
+            );
         }
-        (Special::Auth, _) => gate::log_in(secret, client, arguments)?,
+        (Special::Auth, _) => gate::log_in((clients, client, session), arguments)?,
         (Special::Reset, _) if arguments.len() == 1 => {
             session.asked = Asked::default();
             session::start_over((clients, client, session), replies);

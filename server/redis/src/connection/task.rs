@@ -151,6 +151,7 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
         return stage.remove(1);
     };
     session.expects_short_scripts = true;
+    stage.clients.users.readmit(&client);
     client.register_waker().await;
     let clients = Arc::clone(&stage.clients);
     let mut replies = Replies::new(clients.settings.answer_max).within(&clients.buffers);
@@ -313,6 +314,12 @@ impl Connection {
             Some(why) if self.flow != Flow::Close => self.refuse(&why),
             _ if ended == Ended::Answer => return Err(Gone),
             _ if ended == Ended::Drain => self.end_input(),
+            // Running commands still get their answers. The gate refuses all later ones.
+            _ if ended == Ended::Revoked => {
+                let session = &mut self.session;
+                (session.feed, session.monitor, session.tracking) = (None, None, None);
+                self.end_input();
+            }
             _ => {}
         }
         Ok(())

@@ -175,6 +175,11 @@ impl<'a> View<'a> {
         &mut self.evaluation.effects
     }
 
+    /// Makes the answer wait until all shards are synced, for a write that has not passed through the view.
+    pub(crate) fn touch_all(&mut self) {
+        self.evaluation.written = Touched::all(self.keyspace.store().shard_count());
+    }
+
     /// Skips the validation of later reads at the commit. No-op inside a transaction or script. The command must not
     /// write.
     pub fn skip_comparison(&mut self) {

@@ -4,6 +4,7 @@
 //! catches up from the log. Events that have left the log by then are skipped without an error. As in Redis,
 //! notifications are delivered at most once.
 
+use crate::acl::login::Grant;
 use crate::connection::client::Client;
 use crate::effects::Kind;
 use crate::glob::Pattern;
@@ -114,6 +115,7 @@ impl Subscriptions {
     pub fn add(&mut self, kind: Kind, name: &[u8], server: &Arc<Server>) {
         let pattern = (kind == Kind::Pattern).then(|| Pattern::new(name));
         if self.names[kind as usize].insert(name.to_vec(), pattern).is_none() {
+            self.mailbox.client.grant(kind.into(), name);
             self.notified += usize::from(may_notify(kind, name));
             if self.notified > 0 && self.listening.is_none() {
                 self.listening = Some(Listening::new(server, Purpose::Events));
@@ -134,6 +136,7 @@ impl Subscriptions {
     pub fn remove(&mut self, kind: Kind, name: &[u8]) {
         if self.names[kind as usize].remove(name).is_some() {
             self.channels.unsubscribe(kind, name, &self.mailbox);
+            self.mailbox.client.end_grant(kind.into(), name);
             self.notified -= usize::from(may_notify(kind, name));
             if self.notified == 0 {
                 (self.listening, self.journal) = (None, None);
@@ -221,6 +224,7 @@ impl Drop for Subscriptions {
             }
         }
         let client = &self.mailbox.client;
+        client.end_grants(|grant| grant <= Grant::ShardChannel);
         client.listens_to(0, 0, 0);
         // Unread messages are dropped with the mailbox.
         client.memory.messages.store(0, Ordering::Relaxed);

@@ -128,6 +128,9 @@ impl Mode {
         if !reads || !self.tracks_reads() || !command.takes(arguments.len()) {
             return;
         }
+        if !crate::commands::gate::allows(&self.client, command, arguments) {
+            return;
+        }
         let keys =
             keys(command, arguments).into_iter().map(|key| (key, deadline(server, database, key)));
         let keys: Vec<_> = keys.collect();

@@ -156,6 +156,11 @@ impl Waiters {
         self.change(Queues::hold).map(Hold::new)
     }
 
+    /// Makes a waiting client run its command again, and thus pass the gate again.
+    pub fn repeat(&self, client: u64) {
+        self.local.lock().signals.get(&client).inspect(|signal| signal.renew());
+    }
+
     /// `CLIENT UNBLOCK`. Returns whether the client was waiting.
     pub fn unblock(&self, client: u64, with_error: bool) -> bool {
         let signal = self.local.lock().signals.get(&client).cloned();

@@ -131,11 +131,15 @@ impl Connection {
                         }
                         Backing::Loading(host) => {
                             let (session, replies) = (&mut self.session, &mut self.replies);
-                            let caller = (&*self.clients, &*self.client, session);
+                            let (caller, begin) =
+                                ((&*self.clients, &*self.client, session), replies.len());
                             loading::run(&**host, caller, replies, command, arguments);
                             used += len;
                             if self.session.closing {
                                 break Flow::Close;
+                            }
+                            if self.session.failed_logins.is_due {
+                                break self.delay_answer(begin);
                             }
                             continue;
                         }
@@ -232,6 +236,11 @@ impl Connection {
                     if self.session.closing {
                         break Flow::Close;
                     }
+                    if self.session.failed_logins.is_due {
+                        // The answer of a transaction that has written belongs to its claim.
+                        let begin = if shards.is_empty() { begin } else { self.replies.len() };
+                        break self.delay_answer(begin);
+                    }
                     if self.session.count.is_some() || self.session.hold.is_some() {
                         break Flow::Count;
                     }
@@ -266,6 +275,16 @@ impl Connection {
             }
             _ => flow,
         }
+    }
+
+    /// After a failed login: holds back the answers from the byte `begin` on, and all later commands.
+    #[cold]
+    fn delay_answer(&mut self, begin: usize) -> Flow {
+        let answer = self.replies.buffer()[begin..].to_vec();
+        self.replies.truncate(begin);
+        self.replies.begin();
+        self.session.asked.answer_after(self.session.failed_logins.take_delay(), answer);
+        Flow::Count
     }
 
     /// Runs a round from the byte `at` of the input on. Returns the bytes of its commands, or `None` if it had no effect.

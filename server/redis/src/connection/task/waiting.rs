@@ -70,7 +70,7 @@ impl Connection {
         {
             replied.selected.inspect(|db| self.session.select(&self.client, *db));
             self.replies.begin();
-            if !self.session.is_muted() {
+            if !replied.bytes.is_empty() && !self.session.is_muted() {
                 self.replies.buffer().extend_from_slice(&replied.bytes);
             }
             self.push_written(Default::default());

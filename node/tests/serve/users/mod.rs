@@ -1,0 +1,60 @@
+//! Users and their permissions. `.ci/redis-suite` compares their rules and errors with those of Redis.
+
+mod copies;
+mod every_command;
+mod logins;
+mod withdrawn;
+
+use crate::common::{Client, encode};
+use std::net::SocketAddr;
+
+/// Encodes words that are separated by spaces. Unlike in `encode_line`, `~` stands for itself.
+fn words(line: &str) -> Vec<u8> {
+    encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
+/// A connection to any port.
+trait Port {
+    /// Sends a command in the notation of [`words`]. Returns the answer; empty at the end of the stream.
+    fn say(&mut self, line: &str) -> String;
+
+    #[track_caller]
+    fn ok(&mut self, line: &str) {
+        assert_eq!(self.say(line), "OK", "{line}");
+    }
+
+    /// Asserts that the answer begins with `start`.
+    #[track_caller]
+    fn gets(&mut self, line: &str, start: &str) {
+        let answer = self.say(line);
+        assert!(answer.starts_with(start), "{line}: {answer}");
+    }
+}
+
+impl Port for Client {
+    fn say(&mut self, line: &str) -> String {
+        self.raw(&words(line));
+        self.text()
+    }
+}
+
+impl Port for crate::certificates::Secure {
+    fn say(&mut self, line: &str) -> String {
+        self.raw(&words(line));
+        self.receive().unwrap_or_default()
+    }
+}
+
+/// Connects as a user whose password is `word`.
+#[track_caller]
+fn log_in(address: SocketAddr, user: &str) -> Client {
+    let mut client = Client::to(address);
+    client.ok(&format!("AUTH {user} word"));
+    client
+}
+
+/// Reads lines of a server's output until one has this start, and returns the address after it.
+fn address_after(server: &mut crate::common::Server, start: &str) -> SocketAddr {
+    let mut lines = std::io::BufRead::lines(&mut server.output).map(Result::unwrap);
+    lines.find_map(|line| line.strip_prefix(start)?.parse().ok()).unwrap()
+}

@@ -1,0 +1,66 @@
+//! The file of `ACL LOAD` and `ACL SAVE`, in Redis's format: a line of `ACL LIST` for each user.
+
+use crate::acl::user::{self, DEFAULT, Parsing, User};
+use crate::acl::{TOO_MANY_USERS, USERS_MAX, rows};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// Maximum bytes of the file.
+const SIZE_MAX: usize = 1 << 20;
+
+fn check_size(text: &[u8]) -> io::Result<()> {
+    let too_large = || io::Error::other("a file of users has at most 1 MiB");
+    if text.len() > SIZE_MAX { Err(too_large()) } else { Ok(()) }
+}
+
+/// Reads the file.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe would wait for its writer.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut text = Vec::new();
+    File::open(path)?.take(SIZE_MAX as u64 + 1).read_to_end(&mut text)?;
+    check_size(&text).map(|()| text)
+}
+
+/// Replaces the file. Only its owner may read the new one.
+pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
+    check_size(text)?;
+    let mut new = path.as_os_str().to_owned();
+    new.push(format!(".{:x}.new", rows::random()));
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
+    let written = file.write_all(text).and_then(|()| file.sync_all());
+    // The first error is the one to report.
+    written.and_then(|()| fs::rename(&new, path)).inspect_err(|_| drop(fs::remove_file(&new)))?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    File::open(dir.unwrap_or_else(|| Path::new(".")))?.sync_all()
+}
+
+/// Parses the users of a file. `default` is always among them. An error quotes no rule, which might be a password.
+pub fn parse(text: &[u8], parsing: Parsing) -> Result<BTreeMap<String, User>, String> {
+    let mut users = BTreeMap::new();
+    for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+        let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+        let refused = |reason: &str| format!("line {number}: {reason}");
+        let name = match (words.next(), words.next()) {
+            (None | Some([b'#', ..]), _) => continue,
+            (Some(b"user"), Some(name)) => user::check_name(name).map_err(refused)?,
+            _ => return Err(refused("a line begins with the word user and a name")),
+        };
+        let id = if name == DEFAULT { 0 } else { rows::random() };
+        let user = User::new(name, id, parsing).with(words, parsing);
+        let user = user.map_err(|mistake| refused(mistake.reason()))?;
+        if users.insert(name.to_owned(), user).is_some() {
+            return Err(refused(&format!("Duplicate user '{name}' found")));
+        }
+        if users.len() + usize::from(!users.contains_key(DEFAULT)) > USERS_MAX {
+            return Err(refused(TOO_MANY_USERS));
+        }
+    }
+    users.entry(DEFAULT.to_owned()).or_insert_with(|| User::initial(0));
+    Ok(users)
+}

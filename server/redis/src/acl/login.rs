@@ -1,0 +1,249 @@
+//! The user of a connection: how it logs in, and what happens to the connection when the user changes.
+
+use crate::acl::Users;
+use crate::acl::catalogue::Entry;
+use crate::acl::log::{Denial, Reason};
+use crate::acl::needs::{Call, Need};
+use crate::acl::user::{self, DEFAULT, User};
+use crate::connection::client::{Client, Ended};
+use crate::connection::clients::Clients;
+use crate::effects::Kind;
+use crate::error::CommandError;
+use slotcask_resp::Arguments;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The answer to a connection's first failed login waits this long. Each further failure doubles the time.
+const DELAY_MIN: Duration = Duration::from_millis(25);
+const DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The error while the users of the store have not been read.
+pub const UNKNOWN_USERS: &str = "LOADING the store has users, and they have not been read yet";
+
+/// Something that a connection goes on receiving after the command that asked for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Grant {
+    Channel,
+    Pattern,
+    ShardChannel,
+    /// `SLOTCASK.WATCH` of a prefix.
+    Watch,
+    /// `CLIENT TRACKING` of a prefix.
+    Tracking,
+    Monitor,
+}
+
+impl From<Kind> for Grant {
+    fn from(kind: Kind) -> Self {
+        match kind {
+            Kind::Channel => Self::Channel,
+            Kind::Pattern => Self::Pattern,
+            Kind::Shard => Self::ShardChannel,
+        }
+    }
+}
+
+impl Grant {
+    fn is_allowed(self, name: &[u8], user: &User) -> bool {
+        let (command, need) = match self {
+            Self::Channel => ("subscribe", Some(Need::Channel(name))),
+            Self::Pattern => ("psubscribe", Some(Need::Channels(name))),
+            Self::ShardChannel => ("ssubscribe", Some(Need::Channel(name))),
+            Self::Watch => ("slotcask.watch", Some(Need::Prefix(name))),
+            Self::Tracking => ("client|tracking", Some(Need::Prefix(name))),
+            Self::Monitor => ("monitor", None),
+        };
+        let entry = Entry::of(command, Arguments::new(&[], &[]));
+        user.check(&Call { entry, first: name, needs: need.into_iter().collect() }).is_ok()
+    }
+}
+
+/// The login of a connection.
+#[derive(Debug, Default)]
+pub struct Login {
+    /// `None` for a client that is not logged in, or is part of the server.
+    user: Option<Arc<User>>,
+    /// The client has sent a password that was checked.
+    is_explicit: bool,
+    grants: BTreeSet<(Grant, Vec<u8>)>,
+}
+
+/// The failed logins of a connection.
+#[derive(Debug, Default)]
+pub struct Failures {
+    pub(super) count: u8,
+    /// The last one has not been delayed yet.
+    pub is_due: bool,
+}
+
+impl Failures {
+    /// Returns the delay of the last failure.
+    pub fn take_delay(&mut self) -> Duration {
+        self.is_due = false;
+        (DELAY_MIN * (1 << self.count.saturating_sub(1).min(16))).min(DELAY_MAX)
+    }
+}
+
+impl Client {
+    fn set_user(&self, login: &mut Login, user: Option<Arc<User>>) {
+        let is_allowed = |user: &Arc<User>| {
+            user.is_unlimited() || login.grants.iter().all(|(it, name)| it.is_allowed(name, user))
+        };
+        let user = user.filter(is_allowed);
+        if user.is_none() && !login.grants.is_empty() {
+            self.end(Ended::Revoked);
+        }
+        // The id stays after a logout, for a command that has just passed the gate.
+        user.iter().for_each(|user| self.user_id.store(user.id, Ordering::Relaxed));
+        let is_unlimited = user.as_ref().is_some_and(|user| user.is_unlimited());
+        self.is_unlimited.store(is_unlimited, Ordering::Relaxed);
+        self.trusted.store(user.is_some(), Ordering::Release);
+        login.user = user;
+    }
+
+    /// The user, if the client has logged in.
+    pub fn user(&self) -> Option<Arc<User>> {
+        self.login.lock().user.clone()
+    }
+
+    /// The name of the user, for `CLIENT LIST`.
+    pub fn user_name(&self) -> String {
+        self.user().map_or_else(|| DEFAULT.to_owned(), |user| user.name.clone())
+    }
+
+    /// Records something that the client receives from now on. If its user has just lost the permission, the connection
+    /// closes.
+    pub fn grant(&self, grant: Grant, name: &[u8]) {
+        let mut login = self.login.lock();
+        login.grants.insert((grant, name.to_vec()));
+        if !self.is_unlimited.load(Ordering::Relaxed)
+            && !login.user.as_ref().is_some_and(|user| grant.is_allowed(name, user))
+        {
+            self.set_user(&mut login, None);
+        }
+    }
+
+    /// Records the end of a subscription.
+    pub fn end_grant(&self, grant: Grant, name: &[u8]) {
+        self.login.lock().grants.remove(&(grant, name.to_vec()));
+    }
+
+    /// Records the end of all grants that `is_over` selects.
+    pub fn end_grants(&self, is_over: impl Fn(Grant) -> bool) {
+        self.login.lock().grants.retain(|(grant, _)| !is_over(*grant));
+    }
+}
+
+impl Users {
+    /// Returns whether `default` takes any password. A secret rules that out.
+    pub(crate) fn is_default_open(&self) -> bool {
+        let default = self.for_login(DEFAULT.as_bytes());
+        !self.has_secret() && default.is_some_and(|user| user.takes_any_password)
+    }
+
+    /// Logs a client out. It is then `default` if that user needs no password.
+    pub(crate) fn start_over(&self, client: &Client) {
+        let mut login = client.login.lock();
+        let user =
+            self.for_login(DEFAULT.as_bytes()).filter(|it| it.is_on && self.is_default_open());
+        login.is_explicit = false;
+        client.set_user(&mut login, user);
+    }
+
+    /// Repeats the login of a client that a stage takes over. It may have become `default` before the users were known.
+    pub(crate) fn readmit(&self, client: &Client) {
+        self.update(client);
+        let login = client.login.lock();
+        let holds = |user: &Arc<User>| user.id != 0 || user.is_on && login.is_explicit;
+        if !login.user.as_ref().is_some_and(holds) && client.ended() != Ended::Revoked {
+            drop(login);
+            self.start_over(client);
+        }
+    }
+
+    /// Gives a client the current rules of its user. Closes the connection if the user is gone, or has lost the permission
+    /// for a grant. Returns whether the rules are new.
+    pub(crate) fn update(&self, client: &Client) -> bool {
+        let mut login = client.login.lock();
+        let Some(old) = &login.user else { return false };
+        let new = self.with_id(old.id);
+        if new.as_ref().is_some_and(|new| Arc::ptr_eq(new, old)) {
+            return false;
+        }
+        if new.is_none() {
+            client.end(Ended::Revoked);
+        }
+        client.set_user(&mut login, new);
+        true
+    }
+
+    /// Checks a name and a password, and logs the client in. `command` is the word that the client has sent.
+    pub(crate) fn log_in(
+        &self,
+        (client, failures): (&Client, &mut Failures),
+        command: &[u8],
+        (name, password): (&[u8], &[u8]),
+        describe: impl FnOnce() -> String,
+    ) -> Result<(), CommandError> {
+        if !self.are_known() {
+            return Err(CommandError::text(UNKNOWN_USERS));
+        }
+        // Every login makes the same comparisons, so that its time does not tell whether the user exists.
+        let is_secret = self.secrets.read().iter().fold(false, |is, it| is | it.is(password));
+        let (hash, mut login) = (user::hash(password), client.login.lock());
+        let user = self.for_login(name);
+        let has_password = User::has_password(user.as_deref(), &hash);
+        let takes = |user: &Arc<User>| match user.name == DEFAULT && self.has_secret() {
+            true => is_secret,
+            false => user.takes_any_password,
+        };
+        // A transaction must not try many passwords for one delay.
+        let is_right = |user: &Arc<User>| user.is_on && (has_password | takes(user));
+        if user.as_ref().is_some_and(is_right) && !failures.is_due {
+            login.is_explicit = has_password || is_secret;
+            client.set_user(&mut login, user);
+            return Ok(());
+        }
+        drop(login);
+        (failures.count, failures.is_due) = (failures.count.saturating_add(1), true);
+        self.log.add(&Denial::new(Reason::Auth, command, name), &describe());
+        if self.may_log() {
+            // An unknown name may be a password in the wrong place.
+            let user = user.as_ref().map_or("(unknown)", |user| &user.name);
+            tracing::warn!(client = %client.address, user, "login failed: wrong name or password, or the user is off");
+        }
+        Err(CommandError::WrongSecret)
+    }
+
+    /// Limits the lines about failed logins to ten a second.
+    fn may_log(&self) -> bool {
+        let mut logged = self.logged.lock();
+        if logged.0.elapsed() >= Duration::from_secs(1) {
+            *logged = (std::time::Instant::now(), 0);
+        }
+        logged.1 += 1;
+        logged.1 <= 10
+    }
+}
+
+impl Clients {
+    /// The client that runs the forwarded commands of the user with this id.
+    pub(crate) fn stand_in(&self, id: u64) -> Arc<Client> {
+        let user = self.users.with_id(id);
+        if user.as_ref().is_some_and(|user| user.is_unlimited()) {
+            return Arc::clone(&self.placeholder);
+        }
+        let client = Client::new(0, (self.placeholder.address, None), false, 0, false);
+        client.set_user(&mut client.login.lock(), user);
+        Arc::new(client)
+    }
+
+    /// The line of `CLIENT LIST` for a connection.
+    pub(crate) fn line_of(&self, client: &Client) -> String {
+        let mut line = String::new();
+        self.describe(client, &mut line);
+        line
+    }
+}

@@ -1,0 +1,302 @@
+//! `ACL`: shows and changes the users.
+
+use crate::acl::catalogue::{self, ENTRIES};
+use crate::acl::needs::Call;
+use crate::acl::rows::{self, Change};
+use crate::acl::selector::Selector;
+use crate::acl::user::{self, DEFAULT, User};
+use crate::acl::{TOO_MANY_USERS, USERS_MAX, Users, file};
+use crate::commands::command::Flags;
+use crate::commands::describe::CATEGORIES;
+use crate::commands::options::{integer, is, text};
+use crate::commands::queue::Queue;
+use crate::commands::subcommands::{self, Subcommand, subcommands};
+use crate::commands::{CommandError, Context, Done, find};
+use crate::server::Server;
+use slotcask_io::{Entropy, OsEntropy};
+use slotcask_resp::{Arguments, Replies};
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::time::Duration;
+
+/// Subcommands of `ACL`.
+pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
+    "CAT" -2 "CAT [<category>]", "All categories, or the commands of one.";
+    "DELUSER" -3 "DELUSER <username> [<username> ...]", "Deletes users, and closes their connections.";
+    "DRYRUN" -4 "DRYRUN <username> <command> [<arg> ...]", "Whether the user may run the command. It does not run.";
+    "GENPASS" -2 "GENPASS [<bits>]", "A random password in hex digits, of 256 bits by default.";
+    "GETUSER" 3 "GETUSER <username>", "The flags, password hashes and permissions of a user.";
+    "LIST" 2 "LIST", "The rules of all users.";
+    "LOAD" 2 "LOAD", "Replaces all users by those in the file of --acl-file.";
+    "LOG" -2 "LOG [<count> | RESET]", "The last refused commands and logins on this server, 10 by default.";
+    "SAVE" 2 "SAVE", "Writes all users to the file of --acl-file. The store keeps them without it.";
+    "SETUSER" -3 "SETUSER <username> [<rule> ...]", "Creates or changes a user.";
+    "USERS" 2 "USERS", "The names of all users.";
+    "WHOAMI" 2 "WHOAMI", "The user of this connection.";
+};
+
+/// Maximum wait for the first answers of members, before the first user is refused.
+const PROBED_WITHIN: Duration = Duration::from_millis(500);
+
+fn refusal(reason: impl Display) -> CommandError {
+    CommandError::Text(format!("ERR {reason}"))
+}
+
+/// Returns whether a call of `ACL` changes the users.
+pub fn is_change(arguments: Arguments<'_>) -> bool {
+    ["SETUSER", "DELUSER", "LOAD"].iter().any(|word| is(arguments.get(1), word))
+}
+
+/// `ACL` and one of its subcommands.
+pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (server, users) = (context.server, &context.server.clients.users);
+    if is_forwarded(context) && is(arguments.get(1), "LOAD") && arguments.len() == 3 {
+        return change(context, |_| load(users, arguments.get(2)));
+    }
+    let Some(word) = subcommands::find(context, "ACL", SUBCOMMANDS, arguments)? else {
+        return Ok(());
+    };
+    server.refresh_users();
+    context.session.asked.has_caught_up = false;
+    let (replies, first) = (&mut *context.replies, arguments.from(2).next());
+    match word {
+        "CAT" | "GENPASS" | "LOG" if arguments.len() > 3 => {
+            return Err(subcommands::too_many("ACL", arguments));
+        }
+        "SETUSER" => change(context, |_| set(users, arguments))?,
+        "DELUSER" => change(context, |count| delete(users, arguments, count))?,
+        "LOAD" => {
+            let text = read_file(users)?;
+            change(context, |_| load(users, &text))?;
+        }
+        "SAVE" => save(users).map(|()| replies.ok())?,
+        "CAT" => categories(replies, first)?,
+        "DRYRUN" => dry_run(replies, users, arguments)?,
+        "GENPASS" => replies.bulk(password(first)?.as_bytes()),
+        "GETUSER" => match users.find(arguments.get(2)) {
+            Some(user) => describe(replies, &shown(users, &user)),
+            None => replies.null(),
+        },
+        "LIST" => list(replies, users.all().iter().map(|user| shown(users, user).line())),
+        "USERS" => list(replies, users.all().iter().map(|user| &user.name)),
+        "LOG" if first.is_some_and(|word| is(word, "RESET")) => {
+            users.log.clear();
+            replies.ok();
+        }
+        "LOG" => users.log.write(first.map_or(Ok(10), integer)?.max(0) as usize, replies),
+        _ => replies.bulk(context.client.user_name().as_bytes()),
+    }
+    Ok(())
+}
+
+fn is_forwarded(context: &Context<'_>) -> bool {
+    context.client.id == context.server.clients.placeholder.id
+}
+
+fn list(replies: &mut Replies, items: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
+    replies.array(items.len());
+    items.for_each(|item| replies.bulk(item.as_ref()));
+}
+
+/// A user as this server treats it: with a secret, `default` does not take any password.
+fn shown(users: &Users, user: &User) -> User {
+    let mut user = user.clone();
+    user.takes_any_password &= user.name != DEFAULT || !users.has_secret();
+    user
+}
+
+/// `ACL GETUSER`.
+fn describe(replies: &mut Replies, user: &User) {
+    let permissions = |replies: &mut Replies, selector: &Selector| {
+        let rules = [selector.commands(), selector.keys(), selector.channels()];
+        for (name, rules) in ["commands", "keys", "channels"].into_iter().zip(rules) {
+            replies.bulk(name.as_bytes());
+            replies.bulk(&rules.join(&b' '));
+        }
+    };
+    replies.map(6);
+    replies.bulk(b"flags");
+    replies.set(user.flags().len());
+    user.flags().iter().for_each(|flag| replies.bulk(flag.as_bytes()));
+    replies.bulk(b"passwords");
+    list(replies, user.hashes());
+    permissions(replies, &user.selectors[0]);
+    replies.bulk(b"selectors");
+    replies.array(user.selectors.len() - 1);
+    for selector in &user.selectors[1..] {
+        replies.map(3);
+        permissions(replies, selector);
+    }
+}
+
+/// `ACL CAT [category]`.
+fn categories(replies: &mut Replies, name: Option<&[u8]>) -> Done {
+    let Some(name) = name else {
+        list(replies, CATEGORIES.iter());
+        return Ok(());
+    };
+    let unknown = || refusal(format_args!("Unknown category '{}'", text(name)));
+    let bit = catalogue::category(name).ok_or_else(unknown)?;
+    let members = ENTRIES.iter().filter(|entry| entry.is_served && entry.categories & bit != 0);
+    list(replies, members.map(|entry| &entry.name).collect::<Vec<_>>().into_iter());
+    Ok(())
+}
+
+/// `ACL DRYRUN user command argument ..`.
+fn dry_run(replies: &mut Replies, users: &Users, arguments: Arguments<'_>) -> Done {
+    let missing = |kind, name| refusal(format_args!("{kind} '{}' not found", text(name)));
+    let (name, words) = (arguments.get(2), arguments.skip(3));
+    let user = users.find(name).ok_or_else(|| missing("User", name))?;
+    let command = find(words.get(0)).ok_or_else(|| missing("Command", words.get(0)))?;
+    if !command.takes(words.len()) {
+        return Err(CommandError::ArgumentCount { command: command.name.to_owned() });
+    }
+    match user.check(&Call::new(command, words)) {
+        Err(denial) if !command.flags.contains(Flags::NO_AUTH) => {
+            replies.bulk(denial.in_detail().as_bytes());
+        }
+        _ => replies.ok(),
+    }
+    Ok(())
+}
+
+/// `ACL GENPASS [bits]`.
+fn password(bits: Option<&[u8]>) -> Result<String, CommandError> {
+    let bits @ 1..=4096 = bits.map_or(Ok(256), integer)? else {
+        return Err(refusal(
+            "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096",
+        ));
+    };
+    let mut bytes = vec![0; (bits as usize).div_ceil(8)];
+    OsEntropy.fill(&mut bytes);
+    let mut digits = user::hex(&bytes);
+    digits.truncate((bits as usize).div_ceil(4));
+    Ok(digits)
+}
+
+/// Writes the change that `plan` derives from the current users. The answer is `OK`, or the count that `plan` sets.
+fn change(
+    context: &mut Context<'_>,
+    plan: impl FnOnce(&mut Option<u64>) -> Result<Change, CommandError>,
+) -> Done {
+    let (server, store) = (context.server, context.server.keyspace.store());
+    if !server.is_writable {
+        store.accepted(0).map(drop)?;
+    }
+    let _changing = server.clients.users.changing.lock();
+    server.read_users()?;
+    let mut count = None;
+    let change = plan(&mut count)?;
+    if !change.is_empty() {
+        check_releases(server)?;
+    }
+    match server.cluster {
+        Some(_) if is_forwarded(context) => context.session.changed_users = change,
+        Some(_) => return Err(refusal("the command was not sent to the leader; send it again")),
+        None => {
+            if !change.is_empty() {
+                change.commit(store)?;
+                server.read_users()?;
+            }
+            context.view.touch_all();
+        }
+    }
+    match count {
+        Some(count) => context.replies.count(count),
+        None => context.replies.ok(),
+    }
+    Ok(())
+}
+
+/// Refuses the first user while a follower or member has a release that would ignore it.
+fn check_releases(server: &Server) -> Done {
+    if server.users_table()?.is_some() {
+        return Ok(());
+    }
+    let remedy = match &server.cluster {
+        Some(cluster) => {
+            let older = cluster.members_without_users(PROBED_WITHIN).join(", ");
+            (!older.is_empty()).then(|| format!("members: upgrade and start, or remove, {older}"))
+        }
+        None => {
+            let older = server.host.follower_without_users();
+            older.map(|at| format!("followers: upgrade or stop the one at {}", at.ip()))
+        }
+    };
+    remedy.map_or(Ok(()), |it| Err(refusal(format_args!("users need this release on all {it}"))))
+}
+
+/// `ACL SETUSER name rule ..`.
+fn set(users: &Users, arguments: Arguments<'_>) -> Result<Change, CommandError> {
+    let (name, parsing) = (user::check_name(arguments.get(2)).map_err(refusal)?, users.parsing());
+    let old = match users.find(name.as_bytes()) {
+        Some(old) => User::clone(&old),
+        None if users.all().len() >= USERS_MAX => return Err(refusal(TOO_MANY_USERS)),
+        None => User::new(name, rows::random(), parsing),
+    };
+    let new = old.with(arguments.from(3), parsing).map_err(refusal)?;
+    let opens = new.takes_any_password && arguments.from(3).any(|rule| is(rule, "nopass"));
+    if name == DEFAULT && opens && users.has_secret() {
+        return Err(refusal(
+            "the server's secret stays a password of the user 'default', so nopass cannot apply; resetpass removes its other passwords",
+        ));
+    }
+    let mut change = Change::default();
+    change.put(&new);
+    Ok(change)
+}
+
+/// `ACL DELUSER name ..`.
+fn delete(
+    users: &Users,
+    arguments: Arguments<'_>,
+    count: &mut Option<u64>,
+) -> Result<Change, CommandError> {
+    let found = arguments.from(2).filter_map(|name| users.find(name));
+    let names: BTreeSet<String> = found.map(|user| user.name.clone()).collect();
+    if names.contains(DEFAULT) {
+        return Err(refusal("The 'default' user cannot be removed"));
+    }
+    let mut change = Change::default();
+    names.iter().for_each(|name| change.delete(name));
+    *count = Some(names.len() as u64);
+    Ok(change)
+}
+
+/// Returns the form in which a member forwards a valid `ACL LOAD`: with the text of its file.
+pub fn with_file(users: &Users, arguments: Arguments<'_>) -> Option<Queue> {
+    let text = (arguments.len() == 2).then(|| read_file(users).ok())??;
+    let (bytes, mut queue) = ([b"ACLLOAD", &text[..]].concat(), Queue::default());
+    queue.push(Arguments::new(&bytes, &[(0, 3), (3, 7), (7, bytes.len())]));
+    Some(queue)
+}
+
+/// Reads the file for `ACL LOAD`.
+fn read_file(users: &Users) -> Result<Vec<u8>, CommandError> {
+    let Some(path) = &users.options.file else {
+        return Err(refusal(
+            "This Redis instance is not configured to use an ACL file. The store keeps the users; to load them from a file, give --acl-file",
+        ));
+    };
+    file::read(path).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
+}
+
+/// `ACL LOAD`.
+fn load(users: &Users, text: &[u8]) -> Result<Change, CommandError> {
+    let loaded = file::parse(text, users.parsing());
+    let loaded =
+        loaded.map_err(|why| refusal(format_args!("--acl-file, {why}. No user has changed")))?;
+    let mut change = Change::default();
+    let gone = users.all().into_iter().filter(|user| !loaded.contains_key(&user.name));
+    gone.for_each(|user| change.delete(&user.name));
+    loaded.values().for_each(|user| change.put(user));
+    Ok(change)
+}
+
+/// `ACL SAVE`. Without a file there is nothing to do, because each change is durable.
+fn save(users: &Users) -> Done {
+    let Some(path) = &users.options.file else { return Ok(()) };
+    let line = |user: &User| [shown(users, user).line(), vec![b'\n']].concat();
+    let text: Vec<u8> = users.all().iter().flat_map(|user| line(user)).collect();
+    file::write(path, &text).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
+}
