@@ -3,7 +3,7 @@
 use super::{Port, address_after, log_in};
 use crate::certificates::Files;
 use crate::clusters::Trio;
-use crate::common::{Client, Place, wait_for};
+use crate::common::{Client, Place, leader_and_follower, wait_for};
 use crate::loading::Opening;
 use crate::tls::both;
 use std::os::fd::OwnedFd;
@@ -207,4 +207,24 @@ fn through_the_members_of_a_cluster() {
     sentinel.gets("SUBSCRIBE +switch-master", "['subscribe' ");
     admin.ok("ACL SETUSER nothing resetchannels");
     assert_eq!(sentinel.receive(), None);
+}
+
+#[test]
+fn on_a_leader_that_serves_no_store_while_it_waits_for_its_follower() {
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let mut admin = leader.client();
+    let calls = prepare(&mut admin);
+    assert_eq!(admin.say("WAIT 1 0"), ":1");
+    follower.signal("STOP");
+    admin.ok("SET a 2");
+    admin.say("SHUTDOWN");
+    let mut admin = log_in(leader.address, "default");
+    wait_for("the end of serving", || admin.say("PING").starts_with("-LOADING").then_some(()));
+    let mut client = leader.client();
+    calls.iter().for_each(|call| client.gets(&call.line, "-NOAUTH "));
+    client.gets("AUTH nothing wrong", "-WRONGPASS ");
+    client.ok("AUTH nothing word");
+    calls.iter().for_each(|call| client.gets(&call.line, "-NOPERM "));
+    admin.ok("SHUTDOWN ABORT");
 }

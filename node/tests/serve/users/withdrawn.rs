@@ -24,6 +24,9 @@ fn withdraw(admin: &mut Client, address: SocketAddr) {
         admin.ok("ACL SETUSER u reset on >word +@all ~a:* &news &__keyspace@0__:a:*");
         let mut client = log_in(address, "u");
         assert!(!client.say(begin).starts_with('-'), "{begin}");
+        if begin.starts_with("SLOTCASK.WATCH") {
+            assert!(client.text().starts_with("['created' "));
+        }
         assert!(!admin.say(change).starts_with('-'), "{change}");
         // A monitor may still have lines.
         while let Some(line) = client.receive() {

@@ -41,8 +41,11 @@ pub const RECOVERY: u64 = u64::MAX;
 /// The stamp while the users have not been read.
 const UNREAD: u64 = u64::MAX;
 
-/// Maximum time that a member waits for the latest users. Without a leader, it goes on with those that it has.
-const CATCH_UP_WITHIN: Duration = Duration::from_millis(250);
+/// Maximum time that a member waits for the latest users. After that, it goes on with those that it has.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(2);
+
+/// Interval at which it meanwhile checks that there is a leader, and asks again if it lags.
+const CATCH_UP_EVERY: Duration = Duration::from_millis(50);
 
 /// Settings for [`Users`].
 #[derive(Debug, Clone, Default)]
@@ -247,10 +250,25 @@ impl Server {
         })
     }
 
-    /// In a cluster: waits until this member has the users of all acknowledged changes.
+    /// In a cluster: waits until this member has the users of all acknowledged changes. Without a leader it does not
+    /// wait, so that operators can still log in.
     pub(crate) async fn catch_up_with_users(&self) {
         if let Some(cluster) = &self.cluster {
-            drop(tokio::time::timeout(CATCH_UP_WITHIN, cluster.read()).await);
+            let read = async {
+                while cluster.read().await.is_err() {
+                    tokio::time::sleep(CATCH_UP_EVERY).await;
+                }
+            };
+            let leader_lost = async {
+                while cluster.status().leader.is_some() {
+                    tokio::time::sleep(CATCH_UP_EVERY).await;
+                }
+            };
+            tokio::select! {
+                () = read => {}
+                () = leader_lost => {}
+                () = tokio::time::sleep(CATCH_UP_WITHIN) => {}
+            }
         }
         self.refresh_users();
     }

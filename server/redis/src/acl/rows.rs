@@ -118,16 +118,15 @@ impl Change {
         let options = CaskOptions::new();
         let options = if store.shard_count() > 1 { options.pinned(0) } else { options };
         let table = open(store)?.map_or_else(|| store.cask_or_create(TABLE, options), Ok)?;
-        let (mut batch, buffered) =
-            (store.batch(), WriteOptions::new().durability(Durability::Buffered));
+        let mut batch = store.batch();
         for (key, row) in &self.0 {
             match row {
-                Some(row) => batch.put_with(&table, key, row, &buffered)?,
+                Some(row) => batch.put(&table, key, row)?,
                 None => batch.delete(&table, key)?,
             };
         }
-        batch.put_with(&table, STAMP, random().to_le_bytes(), &buffered)?;
-        batch.commit().map(drop)
+        batch.put(&table, STAMP, random().to_le_bytes())?;
+        batch.commit_with(&WriteOptions::new().durability(Durability::Buffered))
     }
 
     /// Adds the change to an entry of a cluster's log.

@@ -19,7 +19,7 @@ const SELECTORS_MAX: usize = 32;
 /// Maximum number of the rules that describe a user, and of those in one command.
 const RULES_MAX: usize = 2048;
 /// Maximum bytes of these rules.
-pub const SIZE_MAX: usize = 64 << 10;
+const SIZE_MAX: usize = 64 << 10;
 
 const TOO_MANY: &str = "a user has at most 2048 rules, with 64 KiB in all";
 

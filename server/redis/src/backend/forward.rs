@@ -134,6 +134,8 @@ pub fn take(
     let arguments = loaded.iter().flatten().flat_map(Queue::commands).next().unwrap_or(arguments);
     let kind = match command.special {
         _ if matches!(loaded, Some(None)) => None,
+        // A leader of an earlier release would only say that it does not know the command.
+        _ if changes_users && acl::check_releases(server, Duration::ZERO).is_err() => None,
         Special::Exec if session.queue.as_ref().is_some_and(|queue| !queue.is_aborted) => {
             Some(Kind::Exec(Watched::default()))
         }

@@ -35,6 +35,9 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "WHOAMI" 2 "WHOAMI", "The user of this connection.";
 };
 
+/// Maximum bytes of a change. A member can forward any command of this size.
+const SIZE_MAX: usize = 1 << 20;
+
 /// Maximum wait for the first answers of members, before the first user is refused.
 const PROBED_WITHIN: Duration = Duration::from_millis(500);
 
@@ -62,6 +65,9 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     match word {
         "CAT" | "GENPASS" | "LOG" if arguments.len() > 3 => {
             return Err(subcommands::too_many("ACL", arguments));
+        }
+        "SETUSER" | "DELUSER" if arguments.from(0).map(<[u8]>::len).sum::<usize>() > SIZE_MAX => {
+            return Err(refusal("a command that changes users has at most 1 MiB"));
         }
         "SETUSER" => change(context, |_| set(users, arguments))?,
         "DELUSER" => change(context, |count| delete(users, arguments, count))?,
@@ -183,16 +189,20 @@ fn change(
     if !server.is_writable {
         store.accepted(0).map(drop)?;
     }
+    if server.cluster.is_some() && !is_forwarded(context) {
+        // The member has kept the command because of the releases. If these are fine by now, it forwards the next attempt.
+        check_releases(server, PROBED_WITHIN)?;
+        return Err(slotcask::Error::WouldBlock.into());
+    }
     let _changing = server.clients.users.changing.lock();
     server.read_users()?;
     let mut count = None;
     let change = plan(&mut count)?;
     if !change.is_empty() {
-        check_releases(server)?;
+        check_releases(server, PROBED_WITHIN)?;
     }
     match server.cluster {
-        Some(_) if is_forwarded(context) => context.session.changed_users = change,
-        Some(_) => return Err(refusal("the command was not sent to the leader; send it again")),
+        Some(_) => context.session.changed_users = change,
         None => {
             if !change.is_empty() {
                 change.commit(store)?;
@@ -208,14 +218,15 @@ fn change(
     Ok(())
 }
 
-/// Refuses the first user while a follower or member has a release that would ignore it.
-fn check_releases(server: &Server) -> Done {
+/// Refuses the first user while a follower or member has a release that would ignore it. Blocks for up to `within`
+/// until all members have been probed.
+pub fn check_releases(server: &Server, within: Duration) -> Done {
     if server.users_table()?.is_some() {
         return Ok(());
     }
     let remedy = match &server.cluster {
         Some(cluster) => {
-            let older = cluster.members_without_users(PROBED_WITHIN).join(", ");
+            let older = cluster.members_without_users(within).join(", ");
             (!older.is_empty()).then(|| format!("members: upgrade and start, or remove, {older}"))
         }
         None => {
