@@ -6,7 +6,7 @@ use slotcask_foreign::{Start, options, start_of};
 use slotcask_net::tls::validity;
 use slotcask_net::tls::x509::{Leaf, revoked, serial};
 pub use slotcask_redis::fuzzing::{
-    forwarded, hyperloglog, notes, receipt, resp, script, stored_value,
+    forwarded, hyperloglog, notes, receipt, resp, script, stored_value, user_file, user_row,
 };
 
 /// Input that the binary only inspects: certificates, revocation lists, files of other products, and the header

@@ -89,12 +89,18 @@ pub fn start(
         let alone = |_| Err(Failure::usage("--other-secret-file needs a first secret", help));
         return other_secret_file.map_or(Ok(users), alone);
     };
-    let files = Files { current: args.secret_file.clone(), other: other_secret_file };
+    // A pipe cannot be read again.
+    let current = args.secret_file.clone().filter(|path| path.is_file());
+    let files = Files { current, other: other_secret_file };
+    // The file may have changed since the process has read it.
+    let is_current =
+        |path| std::fs::read(path).is_ok_and(|text| text.trim_ascii_end() == secret.bytes());
+    let loaded = Some(files.stamps()).filter(|_| files.current.as_ref().is_none_or(is_current));
     let other = files.other()?;
     users.set_secrets(Arc::clone(secret), other.clone());
     *SECRETS.lock() = Some(Secrets { current: Arc::clone(secret), other, shared: None });
     if files.current.is_some() || files.other.is_some() {
-        runtime.spawn(Arc::new(files).follow(Arc::clone(&users)));
+        runtime.spawn(Arc::new(files).follow(Arc::clone(&users), loaded));
     }
     Ok(users)
 }
@@ -131,8 +137,8 @@ impl Files {
     }
 
     /// Reads the files whenever they have changed, and have then stayed the same for one interval.
-    async fn follow(self: Arc<Self>, users: Arc<Users>) {
-        let (mut loaded, mut seen) = (None, None);
+    async fn follow(self: Arc<Self>, users: Arc<Users>, mut loaded: Option<Stamps>) {
+        let mut seen = None;
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             let (files, users) = (Arc::clone(&self), Arc::clone(&users));

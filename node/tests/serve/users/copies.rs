@@ -135,7 +135,14 @@ fn a_cluster_needs_all_releases_for_the_first_user_and_keeps_it_over_a_failover(
     admin.ok("MULTI");
     admin.gets("ACL DELUSER app", "-ERR Command not allowed inside a transaction");
 
-    let leader = trio.leader(0);
+    // One member is enough for a recovery, although the leader runs the commands.
+    trio.client(other).ok("ACL SETUSER default off -@all");
+    drop(trio.servers.remove(other));
+    trio.options.push("--acl-recover".to_owned());
+    trio.servers.insert(other, trio.start(other, "127.0.0.1:0"));
+    await_answer(trio.servers[other].address, "ACL SETUSER default on +@all", "OK");
+
+    let leader = trio.leader(other);
     drop(trio.servers.remove(leader));
     for server in &trio.servers {
         await_answer(server.address, "SET a 2", "OK");

@@ -56,9 +56,11 @@ struct Call {
 fn calls(admin: &mut Client) -> Vec<Call> {
     let all = admin.say("ACL CAT slow");
     let subcommands: Vec<&str> = all.split('\'').filter(|name| name.contains('|')).collect();
+    let names = || slotcask_redis::names().filter(|name| !OPEN.contains(name));
+    names().for_each(|name| admin.send(&format!("COMMAND INFO {name}")));
     let mut calls = Vec::new();
-    for name in slotcask_redis::names().filter(|name| !OPEN.contains(name)) {
-        let info = admin.say(&format!("COMMAND INFO {name}"));
+    for name in names() {
+        let info = admin.text();
         let arity = info.split(':').nth(1).unwrap().split(' ').next().unwrap();
         let plain = name.to_owned()
             + &" k".repeat(arity.parse::<i8>().unwrap().unsigned_abs() as usize - 1);
@@ -106,34 +108,34 @@ fn state(admin: &mut Client) -> Vec<String> {
     lines.iter().map(|line| admin.say(line)).collect()
 }
 
-fn in_script(line: &str) -> String {
-    format!("EVAL return(redis.call(unpack(ARGV))) 0 {line}")
+/// The calls that `is_wanted` selects, each after `start`.
+fn lines(calls: &[Call], start: &str, is_wanted: fn(&Call) -> bool) -> Vec<String> {
+    calls
+        .iter()
+        .filter(|call| is_wanted(call))
+        .map(|call| format!("{start}{}", call.line))
+        .collect()
 }
 
 /// Tries all calls on a new connection.
 fn try_all(port: &mut dyn Port, calls: &[Call]) {
-    calls.iter().for_each(|call| port.gets(&call.line, "-NOAUTH "));
+    const SCRIPT: &str = "EVAL return(redis.call(unpack(ARGV))) 0 ";
+    port.all_get(&lines(calls, "", |_| true), "-NOAUTH ");
     port.ok("AUTH nothing word");
-    calls.iter().for_each(|call| port.gets(&call.line, "-NOPERM User nothing has no permissions"));
+    port.all_get(&lines(calls, "", |_| true), "-NOPERM User nothing has no permissions");
     port.ok("AUTH queues word");
     port.ok("MULTI");
-    for call in calls.iter().filter(|call| !["multi", "exec"].contains(&&*call.name)) {
-        port.gets(&call.line, "-NOPERM User queues has no permissions");
-    }
+    let queued = lines(calls, "", |call| !["multi", "exec"].contains(&&*call.name));
+    port.all_get(&queued, "-NOPERM User queues has no permissions");
     port.gets("EXEC", "-EXECABORT ");
     port.ok("AUTH scripts word");
-    for call in calls {
-        let start =
-            if call.is_for_scripts { "-ERR ACL failure in script: User scripts" } else { "-ERR " };
-        port.gets(&in_script(&call.line), start);
-    }
+    let called = lines(calls, SCRIPT, |call| call.is_for_scripts);
+    port.all_get(&called, "-ERR ACL failure in script: User scripts");
+    port.all_get(&lines(calls, SCRIPT, |call| !call.is_for_scripts), "-ERR ");
     port.ok("AUTH keyless word");
-    for call in calls.iter().filter(|call| call.has_object) {
-        port.gets(&call.line, "-NOPERM No permissions to access a ");
-        if call.is_for_scripts {
-            port.gets(&in_script(&call.line), "-ERR ACL failure in script: No permissions");
-        }
-    }
+    port.all_get(&lines(calls, "", |call| call.has_object), "-NOPERM No permissions to access a ");
+    let called = lines(calls, SCRIPT, |call| call.has_object && call.is_for_scripts);
+    port.all_get(&called, "-ERR ACL failure in script: No permissions");
 }
 
 /// Queues each call that has a key while it is allowed, and withdraws the keys before `EXEC`.
@@ -141,9 +143,8 @@ fn try_at_exec(admin: &mut Client, late: &mut Client, calls: &[Call]) {
     admin.ok("ACL SETUSER late reset on >word +@all ~* &*");
     late.ok("AUTH late word");
     late.ok("MULTI");
-    let queued: Vec<_> =
-        calls.iter().filter(|call| call.has_object && call.is_for_scripts).collect();
-    queued.iter().for_each(|call| late.gets(&call.line, "QUEUED"));
+    let queued = lines(calls, "", |call| call.has_object && call.is_for_scripts);
+    late.all_get(&queued, "QUEUED");
     admin.ok("ACL SETUSER late resetkeys resetchannels");
     assert_eq!(late.say("EXEC").matches("-NOPERM ACLs rules changed").count(), queued.len());
 }
@@ -171,7 +172,7 @@ fn on_the_ports_of_a_single_server() {
     // The next process cannot know the users while it waits for the store.
     let opening = Opening::start(&place.db(), &[]);
     let mut early = Client::to(opening.address);
-    calls.iter().for_each(|call| early.gets(&call.line, "-LOADING the store has users"));
+    early.all_get(&lines(&calls, "", |_| true), "-LOADING the store has users");
     early.gets("AUTH default word", "-LOADING the store has users");
     drop(server);
     wait_for("the store", || early.say("PING").starts_with("-NOAUTH").then_some(()));
@@ -196,11 +197,11 @@ fn through_the_members_of_a_cluster() {
     assert_eq!(state(&mut admin), before);
 
     let mut sentinel = Client::to(address_after(&mut trio.servers[other], "sentinel on "));
-    let lines = || calls.iter().map(|call| &*call.line).chain(["sentinel masters"]);
-    lines().for_each(|line| sentinel.gets(line, "-NOAUTH "));
+    let all = [lines(&calls, "", |_| true), vec!["sentinel masters".to_owned()]].concat();
+    sentinel.all_get(&all, "-NOAUTH ");
     sentinel.gets("AUTH nothing wrong", "-WRONGPASS ");
     sentinel.ok("AUTH nothing word");
-    lines().for_each(|line| sentinel.gets(line, "-NOPERM "));
+    sentinel.all_get(&all, "-NOPERM ");
     admin.ok("ACL SETUSER nothing +sentinel|masters +subscribe");
     sentinel.gets("SENTINEL MASTERS", "[['name' ");
     sentinel.gets("SENTINEL MYID", "-NOPERM ");
@@ -222,9 +223,9 @@ fn on_a_leader_that_serves_no_store_while_it_waits_for_its_follower() {
     let mut admin = log_in(leader.address, "default");
     wait_for("the end of serving", || admin.say("PING").starts_with("-LOADING").then_some(()));
     let mut client = leader.client();
-    calls.iter().for_each(|call| client.gets(&call.line, "-NOAUTH "));
+    client.all_get(&lines(&calls, "", |_| true), "-NOAUTH ");
     client.gets("AUTH nothing wrong", "-WRONGPASS ");
     client.ok("AUTH nothing word");
-    calls.iter().for_each(|call| client.gets(&call.line, "-NOPERM "));
+    client.all_get(&lines(&calls, "", |_| true), "-NOPERM ");
     admin.ok("SHUTDOWN ABORT");
 }

@@ -15,8 +15,26 @@ fn words(line: &str) -> Vec<u8> {
 
 /// A connection to any port.
 trait Port {
-    /// Sends a command in the notation of [`words`]. Returns the answer; empty at the end of the stream.
-    fn say(&mut self, line: &str) -> String;
+    fn write(&mut self, bytes: &[u8]);
+
+    /// The next answer; empty at the end of the stream.
+    fn read(&mut self) -> String;
+
+    /// Sends a command in the notation of [`words`], and returns the answer.
+    fn say(&mut self, line: &str) -> String {
+        self.write(&words(line));
+        self.read()
+    }
+
+    /// Sends commands in a pipeline, and asserts that each answer begins with `start`.
+    #[track_caller]
+    fn all_get(&mut self, lines: &[String], start: &str) {
+        self.write(&lines.iter().flat_map(|line| words(line)).collect::<Vec<u8>>());
+        for line in lines {
+            let answer = self.read();
+            assert!(answer.starts_with(start), "{line}: {answer}");
+        }
+    }
 
     #[track_caller]
     fn ok(&mut self, line: &str) {
@@ -32,15 +50,21 @@ trait Port {
 }
 
 impl Port for Client {
-    fn say(&mut self, line: &str) -> String {
-        self.raw(&words(line));
+    fn write(&mut self, bytes: &[u8]) {
+        self.raw(bytes);
+    }
+
+    fn read(&mut self) -> String {
         self.text()
     }
 }
 
 impl Port for crate::certificates::Secure {
-    fn say(&mut self, line: &str) -> String {
-        self.raw(&words(line));
+    fn write(&mut self, bytes: &[u8]) {
+        self.raw(bytes);
+    }
+
+    fn read(&mut self) -> String {
         self.receive().unwrap_or_default()
     }
 }

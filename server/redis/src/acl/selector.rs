@@ -54,6 +54,8 @@ pub struct Selector {
     allowed: Vec<bool>,
     /// Commands that are allowed only with these first arguments.
     first_arguments: Vec<(usize, Vec<u8>)>,
+    /// The selector allows every call.
+    pub is_unlimited: bool,
 }
 
 /// Splits a name such as `client|list` at its last bar.
@@ -135,13 +137,9 @@ impl Selector {
                 firsts.push((entry.numbers.start, first.to_vec()));
             }
         }
+        self.is_unlimited = !allowed.contains(&false)
+            && [&self.keys, &self.channels].iter().all(|globs| globs.iter().any(Glob::is_all));
         (self.allowed, self.first_arguments) = (allowed, firsts);
-    }
-
-    /// Returns whether the selector allows every call.
-    pub fn is_unlimited(&self) -> bool {
-        (0..ENTRIES.len()).all(|at| self.allowed.get(at) == Some(&true))
-            && [&self.keys, &self.channels].iter().all(|globs| globs.iter().any(Glob::is_all))
     }
 
     fn meets(&self, need: Need<'_>) -> bool {

@@ -243,7 +243,7 @@ impl User {
 
     /// Returns whether the user may make every call.
     pub fn is_unlimited(&self) -> bool {
-        self.selectors.iter().any(Selector::is_unlimited)
+        self.selectors.iter().any(|selector| selector.is_unlimited)
     }
 
     /// Checks a call. One selector must allow all of it.
