@@ -7,9 +7,9 @@ use crate::serve::member::Member;
 use crate::serve::role::Role;
 use crate::text::{parse_duration, parse_size};
 use parking_lot::Mutex;
-use slotcask_etcd::{Etcd, EtcdOptions};
+use slotcask_etcd::{Etcd, EtcdOptions, Peer};
 use slotcask_net::socket::{bind, notice_loss};
-use slotcask_net::tls::{Files, PemFile, Tls, advice_for_server};
+use slotcask_net::tls::{Files, PemFile, Tls, advice_for_server, x509};
 use slotcask_raft::cluster::gate::{Gate, Place, Standing};
 use socket2::SockRef;
 use std::io::ErrorKind;
@@ -304,14 +304,19 @@ async fn connect(
 ) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     notice_loss(&SockRef::from(&stream), Duration::ZERO);
+    let mut peer = Peer::default();
+    peer.address = stream.peer_addr().ok();
     if let Some(tls) = tls {
         let mut config = Arc::unwrap_or_clone(tls.config());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let handshake = TlsAcceptor::from(Arc::new(config)).accept(stream);
-        serve(begin(place, handshake).await?, etcd).await;
+        let stream = begin(place, handshake).await?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        peer.common_name = certificate.and_then(|certificate| x509::common_name(certificate));
+        serve(stream, peer, etcd).await;
     } else {
         begin(place, stream.peek(&mut [0])).await?;
-        serve(stream, etcd).await;
+        serve(stream, peer, etcd).await;
     }
     Ok(())
 }
@@ -328,12 +333,13 @@ async fn begin<T>(
 
 async fn serve(
     connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    peer: Peer,
     mut etcd: watch::Receiver<Option<Etcd>>,
 ) {
     drop(timeout(STORE_WITHIN, etcd.wait_for(Option::is_some)).await);
     let etcd = etcd.borrow().clone();
     match etcd {
-        Some(etcd) => etcd.serve(connection).await,
+        Some(etcd) => etcd.serve_peer(connection, peer).await,
         None => Etcd::refuse(connection).await,
     }
 }

@@ -1,13 +1,21 @@
 //! Serves gRPC calls with handler functions, and uses tonic to frame the messages. On the wire, a single request or
 //! response is a stream of length 1.
 
+use crate::call::Call;
+use crate::method::Method;
 use crate::metrics::Tally;
-use crate::service::{Service, no_leader};
+use crate::service::no_leader;
 use bytes::{BufMut, Bytes};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use futures_core::Stream;
+use http_body_util::Either;
 use hyper::body::{Frame, Incoming};
 use hyper::{Request, Response};
 use prost::Message;
+use slotcask_mvcc::wire::schema::Described;
+use std::io::Write;
+use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,12 +24,17 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
+use tonic::codec::CompressionEncoding;
 use tonic::server::{Grpc, StreamingService};
 use tonic::{Code, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 /// Bytes of an [`Encoded`] response that are handed to the connection at once. Other calls get their turn in between.
 const PIECE_LEN: usize = 256 << 10;
+/// Bytes before each message: whether it is compressed, and its length.
+pub(crate) const PREFIX_LEN: usize = 5;
+/// Minimum length of an [`Encoded`] response that is worth compressing.
+const GZIP_LEN_MIN: usize = 1 << 10;
 
 pub(crate) type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -57,18 +70,40 @@ impl<T, E> Stream for Flow<T, E> {
 
 /// A response with its gRPC prefix. A long read encodes its response on its own thread, because tonic would do so on a
 /// thread that serves connections.
-#[derive(Debug, Clone)]
-pub(crate) struct Encoded(Bytes);
+pub(crate) struct Encoded<T>(Framed, PhantomData<T>);
 
-impl Encoded {
-    pub fn of(response: impl Message) -> Self {
+impl<T: Message> Encoded<T> {
+    pub fn of(response: T) -> Self {
         let len = response.encoded_len();
-        let mut bytes = Vec::with_capacity(5 + len);
+        let mut bytes = Vec::with_capacity(PREFIX_LEN + len);
         // The message is not compressed, and shorter than 4 GiB because responses have a limit.
         bytes.put_u8(0);
         bytes.put_u32(len as u32);
         response.encode_raw(&mut bytes);
-        Self(bytes.into())
+        Self(Framed(bytes.into()), PhantomData)
+    }
+}
+
+/// A message with its gRPC prefix.
+#[derive(Clone)]
+struct Framed(Bytes);
+
+impl Framed {
+    /// Compresses a long message, on a thread that serves no connections.
+    async fn gzipped(self) -> Self {
+        if self.0.len() < GZIP_LEN_MIN {
+            return self;
+        }
+        let message = self.0.slice(PREFIX_LEN..);
+        let compress = move || {
+            let mut encoder = GzEncoder::new(vec![1; PREFIX_LEN], Compression::fast());
+            encoder.write_all(&message).ok()?;
+            let mut bytes = encoder.finish().ok()?;
+            let len = (bytes.len() - PREFIX_LEN) as u32;
+            (&mut bytes[1..]).put_u32(len);
+            Some(Self(bytes.into()))
+        };
+        tokio::task::spawn_blocking(compress).await.ok().flatten().unwrap_or(self)
     }
 }
 
@@ -76,25 +111,29 @@ impl Encoded {
 pub(crate) trait Single: 'static {
     /// The message that tonic encodes.
     type Message: Wire;
+    /// The message that the client receives.
+    type Content: Described;
 
     fn respond(self) -> tonic::Response<Flow<Self::Message, Status>>;
 }
 
-impl<B: Wire> Single for B {
+impl<B: Wire + Described> Single for B {
     type Message = B;
+    type Content = B;
 
     fn respond(self) -> tonic::Response<Flow<B, Status>> {
         tonic::Response::new(Flow { group: vec![self].into_iter(), later: None })
     }
 }
 
-impl Single for Encoded {
+impl<T: Described + 'static> Single for Encoded<T> {
     type Message = ();
+    type Content = T;
 
     fn respond(self) -> tonic::Response<Flow<(), Status>> {
         let mut response =
             tonic::Response::new(Flow { group: Vec::new().into_iter(), later: None });
-        response.extensions_mut().insert(self);
+        response.extensions_mut().insert(self.0);
         response
     }
 }
@@ -214,20 +253,22 @@ fn code_of<T>(result: &Result<T, Status>) -> Code {
 }
 
 /// A call whose requests were not read yet.
-pub(crate) struct Call {
-    pub service: Arc<Service>,
-    pub request: Request<Incoming>,
+pub(crate) struct Exchange {
+    pub call: Call,
+    pub method: &'static Method,
+    /// The body is that of the client, or its translation by the gateway.
+    pub request: Request<Either<Incoming, Body>>,
 }
 
 /// A call that the server has accepted.
 struct Accepted<A> {
-    service: Arc<Service>,
+    call: Call,
     requests: Requests<A>,
     deadline: Option<Instant>,
     tally: Tally,
 }
 
-impl Call {
+impl Exchange {
     /// Returns whether the client asked for an error if this member has no leader.
     fn needs_leader(&self) -> bool {
         self.request.headers().get("hasleader").is_some_and(|value| value == "true")
@@ -241,55 +282,58 @@ impl Call {
 
     fn serve<A: Wire, B: Wire, R>(
         self,
-        kind: &str,
         handler: impl FnOnce(Accepted<A>) -> R + Send + 'static,
     ) -> Boxed<Response<Body>>
     where
         R: Future<Output = Answer<B>> + Send + 'static,
     {
-        let is_refused = self.needs_leader() && self.service.health.borrow().is_leaderless;
+        let is_refused = self.needs_leader() && self.call.health.borrow().is_leaderless;
         let deadline = if is_refused { Err(no_leader()) } else { self.deadline() };
-        let Self { service, request } = self;
-        let tally = service.metrics.begin(request.uri().path(), kind);
+        let Self { call, method, request } = self;
+        let tally = call.metrics.begin(method.path, method.streams.label());
         let mut grpc = Grpc::new(ProstCodec::<B, A>::default())
-            .max_decoding_message_size(service.options.message_max());
+            .max_decoding_message_size(call.options.message_max())
+            .accept_compressed(CompressionEncoding::Gzip);
+        // As in etcd, only compressed requests get compressed responses: many clients accept gzip without wanting it.
+        let is_gzip = request.headers().get("grpc-encoding").is_some_and(|it| it == "gzip");
+        if is_gzip {
+            grpc = grpc.send_compressed(CompressionEncoding::Gzip);
+        }
+        let metrics = Arc::clone(&call.metrics);
         let handler = Once(Some(move |requests| async move {
             let answer = match deadline {
-                Ok(deadline) => {
-                    let service = Arc::clone(&service);
-                    handler(Accepted { service, requests, deadline, tally }).await
-                }
+                Ok(deadline) => handler(Accepted { call, requests, deadline, tally }).await,
                 Err(refusal) => {
                     tally.end(refusal.code());
                     Err(refusal)
                 }
             };
             if answer.is_err() {
-                service.metrics.failed_calls.fetch_add(1, Ordering::Relaxed);
+                metrics.failed_calls.fetch_add(1, Ordering::Relaxed);
             }
             answer
         }));
         Box::pin(async move {
             let mut response = grpc.streaming(handler, request).await;
-            match response.extensions_mut().remove() {
-                Some(Encoded(bytes)) => response.map(|rest| Body::new(Prefixed(bytes, rest))),
-                None => response,
+            let Some(mut framed) = response.extensions_mut().remove::<Framed>() else {
+                return response;
+            };
+            if is_gzip && response.headers().contains_key("grpc-encoding") {
+                framed = framed.gzipped().await;
             }
+            response.map(|rest| Body::new(Prefixed(framed.0, rest)))
         })
     }
 
     /// Serves a call with one request and one response. Its future is dropped when the client cancels it, or its deadline
     /// passes.
-    pub fn unary<A: Wire, B: Single, R>(
-        self,
-        handler: fn(Arc<Service>, A) -> R,
-    ) -> Boxed<Response<Body>>
+    pub fn unary<A: Wire, B: Single, R>(self, handler: fn(Call, A) -> R) -> Boxed<Response<Body>>
     where
         R: Future<Output = Result<B, Status>> + Send + 'static,
     {
-        self.serve("unary", move |call: Accepted<A>| async move {
-            let Accepted { service, requests, deadline, tally } = call;
-            let work = async { handler(service, requests.only().await?).await };
+        self.serve(move |accepted: Accepted<A>| async move {
+            let Accepted { call, requests, deadline, tally } = accepted;
+            let work = async { handler(call, requests.only().await?).await };
             let result = before(deadline, work).await;
             tally.end(code_of(&result));
             result.map(B::respond)
@@ -300,24 +344,20 @@ impl Call {
     /// server stops.
     pub fn stream<A: Wire, B: Wire, R>(
         self,
-        handler: fn(Arc<Service>, Requests<A>, Responses<B>) -> R,
+        handler: fn(Call, Requests<A>, Responses<B>) -> R,
     ) -> Boxed<Response<Body>>
     where
         R: Future<Output = Result<(), Status>> + Send + 'static,
     {
         let needs_leader = self.needs_leader();
-        let kind = match self.request.uri().path() {
-            "/etcdserverpb.Watch/Watch" | "/etcdserverpb.Lease/LeaseKeepAlive" => "bidi_stream",
-            _ => "server_stream",
-        };
-        self.serve(kind, move |call: Accepted<A>| async move {
-            let Accepted { service, requests, deadline, tally } = call;
+        self.serve(move |accepted: Accepted<A>| async move {
+            let Accepted { call, requests, deadline, tally } = accepted;
             let (sender, later) = mpsc::channel(1);
-            let work = handler(Arc::clone(&service), requests, Responses(sender.clone()));
+            let work = handler(call.clone(), requests, Responses(sender.clone()));
             tokio::spawn(async move {
                 let result = tokio::select! {
                     result = before(deadline, work) => result,
-                    error = service.ended(needs_leader) => Err(error),
+                    error = call.ended(needs_leader) => Err(error),
                     () = sender.closed() => Err(cancelled()),
                 };
                 // A client that leaves may break its stream of requests first.

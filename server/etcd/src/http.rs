@@ -1,12 +1,12 @@
 //! The HTTP endpoints for health, version and metrics.
 
 use crate::service::{Service, no_leader};
-use crate::{VERSION, metrics, probes};
+use crate::{VERSION, gateway, metrics, probes};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Method, Response, StatusCode};
+use hyper::{HeaderMap, Method, Response, StatusCode};
 use std::sync::Arc;
 use tonic::body::Body;
 
@@ -31,20 +31,31 @@ impl Page {
     pub(crate) const fn json(status: StatusCode, text: String) -> Self {
         Self { status, kind: "application/json", text }
     }
+
+    pub(crate) fn into_response(self) -> Response<Body> {
+        let mut response = Response::new(Body::new(Full::new(Bytes::from(self.text))));
+        *response.status_mut() = self.status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(self.kind));
+        response
+    }
+}
+
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Answers a request that is no call. Until the store is open, `service` is `None`, and calls come here too.
 pub(crate) async fn answer(service: Option<Arc<Service>>, request: Parts) -> Response<Body> {
-    let (service, kind) = (service.as_deref(), request.headers.get(CONTENT_TYPE));
-    let is_call = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-    if is_call && service.is_none() {
+    let service = service.as_deref();
+    if is_grpc(&request.headers) && service.is_none() {
         return no_leader().into_http();
     }
-    let Page { status, kind, text } = match request.uri.path() {
-        path if path.starts_with("/v2") || path.starts_with("/v3") => Page::text(
-            StatusCode::NOT_IMPLEMENTED,
-            "there is no gateway for JSON, and no API of version 2: use gRPC\n",
-        ),
+    let page = match request.uri.path() {
+        path if gateway::route_of(path).is_some() => gateway::refusal(&no_leader()),
+        // As etcd without `--enable-v2`.
+        path if path.starts_with("/v2") => {
+            Page::text(StatusCode::NOT_FOUND, "there is no API of version 2: use /v3, or gRPC\n")
+        }
         _ if request.method != Method::GET && request.method != Method::HEAD => {
             Page::text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n")
         }
@@ -54,14 +65,11 @@ pub(crate) async fn answer(service: Option<Arc<Service>>, request: Parts) -> Res
         }
         path => {
             let page = probe(service, path, request.uri.query().unwrap_or_default()).await;
-            let paths = "/health, /livez, /readyz, /metrics, /version\n";
+            let paths = "/health, /livez, /readyz, /metrics, /version, /v3/...\n";
             page.unwrap_or_else(|| Page::text(StatusCode::NOT_FOUND, paths))
         }
     };
-    let mut response = Response::new(Body::new(Full::new(Bytes::from(text))));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    response
+    page.into_response()
 }
 
 /// Answers the probes and `/version`; `None` for other paths.

@@ -1,4 +1,4 @@
-//! The gRPC API of etcd 3.5 on a store or on a cluster.
+//! The API of etcd 3.5, by gRPC and by JSON, on a store or on a cluster.
 //!
 //! [`Etcd`] serves connections. Writes go to one evaluator: the `writer` of a single server, or the leader of a cluster through
 //! [`EtcdExtension`]. The `hub` publishes each durable state to readers and watchers, which run on the client's own member.
@@ -8,11 +8,14 @@
 mod api;
 mod application;
 pub mod bench;
+mod call;
 mod client;
 pub mod copy;
+mod gateway;
 mod grpc;
 mod http;
 mod hub;
+mod method;
 mod metrics;
 mod options;
 mod probes;
@@ -27,12 +30,17 @@ mod writer;
 
 /// The earlier name of [`mod@bench`].
 pub use crate::bench as load;
+pub use call::Peer;
 pub use client::Client;
 // For the fuzz targets.
 pub use application::{EtcdExtension, Routed};
 #[doc(hidden)]
+pub use gateway::check_json;
+#[doc(hidden)]
 pub use grpc::parse_timeout;
 pub use http::Page;
+#[doc(hidden)]
+pub use method::methods;
 pub use options::EtcdOptions;
 pub use restored::skip_revisions;
 pub use server::Etcd;

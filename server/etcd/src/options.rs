@@ -16,6 +16,11 @@ pub struct EtcdOptions {
     pub txn_ops_max: usize,
     /// Number of revisions that automatic compaction keeps; 0 turns it off.
     pub keep_revisions: u64,
+    /// Age of the revisions that automatic compaction keeps; zero turns it off. With `keep_revisions`, a revision
+    /// stays as long as either option keeps it.
+    pub keep_time: Duration,
+    /// Origins of web pages that may call the gateway, such as `https://admin.example`; `*` allows all.
+    pub origins: Vec<String>,
     /// Interval of progress notifications for watchers that ask for them.
     pub progress_interval: Duration,
     /// End of the port's current certificate in seconds since 1970, or 0 if it is unknown, for `/metrics`.
@@ -31,6 +36,8 @@ impl EtcdOptions {
             request_max: 1536 << 10,
             txn_ops_max: 128,
             keep_revisions: 0,
+            keep_time: Duration::ZERO,
+            origins: Vec::new(),
             progress_interval: Duration::from_secs(600),
             certificate_expiry: Arc::default(),
         }
@@ -39,5 +46,10 @@ impl EtcdOptions {
     /// Maximum bytes of any message from a client, and of a fragment of events.
     pub(crate) const fn message_max(&self) -> usize {
         self.request_max + (512 << 10)
+    }
+
+    /// Maximum bytes of a request in JSON. Base64 takes four bytes for three, and names take some more.
+    pub(crate) const fn json_max(&self) -> usize {
+        2 * self.message_max()
     }
 }

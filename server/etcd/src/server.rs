@@ -1,14 +1,14 @@
 //! Starts the server, serves its connections, and stops it.
 
-use crate::api;
+use crate::call::Peer;
 use crate::http::{self, Page};
 use crate::hub::{Hub, Published};
-use crate::metrics;
 use crate::options::EtcdOptions;
 use crate::restored::skip_if_restored;
 use crate::service::{Backend, Identity, Service};
 use crate::stored::Stored;
 use crate::writer::Writer;
+use crate::{method, metrics};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -118,8 +118,17 @@ impl Etcd {
         Ok(Self { service, thread: Arc::new(Mutex::new(Some(thread))) })
     }
 
-    /// Serves a connection until it ends. gRPC needs HTTP/2; the health and metrics endpoints also accept HTTP/1.
+    /// Serves a connection until it ends. gRPC needs HTTP/2; the gateway and the pages also accept HTTP/1.
     pub async fn serve(&self, connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
+        self.serve_peer(connection, Peer::default()).await;
+    }
+
+    /// As [`Etcd::serve`], for a client whose address or certificate is known.
+    pub async fn serve_peer(
+        &self,
+        connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        peer: Peer,
+    ) {
         let mut builder = Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(PEER_TIMEOUT);
         builder
@@ -132,9 +141,9 @@ impl Etcd {
             .initial_connection_window_size(CONNECTION_WINDOW)
             .keep_alive_interval(PING_EVERY)
             .keep_alive_timeout(PEER_TIMEOUT);
-        let service = Arc::clone(&self.service);
+        let (service, peer) = (Arc::clone(&self.service), Arc::new(peer));
         let answer = service_fn(move |request| {
-            let answer = api::route(Arc::clone(&service), request);
+            let answer = method::route(Arc::clone(&service), Arc::clone(&peer), request);
             async move { Ok::<_, Infallible>(answer.await) }
         });
         let mut served = pin!(builder.serve_connection(TokioIo::new(connection), answer));

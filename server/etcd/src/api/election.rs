@@ -5,6 +5,7 @@
 //! waits for the delete of the key before its own.
 
 use crate::api::{kv, lease};
+use crate::call::Call;
 use crate::grpc::{Requests, Responses};
 use crate::service::Service;
 use crate::subscription::Subscription;
@@ -17,7 +18,6 @@ use slotcask_mvcc::wire::{
     Operand, ProclaimRequest, PutRequest, RangeRequest, ResponseHeader, TxnRequest, TxnResponse,
     UnlockRequest, WatchCreateRequest,
 };
-use std::sync::Arc;
 use tonic::{Code, Status};
 
 /// Time to live in seconds of the lease that is granted to a candidate whose request names no lease.
@@ -47,7 +47,7 @@ fn oldest(name: &[u8]) -> RangeRequest {
 /// Runs the operation `then` if `key` was created at `revision`; otherwise runs the operation `or`. Revision 0 matches
 /// a missing key.
 async fn if_created(
-    service: &Arc<Service>,
+    call: &Call,
     (key, revision): (&Bytes, i64),
     then: Op,
     or: Option<Op>,
@@ -56,7 +56,7 @@ async fn if_created(
     let compare = vec![Compare { target: Compare::CREATE, key, operand, ..Compare::default() }];
     let failure = or.into_iter().map(Into::into).collect();
     let txn = TxnRequest { compare, success: vec![then.into()], failure };
-    kv::txn(Arc::clone(service), txn).await.map_err(wrapped)
+    kv::txn(call.clone(), txn).await.map_err(wrapped)
 }
 
 fn put(candidate: &LeaderKey, value: Bytes) -> Op {
@@ -64,19 +64,19 @@ fn put(candidate: &LeaderKey, value: Bytes) -> Op {
     Op::Put(PutRequest { key, value, lease, ..PutRequest::default() })
 }
 
-async fn withdraw(service: &Arc<Service>, candidate: &LeaderKey) -> Result<TxnResponse, Status> {
+async fn withdraw(call: &Call, candidate: &LeaderKey) -> Result<TxnResponse, Status> {
     let delete = DeleteRangeRequest { key: candidate.key.clone(), ..Default::default() };
-    if_created(service, (&candidate.key, candidate.rev), Op::Delete(delete), None).await
+    if_created(call, (&candidate.key, candidate.rev), Op::Delete(delete), None).await
 }
 
 /// Guard that withdraws a candidate if its client stops waiting.
-struct Waiting(Option<(Arc<Service>, LeaderKey)>);
+struct Waiting(Option<(Call, LeaderKey)>);
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        if let Some((service, candidate)) = self.0.take() {
+        if let Some((call, candidate)) = self.0.take() {
             // If the withdrawal fails, the key is deleted when its lease ends.
-            tokio::spawn(async move { drop(withdraw(&service, &candidate).await) });
+            tokio::spawn(async move { drop(withdraw(&call, &candidate).await) });
         }
     }
 }
@@ -84,38 +84,34 @@ impl Drop for Waiting {
 /// Creates the candidate's key, or sets `value` on the existing key, and waits until that key is the oldest. Returns
 /// `None` if the lease ends first.
 async fn win(
-    service: &Arc<Service>,
+    call: &Call,
     (name, mut lease): (Bytes, i64),
     value: Option<Bytes>,
 ) -> Result<Option<CampaignResponse>, Status> {
     if lease == 0 {
         let request = LeaseGrantRequest { ttl: SESSION_TTL, id: 0 };
-        lease = lease::grant(Arc::clone(service), request).await.map_err(wrapped)?.id;
+        lease = lease::grant(call.clone(), request).await.map_err(wrapped)?.id;
     }
     let id = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
     let key = Bytes::from([&name, id.as_bytes()].concat());
     let mut candidate = LeaderKey { name, key: key.clone(), rev: 0, lease };
     let get = Op::Range(RangeRequest { key: key.clone(), ..RangeRequest::default() });
-    let entered = if_created(
-        service,
-        (&key, 0),
-        put(&candidate, value.clone().unwrap_or_default()),
-        Some(get),
-    )
-    .await?;
+    let entered =
+        if_created(call, (&key, 0), put(&candidate, value.clone().unwrap_or_default()), Some(get))
+            .await?;
     candidate.rev = revision_of(entered.header.as_ref());
     if let Some(OpResult::Range(found)) = entered.responses.into_iter().find_map(|it| it.response)
         && let Some(found) = found.kvs.first()
     {
         candidate.rev = found.create_revision;
         if let Some(value) = value.filter(|value| *value != found.value) {
-            if_created(service, (&key, candidate.rev), put(&candidate, value), None).await?;
+            if_created(call, (&key, candidate.rev), put(&candidate, value), None).await?;
         }
     }
-    let mut waiting = Waiting(Some((Arc::clone(service), candidate.clone())));
+    let mut waiting = Waiting(Some((call.clone(), candidate.clone())));
     let turn = async {
         loop {
-            match await_turn(service, &candidate).await {
+            match await_turn(call, &candidate).await {
                 // The candidate keeps its place while the cluster elects a leader.
                 Err(error) if error.code() == Code::Unavailable => Service::pause().await,
                 result => break result,
@@ -124,22 +120,19 @@ async fn win(
     };
     let turn = tokio::select! {
         turn = turn => turn,
-        error = service.ended(false) => Err(error),
+        error = call.ended(false) => Err(error),
     };
     // Do not withdraw after an error: the client may retry, and a late delete would take its lock away.
     waiting.0 = None;
     let header = turn?.map(|(revision, has_waited)| match has_waited {
-        true => service.header(revision),
+        true => call.header(revision),
         false => entered.header,
     });
     Ok(header.map(|header| CampaignResponse { header, leader: Some(candidate) }))
 }
 
 /// Returns a revision at which the candidate is the oldest, and whether it has waited. `None` if its key is gone.
-async fn await_turn(
-    service: &Arc<Service>,
-    candidate: &LeaderKey,
-) -> Result<Option<(i64, bool)>, Status> {
+async fn await_turn(call: &Call, candidate: &LeaderKey) -> Result<Option<(i64, bool)>, Status> {
     let before = RangeRequest {
         sort_order: RangeRequest::DESCEND,
         max_create_revision: candidate.rev - 1,
@@ -149,7 +142,7 @@ async fn await_turn(
     let mut has_waited = false;
     loop {
         let own = (&candidate.key, candidate.rev);
-        let found = if_created(service, own, Op::Range(before.clone()), None).await?;
+        let found = if_created(call, own, Op::Range(before.clone()), None).await?;
         let revision = revision_of(found.header.as_ref());
         let Some(OpResult::Range(found)) = found.responses.into_iter().find_map(|it| it.response)
         else {
@@ -158,7 +151,7 @@ async fn await_turn(
         let Some(ahead) = found.kvs.into_iter().next() else {
             return Ok(Some((revision, has_waited)));
         };
-        let mut subscription = Subscription::new(service);
+        let mut subscription = Subscription::new(call);
         for key in [ahead.key, candidate.key.clone()] {
             let (start_revision, filters) = (revision + 1, vec![Event::PUT]);
             subscription.create(&WatchCreateRequest {
@@ -173,74 +166,59 @@ async fn await_turn(
     }
 }
 
-pub async fn lock(service: Arc<Service>, request: CampaignRequest) -> Result<LockResponse, Status> {
-    let won = win(&service, (request.name, request.lease), None).await?;
+pub async fn lock(call: Call, request: CampaignRequest) -> Result<LockResponse, Status> {
+    let won = win(&call, (request.name, request.lease), None).await?;
     let won = won.ok_or_else(|| Status::unknown("mutex: session is expired"))?;
     Ok(LockResponse { header: won.header, key: won.leader.unwrap_or_default().key })
 }
 
-pub async fn unlock(
-    service: Arc<Service>,
-    request: UnlockRequest,
-) -> Result<HeaderResponse, Status> {
+pub async fn unlock(call: Call, request: UnlockRequest) -> Result<HeaderResponse, Status> {
     let delete = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
-    Ok(HeaderResponse { header: kv::delete(service, delete).await.map_err(wrapped)?.header })
+    Ok(HeaderResponse { header: kv::delete(call, delete).await.map_err(wrapped)?.header })
 }
 
-pub async fn campaign(
-    service: Arc<Service>,
-    request: CampaignRequest,
-) -> Result<CampaignResponse, Status> {
-    win(&service, (request.name, request.lease), Some(request.value)).await?.ok_or_else(not_leader)
+pub async fn campaign(call: Call, request: CampaignRequest) -> Result<CampaignResponse, Status> {
+    win(&call, (request.name, request.lease), Some(request.value)).await?.ok_or_else(not_leader)
 }
 
 fn named(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
     leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))
 }
 
-pub async fn proclaim(
-    service: Arc<Service>,
-    request: ProclaimRequest,
-) -> Result<HeaderResponse, Status> {
+pub async fn proclaim(call: Call, request: ProclaimRequest) -> Result<HeaderResponse, Status> {
     let leader = named(request.leader)?;
     let put = put(&leader, request.value);
-    let done = if_created(&service, (&leader.key, leader.rev), put, None).await?;
+    let done = if_created(&call, (&leader.key, leader.rev), put, None).await?;
     if done.succeeded { Ok(HeaderResponse { header: done.header }) } else { Err(not_leader()) }
 }
 
-pub async fn resign(
-    service: Arc<Service>,
-    request: ProclaimRequest,
-) -> Result<HeaderResponse, Status> {
-    Ok(HeaderResponse { header: withdraw(&service, &named(request.leader)?).await?.header })
+pub async fn resign(call: Call, request: ProclaimRequest) -> Result<HeaderResponse, Status> {
+    Ok(HeaderResponse { header: withdraw(&call, &named(request.leader)?).await?.header })
 }
 
-async fn look(service: &Arc<Service>, name: &[u8]) -> Result<LeaderResponse, Status> {
-    let found = kv::range(Arc::clone(service), oldest(name)).await.map_err(wrapped)?;
+async fn look(call: &Call, name: &[u8]) -> Result<LeaderResponse, Status> {
+    let found = kv::range(call.clone(), oldest(name)).await.map_err(wrapped)?;
     Ok(LeaderResponse { header: found.header, kv: found.kvs.into_iter().next() })
 }
 
-pub async fn leader(
-    service: Arc<Service>,
-    request: LeaderRequest,
-) -> Result<LeaderResponse, Status> {
-    let found = look(&service, &request.name).await?;
+pub async fn leader(call: Call, request: LeaderRequest) -> Result<LeaderResponse, Status> {
+    let found = look(&call, &request.name).await?;
     if found.kv.is_some() { Ok(found) } else { Err(Status::unknown("election: no leader")) }
 }
 
 /// Streams each new leader and each value that it proclaims.
 pub async fn observe(
-    service: Arc<Service>,
+    call: Call,
     requests: Requests<LeaderRequest>,
     responses: Responses<LeaderResponse>,
 ) -> Result<(), Status> {
     let name = requests.only().await?.name;
     let mut sent = None;
     loop {
-        let found = look(&service, &name).await?;
+        let found = look(&call, &name).await?;
         let start_revision = revision_of(found.header.as_ref()) + 1;
         let RangeRequest { key, range_end, .. } = oldest(&name);
-        let mut subscription = Subscription::new(&service);
+        let mut subscription = Subscription::new(&call);
         subscription.create(&WatchCreateRequest {
             key,
             range_end,
@@ -266,7 +244,7 @@ pub async fn observe(
                 if kind == Event::DELETE {
                     break 'leader;
                 }
-                let header = service.header(kv.mod_revision);
+                let header = call.header(kv.mod_revision);
                 sent = Some(kv);
                 responses.send(vec![LeaderResponse { header, kv: sent.clone() }]).await?;
             }

@@ -1,26 +1,19 @@
 //! gRPC's standard health service, for probes. As in etcd, it reports that the server runs, with or without a leader.
 
+use crate::call::Call;
 use crate::grpc::{Requests, Responses};
-use crate::service::Service;
-use slotcask_mvcc::wire::Empty;
-use std::sync::Arc;
+use slotcask_mvcc::wire::{Empty, HealthCheckResponse};
 use tonic::Status;
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct HealthCheckResponse {
-    #[prost(int32, tag = "1")]
-    status: i32,
-}
 
 const SERVING: HealthCheckResponse = HealthCheckResponse { status: 1 };
 
-pub async fn check(_: Arc<Service>, _: Empty) -> Result<HealthCheckResponse, Status> {
+pub async fn check(_: Call, _: Empty) -> Result<HealthCheckResponse, Status> {
     Ok(SERVING)
 }
 
 /// Sends the status once. The stream ends when the server stops.
 pub async fn watch(
-    _: Arc<Service>,
+    _: Call,
     requests: Requests<Empty>,
     responses: Responses<HealthCheckResponse>,
 ) -> Result<(), Status> {

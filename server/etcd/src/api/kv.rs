@@ -1,6 +1,7 @@
 //! The KV service.
 
-use crate::service::{Service, mismatch, status};
+use crate::call::Call;
+use crate::service::{mismatch, status};
 use slotcask_mvcc::wire::AlarmMember;
 use slotcask_mvcc::wire::{
     Command, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, Empty, HeaderResponse, Op,
@@ -17,98 +18,95 @@ fn check_alarm(state: &State) -> Result<(), Status> {
 }
 
 /// Returns a function that adds the member's identity to a header, on any thread.
-fn signer(service: &Service) -> impl Fn(&mut Option<ResponseHeader>) + Clone + use<> {
-    let own = service.header(0).unwrap_or_default();
+fn signer(call: &Call) -> impl Fn(&mut Option<ResponseHeader>) + Clone + use<> {
+    let own = call.header(0).unwrap_or_default();
     move |header| {
         let revision = header.as_ref().map_or(0, |header| header.revision);
         *header = Some(ResponseHeader { revision, ..own });
     }
 }
 
-pub async fn range(service: Arc<Service>, request: RangeRequest) -> Result<RangeResponse, Status> {
-    range_as(service, request, identity).await
+pub async fn range(call: Call, request: RangeRequest) -> Result<RangeResponse, Status> {
+    range_as(call, request, identity).await
 }
 
 /// Reads a range, and calls `finish` on the thread of the read.
 pub async fn range_as<T: Send + 'static>(
-    service: Arc<Service>,
+    call: Call,
     request: RangeRequest,
     finish: fn(RangeResponse) -> T,
 ) -> Result<T, Status> {
     check_range(&request).map_err(status)?;
-    let published = service.state(!request.serializable).await?;
+    let published = call.state(!request.serializable).await?;
     check_alarm(&published.state)?;
     let (may_be_long, sign) =
-        (!request.range_end.is_empty() || request.revision > 0, signer(&service));
+        (!request.range_end.is_empty() || request.revision > 0, signer(&call));
     let read = move |view: &mut View<'_>| {
         let mut response = view.range(&request)?;
         sign(&mut response.header);
         Ok(finish(response))
     };
-    service.read(published, may_be_long, read).await
+    call.read(published, may_be_long, read).await
 }
 
-pub async fn put(service: Arc<Service>, request: PutRequest) -> Result<PutResponse, Status> {
+pub async fn put(call: Call, request: PutRequest) -> Result<PutResponse, Status> {
     check_put(&request).map_err(status)?;
-    match service.run(Command::Put(request)).await? {
-        (Reply::Put(response), at) => Ok(PutResponse { header: service.header(at), ..response }),
+    match call.run(Command::Put(request)).await? {
+        (Reply::Put(response), at) => Ok(PutResponse { header: call.header(at), ..response }),
         _ => Err(mismatch()),
     }
 }
 
 pub async fn delete(
-    service: Arc<Service>,
+    call: Call,
     request: DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, Status> {
     check_delete(&request).map_err(status)?;
-    match service.run(Command::Delete(request)).await? {
-        (Reply::Delete(done), at) => Ok(DeleteRangeResponse { header: service.header(at), ..done }),
+    match call.run(Command::Delete(request)).await? {
+        (Reply::Delete(done), at) => Ok(DeleteRangeResponse { header: call.header(at), ..done }),
         _ => Err(mismatch()),
     }
 }
 
-pub async fn txn(service: Arc<Service>, request: TxnRequest) -> Result<TxnResponse, Status> {
-    txn_as(service, request, identity).await
+pub async fn txn(call: Call, request: TxnRequest) -> Result<TxnResponse, Status> {
+    txn_as(call, request, identity).await
 }
 
 /// Runs a transaction. If it only reads, calls `finish` on the thread of the read.
 pub async fn txn_as<T: Send + 'static>(
-    service: Arc<Service>,
+    call: Call,
     request: TxnRequest,
     finish: fn(TxnResponse) -> T,
 ) -> Result<T, Status> {
-    check_txn(&request, service.options.txn_ops_max).map_err(status)?;
+    check_txn(&request, call.options.txn_ops_max).map_err(status)?;
     if !request.is_read_only() {
-        let (Reply::Txn(mut response), _) = service.run(Command::Txn(request)).await? else {
+        let (Reply::Txn(mut response), _) = call.run(Command::Txn(request)).await? else {
             return Err(mismatch());
         };
-        service.sign(&mut response.header);
+        call.sign(&mut response.header);
         return Ok(finish(response));
     }
     let may_be_stale = |op: &Op| matches!(op, Op::Range(range) if range.serializable);
     let is_linearizable = request.ops().next().is_none() || !request.ops().all(may_be_stale);
-    let (published, request) = (service.state(is_linearizable).await?, Arc::new(request));
+    let (published, request) = (call.state(is_linearizable).await?, Arc::new(request));
     check_alarm(&published.state)?;
-    let sign = signer(&service);
+    let sign = signer(&call);
     let read = move |view: &mut View<'_>| {
         let mut response = view.txn(&request)?;
         sign(&mut response.header);
         Ok(finish(response))
     };
-    service.read(published, true, read).await
+    call.read(published, true, read).await
 }
 
-pub async fn compact(
-    service: Arc<Service>,
-    request: CompactionRequest,
-) -> Result<HeaderResponse, Status> {
+pub async fn compact(call: Call, request: CompactionRequest) -> Result<HeaderResponse, Status> {
     let CompactionRequest { revision, physical } = request;
-    let (_, current) = service.run(Command::Compact(request)).await?;
+    let (_, current) = call.run(Command::Compact(request)).await?;
     let is_removed = |state: &State| {
         state.removable > revision || state.compacted >= revision && !state.has_work()
     };
-    while physical && !is_removed(&service.state(false).await?.state) {
-        service.run(Command::Tick(Empty {})).await?;
+    while physical && !is_removed(&call.state(false).await?.state) {
+        call.run(Command::Tick(Empty {})).await?;
     }
-    Ok(HeaderResponse { header: service.header(current) })
+    Ok(HeaderResponse { header: call.header(current) })
 }

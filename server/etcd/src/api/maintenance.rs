@@ -1,10 +1,11 @@
 //! The Maintenance service.
 
 use crate::VERSION;
+use crate::call::Call;
 use crate::copy::{Item, SnapshotWriter};
 use crate::grpc::{Requests, Responses};
 use crate::hub::Published;
-use crate::service::{PATIENCE, Service, mismatch, status, timed_out};
+use crate::service::{PATIENCE, mismatch, status, timed_out};
 use crate::stored::failed;
 use bytes::Bytes;
 use prost::Message;
@@ -23,11 +24,11 @@ const PAGE_LEN: usize = 512 << 10;
 /// Maximum bytes of snapshot data in one response.
 const BLOB_LEN: usize = 1 << 20;
 
-pub async fn report(service: Arc<Service>, _: Empty) -> Result<StatusResponse, Status> {
-    let published = service.state(false).await?;
+pub async fn report(call: Call, _: Empty) -> Result<StatusResponse, Status> {
+    let published = call.state(false).await?;
     let (size, used) = published.tables.sizes().map_err(status)?;
-    let (identity, state) = (*service.identity.read(), &published.state);
-    let cluster = service.cluster().map(|cluster| cluster.status());
+    let (identity, state) = (*call.identity.read(), &published.state);
+    let cluster = call.cluster().map(|cluster| cluster.status());
     let applied = cluster.as_ref().and_then(|cluster| cluster.applied);
     let index = applied.map_or(state.sequence, |applied| applied.index);
     let alarm = |alarm: &AlarmMember| {
@@ -37,7 +38,7 @@ pub async fn report(service: Arc<Service>, _: Empty) -> Result<StatusResponse, S
     let no_leader = identity.leader.is_none().then(|| "etcdserver: no leader".to_owned());
     let mut members = cluster.iter().flat_map(|cluster| &cluster.members);
     Ok(StatusResponse {
-        header: service.header(state.revision),
+        header: call.header(state.revision),
         version: VERSION.to_owned(),
         db_size: size.cast_signed(),
         db_size_in_use: used.cast_signed(),
@@ -45,34 +46,34 @@ pub async fn report(service: Arc<Service>, _: Empty) -> Result<StatusResponse, S
         raft_index: index,
         raft_applied_index: index,
         raft_term: identity.term,
-        errors: no_leader.into_iter().chain(service.alarms(&published).iter().map(alarm)).collect(),
+        errors: no_leader.into_iter().chain(call.alarms(&published).iter().map(alarm)).collect(),
         is_learner: members.any(|member| member.id == identity.member && !member.votes),
     })
 }
 
-pub async fn alarm(service: Arc<Service>, request: AlarmRequest) -> Result<AlarmResponse, Status> {
+pub async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResponse, Status> {
     let is_listing = request.action == 0 && request.alarm <= AlarmMember::NO_SPACE;
-    let full = service.disk_alarm(&service.hub.current()).filter(|_| is_listing);
-    match service.run(Command::Alarm(request)).await? {
+    let full = call.disk_alarm(&call.hub.current()).filter(|_| is_listing);
+    match call.run(Command::Alarm(request)).await? {
         (Reply::Alarm(AlarmResponse { mut alarms, .. }), at) => {
             alarms.extend(full.filter(|full| !alarms.contains(full)));
-            Ok(AlarmResponse { header: service.header(at), alarms })
+            Ok(AlarmResponse { header: call.header(at), alarms })
         }
         _ => Err(mismatch()),
     }
 }
 
 /// Frees the space of removed rows now. Requests continue meanwhile.
-pub async fn defragment(service: Arc<Service>, _: Empty) -> Result<HeaderResponse, Status> {
-    let store = service.hub.current().tables.store.clone();
+pub async fn defragment(call: Call, _: Empty) -> Result<HeaderResponse, Status> {
+    let store = call.hub.current().tables.store.clone();
     let merge = move || store.checkpoint().and_then(|()| store.merge()).map_err(failed);
-    service.readers.merge(merge).await.map_err(status)?;
-    Ok(HeaderResponse { header: service.current_header() })
+    call.readers.merge(merge).await.map_err(status)?;
+    Ok(HeaderResponse { header: call.current_header() })
 }
 
 /// Reads all keys at a revision, page by page.
 struct Pages<'a> {
-    service: &'a Service,
+    call: &'a Call,
     published: Arc<Published>,
     revision: i64,
     from: Bytes,
@@ -80,10 +81,10 @@ struct Pages<'a> {
 
 /// Returns a snapshot of the tables that later compactions do not affect. Its state is durable, and at least as new as
 /// `published`.
-async fn freeze(service: &Service, published: &Published) -> Result<Arc<Published>, Status> {
+async fn freeze(call: &Call, published: &Published) -> Result<Arc<Published>, Status> {
     let tables = published.tables.frozen().map_err(status)?;
     let state = State::read(&tables).map_err(status)?;
-    let durable = service.hub.wait_for(|known| known.sequence >= state.sequence);
+    let durable = call.hub.wait_for(|known| known.sequence >= state.sequence);
     timeout(PATIENCE, durable).await.map_err(|_| timed_out())?;
     Ok(Arc::new(Published { state, tables }))
 }
@@ -93,7 +94,7 @@ impl Pages<'_> {
         let (published, revision, from) =
             (self.published.clone(), self.revision, self.from.clone());
         let read = move || published.read(|view| view.page(&from, revision, PAGE_LEN));
-        let page = self.service.readers.page(read).await.map_err(status)?;
+        let page = self.call.readers.page(read).await.map_err(status)?;
         let Some(last) = page.last() else { return Ok(None) };
         self.from = Span::successor(&last.key);
         Ok(Some(page))
@@ -101,11 +102,11 @@ impl Pages<'_> {
 }
 
 /// Hashes the keys as of a revision. The hash does not depend on how far a member has compacted.
-pub async fn hash(service: Arc<Service>, request: HashRequest) -> Result<HashResponse, Status> {
-    let published = freeze(&service, &*service.state(false).await?).await?;
+pub async fn hash(call: Call, request: HashRequest) -> Result<HashResponse, Status> {
+    let published = freeze(&call, &*call.state(false).await?).await?;
     let state = published.state.clone();
     let revision = if request.revision > 0 { request.revision } else { state.revision };
-    let mut pages = Pages { service: &service, published, revision, from: Bytes::new() };
+    let mut pages = Pages { call: &call, published, revision, from: Bytes::new() };
     let mut hasher = Sha256::new();
     while let Some(page) = pages.next().await? {
         page.iter().for_each(|kv| hasher.update(kv.encode_length_delimited_to_vec()));
@@ -113,7 +114,7 @@ pub async fn hash(service: Arc<Service>, request: HashRequest) -> Result<HashRes
     let hash = hasher.finalize();
     let hash = u32::from_le_bytes([hash[0], hash[1], hash[2], hash[3]]);
     Ok(HashResponse {
-        header: service.header(state.revision),
+        header: call.header(state.revision),
         hash,
         compact_revision: state.compacted,
     })
@@ -121,29 +122,29 @@ pub async fn hash(service: Arc<Service>, request: HashRequest) -> Result<HashRes
 
 /// Sends the leases, and the keys as of one revision, in the format of [`crate::copy`].
 pub async fn snapshot(
-    service: Arc<Service>,
+    call: Call,
     requests: Requests<Empty>,
     responses: Responses<SnapshotResponse>,
 ) -> Result<(), Status> {
     requests.only().await?;
     // A member without a leader can still serve a snapshot.
-    let is_led = service.identity.read().leader.is_some();
-    let published = freeze(&service, &*service.state(is_led).await?).await?;
+    let is_led = call.identity.read().leader.is_some();
+    let published = freeze(&call, &*call.state(is_led).await?).await?;
     let revision = published.state.revision;
     let send = async |mut bytes: Bytes, is_last: bool| {
         while !bytes.is_empty() {
             let blob = bytes.split_to(bytes.len().min(BLOB_LEN));
             // The length is not known in advance. Clients stop at 0.
             let remaining_bytes = bytes.len() as u64 + u64::from(!is_last);
-            let header = service.header(revision);
+            let header = call.header(revision);
             responses.send(vec![SnapshotResponse { header, remaining_bytes, blob }]).await?;
         }
         Ok::<(), Status>(())
     };
     let mut writer = SnapshotWriter::new(revision);
-    let leases = service.read(Arc::clone(&published), true, |view| view.leases()).await?;
+    let leases = call.read(Arc::clone(&published), true, |view| view.leases()).await?;
     leases.into_iter().for_each(|lease| writer.add(Item::Lease(lease)));
-    let mut pages = Pages { service: &service, published, revision, from: Bytes::new() };
+    let mut pages = Pages { call: &call, published, revision, from: Bytes::new() };
     while let Some(page) = pages.next().await? {
         page.into_iter().for_each(|kv| writer.add(Item::Key(kv)));
         send(writer.take(), false).await?;

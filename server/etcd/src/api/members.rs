@@ -1,12 +1,12 @@
 //! The Cluster service, and the `MoveLeader` call.
 
+use crate::call::Call;
 use crate::service::{Service, status};
 use slotcask_mvcc::wire::{
     HeaderResponse, Member, MemberAddRequest, MemberAddResponse, MemberId, MemberListRequest,
-    MembersResponse,
+    MemberUpdateRequest, MembersResponse, MoveLeaderRequest,
 };
 use slotcask_raft::cluster::{Change, MemberStatus};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Status;
@@ -67,18 +67,12 @@ fn not_found() -> Status {
     Status::not_found("etcdserver: member not found")
 }
 
-pub async fn list(
-    service: Arc<Service>,
-    request: MemberListRequest,
-) -> Result<MembersResponse, Status> {
-    let members = service.members(request.linearizable).await?;
-    Ok(MembersResponse { header: service.header(0), members })
+pub async fn list(call: Call, request: MemberListRequest) -> Result<MembersResponse, Status> {
+    let members = call.members(request.linearizable).await?;
+    Ok(MembersResponse { header: call.header(0), members })
 }
 
-pub async fn add(
-    service: Arc<Service>,
-    request: MemberAddRequest,
-) -> Result<MemberAddResponse, Status> {
+pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddResponse, Status> {
     let address = match &request.peer_urls[..] {
         [url] => url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")),
         _ => None,
@@ -88,42 +82,45 @@ pub async fn add(
     let invalid = || Status::invalid_argument("etcdserver: given member URLs are invalid");
     let address = address.filter(has_port).ok_or_else(invalid)?;
     let is_new = |member: &Member| member.name == address;
-    if service.members(true).await?.iter().any(is_new) {
+    if call.members(true).await?.iter().any(is_new) {
         return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
     }
     let change = Change::Add { address: address.to_owned(), votes: !request.is_learner };
     let is_added = |member: &Member| is_new(member) && member.is_learner == request.is_learner;
     let MembersResponse { header, members } =
-        service.change(change, |members| members.iter().any(is_added)).await?;
+        call.change(change, |members| members.iter().any(is_added)).await?;
     let member = members.iter().find(|member| is_new(member)).cloned().unwrap_or_default();
     Ok(MemberAddResponse { header, member: Some(member), members })
 }
 
-pub async fn remove(service: Arc<Service>, request: MemberId) -> Result<MembersResponse, Status> {
-    let address = service.member(request.id).await?.ok_or_else(not_found)?.name;
+pub async fn remove(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    let address = call.member(request.id).await?.ok_or_else(not_found)?.name;
     let is_gone = |members: &[Member]| members.iter().all(|member| member.id != request.id);
-    service.change(Change::Remove { address }, is_gone).await
+    call.change(Change::Remove { address }, is_gone).await
 }
 
-pub async fn promote(service: Arc<Service>, request: MemberId) -> Result<MembersResponse, Status> {
-    let member = service.member(request.id).await?.ok_or_else(not_found)?;
+pub async fn update(_: Call, _: MemberUpdateRequest) -> Result<MembersResponse, Status> {
+    Err(Status::unimplemented(
+        "slotcask: a member keeps its address: add a new member, and remove the old one",
+    ))
+}
+
+pub async fn promote(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    let member = call.member(request.id).await?.ok_or_else(not_found)?;
     if !member.is_learner {
         return Err(Status::failed_precondition("etcdserver: can only promote a learner member"));
     }
     let votes = |members: &[Member]| members.iter().any(|it| it.id == request.id && !it.is_learner);
-    service.change(Change::Add { address: member.name, votes: true }, votes).await
+    call.change(Change::Add { address: member.name, votes: true }, votes).await
 }
 
-pub async fn move_leader(
-    service: Arc<Service>,
-    request: MemberId,
-) -> Result<HeaderResponse, Status> {
-    let voter = service.member(request.id).await?.filter(|member| !member.is_learner);
+pub async fn move_leader(call: Call, request: MoveLeaderRequest) -> Result<HeaderResponse, Status> {
+    let voter = call.member(request.target_id).await?.filter(|member| !member.is_learner);
     let unfit = || Status::failed_precondition("etcdserver: bad leader transferee");
     let address = voter.ok_or_else(unfit)?.name;
-    if service.cluster().is_some() {
-        let leads = |_: &[Member]| service.identity.read().leader == Some(request.id);
-        service.change(Change::Lead { address }, leads).await?;
+    if call.cluster().is_some() {
+        let leads = |_: &[Member]| call.identity.read().leader == Some(request.target_id);
+        call.change(Change::Lead { address }, leads).await?;
     }
     // etcd sends no header here.
     Ok(HeaderResponse::default())

@@ -1,11 +1,10 @@
 //! The Watch service.
 
+use crate::call::Call;
 use crate::grpc::{Requests, Responses};
-use crate::service::Service;
 use crate::subscription::Subscription;
 use bytes::Bytes;
 use slotcask_mvcc::wire::{WatchAction, WatchRequest, WatchResponse};
-use std::sync::Arc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tonic::Status;
 
@@ -15,12 +14,12 @@ const GROUP_LEN: usize = 64 << 10;
 const RESPONSE_REST: usize = 64;
 
 pub async fn watch(
-    service: Arc<Service>,
+    call: Call,
     mut requests: Requests<WatchRequest>,
     responses: Responses<WatchResponse>,
 ) -> Result<(), Status> {
-    let mut subscription = Subscription::new(&service);
-    let every = service.options.progress_interval;
+    let mut subscription = Subscription::new(&call);
+    let every = call.options.progress_interval;
     let mut notifications = interval_at(Instant::now() + every, every);
     notifications.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // Watchers stay active after the client has closed its side of the stream.
@@ -32,12 +31,12 @@ pub async fn watch(
                 has_requests = request.is_some();
                 match request.and_then(|request| request.action) {
                     Some(WatchAction::Create(create)) => {
-                        service.state(false).await?;
+                        call.state(false).await?;
                         subscription.create(&create);
                     }
                     Some(WatchAction::Cancel(cancel)) => subscription.cancel(cancel.watch_id),
                     Some(WatchAction::Progress(_)) => {
-                        service.state(false).await?;
+                        call.state(false).await?;
                         subscription.owes_progress = true;
                         subscription.round().await?;
                     }
@@ -50,21 +49,21 @@ pub async fn watch(
                 subscription.round().await?;
             }
         }
-        send(&service, &mut subscription, &responses).await?;
+        send(&call, &mut subscription, &responses).await?;
         subscription.report_progress();
-        send(&service, &mut subscription, &responses).await?;
+        send(&call, &mut subscription, &responses).await?;
     }
 }
 
 /// Sends all responses that are ready.
 async fn send(
-    service: &Service,
+    call: &Call,
     subscription: &mut Subscription,
     responses: &Responses<WatchResponse>,
 ) -> Result<(), Status> {
     let (mut group, mut len) = (Vec::new(), 0);
     while let Some(mut response) = subscription.next().await? {
-        service.sign(&mut response.header);
+        call.sign(&mut response.header);
         len += RESPONSE_REST + response.events.iter().map(Bytes::len).sum::<usize>();
         group.push(response);
         if len >= GROUP_LEN {

@@ -15,9 +15,9 @@ message! {
 }
 message! {
     RangeRequest {
-        1 key: Bytes, 2 range_end: Bytes, 3 limit: i64, 4 revision: i64, 5 sort_order: i32, 6 sort_target: i32,
-        7 serializable: bool, 8 keys_only: bool, 9 count_only: bool, 10 min_mod_revision: i64,
-        11 max_mod_revision: i64, 12 min_create_revision: i64, 13 max_create_revision: i64,
+        1 key: Bytes, 2 range_end: Bytes, 3 limit: i64, 4 revision: i64, 5 sort_order: {NONE ASCEND DESCEND},
+        6 sort_target: {KEY VERSION CREATE MOD VALUE}, 7 serializable: bool, 8 keys_only: bool, 9 count_only: bool,
+        10 min_mod_revision: i64, 11 max_mod_revision: i64, 12 min_create_revision: i64, 13 max_create_revision: i64,
     }
 }
 message! { RangeResponse { 1 header: (ResponseHeader), 2 kvs: [KeyValue], 3 more: bool, 4 count: i64, } }
@@ -29,15 +29,24 @@ message! {
 message! { PutResponse { 1 header: (ResponseHeader), 2 prev_kv: (KeyValue), } }
 message! { DeleteRangeRequest { 1 key: Bytes, 2 range_end: Bytes, 3 prev_kv: bool, } }
 message! { DeleteRangeResponse { 1 header: (ResponseHeader), 2 deleted: i64, 3 prev_kvs: [KeyValue], } }
-one_of! { Op { 1 Range(RangeRequest), 2 Put(PutRequest), 3 Delete(DeleteRangeRequest), 4 Txn(TxnRequest), } }
+one_of! {
+    Op {
+        1 Range(RangeRequest) as "request_range", 2 Put(PutRequest) as "request_put",
+        3 Delete(DeleteRangeRequest) as "request_delete_range", 4 Txn(TxnRequest) as "request_txn",
+    }
+}
 message! { RequestOp { request: {Op "Op" "1, 2, 3, 4"}, } }
 one_of! {
-    OpResult { 1 Range(RangeResponse), 2 Put(PutResponse), 3 Delete(DeleteRangeResponse), 4 Txn(TxnResponse), }
+    OpResult {
+        1 Range(RangeResponse) as "response_range", 2 Put(PutResponse) as "response_put",
+        3 Delete(DeleteRangeResponse) as "response_delete_range", 4 Txn(TxnResponse) as "response_txn",
+    }
 }
 message! { ResponseOp { response: {OpResult "OpResult" "1, 2, 3, 4"}, } }
 message! {
     Compare {
-        1 result: i32, 2 target: i32, 3 key: Bytes, operand: {Operand "Operand" "4, 5, 6, 7, 8"}, 64 range_end: Bytes,
+        1 result: {EQUAL GREATER LESS NOT_EQUAL}, 2 target: {VERSION CREATE MOD VALUE LEASE}, 3 key: Bytes,
+        operand: {Operand "Operand" "4, 5, 6, 7, 8"}, 64 range_end: Bytes,
     }
 }
 message! { TxnRequest { 1 compare: [Compare], 2 success: [RequestOp], 3 failure: [RequestOp], } }
@@ -57,37 +66,49 @@ pub enum Operand {
     #[prost(int64, tag = 8)]
     Lease(i64),
 }
+describe! {
+    Operand (4 [version] [I64] false) (5 [create_revision] [I64] false) (6 [mod_revision] [I64] false)
+    (7 [value] [Bytes] false) (8 [lease] [I64] false)
+}
 
-message! { Event { 1 kind: i32, 2 kv: (KeyValue), 3 prev_kv: (KeyValue), } }
+message! { Event { 1 kind as "type": {PUT DELETE}, 2 kv: (KeyValue), 3 prev_kv: (KeyValue), } }
 message! {
     WatchCreateRequest {
-        1 key: Bytes, 2 range_end: Bytes, 3 start_revision: i64, 4 progress_notify: bool, 5 filters: [i32],
-        6 prev_kv: bool, 7 watch_id: i64, 8 fragment: bool,
+        1 key: Bytes, 2 range_end: Bytes, 3 start_revision: i64, 4 progress_notify: bool,
+        5 filters: [{NOPUT NODELETE}], 6 prev_kv: bool, 7 watch_id: i64, 8 fragment: bool,
     }
 }
 message! { WatchCancelRequest { 1 watch_id: i64, } }
-one_of! { WatchAction { 1 Create(WatchCreateRequest), 2 Cancel(WatchCancelRequest), 3 Progress(Empty), } }
+one_of! {
+    WatchAction {
+        1 Create(WatchCreateRequest) as "create_request", 2 Cancel(WatchCancelRequest) as "cancel_request",
+        3 Progress(Empty) as "progress_request",
+    }
+}
 message! { WatchRequest { action: {WatchAction "WatchAction" "1, 2, 3"}, } }
 message! {
     /// A watch response. `events` holds encoded [`Event`]s, so that all watchers share one encoding.
     WatchResponse {
         1 header: (ResponseHeader), 2 watch_id: i64, 3 created: bool, 4 canceled: bool, 5 compact_revision: i64,
-        6 cancel_reason: String, 7 fragment: bool, 11 events: [Bytes],
+        6 cancel_reason: String, 7 fragment: bool, 11 events: [(Event)],
     }
 }
 
-message! { LeaseGrantRequest { 1 ttl: i64, 2 id: i64, } }
+message! { LeaseGrantRequest { 1 ttl as "TTL": i64, 2 id as "ID": i64, } }
 message! {
     /// The response to a grant, and to a renewal.
-    LeaseResponse { 1 header: (ResponseHeader), 2 id: i64, 3 ttl: i64, }
+    LeaseResponse { 1 header: (ResponseHeader), 2 id as "ID": i64, 3 ttl as "TTL": i64, }
 }
 message! {
     /// The request to revoke or renew a lease, and an item of a list of leases.
-    LeaseId { 1 id: i64, }
+    LeaseId { 1 id as "ID": i64, }
 }
-message! { LeaseTimeToLiveRequest { 1 id: i64, 2 keys: bool, } }
+message! { LeaseTimeToLiveRequest { 1 id as "ID": i64, 2 keys: bool, } }
 message! {
-    LeaseTimeToLiveResponse { 1 header: (ResponseHeader), 2 id: i64, 3 ttl: i64, 4 granted_ttl: i64, 5 keys: [Bytes], }
+    LeaseTimeToLiveResponse {
+        1 header: (ResponseHeader), 2 id as "ID": i64, 3 ttl as "TTL": i64, 4 granted_ttl as "grantedTTL": i64,
+        5 keys: [Bytes],
+    }
 }
 message! { LeaseLeasesResponse { 1 header: (ResponseHeader), 2 leases: [LeaseId], } }
 

@@ -14,6 +14,8 @@ const VERSION_3: [u8; 5] = [VERSION, 3, INTEGER, 1, 2];
 /// The id of the extension basicConstraints, and the content with which it marks an authority.
 const BASIC_CONSTRAINTS: [u8; 5] = [6, 3, 85, 29, 19];
 const IS_AUTHORITY: [u8; 3] = [1, 1, 0xff];
+/// The id of the attribute commonName.
+const COMMON_NAME: [u8; 5] = [6, 3, 85, 4, 3];
 
 /// The issuer of a certificate, and its serial number in DER.
 pub type Serial = (Name, Vec<u8>);
@@ -68,6 +70,21 @@ fn fields(der: &[u8], version: u8) -> Option<Vec<Vec<u8>>> {
 pub fn serial(certificate: &[u8]) -> Option<Serial> {
     let fields = fields(certificate, VERSION)?;
     Some((Name::of(fields.get(2)?)?, fields.first()?.clone()))
+}
+
+/// Returns the common name of a certificate's subject; of several, the last, as Go does. `None` if it is missing, empty
+/// or not UTF-8.
+pub fn common_name(certificate: &[u8]) -> Option<String> {
+    let mut name = None;
+    for set in items(fields(certificate, VERSION)?.get(4)?)? {
+        for pair in yasna::parse_ber(&set, |it| it.collect_set_of(|it| it.read_der())).ok()? {
+            let [id, value] = items(&pair)?.try_into().ok()?;
+            if id == COMMON_NAME {
+                name = Some(yasna::parse_der(&value, |it| it.read_tagged_der()).ok()?);
+            }
+        }
+    }
+    String::from_utf8(name?.value().to_vec()).ok().filter(|name| !name.is_empty())
 }
 
 /// Returns whether a certificate names itself as its issuer.
@@ -164,11 +181,13 @@ mod tests {
             Leaf::of(whole).signed.is_some() && Leaf::of(&Leaf::of(whole).der).signed.is_none()
         );
         assert!(serial(whole).is_some() && revoked(whole).is_none());
+        assert_eq!(common_name(whole).as_deref(), Some("rcgen self signed cert"));
         for at in 0..whole.len() {
             assert_eq!(serial(&whole[..at]), None);
             for byte in [0, 1, SEQUENCE, 0x80, 0xff] {
                 let mut damaged = whole.to_vec();
                 damaged[at] = byte;
+                drop(common_name(&damaged));
                 drop((serial(&damaged), revoked(&damaged), Leaf::of(&damaged.clone().into())));
             }
         }

@@ -1,0 +1,124 @@
+//! etcd's JSON gateway: each method as a `POST` below `/v3/`, with the JSON mapping of protobuf.
+//!
+//! The gateway translates the body to gRPC's frames, serves the call like any other, and translates the responses back.
+//! So both transports have the same checks, limits, errors and metrics.
+
+mod decode;
+mod encode;
+mod errors;
+mod requests;
+mod responses;
+
+pub(crate) use errors::refusal;
+
+use crate::api::METHODS;
+use crate::call::{Call, Caller, Peer};
+use crate::grpc::Exchange;
+use crate::http::Page;
+use crate::method::Streams;
+use crate::service::Service;
+use http_body_util::{Either, Full};
+use hyper::body::Incoming;
+use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use requests::Requests;
+use std::sync::Arc;
+use tonic::body::Body;
+
+/// The prefix of etcd 3.4 and later, and those of earlier releases.
+const PREFIXES: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
+
+/// Returns the part of `path` after the gateway's prefix.
+pub(crate) fn route_of(path: &str) -> Option<&str> {
+    PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix))
+}
+
+/// Answers a request below one of the prefixes.
+pub(crate) async fn answer(
+    service: Arc<Service>,
+    peer: Arc<Peer>,
+    request: Request<Incoming>,
+) -> Response<Body> {
+    // Browsers name the page that sends a request. Any page could otherwise write to a server on the same machine.
+    let Some(origin) = request.headers().get(header::ORIGIN).cloned() else {
+        return serve(service, peer, request).await;
+    };
+    if !service.options.origins.iter().any(|allowed| allowed == "*" || origin == allowed) {
+        let text = "web pages may not call this server: allow the origin with --etcd-cors\n";
+        return Page::text(StatusCode::FORBIDDEN, text).into_response();
+    }
+    let mut response = serve(service, peer, request).await;
+    let allowed = HeaderValue::from_static("accept, content-type, authorization");
+    response.headers_mut().extend([
+        (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin),
+        (header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST, OPTIONS")),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, allowed),
+    ]);
+    response
+}
+
+async fn serve(
+    service: Arc<Service>,
+    peer: Arc<Peer>,
+    request: Request<Incoming>,
+) -> Response<Body> {
+    let (request, body) = request.into_parts();
+    let route = route_of(request.uri.path()).unwrap_or_default();
+    let Some(method) = METHODS.iter().find(|method| method.routes.contains(&route)) else {
+        return Page::text(StatusCode::NOT_FOUND, "Not Found\n").into_response();
+    };
+    if request.method == Method::OPTIONS {
+        return Response::default();
+    }
+    if request.method != Method::POST {
+        return Page::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n").into_response();
+    }
+    let requests = Requests::new(body, method.request, service.options.json_max());
+    let body = match method.streams {
+        Streams::Both => requests.stream().await,
+        _ => requests.only().await.map(|request| Body::new(Full::new(request))),
+    };
+    let mut translated = match body {
+        Ok(body) => Request::new(Either::Right(body)),
+        Err(status) => return refusal(&status).into_response(),
+    };
+    *translated.headers_mut() = metadata(&request.headers);
+    let call = Call { service, caller: Caller::of(translated.headers(), peer) };
+    let response = (method.serve)(Exchange { call, method, request: translated }).await;
+    responses::translate(response, method).await
+}
+
+/// Returns the headers that the call has in gRPC. `Grpc-Metadata-NAME` stands for `NAME`.
+fn metadata(headers: &HeaderMap) -> HeaderMap {
+    let names = ["authorization", "token", "hasleader", "grpc-timeout"];
+    let passed = headers.iter().filter_map(|(name, value)| {
+        let name = name.as_str().strip_prefix("grpc-metadata-").unwrap_or(name.as_str());
+        let name = names.into_iter().find(|known| *known == name)?;
+        Some((HeaderName::from_static(name), value.clone()))
+    });
+    passed.collect()
+}
+
+/// For the fuzz target: reads `bytes` as a stream of each method's requests and responses. Returns the number of
+/// messages that were accepted.
+///
+/// # Panics
+/// If an accepted message changes when it is written as JSON and read again.
+#[must_use]
+pub fn check_json(bytes: &[u8]) -> usize {
+    let (mut rest, mut accepted) = (bytes, 0);
+    while let Ok(Some(len)) = requests::Scanner::default().scan(rest) {
+        for fields in METHODS.iter().flat_map(|method| [method.request, method.response]) {
+            let Ok(message) = decode::message(&rest[..len], fields) else { continue };
+            let text = encode::whole(message.into(), fields).expect("the message has JSON");
+            let again = decode::message(&text, fields).expect("the JSON is accepted");
+            assert_eq!(encode::whole(again.into(), fields), Some(text));
+            accepted += 1;
+        }
+        rest = &rest[len..];
+    }
+    accepted
+}
+
+#[cfg(test)]
+mod tests;
