@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use slotcask::Store;
 use slotcask_io::{Clock, Env, OsOptions};
-use slotcask_mvcc::wire::{Command, Empty, Outcome, Reply, Request};
+use slotcask_mvcc::wire::{Caller, Command, Empty, Outcome, Reply, Request};
 use slotcask_mvcc::{BatchContext, Error, Machine, Renewal, Renewals, Result, State, View};
 use slotcask_raft::cluster::{Application, Cluster, Evaluated, Extension, Route, Running};
 use slotcask_raft::store::WriteSet;
@@ -24,8 +24,8 @@ const READERS: usize = 4;
 /// Bytes reserved in a write set for the table names.
 const NAMES_LEN: usize = 256;
 
-pub(crate) fn encode(command: Command) -> Bytes {
-    let request = Request { command: Some(command) };
+pub(crate) fn encode(command: Command, caller: Option<Caller>) -> Bytes {
+    let request = Request { command: Some(command), caller };
     let mut bytes = Vec::with_capacity(TAG.len() + request.encoded_len());
     bytes.extend_from_slice(TAG);
     request.encode(&mut bytes).expect("a vector grows");
@@ -38,8 +38,9 @@ const fn is_cleanup(command: &Command) -> bool {
     matches!(command, Alarm(_) | Barrier(_) | Compact(_) | Delete(_) | Revoke(_) | Tick(_))
 }
 
-fn decode(request: &Bytes) -> Option<Command> {
-    Request::decode(request.slice(TAG.len()..)).ok()?.command
+fn decode(request: &Bytes) -> Option<(Command, Option<Caller>)> {
+    let Request { command, caller } = Request::decode(request.slice(TAG.len()..)).ok()?;
+    Some((command?, caller))
 }
 
 /// Finishes a renewal with the tables of `store`.
@@ -99,7 +100,7 @@ impl Extension for EtcdExtension {
     /// `None` for other requests.
     fn read(&self, request: &Bytes) -> Option<Running> {
         let short = Some(request).filter(|it| it.len() <= RENEWAL_LEN_MAX);
-        let Command::Renew(lease) = decode(short?)? else { return None };
+        let Command::Renew(lease) = decode(short?)?.0 else { return None };
         let cluster = self.cluster.get()?.upgrade()?;
         let renewal = self.renewals.begin(cluster.leads_in()?, lease.id, self.clock.monotonic());
         let (confirmed, readers) = (cluster.read(), Arc::clone(&self.readers));
@@ -129,7 +130,8 @@ impl Extension for EtcdExtension {
         let room = room.saturating_sub(set.size() + NAMES_LEN);
         let (now, is_shared) = (self.clock.monotonic(), !set.is_empty());
         let context = BatchContext { term, now, room, is_shared };
-        let run = |tables| self.machine.lock().run(&tables, &commands, context);
+        let mut each = commands.iter().map(|(command, caller)| (command, caller.as_ref()));
+        let run = |tables| self.machine.lock().run_as(&tables, &mut each, context);
         let (outcomes, writes) = match Stored::open(store).and_then(run) {
             Ok(evaluated) => evaluated,
             Err(error) => return refuse(error),
@@ -144,7 +146,7 @@ impl Extension for EtcdExtension {
                 None => set.delete(table.name(), key),
             }
         }
-        if !is_shared && commands.iter().all(is_cleanup) {
+        if !is_shared && commands.iter().all(|(command, _)| is_cleanup(command)) {
             set.mark_as_cleanup();
         }
         outcomes.iter().map(|outcome| outcome.encode_to_vec().into()).collect()
@@ -225,7 +227,8 @@ mod tests {
         cluster.wait_ready(Duration::from_secs(60)).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let ask = |request: Bytes| runtime.block_on(cluster.run(request)).unwrap();
-        let put = encode(Command::Put(PutRequest { key: "k".into(), ..PutRequest::default() }));
+        let put =
+            encode(Command::Put(PutRequest { key: "k".into(), ..PutRequest::default() }), None);
         let revisions = [put.clone(), put].map(|put| Outcome::decode(ask(put)).unwrap().revision);
         assert_eq!((revisions, ask("plain".into())), ([2, 3], "plain".into()));
         cluster.stop().unwrap();

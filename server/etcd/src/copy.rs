@@ -1,7 +1,7 @@
-//! Copies of all keys and leases as of one revision: from a running server, or from the file of `etcdctl snapshot save`.
+//! Copies of all keys, leases, users and roles as of one revision: from a running server, or from the file of `etcdctl snapshot save`.
 //!
 //! A snapshot has the 16 bytes `slotcask-etcd-1\n`, the revision (8 bytes, little-endian), and items. Each item has a
-//! kind (1: lease, 2: key), a length (4 bytes, little-endian) and the protobuf message. At least one zero byte follows,
+//! kind (1: lease, 2: key, 3: user, 4: role, 5: `AuthStatusResponse`, after all users), a length (4 bytes, little-endian) and the protobuf message. At least one zero byte follows,
 //! padding the file to a multiple of 512 bytes. The file ends with the SHA-256 of all preceding bytes, as `etcdctl`
 //! expects.
 
@@ -12,9 +12,11 @@ use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 use slotcask::Store;
+use slotcask_io::{Env, OsOptions};
+use slotcask_mvcc::auth::SECRET_LEN;
 use slotcask_mvcc::wire::{
-    Empty, KeyValue, LeaseGrantRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
+    AuthStatusResponse, Empty, KeyValue, LeaseGrantRequest, LeaseLeasesResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, Role, User,
 };
 use slotcask_mvcc::{Error, Loader, Span, State};
 use std::io::Read;
@@ -24,6 +26,9 @@ use tonic::Status;
 const MAGIC: &[u8; 16] = b"slotcask-etcd-1\n";
 const LEASE: u8 = 1;
 const KEY: u8 = 2;
+const USER: u8 = 3;
+const ROLE: u8 = 4;
+const AUTH: u8 = 5;
 const BLOCK_LEN: u64 = 512;
 /// Maximum length of an item. It exceeds the length of any key with its value.
 const ITEM_LEN_MAX: usize = 17 << 20;
@@ -72,6 +77,12 @@ pub struct Copied {
     pub keys: u64,
     /// Number of leases.
     pub leases: u64,
+    /// Number of users.
+    pub users: u64,
+    /// Number of roles.
+    pub roles: u64,
+    /// Whether authentication is enabled.
+    pub is_auth_enabled: bool,
     /// Number of revisions that the source gained during an import, and that the copy lacks.
     pub missed_revisions: i64,
 }
@@ -79,6 +90,10 @@ pub struct Copied {
 pub(crate) enum Item {
     Lease(LeaseGrantRequest),
     Key(KeyValue),
+    User(User),
+    Role(Role),
+    /// Whether authentication is enabled, and the revision of the users. It comes after all users and roles.
+    Auth(AuthStatusResponse),
 }
 
 /// Encodes a snapshot.
@@ -101,6 +116,9 @@ impl SnapshotWriter {
         let (kind, message) = match item {
             Item::Lease(lease) => (LEASE, lease.encode_to_vec()),
             Item::Key(kv) => (KEY, kv.encode_to_vec()),
+            Item::User(user) => (USER, user.encode_to_vec()),
+            Item::Role(role) => (ROLE, role.encode_to_vec()),
+            Item::Auth(status) => (AUTH, status.encode_to_vec()),
         };
         self.bytes.push(kind);
         self.bytes.extend((message.len() as u32).to_le_bytes());
@@ -158,6 +176,9 @@ impl<R: Read> SnapshotReader<R> {
         let item = match kind {
             LEASE => Message::decode(message).ok().map(Item::Lease),
             KEY => Message::decode(message).ok().map(Item::Key),
+            USER => Message::decode(message).ok().map(Item::User),
+            ROLE => Message::decode(message).ok().map(Item::Role),
+            AUTH => Message::decode(message).ok().map(Item::Auth),
             _ => None,
         };
         item.map(Some).ok_or(CopyError::Damaged)
@@ -184,6 +205,15 @@ impl<'a> Target<'a> {
         match item {
             Item::Lease(lease) => self.loader.lease(&lease).map(|()| self.copied.leases += 1)?,
             Item::Key(kv) => self.loader.key(kv).map(|()| self.copied.keys += 1)?,
+            Item::User(user) => self.loader.user(user).map(|()| self.copied.users += 1)?,
+            Item::Role(role) => self.loader.role(role).map(|()| self.copied.roles += 1)?,
+            Item::Auth(status) => {
+                // The copy accepts no token of its source.
+                let mut secret = [0; SECRET_LEN];
+                Env::system(OsOptions::default()).entropy.fill(&mut secret);
+                self.loader.auth(status.enabled, status.auth_revision, secret)?;
+                self.copied.is_auth_enabled = status.enabled;
+            }
         }
         if self.loader.size() >= BATCH_SIZE.min(self.tables.store.batch_len_max() / 4) {
             self.tables.commit(&self.loader.take())?;

@@ -9,7 +9,9 @@ use crate::stored::Stored;
 use crate::writer::Job;
 use parking_lot::RwLock;
 use prost::Message;
-use slotcask_mvcc::wire::{AlarmMember, Command, Empty, Failure, Outcome, Reply, ResponseHeader};
+use slotcask_mvcc::wire::{
+    AlarmMember, Caller, Command, Empty, Failure, Outcome, Reply, ResponseHeader,
+};
 use slotcask_mvcc::{Error, State, View};
 use slotcask_raft::cluster::Cluster;
 use std::sync::Arc;
@@ -163,9 +165,20 @@ impl Service {
         sleep(Duration::from_millis(5)).await;
     }
 
+    /// Runs a command of the server itself, which needs no permission. Handlers use [`crate::call::Call::run`].
+    pub async fn run(&self, command: Command) -> Result<(Reply, i64), Status> {
+        let server = || Arc::new(Caller { is_server: true, ..Caller::default() });
+        let caller = command.needs_caller().then(server);
+        self.run_as(caller, command).await
+    }
+
     /// Runs a command. Returns its reply, and the revision after it. Dropping the future withdraws the command, unless
     /// its evaluation has begun.
-    pub async fn run(&self, command: Command) -> Result<(Reply, i64), Status> {
+    pub async fn run_as(
+        &self,
+        caller: Option<Arc<Caller>>,
+        command: Command,
+    ) -> Result<(Reply, i64), Status> {
         if command.encoded_len() > self.options.request_max {
             return Err(status(Error::RequestTooLarge));
         }
@@ -174,15 +187,16 @@ impl Service {
             Command::Barrier(_) | Command::Renew(_) | Command::TimeToLive(_) | Command::Tick(_)
         );
         loop {
-            let (began, outcome) = (Instant::now(), self.submit(&command).await);
+            let (began, outcome) = (Instant::now(), self.submit(&command, caller.as_ref()).await);
             if is_proposal {
                 self.metrics.note_proposal(began.elapsed(), outcome.is_ok());
             }
             let Outcome { reply, revision, is_unfinished, .. } = outcome?;
             // Each barrier advances a large delete by one batch. If a barrier fails, later batches still complete the
             // delete.
-            let next =
-                async || self.submit(&Command::Barrier(Empty {})).await.map_err(|_| timed_out());
+            let next = async || {
+                self.submit(&Command::Barrier(Empty {}), None).await.map_err(|_| timed_out())
+            };
             while is_unfinished && next().await?.revision < revision {}
             match reply.ok_or_else(mismatch)? {
                 Reply::Again(_) => {}
@@ -192,7 +206,11 @@ impl Service {
         }
     }
 
-    async fn submit(&self, command: &Command) -> Result<Outcome, Status> {
+    async fn submit(
+        &self,
+        command: &Command,
+        caller: Option<&Arc<Caller>>,
+    ) -> Result<Outcome, Status> {
         let size = (command.encoded_len() + COMMAND_REST) as u32;
         let Ok(room) = Arc::clone(&self.waiting).try_acquire_many_owned(size) else {
             return Err(Status::resource_exhausted("etcdserver: too many requests"));
@@ -201,7 +219,7 @@ impl Service {
             Backend::Cluster(cluster) => cluster,
             Backend::Single(queue) => {
                 let (answer, outcome) = oneshot::channel();
-                let job = Job { command: command.clone(), answer, room };
+                let job = Job { command: command.clone(), caller: caller.cloned(), answer, room };
                 queue.send(Some(job)).map_err(|_| stopped())?;
                 return outcome.await.map_err(|_| stopped())?.map_err(status);
             }
@@ -210,7 +228,10 @@ impl Service {
             command,
             Command::Barrier(_) | Command::Renew(_) | Command::TimeToLive(_) | Command::Announce(_)
         );
-        let (request, start) = (application::encode(command.clone()), Instant::now());
+        let (request, start) = (
+            application::encode(command.clone(), caller.map(|it| Caller::clone(it))),
+            Instant::now(),
+        );
         let answer = loop {
             let running = match command {
                 Command::Renew(_) => cluster.run_quick(request.clone()),

@@ -4,7 +4,7 @@ use crate::hub::{Hub, Published};
 use crate::metrics::Metrics;
 use crate::stored::Stored;
 use slotcask_io::Clock;
-use slotcask_mvcc::wire::{Command, Outcome};
+use slotcask_mvcc::wire::{Caller, Command, Outcome};
 use slotcask_mvcc::{BatchContext, Error, Machine, Result, State};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -16,6 +16,7 @@ const COMMANDS_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct Job {
     pub command: Command,
+    pub caller: Option<Arc<Caller>>,
     pub answer: oneshot::Sender<Result<Outcome>>,
     /// The command's share of the memory for waiting commands. It stays taken even if the client leaves.
     pub room: OwnedSemaphorePermit,
@@ -38,7 +39,7 @@ impl Writer {
             // A command has no effect if its client has left, or its deadline has passed.
             let wanted = jobs.drain(..).flatten().filter(|job| !job.answer.is_closed());
             let (commands, answers, _rooms): (Vec<_>, Vec<_>, Vec<_>) =
-                wanted.map(|job| (job.command, job.answer, job.room)).collect();
+                wanted.map(|job| ((job.command, job.caller), job.answer, job.room)).collect();
             // Clients may have left.
             match self.run(&commands) {
                 Ok(outcomes) => {
@@ -49,10 +50,11 @@ impl Writer {
         }
     }
 
-    fn run(&mut self, commands: &[Command]) -> Result<Vec<Outcome>> {
+    fn run(&mut self, commands: &[(Command, Option<Arc<Caller>>)]) -> Result<Vec<Outcome>> {
         let (now, room) = (self.clock.monotonic(), self.tables.store.batch_len_max());
         let context = BatchContext { term: 1, now, room, is_shared: false };
-        let (outcomes, writes) = self.machine.run(&self.tables, commands, context)?;
+        let mut each = commands.iter().map(|(command, caller)| (command, caller.as_deref()));
+        let (outcomes, writes) = self.machine.run_as(&self.tables, &mut each, context)?;
         if !writes.is_empty() {
             let began = self.clock.monotonic();
             self.tables.commit(&writes)?;
@@ -86,7 +88,7 @@ mod tests {
             let command = Command::Put(PutRequest { key: "key".into(), ..Default::default() });
             let ((answer, outcome), room) =
                 (oneshot::channel(), memory.clone().try_acquire_owned());
-            queue.send(Some(Job { command, answer, room: room.unwrap() })).unwrap();
+            queue.send(Some(Job { command, caller: None, answer, room: room.unwrap() })).unwrap();
             outcome
         });
         drop((cancelled, queue));

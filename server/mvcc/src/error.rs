@@ -1,5 +1,6 @@
 //! Errors, with the texts and codes by which etcd's clients recognise them.
 
+use crate::auth::AuthError;
 use crate::wire::Failure;
 
 /// Result with an [`Error`].
@@ -40,6 +41,9 @@ pub enum Error {
     LeaseExists,
     #[error("etcdserver: too large lease TTL")]
     TtlTooLarge,
+    /// A refusal that concerns users, roles or permissions.
+    #[error(transparent)]
+    Auth(#[from] AuthError),
     #[error("slotcask: a key of {found} bytes is too long: the limit is {max}")]
     KeyTooLong { found: usize, max: usize },
     #[error(
@@ -73,6 +77,7 @@ impl Error {
     #[must_use]
     pub const fn code(&self) -> i32 {
         match self {
+            Self::Auth(error) => error.code(),
             Self::Interrupted => 1,
             Self::EmptyKey
             | Self::KeyNotFound

@@ -1,12 +1,13 @@
-//! Fills empty tables with the keys and leases of another server, and continues restored tables at a later revision.
+//! Fills empty tables with the keys, leases, users and roles of another server, and continues restored tables at a later revision.
 
+use crate::auth::SECRET_LEN;
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
 use crate::lease::TTL_MIN;
 use crate::rows::{Position, STATE, State};
 use crate::tables::{Table, Tables, Writes};
 use crate::view::View;
-use crate::wire::{KeyValue, LeaseGrantRequest};
+use crate::wire::{KeyValue, LeaseGrantRequest, Role, User};
 use bytes::Bytes;
 use prost::Message;
 
@@ -55,6 +56,36 @@ impl<'a> Loader<'a> {
         let position = Position { revision: kv.mod_revision, number: self.count };
         self.view.record_change(position, kv, None);
         Ok(())
+    }
+
+    /// Adds a user with its hash and the names of its roles.
+    ///
+    /// # Errors
+    /// [`Error::Auth`] for a name that is taken, or a user beyond the limits.
+    pub fn user(&mut self, user: User) -> Result<()> {
+        self.view.load_user(user)
+    }
+
+    /// Adds a role with its permissions.
+    ///
+    /// # Errors
+    /// As [`Loader::user`].
+    pub fn role(&mut self, role: Role) -> Result<()> {
+        self.view.load_role(role)
+    }
+
+    /// Sets the revision of the users, and whether authentication is enabled. Call it after the last user. `secret`
+    /// must be random; it signs the tokens. No-op if the source has never had a user or role.
+    ///
+    /// # Errors
+    /// [`Error::Auth`] if authentication would be enabled without a user `root` that has the role `root`.
+    pub fn auth(
+        &mut self,
+        is_enabled: bool,
+        revision: u64,
+        secret: [u8; SECRET_LEN],
+    ) -> Result<()> {
+        self.view.load_auth(is_enabled, revision, &secret)
     }
 
     /// Size of the writes that were not taken yet.

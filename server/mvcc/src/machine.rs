@@ -1,12 +1,13 @@
 //! Evaluates batches of commands, on a single server and on the leader of a cluster.
 
+use crate::auth::{Access, Grants};
 use crate::error::{Error, Result};
 use crate::lease_deadlines::{LeaseDeadlines, Renewals};
 use crate::rows::{MEMBER, STATE, State, meta_key};
 use crate::tables::{Table, Tables, Writes};
 use crate::view::View;
 use crate::wire::{
-    AlarmMember, AlarmRequest, AlarmResponse, Command, Empty, LeaseResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, Caller, Command, Empty, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Op, Outcome, Reply,
 };
 use bytes::Bytes;
@@ -36,10 +37,11 @@ pub struct BatchContext {
     pub is_shared: bool,
 }
 
-/// Evaluates commands. Its only in-memory state is the lease deadlines.
+/// Evaluates commands. In memory, it has only the lease deadlines and a cache of permissions.
 #[derive(Debug, Default)]
 pub struct Machine {
     deadlines: LeaseDeadlines,
+    grants: Grants,
 }
 
 impl Machine {
@@ -49,15 +51,29 @@ impl Machine {
         self.deadlines.renewals.clone()
     }
 
-    /// Evaluates commands in order, and returns an outcome for each. `tables` must not change during the call. The
-    /// outcomes are valid once the writes are applied. The caller may instead discard both the outcomes and the writes.
+    /// As [`Machine::run_as`], for anonymous callers.
     ///
     /// # Errors
-    /// Errors of the tables that affect all commands.
+    /// As [`Machine::run_as`].
     pub fn run(
         &mut self,
         tables: &dyn Tables,
         commands: &[Command],
+        context: BatchContext,
+    ) -> Result<(Vec<Outcome>, Writes)> {
+        self.run_as(tables, &mut commands.iter().map(|command| (command, None)), context)
+    }
+
+    /// Evaluates commands in order, each with the permissions that its caller has after the commands before it.
+    /// Returns an outcome for each. `tables` must not change during the call. The
+    /// outcomes are valid once the writes are applied. The caller may instead discard both the outcomes and the writes.
+    ///
+    /// # Errors
+    /// Errors of the tables that affect all commands.
+    pub fn run_as(
+        &mut self,
+        tables: &dyn Tables,
+        commands: &mut dyn ExactSizeIterator<Item = (&Command, Option<&Caller>)>,
         context: BatchContext,
     ) -> Result<(Vec<Outcome>, Writes)> {
         let BatchContext { term, now, room, is_shared } = context;
@@ -65,20 +81,21 @@ impl Machine {
         let mut view = View::new(tables, before.clone());
         view.room = room.saturating_sub(STATE_ROOM);
         self.deadlines.begin(&view, term, now)?;
-        let mut batch = Batch { view, deadlines: &mut self.deadlines, now, has_ticked: false };
+        let Self { deadlines, grants } = self;
+        let mut batch = Batch { view, deadlines, grants, now, has_ticked: false };
         let has_room = !is_shared || room >= 8 * STATE_ROOM;
         if has_room && let Some(removal) = batch.view.state.removal.take() {
             batch.view.state.removal = batch.view.remove_some(removal)?;
             batch.end_command();
         }
         let (mut outcomes, mut replies_len) = (Vec::with_capacity(commands.len()), 0);
-        for command in commands {
+        for (command, caller) in commands {
             let is_open = has_room && batch.has_room() && replies_len < REPLIES_LEN;
             let (count, before) = (batch.view.writes.count(), batch.view.state.clone());
             let is_first = !is_shared && count == 0;
             let result = match command {
                 Command::Barrier(_) | Command::Renew(_) => batch.run(command),
-                _ if is_open => batch.run(command),
+                _ if is_open => batch.permit(command, caller).and_then(|()| batch.run(command)),
                 _ => Ok(Reply::Again(Empty {})),
             };
             replies_len += batch.view.collected.take();
@@ -109,6 +126,7 @@ impl Machine {
 struct Batch<'a> {
     view: View<'a>,
     deadlines: &'a mut LeaseDeadlines,
+    grants: &'a Grants,
     now: Duration,
     has_ticked: bool,
 }
@@ -124,6 +142,13 @@ impl Batch<'_> {
             Some(_) => self.view.changes = 0,
             None => self.view.end_revision(),
         }
+    }
+
+    fn permit(&self, command: &Command, caller: Option<&Caller>) -> Result<()> {
+        if self.view.state.enabled_auth().is_none() || !command.needs_caller() {
+            return Ok(());
+        }
+        Access::of(&self.view, self.grants, caller)?.command(command)
     }
 
     fn run(&mut self, command: &Command) -> Result<Reply> {
@@ -158,6 +183,7 @@ impl Batch<'_> {
                 }
                 DONE
             }
+            Command::Auth(command) => self.view.change_auth(command).map(|()| DONE)?,
             Command::Barrier(_) => DONE,
             Command::Tick(_) => self.tick().map(|()| DONE)?,
         })

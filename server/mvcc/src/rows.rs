@@ -8,8 +8,11 @@
 //! | meta | `h`, hash of the user's key (16 bytes), position | a link: the row of `latest` that this change replaced, or zeros |
 //! | meta | `l`, lease | its time to live in seconds |
 //! | meta | `m`, id of a member | a `Member` |
+//! | meta | `r`, name | a `Role` |
 //! | meta | `s` | the [`State`] |
+//! | meta | `u`, name | a `User` |
 
+use crate::auth::AuthState;
 use crate::error::{Error, Result};
 use crate::tables::{Table, Tables};
 use crate::wire::{AlarmMember, KeyValue};
@@ -18,12 +21,16 @@ use prost::Message;
 
 /// Version of this layout.
 const FORMAT: u32 = 1;
+/// Version from the first user or role on. Releases that would ignore permissions refuse it.
+const FORMAT_WITH_AUTH: u32 = 2;
 
 pub(crate) const ATTACHED: u8 = b'a';
 pub(crate) const LINK: u8 = b'h';
 pub(crate) const LEASE: u8 = b'l';
 pub(crate) const MEMBER: u8 = b'm';
+pub(crate) const ROLE: u8 = b'r';
 pub(crate) const STATE: &[u8] = b"s";
+pub(crate) const USER: u8 = b'u';
 
 /// Length of a [`meta_key`] before its `rest`.
 pub(crate) const META_KEY_LEN: usize = 9;
@@ -184,6 +191,9 @@ pub struct State {
     pub alarms: Vec<AlarmMember>,
     #[prost(message, optional, tag = 10)]
     pub(crate) removal: Option<Removal>,
+    /// `None` until the first user or role.
+    #[prost(message, optional, tag = 11)]
+    pub auth: Option<AuthState>,
 }
 
 impl State {
@@ -211,7 +221,30 @@ impl State {
     pub fn of_row(row: Option<Bytes>) -> Result<Self> {
         let Some(row) = row else { return Ok(Self::first()) };
         let state = Self::decode(row).map_err(|_| Error::Damaged("the state of etcd's tables"))?;
-        if state.format == FORMAT { Ok(state) } else { Err(Error::Format { found: state.format }) }
+        match (state.format, &state.auth) {
+            (FORMAT, None) => Ok(state),
+            (FORMAT_WITH_AUTH, Some(auth)) if auth.is_valid() => Ok(state),
+            (FORMAT | FORMAT_WITH_AUTH, _) => Err(Error::Damaged("the state of etcd's users")),
+            (found, _) => Err(Error::Format { found }),
+        }
+    }
+
+    /// The state of the users, if authentication is enabled.
+    #[must_use]
+    pub fn enabled_auth(&self) -> Option<&AuthState> {
+        self.auth.as_ref().filter(|auth| auth.is_enabled)
+    }
+
+    /// Number that each change of users or roles raises.
+    #[must_use]
+    pub fn auth_revision(&self) -> u64 {
+        self.auth.as_ref().map_or(AuthState::FIRST_REVISION, |auth| auth.revision)
+    }
+
+    /// The state of the users, for a change.
+    pub(crate) fn auth_mut(&mut self) -> &mut AuthState {
+        self.format = FORMAT_WITH_AUTH;
+        self.auth.get_or_insert_with(AuthState::first)
     }
 
     /// Returns whether a tick would continue a large delete, or a compaction.

@@ -89,6 +89,12 @@ impl Watchers {
             || self.ended.remove(&id)
     }
 
+    /// Ids of the watchers whose keys `may_read` refuses.
+    #[must_use]
+    pub fn refused(&self, may_read: impl Fn(&Span) -> bool) -> Vec<i64> {
+        self.all.iter().filter(|(_, watcher)| !may_read(&watcher.span)).map(|(id, _)| *id).collect()
+    }
+
     /// Ends a watcher whose events were compacted.
     pub fn end(&mut self, id: i64) {
         self.cancel(id);

@@ -1,7 +1,9 @@
 //! Commands for the leader, and their outcomes. Clients never see these messages.
 
 use crate::wire::{
-    AlarmRequest, AlarmResponse, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, Empty,
+    AlarmRequest, AlarmResponse, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
+    AuthRoleRequest, AuthRoleRevokePermissionRequest, AuthUserGrantRoleRequest, AuthUserRequest,
+    AuthUserRevokeRoleRequest, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, Empty,
     LeaseGrantRequest, LeaseId, LeaseResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     Member, PutRequest, PutResponse, TxnRequest, TxnResponse,
 };
@@ -24,9 +26,47 @@ one_of! {
         11 Barrier(Empty),
         /// Revokes expired leases, and removes some compacted revisions.
         12 Tick(Empty),
+        /// Changes users or roles. Earlier releases cannot decode it.
+        13 Auth(AuthCommand),
     }
 }
-message! { Request { command: {Command "Command" "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"}, } }
+message! {
+    /// A command with its sender. Without a caller, the sender is anonymous.
+    Request { command: {Command "Command" "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"}, 15 caller: (Caller), }
+}
+message! {
+    /// The sender of a call, as the member that received the call has identified it. `revision` is that of the users
+    /// when the sender's token was issued, or 0 if a certificate gave the name. `is_invalid` stands for a forged or
+    /// expired token, and `is_server` for the server's own commands.
+    Caller { 1 name: String, 2 revision: u64, 3 is_invalid: bool, 4 is_server: bool, }
+}
+
+one_of! {
+    /// A change of users or roles. Passwords are hashed already.
+    AuthChange {
+        1 Enable(Empty),
+        2 Disable(Empty),
+        3 AddUser(NewPassword),
+        4 DeleteUser(AuthUserRequest),
+        5 ChangePassword(NewPassword),
+        6 GrantRole(AuthUserGrantRoleRequest),
+        7 RevokeRole(AuthUserRevokeRoleRequest),
+        8 AddRole(AuthRoleAddRequest),
+        9 DeleteRole(AuthRoleRequest),
+        10 GrantPermission(AuthRoleGrantPermissionRequest),
+        11 RevokePermission(AuthRoleRevokePermissionRequest),
+        /// As `ChangePassword`, also for a user that was added without a password.
+        12 ResetPassword(NewPassword),
+    }
+}
+message! {
+    /// The hash of a user's password. `is_malformed` is set if the client's hash was not base64.
+    NewPassword { 1 name: String, 2 hash: Bytes, 3 no_password: bool, 4 is_malformed: bool, }
+}
+message! {
+    /// A change, with [`crate::auth::SECRET_LEN`] fresh random bytes.
+    AuthCommand { change: {AuthChange "AuthChange" "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"}, 15 random: Bytes, }
+}
 
 one_of! {
     /// The result of a [`Command`].

@@ -46,10 +46,12 @@ macro_rules! one_of {
     };
 }
 
+mod auth;
 mod internal;
 mod kv;
 mod services;
 
+pub use auth::*;
 pub use internal::*;
 pub use kv::*;
 pub use prost::Message;
