@@ -23,28 +23,40 @@ const PROBED_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) enum Feature {
     RedisTypes,
     Guards,
+    /// It has no bit in a store, because earlier releases refuse the format of etcd's state.
+    EtcdUsers,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Self; 2] = [Self::RedisTypes, Self::Guards];
+    pub(crate) const ALL: [Self; 3] = [Self::RedisTypes, Self::Guards, Self::EtcdUsers];
 
     /// Its label in the answer to a probe.
     pub(crate) const fn label(self) -> &'static str {
-        ["raft-redis-types", "raft-guards"][self as usize]
+        ["raft-redis-types", "raft-guards", "raft-etcd-users"][self as usize]
     }
 
     /// The table that stands for it.
     pub(crate) const fn table(self) -> &'static str {
-        [REDIS_TYPES_TABLE, GUARDS_TABLE][self as usize]
+        [REDIS_TYPES_TABLE, GUARDS_TABLE, Cluster::ETCD_USERS_TABLE][self as usize]
     }
 
     /// Name of its file in a member's directory.
     const fn file(self) -> &'static str {
-        ["upgraded", "upgraded-guards"][self as usize]
+        ["upgraded", "upgraded-guards", "upgraded-etcd-users"][self as usize]
     }
 }
 
 impl Cluster {
+    /// Name of an empty table that shows that etcd's API has users or roles. The cluster then adds no member of an
+    /// earlier release.
+    pub const ETCD_USERS_TABLE: &str = "etcd.auth";
+
+    /// As [`Cluster::older_members`], for etcd's users and roles.
+    #[must_use]
+    pub fn members_without_etcd_users(&self, within: Duration) -> Vec<String> {
+        self.link.member.lacking(Feature::EtcdUsers, within)
+    }
+
     /// Returns the addresses of the members that are not known to run a release with the feature `redis_types`. Blocks for
     /// up to `within` until all members have been probed. Call it regularly: each call saves what the probes have found.
     #[must_use]

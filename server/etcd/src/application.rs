@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use slotcask::Store;
 use slotcask_io::{Clock, Env, OsOptions};
-use slotcask_mvcc::wire::{Caller, Command, Empty, Outcome, Reply, Request};
+use slotcask_mvcc::wire::{Command, Empty, Outcome, Principal, Reply, Request};
 use slotcask_mvcc::{BatchContext, Error, Machine, Renewal, Renewals, Result, State, View};
 use slotcask_raft::cluster::{Application, Cluster, Evaluated, Extension, Route, Running};
 use slotcask_raft::store::WriteSet;
@@ -24,7 +24,7 @@ const READERS: usize = 4;
 /// Bytes reserved in a write set for the table names.
 const NAMES_LEN: usize = 256;
 
-pub(crate) fn encode(command: Command, caller: Option<Caller>) -> Bytes {
+pub(crate) fn encode(command: Command, caller: Option<Principal>) -> Bytes {
     let request = Request { command: Some(command), caller };
     let mut bytes = Vec::with_capacity(TAG.len() + request.encoded_len());
     bytes.extend_from_slice(TAG);
@@ -38,7 +38,7 @@ const fn is_cleanup(command: &Command) -> bool {
     matches!(command, Alarm(_) | Barrier(_) | Compact(_) | Delete(_) | Revoke(_) | Tick(_))
 }
 
-fn decode(request: &Bytes) -> Option<(Command, Option<Caller>)> {
+fn decode(request: &Bytes) -> Option<(Command, Option<Principal>)> {
     let Request { command, caller } = Request::decode(request.slice(TAG.len()..)).ok()?;
     Some((command?, caller))
 }
@@ -130,12 +130,16 @@ impl Extension for EtcdExtension {
         let room = room.saturating_sub(set.size() + NAMES_LEN);
         let (now, is_shared) = (self.clock.monotonic(), !set.is_empty());
         let context = BatchContext { term, now, room, is_shared };
+        let mut machine = self.machine.lock();
         let mut each = commands.iter().map(|(command, caller)| (command, caller.as_ref()));
-        let run = |tables| self.machine.lock().run_as(&tables, &mut each, context);
+        let run = |tables| machine.run_as(&tables, &mut each, context);
         let (outcomes, writes) = match Stored::open(store).and_then(run) {
             Ok(evaluated) => evaluated,
             Err(error) => return refuse(error),
         };
+        if machine.has_users() && store.open_cask(Cluster::ETCD_USERS_TABLE).is_err() {
+            set.create_ordered(Cluster::ETCD_USERS_TABLE);
+        }
         let mut last = None;
         for (table, key, value) in writes.iter() {
             if last.replace(table) != Some(table) {

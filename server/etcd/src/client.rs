@@ -4,10 +4,16 @@ use crate::grpc::{Boxed, Wire};
 use futures_core::Stream;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper::header::HeaderValue;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::RwLock;
+use slotcask_mvcc::auth::AuthError;
+use slotcask_mvcc::wire::{AuthenticateRequest, AuthenticateResponse};
+use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -20,7 +26,29 @@ use tonic_prost::ProstCodec;
 
 /// One connection to a server of etcd's API. Clones share it.
 #[derive(Debug, Clone)]
-pub struct Client(Grpc<Connection>);
+pub struct Client {
+    grpc: Grpc<Connection>,
+    login: Option<Arc<Login>>,
+}
+
+/// The token of a client, and the request for the next one.
+struct Login {
+    token: RwLock<Option<HeaderValue>>,
+    request: Option<AuthenticateRequest>,
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login").finish_non_exhaustive()
+    }
+}
+
+fn header(token: &str) -> Result<HeaderValue, Status> {
+    let mut token =
+        HeaderValue::from_str(token).map_err(|_| Status::internal("a malformed token"))?;
+    token.set_sensitive(true);
+    Ok(token)
+}
 
 #[derive(Debug, Clone)]
 struct Connection(SendRequest<Body>);
@@ -93,9 +121,54 @@ impl Client {
         let (sender, connection) =
             builder.handshake(TokioIo::new(stream)).await.map_err(unavailable)?;
         tokio::spawn(connection);
-        Ok(Self(
-            Grpc::with_origin(Connection(sender), origin).max_decoding_message_size(usize::MAX),
-        ))
+        let grpc =
+            Grpc::with_origin(Connection(sender), origin).max_decoding_message_size(usize::MAX);
+        Ok(Self { grpc, login: None })
+    }
+
+    /// Returns a client on the same connection that sends this token with each call.
+    ///
+    /// # Errors
+    /// If the token has characters that a header cannot carry.
+    pub fn with_token(&self, token: &str) -> Result<Self, Status> {
+        let login = Login { token: RwLock::new(Some(header(token)?)), request: None };
+        Ok(Self { grpc: self.grpc.clone(), login: Some(Arc::new(login)) })
+    }
+
+    /// Logs in, and returns a client on the same connection that sends the token with each call. If the server has not
+    /// enabled authentication, that client sends none.
+    ///
+    /// # Errors
+    /// As [`Client::call`].
+    pub async fn log_in(&self, name: &str, password: &str) -> Result<Self, Status> {
+        let request = AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
+        let login = Login { token: RwLock::default(), request: Some(request) };
+        let client = Self { grpc: self.grpc.clone(), login: Some(Arc::new(login)) };
+        client.log_in_again().await.map(|_| client)
+    }
+
+    /// Replaces a token that has expired. Returns false if this client has no password.
+    ///
+    /// # Errors
+    /// As [`Client::call`].
+    pub async fn log_in_again(&self) -> Result<bool, Status> {
+        let Some(Login { token, request: Some(request) }) = self.login.as_deref() else {
+            return Ok(false);
+        };
+        let answer = self.call("/etcdserverpb.Auth/Authenticate", request.clone()).await;
+        *token.write() = match answer {
+            Ok(AuthenticateResponse { token, .. }) => Some(header(&token)?),
+            Err(error) if error.message() == AuthError::NotEnabled.to_string() => None,
+            Err(error) => return Err(error),
+        };
+        Ok(true)
+    }
+
+    fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let token = self.login.as_ref().and_then(|login| login.token.read().clone());
+        let headers = token.map(|token| (hyper::header::HeaderName::from_static("token"), token));
+        let metadata = tonic::metadata::MetadataMap::from_headers(headers.into_iter().collect());
+        tonic::Request::from_parts(metadata, tonic::Extensions::new(), message)
     }
 
     /// Makes a unary call. An example of `path` is `/etcdserverpb.KV/Put`.
@@ -107,7 +180,7 @@ impl Client {
         path: &'static str,
         request: A,
     ) -> Result<B, Status> {
-        self.unary(path, tonic::Request::new(request)).await
+        self.unary(path, self.request(request)).await
     }
 
     /// As [`Client::call`], and asks the server to give up after `timeout`.
@@ -120,7 +193,7 @@ impl Client {
         request: A,
         timeout: Duration,
     ) -> Result<B, Status> {
-        let mut request = tonic::Request::new(request);
+        let mut request = self.request(request);
         request.set_timeout(timeout);
         self.unary(path, request).await
     }
@@ -130,7 +203,7 @@ impl Client {
         path: &'static str,
         request: tonic::Request<A>,
     ) -> Result<B, Status> {
-        let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(path));
+        let (mut grpc, path) = (self.grpc.clone(), PathAndQuery::from_static(path));
         grpc.ready().await.map_err(unavailable)?;
         let response = grpc.unary(request, path, ProstCodec::default()).await;
         response.map(tonic::Response::into_inner).map_err(explained)
@@ -170,9 +243,9 @@ impl Client {
         path: &'static str,
         requests: mpsc::UnboundedReceiver<A>,
     ) -> Result<Streaming<B>, Status> {
-        let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(path));
+        let (mut grpc, path) = (self.grpc.clone(), PathAndQuery::from_static(path));
         grpc.ready().await.map_err(unavailable)?;
-        let requests = tonic::Request::new(Requests(requests));
+        let requests = self.request(Requests(requests));
         grpc.streaming(requests, path, ProstCodec::default()).await.map(tonic::Response::into_inner)
     }
 }

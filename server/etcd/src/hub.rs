@@ -110,6 +110,10 @@ impl Hub {
         } else {
             inner.skip(from);
         }
+        // Streams check their watchers again when the permissions change.
+        if published.state.auth_stamp() != self.current().state.auth_stamp() {
+            inner.inboxes.values().for_each(|inbox| inbox.bell.notify_one());
+        }
         self.published.send_replace(Arc::new(published));
     }
 

@@ -92,6 +92,7 @@ pub(crate) struct Metrics {
     /// The methods that were called, by their paths.
     methods: RwLock<BTreeMap<String, Arc<Method>>>,
     pub failed_calls: AtomicU64,
+    pub failed_logins: AtomicU64,
     pub leader_changes: AtomicU64,
     pub syncs: Histogram,
     /// For each other member, the seconds in which it did not answer.
@@ -214,6 +215,12 @@ impl Text {
         self.gauge("etcd_debugging_mvcc_watch_stream_total", "Open watch streams", streams);
         self.gauge("etcd_debugging_mvcc_watcher_total", "Watchers", watchers);
         self.gauge("slotcask_etcd_leases", "Leases", state.leases);
+        let is_enabled = u8::from(state.enabled_auth().is_some());
+        self.gauge("slotcask_etcd_auth_enabled", "1 if authentication is enabled", is_enabled);
+        let help = "Revision of the users and roles";
+        self.gauge("etcd_debugging_auth_revision", help, state.auth_revision());
+        let failed = service.metrics.failed_logins.load(Relaxed);
+        self.counter("slotcask_etcd_failed_logins_total", "Failed logins", failed);
     }
 
     fn calls(&mut self, metrics: &Metrics) {

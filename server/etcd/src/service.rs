@@ -1,6 +1,7 @@
 //! State shared by all requests. Commands go to the evaluator; reads run on this member.
 
 use crate::application;
+use crate::auth::Auth;
 use crate::hub::{Hub, Published};
 use crate::metrics::Metrics;
 use crate::options::EtcdOptions;
@@ -10,7 +11,7 @@ use crate::writer::Job;
 use parking_lot::RwLock;
 use prost::Message;
 use slotcask_mvcc::wire::{
-    AlarmMember, Caller, Command, Empty, Failure, Outcome, Reply, ResponseHeader,
+    AlarmMember, Command, Empty, Failure, Outcome, Principal, Reply, ResponseHeader,
 };
 use slotcask_mvcc::{Error, State, View};
 use slotcask_raft::cluster::Cluster;
@@ -78,6 +79,7 @@ pub(crate) struct Health {
 #[derive(Debug)]
 pub(crate) struct Service {
     pub options: EtcdOptions,
+    pub auth: Auth,
     pub hub: Arc<Hub>,
     pub backend: Backend,
     pub identity: RwLock<Identity>,
@@ -99,6 +101,7 @@ impl Service {
         random: u64,
     ) -> Self {
         Self {
+            auth: Auth::new(&options.auth),
             options,
             hub,
             backend,
@@ -167,7 +170,7 @@ impl Service {
 
     /// Runs a command of the server itself, which needs no permission. Handlers use [`crate::call::Call::run`].
     pub async fn run(&self, command: Command) -> Result<(Reply, i64), Status> {
-        let server = || Arc::new(Caller { is_server: true, ..Caller::default() });
+        let server = || Arc::new(Principal { is_server: true, ..Principal::default() });
         let caller = command.needs_caller().then(server);
         self.run_as(caller, command).await
     }
@@ -176,7 +179,7 @@ impl Service {
     /// its evaluation has begun.
     pub async fn run_as(
         &self,
-        caller: Option<Arc<Caller>>,
+        caller: Option<Arc<Principal>>,
         command: Command,
     ) -> Result<(Reply, i64), Status> {
         if command.encoded_len() > self.options.request_max {
@@ -209,7 +212,7 @@ impl Service {
     async fn submit(
         &self,
         command: &Command,
-        caller: Option<&Arc<Caller>>,
+        caller: Option<&Arc<Principal>>,
     ) -> Result<Outcome, Status> {
         let size = (command.encoded_len() + COMMAND_REST) as u32;
         let Ok(room) = Arc::clone(&self.waiting).try_acquire_many_owned(size) else {
@@ -229,7 +232,7 @@ impl Service {
             Command::Barrier(_) | Command::Renew(_) | Command::TimeToLive(_) | Command::Announce(_)
         );
         let (request, start) = (
-            application::encode(command.clone(), caller.map(|it| Caller::clone(it))),
+            application::encode(command.clone(), caller.map(|it| Principal::clone(it))),
             Instant::now(),
         );
         let answer = loop {

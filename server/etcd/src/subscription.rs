@@ -1,10 +1,13 @@
 //! Connects the watchers of one stream to the hub.
 
+use crate::auth::Permit;
 use crate::hub::{Published, Taken};
 use crate::service::{Service, status};
+use bytes::Bytes;
+use slotcask_mvcc::auth::AuthError;
 use slotcask_mvcc::watch::{Delivery, NO_WATCHER, Plan, Revision, Watchers};
 use slotcask_mvcc::wire::{ResponseHeader, WatchCreateRequest, WatchResponse};
-use slotcask_mvcc::{Error, View};
+use slotcask_mvcc::{Error, Span, View};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -29,11 +32,12 @@ enum Search {
 
 pub(crate) struct Subscription {
     service: Arc<Service>,
+    permit: Permit,
     stream: u64,
     bell: Arc<Notify>,
     watchers: Watchers,
     search: Search,
-    /// The state of the last round.
+    /// The state of the last round. All watchers have permission in it, or in a later one.
     seen: Arc<Published>,
     /// Responses without events. They are sent before the deliveries.
     notices: VecDeque<WatchResponse>,
@@ -48,11 +52,18 @@ fn notice(watch_id: i64, revision: i64) -> WatchResponse {
     WatchResponse { header: ResponseHeader::at(revision), watch_id, ..WatchResponse::default() }
 }
 
+/// The reason for the end of a watcher without permission, in the words of grpc-go, which clients recognise.
+fn reason(error: Error) -> String {
+    let error = status(error);
+    format!("rpc error: code = {:?} desc = {}", error.code(), error.message())
+}
+
 impl Subscription {
-    pub fn new(service: &Arc<Service>) -> Self {
+    pub fn new(service: &Arc<Service>, permit: Permit) -> Self {
         let (stream, bell) = service.hub.open();
         Self {
             service: Arc::clone(service),
+            permit,
             stream,
             bell,
             watchers: Watchers::default(),
@@ -67,15 +78,20 @@ impl Subscription {
 
     pub fn create(&mut self, request: &WatchCreateRequest) {
         let hub = &self.service.hub;
-        let created = match hub.counts().1 < WATCHERS_MAX {
-            true => self.watchers.create(request),
-            false => Err("slotcask: the server has 1,000,000 watchers: cancel some"),
+        let key = if request.key.is_empty() { &Bytes::from_static(&[0]) } else { &request.key };
+        let span = Span::new(key, &request.range_end);
+        let created = match self.permit.check(&hub.current(), |access| access.read(&span)) {
+            Err(error) => Err(reason(error)),
+            Ok(()) if hub.counts().1 < WATCHERS_MAX => {
+                self.watchers.create(request).map_err(str::to_owned)
+            }
+            Ok(()) => Err("slotcask: the server has 1,000,000 watchers: cancel some".to_owned()),
         };
         let (id, span) = match created {
             Ok(created) => created,
-            Err(reason) => {
+            Err(cancel_reason) => {
                 let refusal = notice(NO_WATCHER, hub.current().state.revision);
-                let (created, canceled, cancel_reason) = (true, true, reason.to_owned());
+                let (created, canceled) = (true, true);
                 self.notices.push_back(WatchResponse {
                     created,
                     canceled,
@@ -113,6 +129,29 @@ impl Subscription {
         self.notices.push_back(WatchResponse { canceled: true, compact_revision, ..notice(id, 0) });
     }
 
+    /// Ends the watchers whose keys the client may not read in `published`.
+    fn end_refused(&mut self, published: &Published) {
+        let refused = self
+            .permit
+            .check(published, |access| Ok(self.watchers.refused(|span| access.read(span).is_ok())));
+        let (ids, error) = match refused {
+            Ok(ids) => (ids, Error::Auth(AuthError::Denied)),
+            Err(error) => (self.watchers.refused(|_| false), error),
+        };
+        let reason = reason(error);
+        for id in ids {
+            self.service.hub.unwatch(self.stream, id);
+            self.watchers.end(id);
+            // The watcher has not seen the events up to the current revision, so the header names none.
+            let cancel_reason = reason.clone();
+            self.notices.push_back(WatchResponse {
+                canceled: true,
+                cancel_reason,
+                ..notice(id, 0)
+            });
+        }
+    }
+
     /// Waits until a round may find events. Cancel safe.
     pub async fn rung(&self) {
         self.bell.notified().await;
@@ -122,6 +161,9 @@ impl Subscription {
     pub async fn round(&mut self) -> Result<(), Status> {
         let Taken { published, floor, recent } =
             self.service.hub.take(self.stream, &mut self.watchers, ROUND_SIZE);
+        if published.state.auth_stamp() != self.seen.state.auth_stamp() {
+            self.end_refused(&published);
+        }
         self.seen = Arc::clone(&published);
         let (current, watchable) = (published.state.revision, published.state.watchable());
         if let Some(first) = recent.first() {

@@ -4,7 +4,7 @@ use crate::hub::{Hub, Published};
 use crate::metrics::Metrics;
 use crate::stored::Stored;
 use slotcask_io::Clock;
-use slotcask_mvcc::wire::{Caller, Command, Outcome};
+use slotcask_mvcc::wire::{Command, Outcome, Principal};
 use slotcask_mvcc::{BatchContext, Error, Machine, Result, State};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -16,7 +16,7 @@ const COMMANDS_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct Job {
     pub command: Command,
-    pub caller: Option<Arc<Caller>>,
+    pub caller: Option<Arc<Principal>>,
     pub answer: oneshot::Sender<Result<Outcome>>,
     /// The command's share of the memory for waiting commands. It stays taken even if the client leaves.
     pub room: OwnedSemaphorePermit,
@@ -50,7 +50,7 @@ impl Writer {
         }
     }
 
-    fn run(&mut self, commands: &[(Command, Option<Arc<Caller>>)]) -> Result<Vec<Outcome>> {
+    fn run(&mut self, commands: &[(Command, Option<Arc<Principal>>)]) -> Result<Vec<Outcome>> {
         let (now, room) = (self.clock.monotonic(), self.tables.store.batch_len_max());
         let context = BatchContext { term: 1, now, room, is_shared: false };
         let mut each = commands.iter().map(|(command, caller)| (command, caller.as_deref()));

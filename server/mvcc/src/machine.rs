@@ -7,8 +7,8 @@ use crate::rows::{MEMBER, STATE, State, meta_key};
 use crate::tables::{Table, Tables, Writes};
 use crate::view::View;
 use crate::wire::{
-    AlarmMember, AlarmRequest, AlarmResponse, Caller, Command, Empty, LeaseResponse,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Op, Outcome, Reply,
+    AlarmMember, AlarmRequest, AlarmResponse, Command, Empty, LeaseResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Op, Outcome, Principal, Reply,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -42,6 +42,7 @@ pub struct BatchContext {
 pub struct Machine {
     deadlines: LeaseDeadlines,
     grants: Grants,
+    has_users: bool,
 }
 
 impl Machine {
@@ -49,6 +50,12 @@ impl Machine {
     #[must_use]
     pub fn renewals(&self) -> Renewals {
         self.deadlines.renewals.clone()
+    }
+
+    /// Returns whether there had been a user or role by the end of the last batch.
+    #[must_use]
+    pub const fn has_users(&self) -> bool {
+        self.has_users
     }
 
     /// As [`Machine::run_as`], for anonymous callers.
@@ -73,7 +80,7 @@ impl Machine {
     pub fn run_as(
         &mut self,
         tables: &dyn Tables,
-        commands: &mut dyn ExactSizeIterator<Item = (&Command, Option<&Caller>)>,
+        commands: &mut dyn ExactSizeIterator<Item = (&Command, Option<&Principal>)>,
         context: BatchContext,
     ) -> Result<(Vec<Outcome>, Writes)> {
         let BatchContext { term, now, room, is_shared } = context;
@@ -81,7 +88,7 @@ impl Machine {
         let mut view = View::new(tables, before.clone());
         view.room = room.saturating_sub(STATE_ROOM);
         self.deadlines.begin(&view, term, now)?;
-        let Self { deadlines, grants } = self;
+        let Self { deadlines, grants, has_users } = self;
         let mut batch = Batch { view, deadlines, grants, now, has_ticked: false };
         let has_room = !is_shared || room >= 8 * STATE_ROOM;
         if has_room && let Some(removal) = batch.view.state.removal.take() {
@@ -114,6 +121,7 @@ impl Machine {
             outcomes.push(Outcome { reply: Some(reply), revision, sequence: 0, is_unfinished });
         }
         let View { mut writes, mut state, .. } = batch.view;
+        *has_users = state.auth.is_some();
         if writes.count() > 0 || state != before {
             state.sequence += 1;
             writes.push(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
@@ -144,7 +152,7 @@ impl Batch<'_> {
         }
     }
 
-    fn permit(&self, command: &Command, caller: Option<&Caller>) -> Result<()> {
+    fn permit(&self, command: &Command, caller: Option<&Principal>) -> Result<()> {
         if self.view.state.enabled_auth().is_none() || !command.needs_caller() {
             return Ok(());
         }

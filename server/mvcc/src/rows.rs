@@ -241,6 +241,12 @@ impl State {
         self.auth.as_ref().map_or(AuthState::FIRST_REVISION, |auth| auth.revision)
     }
 
+    /// Number that identifies the users and roles; `None` while authentication is disabled.
+    #[must_use]
+    pub fn auth_stamp(&self) -> Option<u64> {
+        self.enabled_auth().map(|auth| auth.stamp)
+    }
+
     /// The state of the users, for a change.
     pub(crate) fn auth_mut(&mut self) -> &mut AuthState {
         self.format = FORMAT_WITH_AUTH;

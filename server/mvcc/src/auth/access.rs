@@ -5,7 +5,9 @@ use crate::auth::grants::{End, Granted, Grants, Use};
 use crate::error::Result;
 use crate::span::Span;
 use crate::view::View;
-use crate::wire::{AlarmRequest, Caller, Command, DeleteRangeRequest, Op, PutRequest, TxnRequest};
+use crate::wire::{
+    AlarmRequest, Command, DeleteRangeRequest, Op, Principal, PutRequest, TxnRequest,
+};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -41,11 +43,11 @@ impl<'a> Access<'a> {
     ///
     /// # Errors
     /// While authentication is enabled: [`AuthError::UserEmpty`] without a caller, and [`AuthError::InvalidToken`].
-    pub fn of(view: &'a View<'a>, grants: &Grants, caller: Option<&'a Caller>) -> Result<Self> {
+    pub fn of(view: &'a View<'a>, grants: &Grants, caller: Option<&'a Principal>) -> Result<Self> {
         let Some(auth) = view.state.enabled_auth() else {
             return Ok(Self { view, name: "", level: Level::All });
         };
-        let Caller { name, revision, is_invalid, is_server } =
+        let Principal { name, revision, is_invalid, is_server } =
             caller.ok_or(AuthError::UserEmpty)?;
         if *is_server {
             return Ok(Self { view, name, level: Level::All });

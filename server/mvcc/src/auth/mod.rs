@@ -1,6 +1,6 @@
 //! Users, roles and their permissions on ranges of keys.
 //!
-//! The member that receives a call turns its [`Token`] or certificate into a [`Caller`](crate::wire::Caller). An
+//! The member that receives a call turns its [`Token`] or certificate into a [`Principal`](crate::wire::Principal). An
 //! [`Access`] then decides what that caller may do in one state of the tables. A write is checked in the batch that
 //! evaluates it, so no write follows the withdrawal of its permission.
 

@@ -52,7 +52,7 @@ pub struct AuthState {
     pub(crate) secret: Bytes,
     /// Random number that identifies the users and roles. The revision does not, because a batch may be lost.
     #[prost(fixed64, tag = 5)]
-    pub stamp: u64,
+    pub(crate) stamp: u64,
     /// Number of users.
     #[prost(uint32, tag = 6)]
     pub users: u32,

@@ -35,7 +35,7 @@ pub struct Watchers {
     index: Index<i64>,
     /// For each lagging watcher, the first revision that it has not seen.
     behind: HashMap<i64, i64>,
-    /// Watchers that a compaction has ended. As in etcd, their ids stay taken until the client cancels them.
+    /// Watchers that the server has ended. As in etcd, their ids stay taken until the client cancels them.
     ended: HashSet<i64>,
     next_id: i64,
 }
@@ -95,7 +95,7 @@ impl Watchers {
         self.all.iter().filter(|(_, watcher)| !may_read(&watcher.span)).map(|(id, _)| *id).collect()
     }
 
-    /// Ends a watcher whose events were compacted.
+    /// Ends a watcher whose events were compacted, or that has lost its permission.
     pub fn end(&mut self, id: i64) {
         self.cancel(id);
         self.ended.insert(id);

@@ -32,13 +32,13 @@ one_of! {
 }
 message! {
     /// A command with its sender. Without a caller, the sender is anonymous.
-    Request { command: {Command "Command" "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"}, 15 caller: (Caller), }
+    Request { command: {Command "Command" "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"}, 15 caller: (Principal), }
 }
 message! {
     /// The sender of a call, as the member that received the call has identified it. `revision` is that of the users
     /// when the sender's token was issued, or 0 if a certificate gave the name. `is_invalid` stands for a forged or
     /// expired token, and `is_server` for the server's own commands.
-    Caller { 1 name: String, 2 revision: u64, 3 is_invalid: bool, 4 is_server: bool, }
+    Principal { 1 name: String, 2 revision: u64, 3 is_invalid: bool, 4 is_server: bool, }
 }
 
 one_of! {
