@@ -104,11 +104,13 @@ macro_rules! describe {
     };
 }
 
+mod auth;
 mod internal;
 mod kv;
 pub mod schema;
 mod services;
 
+pub use auth::*;
 pub use internal::*;
 pub use kv::*;
 pub use prost::Message;
