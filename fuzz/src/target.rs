@@ -320,6 +320,8 @@ pub const TARGETS: &[Target] = &[
     listed!("write_set", cluster::write_set),
     listed!("etcd_rows", etcd::rows),
     listed!("etcd_snapshot", etcd::snapshot),
+    listed!("etcd_token", etcd::token),
+    listed!("etcd_users", etcd::users),
 ];
 
 /// Returns the target or canary with this name.

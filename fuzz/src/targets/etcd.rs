@@ -1,4 +1,4 @@
-//! The rows of etcd's tables, and the file of `etcdctl snapshot save`.
+//! The rows of etcd's tables, its tokens, and the file of `etcdctl snapshot save`.
 
 use crate::target::Outcome;
 use bytes::Bytes;
@@ -6,8 +6,10 @@ use sha2::{Digest, Sha256};
 use slotcask::Options;
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
+use slotcask_mvcc::auth::{Access, AuthState, Grants, ROOT, SECRET_LEN, Token};
 use slotcask_mvcc::wire::{
-    Command, CompactionRequest, DeleteRangeRequest, Empty, LeaseId, PutRequest, RangeRequest,
+    AuthChange, AuthCommand, AuthRoleRequest, Command, CompactionRequest, DeleteRangeRequest,
+    Empty, LeaseId, NewPassword, Principal, PutRequest, RangeRequest,
 };
 use slotcask_mvcc::{Circumstances, Machine, Result, Span, State, Table, Tables, View, Visit};
 use std::collections::BTreeMap;
@@ -75,6 +77,49 @@ fn exercise(tables: &Memory) -> Result<()> {
 /// Reads and commands on any rows give an answer or an error, and end.
 pub fn rows(data: &[u8]) -> Outcome {
     tables_of(data).is_some_and(|tables| exercise(&tables).is_ok()).into()
+}
+
+/// Checks the permissions of each user, and changes the users and roles.
+fn exercise_users(tables: &Memory) -> Result<()> {
+    let (view, grants) = (View::new(tables, State::read(tables)?), Grants::default());
+    let (all, mut commands) = (Bytes::from_static(&[0]), Vec::new());
+    let change = |change| {
+        Command::Auth(AuthCommand { change: Some(change), random: vec![1; SECRET_LEN].into() })
+    };
+    for name in view.user_names()? {
+        let principal = Principal { name: name.clone(), ..Principal::default() };
+        let access = Access::of(&view, &grants, Some(&principal))?;
+        if access.read(&Span::new(&Bytes::new(), &all)).is_ok() {
+            assert!(access.read(&Span::Key(name.clone().into())).is_ok());
+        }
+        drop((access.write_lease(5), access.see_role(ROOT)));
+        commands
+            .push(change(AuthChange::ChangePassword(NewPassword { name, ..Default::default() })));
+    }
+    for role in view.role_names()? {
+        view.role(&role)?;
+        commands.push(change(AuthChange::DeleteRole(AuthRoleRequest { role })));
+    }
+    commands.extend([AuthChange::Disable(Empty {}), AuthChange::Enable(Empty {})].map(change));
+    let server = Principal { is_server: true, ..Principal::default() };
+    let mut each = commands.iter().map(|command| (command, Some(&server)));
+    let now = Circumstances { term: 1, now: Duration::ZERO, room: ROOM, is_shared: false };
+    let (outcomes, writes) = Machine::default().run_as(tables, &mut each, now)?;
+    assert!(outcomes.len() == commands.len() && writes.size() <= ROOM);
+    Ok(())
+}
+
+/// As [`rows`], for the rows of users and roles.
+pub fn users(data: &[u8]) -> Outcome {
+    tables_of(data).is_some_and(|tables| exercise_users(&tables).is_ok()).into()
+}
+
+/// The claims of a token have only one spelling.
+pub fn token(data: &[u8]) -> Outcome {
+    let Some((token, signature)) = Token::parse(data) else { return Outcome::Rejected };
+    let (signed, claims) = (token.sign(&AuthState::default()), 2 * signature.len());
+    assert_eq!(signed.as_bytes()[claims..], data[claims..]);
+    Outcome::Accepted
 }
 
 /// The input is a snapshot without its padding and checksum. A restored one has no more items than fit into it.

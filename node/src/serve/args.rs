@@ -189,6 +189,9 @@ pub struct ServeArgs {
     /// The port for etcd's API
     #[command(flatten)]
     pub etcd: super::etcd::EtcdArgs,
+    /// Users of etcd's API
+    #[command(flatten)]
+    pub etcd_auth: super::etcd_auth::EtcdAuthArgs,
 }
 
 impl ServeArgs {

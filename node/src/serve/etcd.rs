@@ -7,7 +7,7 @@ use crate::serve::member::Member;
 use crate::serve::role::Role;
 use crate::text::{parse_duration, parse_size};
 use parking_lot::Mutex;
-use slotcask_etcd::{Etcd, EtcdOptions, Peer};
+use slotcask_etcd::{AuthOptions, Etcd, EtcdOptions, Peer};
 use slotcask_net::socket::{bind, notice_loss};
 use slotcask_net::tls::{Files, PemFile, Tls, advice_for_server, x509};
 use slotcask_raft::cluster::gate::{Gate, Place, Standing};
@@ -44,7 +44,7 @@ const LOG_EVERY: Duration = Duration::from_secs(1);
 #[command(next_help_heading = "Options for etcd's API (docs/operating/ETCD.md)")]
 pub struct EtcdArgs {
     /// Address and port for clients of etcd's API, such as 127.0.0.1:2379. Addresses other than loopback need
-    /// --etcd-trusted-ca-file or --etcd-no-auth
+    /// --etcd-trusted-ca-file, --etcd-require-auth or --etcd-no-auth
     #[arg(long, env = "SLOTCASK_ETCD", value_name = "ADDRESS", value_parser = parse_listen_url)]
     pub etcd: Option<SocketAddr>,
     /// URL of this port in the list of members; default: its address
@@ -150,6 +150,7 @@ pub struct Port<'a> {
     acceptor: JoinHandle<()>,
     gate: Arc<Gate>,
     drain: Duration,
+    auth: AuthOptions,
 }
 
 impl<'a> Port<'a> {
@@ -175,13 +176,17 @@ impl<'a> Port<'a> {
                 "use --cluster for copies that take over, or leave out --etcd",
             ));
         }
-        if !address.ip().is_loopback() && !tls.as_ref().is_some_and(|tls| tls.knows_clients()) {
+        let auth = args.etcd_auth.options()?;
+        if !address.ip().is_loopback()
+            && !auth.is_required
+            && !tls.as_ref().is_some_and(|tls| tls.knows_clients())
+        {
             if !args.etcd.etcd_no_auth {
                 return Err(Failure::usage(
                     format!(
                         "{address} can be reached from other machines, and clients of etcd's API send no secret"
                     ),
-                    "require certificates with --etcd-cert-file, --etcd-key-file and --etcd-trusted-ca-file; or listen on 127.0.0.1; on a trusted network, give --etcd-no-auth",
+                    "require passwords with --etcd-require-auth, or certificates with --etcd-cert-file, --etcd-key-file and --etcd-trusted-ca-file; or listen on 127.0.0.1; on a trusted network, give --etcd-no-auth",
                 ));
             }
             tracing::warn!(%address, "etcd's API accepts all clients without authentication (--etcd-no-auth)");
@@ -198,7 +203,7 @@ impl<'a> Port<'a> {
         let drain = args.drain_timeout.min(DRAIN_MAX);
         let acceptor =
             tokio::spawn(accept(listener, etcd.subscribe(), tls.clone(), Arc::clone(&gate)));
-        Ok(Some(Self { address, runtime, tls, etcd, acceptor, gate, drain }))
+        Ok(Some(Self { address, runtime, tls, etcd, acceptor, gate, drain, auth }))
     }
 
     /// Starts serving `member`, or the store of `role` if `member` is `None`. No-op if already serving.
@@ -242,6 +247,7 @@ impl<'a> Port<'a> {
         };
         let url = format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" });
         let mut options = EtcdOptions::new(args.etcd_advertise.clone().unwrap_or(url));
+        options.auth = self.auth.clone();
         options.keep_revisions = args.etcd_keep_revisions;
         options.request_max = args.etcd_request_max;
         options.txn_ops_max = args.etcd_txn_ops_max.get().min(1 << 20);

@@ -41,7 +41,8 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
 /// If the file cannot be read, or the line is empty or no text.
 pub fn read_password(path: &Path) -> Result<String, Failure> {
     let (name, mut bytes) = (path.display().to_string(), Vec::new());
-    let read = std::fs::File::open(path).and_then(|it| it.take(FILE_LEN_MAX).read_to_end(&mut bytes));
+    let read =
+        std::fs::File::open(path).and_then(|it| it.take(FILE_LEN_MAX).read_to_end(&mut bytes));
     read.map_err(|error| Failure::stream(&name, &error))?;
     let line = std::str::from_utf8(&bytes).ok().and_then(|text| text.lines().next());
     line.filter(|line| !line.is_empty()).map(str::to_owned).ok_or_else(|| {
@@ -58,7 +59,8 @@ impl EtcdAuthArgs {
         let file = self.etcd_reset_root_password_file.as_deref();
         let mut options = AuthOptions::default();
         options.root_password = file.map(read_password).transpose()?;
-        if options.root_password.as_ref().is_some_and(|it| it.len() > AuthOptions::PASSWORD_LEN_MAX) {
+        if options.root_password.as_ref().is_some_and(|it| it.len() > AuthOptions::PASSWORD_LEN_MAX)
+        {
             return Err(Failure::usage(
                 "the password in --etcd-reset-root-password-file is too long",
                 format!("choose one of at most {} bytes", AuthOptions::PASSWORD_LEN_MAX),

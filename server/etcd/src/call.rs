@@ -1,5 +1,6 @@
 //! What a handler knows about its call, whichever transport has carried it.
 
+use crate::auth::Permit;
 use crate::service::Service;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderValue};
@@ -19,11 +20,12 @@ pub struct Peer {
 
 /// The credentials of a call. It has no `Debug`, so that no token reaches a log.
 #[derive(Clone)]
-#[allow(dead_code, reason = "for the checks of permissions")]
 pub(crate) struct Caller {
     /// The header `token`, or else `authorization`, without a leading `Bearer `.
     pub token: Option<HeaderValue>,
     pub peer: Arc<Peer>,
+    /// Set by [`Call::identified`].
+    pub permit: Option<Permit>,
 }
 
 impl Caller {
@@ -33,7 +35,7 @@ impl Caller {
             Some(bare) => HeaderValue::from_bytes(bare).ok(),
             None => Some(token.clone()),
         };
-        Self { token: token.and_then(bare), peer }
+        Self { token: token.and_then(bare), peer, permit: None }
     }
 }
 
@@ -41,7 +43,6 @@ impl Caller {
 #[derive(Clone)]
 pub(crate) struct Call {
     pub service: Arc<Service>,
-    #[allow(dead_code, reason = "for the checks of permissions")]
     pub caller: Caller,
 }
 

@@ -7,6 +7,7 @@
 
 mod api;
 mod application;
+mod auth;
 pub mod bench;
 mod call;
 mod client;
@@ -30,6 +31,7 @@ mod writer;
 
 /// The earlier name of [`mod@bench`].
 pub use crate::bench as load;
+pub use auth::AuthOptions;
 pub use call::Peer;
 pub use client::Client;
 // For the fuzz targets.

@@ -1,5 +1,6 @@
 //! Options of the server.
 
+use crate::auth::AuthOptions;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub struct EtcdOptions {
     pub progress_interval: Duration,
     /// End of the port's current certificate in seconds since 1970, or 0 if it is unknown, for `/metrics`.
     pub certificate_expiry: Arc<AtomicU64>,
+    /// Options of authentication.
+    pub auth: AuthOptions,
 }
 
 impl EtcdOptions {
@@ -40,6 +43,7 @@ impl EtcdOptions {
             origins: Vec::new(),
             progress_interval: Duration::from_secs(600),
             certificate_expiry: Arc::default(),
+            auth: AuthOptions::default(),
         }
     }
 

@@ -111,7 +111,7 @@ impl Etcd {
                 }
             };
             tokio::select! {
-                _ = async { tokio::join!(keeper.keep_ticking(), member) } => {}
+                _ = async { tokio::join!(keeper.keep_ticking(), keeper.reset_root(), member) } => {}
                 _ = keeper.ended(false) => {}
             }
         });

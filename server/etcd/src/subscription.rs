@@ -76,11 +76,22 @@ impl Subscription {
         }
     }
 
+    /// Checks that the client may watch the keys of `request`.
+    pub fn check(
+        &self,
+        published: &Published,
+        request: &WatchCreateRequest,
+    ) -> slotcask_mvcc::Result<()> {
+        if published.state.enabled_auth().is_none() {
+            return Ok(());
+        }
+        let key = if request.key.is_empty() { &Bytes::from_static(&[0]) } else { &request.key };
+        self.permit.check(published, |access| access.read(&Span::new(key, &request.range_end)))
+    }
+
     pub fn create(&mut self, request: &WatchCreateRequest) {
         let hub = &self.service.hub;
-        let key = if request.key.is_empty() { &Bytes::from_static(&[0]) } else { &request.key };
-        let span = Span::new(key, &request.range_end);
-        let created = match self.permit.check(&hub.current(), |access| access.read(&span)) {
+        let created = match self.check(&hub.current(), request) {
             Err(error) => Err(reason(error)),
             Ok(()) if hub.counts().1 < WATCHERS_MAX => {
                 self.watchers.create(request).map_err(str::to_owned)

@@ -1,5 +1,6 @@
 //! The machine on tables in memory.
 
+mod auth;
 mod costs;
 mod leases;
 
@@ -50,6 +51,11 @@ impl Server {
     fn batch(&mut self, commands: &[Command]) -> Vec<Outcome> {
         let (outcomes, writes) = self.evaluate(commands);
         assert!(writes.size() <= ROOM);
+        self.apply(&writes);
+        outcomes
+    }
+
+    fn apply(&mut self, writes: &Writes) {
         for (table, key, value) in writes.iter() {
             match value {
                 Some(value) => {
@@ -58,7 +64,6 @@ impl Server {
                 None => self.tables.0[table as usize].remove(key),
             };
         }
-        outcomes
     }
 
     fn run(&mut self, command: Command) -> Reply {

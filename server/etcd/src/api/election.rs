@@ -7,7 +7,7 @@
 use crate::api::{kv, lease};
 use crate::call::Call;
 use crate::grpc::{Requests, Responses};
-use crate::service::Service;
+use crate::service::{Service, status};
 use crate::subscription::Subscription;
 use bytes::Bytes;
 use prost::Message;
@@ -151,7 +151,7 @@ async fn await_turn(call: &Call, candidate: &LeaderKey) -> Result<Option<(i64, b
         let Some(ahead) = found.kvs.into_iter().next() else {
             return Ok(Some((revision, has_waited)));
         };
-        let mut subscription = Subscription::new(call);
+        let mut subscription = Subscription::new(call, call.permit().await?);
         for key in [ahead.key, candidate.key.clone()] {
             let (start_revision, filters) = (revision + 1, vec![Event::PUT]);
             subscription.create(&WatchCreateRequest {
@@ -167,6 +167,14 @@ async fn await_turn(call: &Call, candidate: &LeaderKey) -> Result<Option<(i64, b
 }
 
 pub async fn lock(call: Call, request: CampaignRequest) -> Result<LockResponse, Status> {
+    let call = call.identified().await.map_err(wrapped)?;
+    // As in etcd, a client that may not see the other candidates gets no key.
+    if call.hub.current().state.enabled_auth().is_some() {
+        let RangeRequest { key, range_end, .. } = oldest(&request.name);
+        let (permit, span) = (call.permit().await?, Span::new(&key, &range_end));
+        let checked = permit.check(&*call.state(true).await?, |access| access.read(&span));
+        checked.map_err(|error| wrapped(status(error)))?;
+    }
     let won = win(&call, (request.name, request.lease), None).await?;
     let won = won.ok_or_else(|| Status::unknown("mutex: session is expired"))?;
     Ok(LockResponse { header: won.header, key: won.leader.unwrap_or_default().key })
@@ -178,6 +186,7 @@ pub async fn unlock(call: Call, request: UnlockRequest) -> Result<HeaderResponse
 }
 
 pub async fn campaign(call: Call, request: CampaignRequest) -> Result<CampaignResponse, Status> {
+    let call = call.identified().await.map_err(wrapped)?;
     win(&call, (request.name, request.lease), Some(request.value)).await?.ok_or_else(not_leader)
 }
 
@@ -212,13 +221,13 @@ pub async fn observe(
     requests: Requests<LeaderRequest>,
     responses: Responses<LeaderResponse>,
 ) -> Result<(), Status> {
-    let name = requests.only().await?.name;
+    let (name, call) = (requests.only().await?.name, call.identified().await.map_err(wrapped)?);
     let mut sent = None;
     loop {
         let found = look(&call, &name).await?;
         let start_revision = revision_of(found.header.as_ref()) + 1;
         let RangeRequest { key, range_end, .. } = oldest(&name);
-        let mut subscription = Subscription::new(&call);
+        let mut subscription = Subscription::new(&call, call.permit().await?);
         subscription.create(&WatchCreateRequest {
             key,
             range_end,

@@ -8,7 +8,7 @@ use slotcask_mvcc::wire::{
     PutRequest, PutResponse, RangeRequest, RangeResponse, Reply, ResponseHeader, TxnRequest,
     TxnResponse,
 };
-use slotcask_mvcc::{Error, State, View, check_delete, check_put, check_range, check_txn};
+use slotcask_mvcc::{Error, Span, State, View, check_delete, check_put, check_range, check_txn};
 use std::convert::identity;
 use std::sync::Arc;
 use tonic::Status;
@@ -37,11 +37,14 @@ pub async fn range_as<T: Send + 'static>(
     finish: fn(RangeResponse) -> T,
 ) -> Result<T, Status> {
     check_range(&request).map_err(status)?;
-    let published = call.state(!request.serializable).await?;
+    let (permit, published) = (call.permit().await?, call.state(!request.serializable).await?);
     check_alarm(&published.state)?;
     let (may_be_long, sign) =
         (!request.range_end.is_empty() || request.revision > 0, signer(&call));
     let read = move |view: &mut View<'_>| {
+        if view.state().enabled_auth().is_some() {
+            permit.access(view)?.read(&Span::new(&request.key, &request.range_end))?;
+        }
         let mut response = view.range(&request)?;
         sign(&mut response.header);
         Ok(finish(response))
@@ -88,10 +91,12 @@ pub async fn txn_as<T: Send + 'static>(
     }
     let may_be_stale = |op: &Op| matches!(op, Op::Range(range) if range.serializable);
     let is_linearizable = request.ops().next().is_none() || !request.ops().all(may_be_stale);
+    let permit = call.permit().await?;
     let (published, request) = (call.state(is_linearizable).await?, Arc::new(request));
     check_alarm(&published.state)?;
     let sign = signer(&call);
     let read = move |view: &mut View<'_>| {
+        permit.access(view)?.txn(&request)?;
         let mut response = view.txn(&request)?;
         sign(&mut response.header);
         Ok(finish(response))

@@ -7,6 +7,8 @@ use slotcask_mvcc::wire::{
     Command, Empty, HeaderResponse, LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Reply,
 };
+use slotcask_mvcc::{Span, View};
+use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::Status;
@@ -39,6 +41,7 @@ pub async fn keep_alive(
     mut requests: Requests<LeaseId>,
     responses: Responses<LeaseResponse>,
 ) -> Result<(), Status> {
+    let call = call.identified().await?;
     let (queue, mut waiting) = mpsc::channel(WAITING_MAX);
     let read = async move {
         while let Some(request) = requests.next().await? {
@@ -59,6 +62,17 @@ pub async fn keep_alive(
 
 /// Renews leases together, and returns the responses in the order of `ids`.
 async fn renew(call: &Call, ids: &[i64]) -> Result<Vec<LeaseResponse>, Status> {
+    if call.hub.current().state.enabled_auth().is_some() {
+        let (permit, ids) = (call.permit().await?, Arc::<[i64]>::from(ids));
+        let check = move |view: &mut View<'_>| {
+            let access = permit.access(view)?;
+            ids.iter().try_for_each(|id| access.write_lease(*id))
+        };
+        // This member may not know the latest permissions yet.
+        if call.read(call.hub.current(), true, check.clone()).await.is_err() {
+            call.read(call.state_of_users().await?, true, check).await?;
+        }
+    }
     // The set aborts its tasks when the stream ends.
     let mut renewals = JoinSet::new();
     for (at, &id) in ids.iter().enumerate() {
@@ -81,7 +95,14 @@ pub async fn time_to_live(
     // are not durable yet. The command waits until they are.
     let (id, mut keys) = (request.id, Vec::new());
     if request.keys {
-        keys = call.read(call.state(true).await?, true, move |view| view.attached(id)).await?;
+        let permit = call.permit().await?;
+        let list = move |view: &mut View<'_>| {
+            // The list may be newer than the state, so the keys that it has are checked.
+            let (access, keys) = (permit.access(view)?, view.attached(id)?);
+            keys.iter().try_for_each(|key| access.read(&Span::Key(key.clone())))?;
+            Ok(keys)
+        };
+        keys = call.read(call.state(true).await?, true, list).await?;
     }
     match call.run(Command::TimeToLive(LeaseTimeToLiveRequest { id, keys: false })).await? {
         (Reply::TimeToLive(lease), at) => {
@@ -93,9 +114,13 @@ pub async fn time_to_live(
 }
 
 pub async fn leases(call: Call, _: Empty) -> Result<LeaseLeasesResponse, Status> {
-    let published = call.state(true).await?;
+    let (permit, published) = (call.permit().await?, call.state(true).await?);
     let header = call.header(published.state.revision);
-    let leases = call.read(published, true, |view| view.leases()).await?;
+    let list = move |view: &mut View<'_>| {
+        let (access, leases) = (permit.access(view)?, view.leases()?);
+        leases.iter().try_for_each(|lease| access.read_lease(lease.id)).map(|()| leases)
+    };
+    let leases = call.read(published, true, list).await?;
     // The list may include changes that are not durable yet. The barrier waits until they are.
     call.run(Command::Barrier(Empty {})).await?;
     let leases = leases.into_iter().map(|lease| LeaseId { id: lease.id }).collect();

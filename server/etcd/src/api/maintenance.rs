@@ -11,20 +11,37 @@ use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 use slotcask_mvcc::wire::{
-    AlarmMember, AlarmRequest, AlarmResponse, Command, Empty, HashRequest, HashResponse,
-    HeaderResponse, KeyValue, Reply, SnapshotResponse, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, AuthStatusResponse, Command, Empty, HashRequest,
+    HashResponse, HeaderResponse, KeyValue, Reply, SnapshotResponse, StatusResponse,
 };
-use slotcask_mvcc::{Span, State};
+use slotcask_mvcc::{Span, State, View};
+use std::iter::repeat;
 use std::sync::Arc;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Bytes of keys and values that are read at once.
 const PAGE_LEN: usize = 512 << 10;
 /// Maximum bytes of snapshot data in one response.
 const BLOB_LEN: usize = 1 << 20;
 
+/// Gives a refusal the code and the words that etcd has in the calls that work on a whole store.
+fn untranslated(error: Status) -> Status {
+    match (error.code(), error.message().strip_prefix("etcdserver: ")) {
+        (Code::FailedPrecondition, Some(_)) => Status::unknown("auth: user not found"),
+        (Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated, Some(reason)) => {
+            Status::unknown(format!("auth: {reason}"))
+        }
+        _ => error,
+    }
+}
+
+async fn require_root(call: &Call) -> Result<(), Status> {
+    call.require_root().await.map_err(untranslated)
+}
+
 pub async fn report(call: Call, _: Empty) -> Result<StatusResponse, Status> {
+    call.require_login().await?;
     let published = call.state(false).await?;
     let (size, used) = published.tables.sizes().map_err(status)?;
     let (identity, state) = (*call.identity.read(), &published.state);
@@ -65,6 +82,7 @@ pub async fn alarm(call: Call, request: AlarmRequest) -> Result<AlarmResponse, S
 
 /// Frees the space of removed rows now. Requests continue meanwhile.
 pub async fn defragment(call: Call, _: Empty) -> Result<HeaderResponse, Status> {
+    require_root(&call).await?;
     let store = call.hub.current().tables.store.clone();
     let merge = move || store.checkpoint().and_then(|()| store.merge()).map_err(failed);
     call.readers.merge(merge).await.map_err(status)?;
@@ -103,6 +121,7 @@ impl Pages<'_> {
 
 /// Hashes the keys as of a revision. The hash does not depend on how far a member has compacted.
 pub async fn hash(call: Call, request: HashRequest) -> Result<HashResponse, Status> {
+    require_root(&call).await?;
     let published = freeze(&call, &*call.state(false).await?).await?;
     let state = published.state.clone();
     let revision = if request.revision > 0 { request.revision } else { state.revision };
@@ -120,19 +139,24 @@ pub async fn hash(call: Call, request: HashRequest) -> Result<HashResponse, Stat
     })
 }
 
-/// Sends the leases, and the keys as of one revision, in the format of [`crate::copy`].
+/// Sends the leases, users and roles, and the keys as of one revision, in the format of [`crate::copy`].
 pub async fn snapshot(
     call: Call,
     requests: Requests<Empty>,
     responses: Responses<SnapshotResponse>,
 ) -> Result<(), Status> {
     requests.only().await?;
+    let call = call.identified().await?;
+    require_root(&call).await?;
     // A member without a leader can still serve a snapshot.
     let is_led = call.identity.read().leader.is_some();
     let published = freeze(&call, &*call.state(is_led).await?).await?;
-    let revision = published.state.revision;
+    let (revision, permit) = (published.state.revision, call.permit().await?);
     let send = async |mut bytes: Bytes, is_last: bool| {
         while !bytes.is_empty() {
+            // The client may lose its permission while it reads.
+            let checked = permit.check(&call.hub.current(), |access| access.root());
+            checked.map_err(|error| untranslated(status(error)))?;
             let blob = bytes.split_to(bytes.len().min(BLOB_LEN));
             // The length is not known in advance. Clients stop at 0.
             let remaining_bytes = bytes.len() as u64 + u64::from(!is_last);
@@ -144,6 +168,24 @@ pub async fn snapshot(
     let mut writer = SnapshotWriter::new(revision);
     let leases = call.read(Arc::clone(&published), true, |view| view.leases()).await?;
     leases.into_iter().for_each(|lease| writer.add(Item::Lease(lease)));
+    if let Some(auth) = &published.state.auth {
+        let names = |view: &mut View<'_>| Ok([view.role_names()?, view.user_names()?]);
+        let [roles, users] = call.read(Arc::clone(&published), true, names).await?;
+        for (name, is_user) in
+            roles.into_iter().zip(repeat(false)).chain(users.into_iter().zip(repeat(true)))
+        {
+            let frozen = Arc::clone(&published);
+            let read = move |view: &mut View<'_>| match is_user {
+                true => Ok(view.user(&name)?.map(Item::User)),
+                false => Ok(view.role(&name)?.map(Item::Role)),
+            };
+            let item = call.readers.page(move || frozen.read(read)).await.map_err(status)?;
+            item.into_iter().for_each(|item| writer.add(item));
+            send(writer.take(), false).await?;
+        }
+        let (enabled, auth_revision) = (auth.is_enabled, auth.revision);
+        writer.add(Item::Auth(AuthStatusResponse { header: None, enabled, auth_revision }));
+    }
     let mut pages = Pages { call: &call, published, revision, from: Bytes::new() };
     while let Some(page) = pages.next().await? {
         page.into_iter().for_each(|kv| writer.add(Item::Key(kv)));

@@ -68,11 +68,13 @@ fn not_found() -> Status {
 }
 
 pub async fn list(call: Call, request: MemberListRequest) -> Result<MembersResponse, Status> {
+    call.require_login().await?;
     let members = call.members(request.linearizable).await?;
     Ok(MembersResponse { header: call.header(0), members })
 }
 
 pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddResponse, Status> {
+    call.require_root().await?;
     let address = match &request.peer_urls[..] {
         [url] => url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")),
         _ => None,
@@ -94,18 +96,21 @@ pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddRespo
 }
 
 pub async fn remove(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
     let address = call.member(request.id).await?.ok_or_else(not_found)?.name;
     let is_gone = |members: &[Member]| members.iter().all(|member| member.id != request.id);
     call.change(Change::Remove { address }, is_gone).await
 }
 
-pub async fn update(_: Call, _: MemberUpdateRequest) -> Result<MembersResponse, Status> {
+pub async fn update(call: Call, _: MemberUpdateRequest) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
     Err(Status::unimplemented(
         "slotcask: a member keeps its address: add a new member, and remove the old one",
     ))
 }
 
 pub async fn promote(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
     let member = call.member(request.id).await?.ok_or_else(not_found)?;
     if !member.is_learner {
         return Err(Status::failed_precondition("etcdserver: can only promote a learner member"));
@@ -115,6 +120,7 @@ pub async fn promote(call: Call, request: MemberId) -> Result<MembersResponse, S
 }
 
 pub async fn move_leader(call: Call, request: MoveLeaderRequest) -> Result<HeaderResponse, Status> {
+    call.require_root().await?;
     let voter = call.member(request.target_id).await?.filter(|member| !member.is_learner);
     let unfit = || Status::failed_precondition("etcdserver: bad leader transferee");
     let address = voter.ok_or_else(unfit)?.name;

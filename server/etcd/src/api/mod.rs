@@ -1,5 +1,6 @@
 //! The table of methods, and their handlers. gRPC and the JSON gateway reach the same handlers.
 
+mod auth;
 mod election;
 mod health;
 mod kv;
@@ -8,12 +9,9 @@ mod maintenance;
 mod members;
 mod watch;
 
-use crate::call::Call;
 use crate::grpc::Encoded;
 use crate::method::{Method, bidirectional, stream, unary};
-use slotcask_mvcc::wire::{Empty, HeaderResponse};
 use std::sync::LazyLock;
-use tonic::Status;
 
 /// All methods, each with its path in gRPC, and its routes in the gateway below `/v3/`. The most frequent are first.
 #[rustfmt::skip]
@@ -57,15 +55,21 @@ pub(crate) static METHODS: LazyLock<Vec<Method>> = LazyLock::new(|| vec![
     stream("/v3electionpb.Election/Observe", &["election/observe"], election::observe),
     unary("/v3electionpb.Election/Resign", &["election/resign"], election::resign),
 
-    unary("/etcdserverpb.Auth/AuthStatus", &["auth/status"], auth_status),
-    unary("/etcdserverpb.Auth/Authenticate", &["auth/authenticate"], authenticate),
+    unary("/etcdserverpb.Auth/Authenticate", &["auth/authenticate"], auth::authenticate),
+    unary("/etcdserverpb.Auth/AuthEnable", &["auth/enable"], auth::enable),
+    unary("/etcdserverpb.Auth/AuthDisable", &["auth/disable"], auth::disable),
+    unary("/etcdserverpb.Auth/AuthStatus", &["auth/status"], auth::status),
+    unary("/etcdserverpb.Auth/UserAdd", &["auth/user/add"], auth::add_user),
+    unary("/etcdserverpb.Auth/UserGet", &["auth/user/get"], auth::user),
+    unary("/etcdserverpb.Auth/UserList", &["auth/user/list"], auth::users),
+    unary("/etcdserverpb.Auth/UserDelete", &["auth/user/delete"], auth::delete_user),
+    unary("/etcdserverpb.Auth/UserChangePassword", &["auth/user/changepw"], auth::change_password),
+    unary("/etcdserverpb.Auth/UserGrantRole", &["auth/user/grant"], auth::grant_role),
+    unary("/etcdserverpb.Auth/UserRevokeRole", &["auth/user/revoke"], auth::revoke_role),
+    unary("/etcdserverpb.Auth/RoleAdd", &["auth/role/add"], auth::add_role),
+    unary("/etcdserverpb.Auth/RoleGet", &["auth/role/get"], auth::role),
+    unary("/etcdserverpb.Auth/RoleList", &["auth/role/list"], auth::roles),
+    unary("/etcdserverpb.Auth/RoleDelete", &["auth/role/delete"], auth::delete_role),
+    unary("/etcdserverpb.Auth/RoleGrantPermission", &["auth/role/grant"], auth::grant_permission),
+    unary("/etcdserverpb.Auth/RoleRevokePermission", &["auth/role/revoke"], auth::revoke_permission),
 ]);
-
-async fn auth_status(call: Call, _: Empty) -> Result<HeaderResponse, Status> {
-    Ok(HeaderResponse { header: call.current_header() })
-}
-
-/// Clients with a password continue after this error.
-async fn authenticate(_: Call, _: Empty) -> Result<HeaderResponse, Status> {
-    Err(Status::failed_precondition("etcdserver: authentication is not enabled"))
-}

@@ -18,7 +18,8 @@ pub async fn watch(
     mut requests: Requests<WatchRequest>,
     responses: Responses<WatchResponse>,
 ) -> Result<(), Status> {
-    let mut subscription = Subscription::new(&call);
+    let permit = call.permit().await?;
+    let mut subscription = Subscription::new(&call, permit);
     let every = call.options.progress_interval;
     let mut notifications = interval_at(Instant::now() + every, every);
     notifications.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -31,7 +32,10 @@ pub async fn watch(
                 has_requests = request.is_some();
                 match request.and_then(|request| request.action) {
                     Some(WatchAction::Create(create)) => {
-                        call.state(false).await?;
+                        // This member may not know the latest permissions yet.
+                        if subscription.check(&*call.state(false).await?, &create).is_err() {
+                            call.state_of_users().await?;
+                        }
                         subscription.create(&create);
                     }
                     Some(WatchAction::Cancel(cancel)) => subscription.cancel(cancel.watch_id),

@@ -97,7 +97,11 @@ impl Passwords {
     }
 
     /// Returns the hash of a new password, in the form that etcd writes.
-    pub async fn hash(&self, client: Option<SocketAddr>, password: String) -> Result<Bytes, Status> {
+    pub async fn hash(
+        &self,
+        client: Option<SocketAddr>,
+        password: String,
+    ) -> Result<Bytes, Status> {
         if password.len() > AuthOptions::PASSWORD_LEN_MAX {
             return Err(status(Error::Auth(AuthError::PasswordTooLong)));
         }

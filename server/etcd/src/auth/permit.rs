@@ -77,7 +77,8 @@ impl Call {
     async fn bearer(&self, text: &[u8]) -> Result<Principal, Status> {
         let invalid = Principal { is_invalid: true, ..Principal::default() };
         let Some((token, signature)) = Token::parse(text) else { return Ok(invalid) };
-        let is_signed = |state: &State| state.auth.as_ref().is_some_and(|it| token.is_signed(&signature, it));
+        let is_signed =
+            |state: &State| state.auth.as_ref().is_some_and(|it| token.is_signed(&signature, it));
         let known = self.hub.current();
         let (revision, mut is_valid) = (known.state.auth_revision(), is_signed(&known.state));
         // The member that issued the token may be ahead of this one.
@@ -110,7 +111,10 @@ impl Call {
     }
 
     /// Runs a quick check for a call that a member answers alone.
-    async fn require(&self, check: fn(&Access<'_>) -> slotcask_mvcc::Result<()>) -> Result<(), Status> {
+    async fn require(
+        &self,
+        check: fn(&Access<'_>) -> slotcask_mvcc::Result<()>,
+    ) -> Result<(), Status> {
         let permit = self.permit().await?;
         if self.hub.current().state.auth.is_none() {
             return Ok(());

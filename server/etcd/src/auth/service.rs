@@ -121,7 +121,9 @@ impl Service {
         let Some(password) = &self.options.auth.root_password else { return };
         let result = loop {
             match self.set_root_password(password).await {
-                Err(error) if error.code() == Code::Unavailable => tokio::time::sleep(RESET_EVERY).await,
+                Err(error) if error.code() == Code::Unavailable => {
+                    tokio::time::sleep(RESET_EVERY).await
+                }
                 result => break result,
             }
         };
@@ -130,7 +132,10 @@ impl Service {
                 "etcd's user root has the password in --etcd-reset-root-password-file: remove this option now"
             ),
             Err(error) => {
-                tracing::error!(error = error.message(), "the password of etcd's user root was not set");
+                tracing::error!(
+                    error = error.message(),
+                    "the password of etcd's user root was not set"
+                );
             }
         }
     }

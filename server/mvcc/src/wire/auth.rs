@@ -2,19 +2,19 @@
 
 use crate::wire::ResponseHeader;
 
-message! { AuthStatusResponse { 1 header: (ResponseHeader), 2 enabled: bool, 3 auth_revision: u64, } }
+message! { AuthStatusResponse { 1 header: (ResponseHeader), 2 enabled: bool, 3 auth_revision as "authRevision": u64, } }
 message! { AuthenticateRequest { 1 name: String, 2 password: String, } }
 message! { AuthenticateResponse { 1 header: (ResponseHeader), 2 token: String, } }
 
 message! { UserAddOptions { 1 no_password: bool, } }
 message! {
-    AuthUserAddRequest { 1 name: String, 2 password: String, 3 options: (UserAddOptions), 4 hashed_password: String, }
+    AuthUserAddRequest { 1 name: String, 2 password: String, 3 options: (UserAddOptions), 4 hashed_password as "hashedPassword": String, }
 }
 message! {
     /// The request to get or delete a user.
     AuthUserRequest { 1 name: String, }
 }
-message! { AuthUserChangePasswordRequest { 1 name: String, 2 password: String, 3 hashed_password: String, } }
+message! { AuthUserChangePasswordRequest { 1 name: String, 2 password: String, 3 hashed_password as "hashedPassword": String, } }
 message! { AuthUserGrantRoleRequest { 1 user: String, 2 role: String, } }
 message! { AuthUserRevokeRoleRequest { 1 name: String, 2 role: String, } }
 message! { AuthUserListResponse { 1 header: (ResponseHeader), 2 users: [String], } }
@@ -23,7 +23,7 @@ message! {
     AuthRolesResponse { 1 header: (ResponseHeader), 2 roles: [String], }
 }
 
-message! { Permission { 1 perm_type: i32, 2 key: Bytes, 3 range_end: Bytes, } }
+message! { Permission { 1 perm_type as "permType": {READ WRITE READWRITE}, 2 key: Bytes, 3 range_end: Bytes, } }
 message! { AuthRoleAddRequest { 1 name: String, } }
 message! {
     /// The request to get or delete a role.
