@@ -4,13 +4,14 @@ use crate::backup::into_place;
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::serve::etcd::failure;
+use crate::serve::etcd_auth::read_password;
 use crate::text::{count, parse_duration, printable};
 use crate::tls::TlsArgs;
 use clap::Subcommand;
 use serde_json::json;
 use slotcask::{Options, Store};
 use slotcask_etcd::copy::{self, Copied, CopyError};
-use slotcask_etcd::{Client, load};
+use slotcask_etcd::{Client, Status, load};
 use slotcask_net::tls::advice;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -26,12 +27,17 @@ Stop the clients that write before an import: later writes are not copied. docs/
 Examples:
   slotcask etcd import 127.0.0.1:2379 db
   slotcask etcd import https://etcd1:2379 db --ca-cert ca.pem --cert client.pem --key client-key.pem
+  slotcask etcd import 127.0.0.1:2379 db --user root --password-file password
   slotcask etcd restore snapshot.db db
   slotcask etcd bench 127.0.0.1:2379 put --clients 64";
 
 const CONNECT_HELP: &str = "name one running server by its address for clients. If it uses TLS, give --ca-cert; if it asks clients for certificates, also --cert and --key";
 
-/// Timeout for a connection.
+const LOGIN_HELP: &str = "log in with --user NAME, and the password in --password-file FILE or SLOTCASK_ETCD_PASSWORD. An import of users and roles needs the role root; --without-users needs only permission to read all keys";
+/// The variable with the password. No option takes it, because other processes can see the arguments.
+const PASSWORD_VARIABLE: &str = "SLOTCASK_ETCD_PASSWORD";
+
+/// Timeout for a connection, and for a login.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of connections that the clients of a benchmark share.
 const CONNECTIONS_MAX: u32 = 8;
@@ -46,10 +52,13 @@ pub struct EtcdVerbArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Copy the keys, leases and revision of a running etcd to a new store
+    /// Copy the keys, leases, revision, users and roles of a running etcd to a new store
     Import {
         #[command(flatten)]
         server: Server,
+        /// Leave out users and roles. The new store then has authentication disabled
+        #[arg(long)]
+        without_users: bool,
         /// New or empty directory for the store
         dir: PathBuf,
     },
@@ -96,11 +105,60 @@ struct Server {
     address: String,
     #[command(flatten)]
     tls: TlsArgs,
+    /// Log in as this user. The password is in --password-file, or in the variable SLOTCASK_ETCD_PASSWORD
+    #[arg(long, env = "SLOTCASK_ETCD_USER", value_name = "NAME")]
+    user: Option<String>,
+    /// File whose first line is the password of --user
+    #[arg(long, env = "SLOTCASK_ETCD_PASSWORD_FILE", value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+}
+
+/// Returns whether a server has refused a call for its user or password.
+fn is_about_users(status: &Status) -> bool {
+    let reasons = ["user name", "permission denied", "authentication failed", "invalid auth token"];
+    reasons.iter().any(|reason| status.message().contains(reason))
 }
 
 impl Server {
     fn lost(&self, reason: impl std::fmt::Display) -> Failure {
         Failure::new(Exit::Io, printable(&format!("{}: {reason}", self.address)), CONNECT_HELP)
+    }
+
+    fn refused(&self, status: &Status) -> Failure {
+        let lost = self.lost(status.message());
+        if is_about_users(status) {
+            Failure { exit: Exit::Usage, help: LOGIN_HELP.to_owned(), ..lost }
+        } else {
+            lost
+        }
+    }
+
+    /// Returns the user and the password, if there is a user.
+    fn login(&self) -> Result<Option<(&str, String)>, Failure> {
+        let Some(user) = &self.user else { return Ok(None) };
+        let password = match &self.password_file {
+            Some(file) => read_password(file)?,
+            None => std::env::var(PASSWORD_VARIABLE)
+                .map_err(|_| Failure::usage("--user needs a password", LOGIN_HELP))?,
+        };
+        Ok(Some((user, password)))
+    }
+
+    /// Opens `count` connections, and logs in on each.
+    async fn clients(&self, count: u32) -> Result<Vec<Client>, Failure> {
+        let (login, mut clients) = (self.login()?, Vec::new());
+        for _ in 0..count {
+            let mut client = self.connect().await?;
+            if let Some((user, password)) = &login {
+                let answer =
+                    tokio::time::timeout(CONNECT_WITHIN, client.log_in(user, password)).await;
+                let answer =
+                    answer.map_err(|_| self.lost("no answer to the login within 10 seconds"))?;
+                client = answer.map_err(|error| self.refused(&error))?;
+            }
+            clients.push(client);
+        }
+        Ok(clients)
     }
 
     async fn connect(&self) -> Result<Client, Failure> {
@@ -137,10 +195,13 @@ fn runtime() -> Result<Runtime, Failure> {
 /// Runs the command.
 pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
     match &args.action {
-        Action::Import { server, dir } => {
+        Action::Import { server, dir, without_users } => {
             let runtime = runtime()?;
-            let client = runtime.block_on(server.connect())?;
-            let import = |store: &Store| runtime.block_on(copy::import(&client, store));
+            let client = &runtime.block_on(server.clients(1))?[0];
+            let import = |store: &Store| match without_users {
+                true => runtime.block_on(copy::import_keys(client, store)),
+                false => runtime.block_on(copy::import(client, store)),
+            };
             fill(dir, &server.address, import, output)
         }
         Action::Restore { file, dir, bump_revision } => {
@@ -155,16 +216,13 @@ pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         Action::Bench { server, workload, clients, time } => {
             let measured = runtime()?.block_on(async {
-                let mut connections = Vec::new();
-                for _ in 0..CONNECTIONS_MAX.min(*clients) {
-                    connections.push(server.connect().await?);
-                }
+                let connections = server.clients(CONNECTIONS_MAX.min(*clients)).await?;
                 let measured = match workload {
                     Workload::Put => load::puts(&connections, *clients, *time).await,
                     Workload::Range => load::ranges(&connections, *clients, *time).await,
                     Workload::Watch => load::events(&connections, *clients, *time).await,
                 };
-                measured.map_err(|error| server.lost(error.message()))
+                measured.map_err(|error| server.refused(&error))
             })?;
             let (rate, p99) = (measured.per_second, measured.p99.as_secs_f64() * 1e3);
             let text = format!("{rate:.0} a second, p99 {p99:.2} ms");
@@ -190,24 +248,38 @@ fn fill(
         ));
     }
     let existed = dir.exists();
-    let Copied { revision, source_revision, keys, leases, missed_revisions, .. } =
-        into_place(dir, |dir| {
-            let store = Options::new().shards(1).open(dir)?;
-            let copied = copy(&store).map_err(|error| {
-                let mut failure = explain(&error, source);
-                if existed {
-                    failure.help += &format!("; first remove the incomplete store in {name}");
-                }
-                failure
-            });
-            store.close()?;
-            copied
-        })?;
-    let object = json!({ "dir": name, "revision": revision, "source_revision": source_revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions });
+    let Copied {
+        revision,
+        source_revision,
+        keys,
+        leases,
+        missed_revisions,
+        users,
+        roles,
+        is_auth_enabled,
+        ..
+    } = into_place(dir, |dir| {
+        let store = Options::new().shards(1).open(dir)?;
+        let copied = copy(&store).map_err(|error| {
+            let mut failure = explain(&error, source);
+            if existed {
+                failure.help += &format!("; first remove the incomplete store in {name}");
+            }
+            failure
+        });
+        store.close()?;
+        copied
+    })?;
+    let object = json!({ "dir": name, "revision": revision, "source_revision": source_revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions, "users": users, "roles": roles, "auth_enabled": is_auth_enabled });
     let (keys, leases, name) = (count(keys, "key"), count(leases, "lease"), printable(&name));
     let mut text = format!("{keys} and {leases} in {name}, at revision {revision}");
     if revision != source_revision {
         text += &format!("; the snapshot was taken at revision {source_revision}");
+    }
+    if users + roles > 0 {
+        let (users, roles) = (count(users, "user"), count(roles, "role"));
+        let state = if is_auth_enabled { "enabled" } else { "disabled" };
+        text += &format!("\n{users} and {roles}; authentication is {state}");
     }
     if missed_revisions > 0 {
         text += &format!(
@@ -234,12 +306,7 @@ fn explain(error: &CopyError, source: &str) -> Failure {
             "for a snapshot of etcd: restore it with etcdutl, start that etcd, and run slotcask etcd import",
         ),
         CopyError::Damaged => Failure::new(Exit::Corrupt, what, "use another snapshot"),
-        CopyError::Source(status) if status.message().contains("user name is empty") => {
-            Failure::usage(
-                what,
-                "the import sends no password: run `etcdctl auth disable`, or give the certificate of root",
-            )
-        }
+        CopyError::Source(status) if is_about_users(status) => Failure::usage(what, LOGIN_HELP),
         CopyError::Source(status) if status.message().contains("compacted") => {
             Failure::new(Exit::Io, what, "turn off automatic compaction there, and run this again")
         }

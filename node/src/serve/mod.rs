@@ -43,7 +43,8 @@ mod tests {
             include_str!("../../../docs/operating/MIGRATION.md"),
             include_str!("../../../docs/operating/REPLICATION.md"),
             include_str!("../../../docs/operating/CLUSTER.md"),
-            include_str!("../../../docs/operating/ETCD.md")
+            include_str!("../../../docs/operating/ETCD.md"),
+            include_str!("../../../docs/operating/ETCD_USERS.md")
         );
         for name in slotcask_redis::names() {
             let name = name.to_ascii_uppercase();

@@ -5,15 +5,17 @@
 //! padding the file to a multiple of 512 bytes. The file ends with the SHA-256 of all preceding bytes, as `etcdctl`
 //! expects.
 
+mod users;
+
+use crate::auth::random;
 use crate::client::Client;
+use crate::grpc::Wire;
 use crate::restored::revision_after;
 use crate::stored::Stored;
 use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 use slotcask::Store;
-use slotcask_io::{Env, OsOptions};
-use slotcask_mvcc::auth::SECRET_LEN;
 use slotcask_mvcc::wire::{
     AuthStatusResponse, Empty, KeyValue, LeaseGrantRequest, LeaseLeasesResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, Role, User,
@@ -21,7 +23,7 @@ use slotcask_mvcc::wire::{
 use slotcask_mvcc::{Error, Loader, Span, State};
 use std::io::Read;
 use std::time::Duration;
-use tonic::Status;
+use tonic::{Code, Status};
 
 const MAGIC: &[u8; 16] = b"slotcask-etcd-1\n";
 const LEASE: u8 = 1;
@@ -209,9 +211,7 @@ impl<'a> Target<'a> {
             Item::Role(role) => self.loader.role(role).map(|()| self.copied.roles += 1)?,
             Item::Auth(status) => {
                 // The copy accepts no token of its source.
-                let mut secret = [0; SECRET_LEN];
-                Env::system(OsOptions::default()).entropy.fill(&mut secret);
-                self.loader.auth(status.enabled, status.auth_revision, secret)?;
+                self.loader.auth(status.enabled, status.auth_revision, random())?;
                 self.copied.is_auth_enabled = status.enabled;
             }
         }
@@ -259,28 +259,56 @@ async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, 
     tokio::time::timeout(ANSWER_WITHIN, call).await.map_err(late)?
 }
 
-/// Copies the keys and leases of a running server to a new store, as of the server's current revision. Blocks its thread while
-/// it writes. After an error, discard the store.
+/// Makes a call. Logs in again if the token has expired during a long import.
+async fn ask<A: Wire + Clone, B: Wire>(
+    client: &Client,
+    path: &'static str,
+    request: A,
+) -> Result<B, Status> {
+    match in_time(client.call(path, request.clone())).await {
+        Err(error)
+            if error.code() == Code::Unauthenticated && in_time(client.log_in_again()).await? =>
+        {
+            in_time(client.call(path, request)).await
+        }
+        result => result,
+    }
+}
+
+/// Copies the keys and leases of a running server to a new store, as of the server's current revision, and then its
+/// users and roles. Blocks its thread while it writes. After an error, discard the store.
 ///
 /// # Errors
 /// See [`CopyError`].
 pub async fn import(client: &Client, store: &Store) -> Result<Copied, CopyError> {
+    import_with(client, store, users::exist(client).await?).await
+}
+
+/// As [`import`], without users and roles. The new store has authentication disabled.
+///
+/// # Errors
+/// See [`CopyError`].
+pub async fn import_keys(client: &Client, store: &Store) -> Result<Copied, CopyError> {
+    import_with(client, store, false).await
+}
+
+async fn import_with(client: &Client, store: &Store, has_users: bool) -> Result<Copied, CopyError> {
     let zero = Bytes::from_static(&[0]);
     let mut request =
         RangeRequest { key: zero.clone(), range_end: zero, limit: 16, ..Default::default() };
     let read = async |request: &RangeRequest| -> Result<RangeResponse, Status> {
-        in_time(client.call("/etcdserverpb.KV/Range", request.clone())).await
+        ask(client, "/etcdserverpb.KV/Range", request.clone()).await
     };
     let mut page = read(&request).await?;
     request.revision = page.header.as_ref().map_or(1, |header| header.revision);
     let tables = Stored::create(store)?;
     let mut target = Target::new(&tables, request.revision)?;
     let listed: LeaseLeasesResponse =
-        in_time(client.call("/etcdserverpb.Lease/LeaseLeases", Empty {})).await?;
+        ask(client, "/etcdserverpb.Lease/LeaseLeases", Empty {}).await?;
     for id in listed.leases.into_iter().map(|lease| lease.id) {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let lease: LeaseTimeToLiveResponse =
-            in_time(client.call("/etcdserverpb.Lease/LeaseTimeToLive", request)).await?;
+            ask(client, "/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
         if lease.granted_ttl > 0 {
             target.add(Item::Lease(LeaseGrantRequest { id, ttl: lease.granted_ttl }))?;
         }
@@ -290,7 +318,12 @@ pub async fn import(client: &Client, store: &Store) -> Result<Copied, CopyError>
         let average = page.encoded_len() / page.kvs.len().max(1) + 1;
         page.kvs.into_iter().try_for_each(|kv| target.add(Item::Key(kv)))?;
         let Some(next) = next else {
-            let latest = read(&RangeRequest { range_end: Bytes::new(), ..request.clone() }).await?;
+            if has_users {
+                users::add_from_server(client, &mut target).await?;
+            }
+            let latest =
+                read(&RangeRequest { range_end: Bytes::new(), revision: 0, ..request.clone() })
+                    .await?;
             let latest = latest.header.map_or(0, |header| header.revision);
             target.copied.missed_revisions = (latest - request.revision).max(0);
             return target.finish();

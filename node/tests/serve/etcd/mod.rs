@@ -8,6 +8,7 @@ mod ports;
 mod reset;
 mod restores;
 mod sequences;
+mod users;
 mod versus;
 mod waits;
 mod watches;

@@ -31,10 +31,14 @@ fn anonymous(text: &str) -> String {
 }
 
 impl<'a> Sequence<'a> {
+    pub const fn new(number: usize, clients: &'a [Client]) -> Self {
+        let (random, has_open_ends) = (number as u64, number.is_multiple_of(2));
+        Self { random, clients, revision: 0, has_open_ends, transcript: Vec::new() }
+    }
+
     /// Runs the sequence with this number. Both servers must have run the same sequences before.
     pub async fn run(number: usize, clients: &'a [Client]) -> Vec<String> {
-        let (random, has_open_ends) = (number as u64, number.is_multiple_of(2));
-        let mut this = Self { random, clients, revision: 0, has_open_ends, transcript: Vec::new() };
+        let mut this = Self::new(number, clients);
         if number == 0 {
             this.chosen().await;
         }
@@ -55,16 +59,16 @@ impl<'a> Sequence<'a> {
         this.transcript
     }
 
-    fn below(&mut self, end: usize) -> usize {
+    pub fn below(&mut self, end: usize) -> usize {
         self.random = xxhash_rust::xxh3::xxh3_64(&self.random.to_le_bytes());
         (self.random % end as u64) as usize
     }
 
-    fn number(&mut self, end: usize) -> i64 {
+    pub fn number(&mut self, end: usize) -> i64 {
         self.below(end) as i64
     }
 
-    fn one_in(&mut self, count: usize) -> bool {
+    pub fn one_in(&mut self, count: usize) -> bool {
         self.below(count) == 0
     }
 
@@ -72,11 +76,11 @@ impl<'a> Sequence<'a> {
         &self.clients[self.below(3) % self.clients.len()]
     }
 
-    fn key(&mut self) -> Bytes {
+    pub fn key(&mut self) -> Bytes {
         if self.one_in(100) { Bytes::new() } else { bytes(KEYS[self.below(KEYS.len())]) }
     }
 
-    fn end(&mut self, may_be_open: bool) -> Bytes {
+    pub fn end(&mut self, may_be_open: bool) -> Bytes {
         match self.below(6) {
             0 if may_be_open => bytes("\0"),
             1 => bytes("b0"),
@@ -98,7 +102,7 @@ impl<'a> Sequence<'a> {
         if self.one_in(rarity) { self.recent() } else { 0 }
     }
 
-    fn range(&mut self) -> RangeRequest {
+    pub fn range(&mut self) -> RangeRequest {
         let is_sorted = self.one_in(2);
         RangeRequest {
             key: self.key(),
@@ -117,7 +121,7 @@ impl<'a> Sequence<'a> {
         }
     }
 
-    fn put(&mut self) -> PutRequest {
+    pub fn put(&mut self) -> PutRequest {
         PutRequest {
             key: self.key(),
             value: self.value(),
@@ -128,7 +132,7 @@ impl<'a> Sequence<'a> {
         }
     }
 
-    fn delete(&mut self) -> DeleteRangeRequest {
+    pub fn delete(&mut self) -> DeleteRangeRequest {
         let (key, range_end) = (self.key(), self.end(self.has_open_ends));
         DeleteRangeRequest { key, range_end, prev_kv: self.one_in(2) }
     }
@@ -146,7 +150,7 @@ impl<'a> Sequence<'a> {
         Compare { result, target, key, operand: Some(operand), range_end }
     }
 
-    fn txn(&mut self, depth: usize) -> TxnRequest {
+    pub fn txn(&mut self, depth: usize) -> TxnRequest {
         let compare = (0..self.below(3)).map(|_| self.compare()).collect();
         let [success, failure] = [(); 2].map(|()| {
             let count = self.below(4);

@@ -11,10 +11,11 @@ use crate::common::times;
 /// Number of sequences, and the hash of their transcripts from etcd 3.5.16.
 const RECORDED: (usize, u64) = (12, 0x3c94_d5a6_b741_416a);
 
-fn real_etcd(binary: &str, place: &Place, address: &str) -> Process {
+pub fn real_etcd(binary: &str, place: &Place, address: &str) -> Process {
     let (url, peer) = (format!("http://{address}"), format!("http://{}", super::address()));
     let mut command = Command::new(binary);
     command.arg("--data-dir").arg(place.path("etcd")).stderr(Stdio::null());
+    command.args(["--bcrypt-cost", "4"]);
     command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
     command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
     Process::of(command.args(["--initial-cluster", &format!("default={peer}")]))

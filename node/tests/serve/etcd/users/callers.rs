@@ -69,7 +69,8 @@ impl Caller<'_> {
             if self.is_json {
                 return self.post(path, &to_json(&request.encode_to_vec(), A::fields())).await;
             }
-            let client = self.token.map_or(self.client.clone(), |it| self.client.with_token(it).unwrap());
+            let client =
+                self.token.map_or(self.client.clone(), |it| self.client.with_token(it).unwrap());
             let first = async {
                 // etcd may end a stream without an answer once the client has closed its side.
                 if [WATCH, KEEP_ALIVE].contains(&path) {
@@ -97,7 +98,9 @@ impl Caller<'_> {
             let has_ended = stream.read_buf(&mut received).await.unwrap() == 0;
             let text = String::from_utf8_lossy(&received);
             let (head, body) = text.split_once("\r\n\r\n").unwrap_or_default();
-            if let Some(Ok(mut first)) = serde_json::Deserializer::from_str(body).into_iter::<Value>().next() {
+            if let Some(Ok(mut first)) =
+                serde_json::Deserializer::from_str(body).into_iter::<Value>().next()
+            {
                 first["HTTP"] = json!(head.split(' ').nth(1));
                 return first;
             }

@@ -40,7 +40,12 @@ async fn copy_from(address: &str) -> u64 {
         verify(place, Some(&token), status.auth_revision).await;
     }
     let (dir, ann) = (files.db(), files.file("ann", &password_of("ann")));
-    for login in [&[][..], &["--user", "root"], &["--user", "root", "--password-file", &ann], &["--user", "ann", "--password-file", &ann]] {
+    for login in [
+        &[][..],
+        &["--user", "root"],
+        &["--user", "root", "--password-file", &ann],
+        &["--user", "ann", "--password-file", &ann],
+    ] {
         run(&[&["etcd", "import", address, &dir], login].concat(), 2);
         assert!(!std::path::Path::new(&dir).exists());
     }

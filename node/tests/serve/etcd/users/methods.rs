@@ -60,7 +60,8 @@ async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, Value
         };
     }
     let (name, role, secret) = ("root".to_owned(), "other".to_owned(), bytes("secret"));
-    let leader = Some(LeaderKey { name: secret.clone(), key: bytes("secret/key"), rev: 2, lease: 0 });
+    let leader =
+        Some(LeaderKey { name: secret.clone(), key: bytes("secret/key"), rev: 2, lease: 0 });
     match path.rsplit_once('.').unwrap().1 {
         "Health/Check" | "Health/Watch" => needs!(Nothing, Empty {}, Empty),
         "Auth/Authenticate" => {
@@ -97,24 +98,42 @@ async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, Value
         "Maintenance/Alarm" => {
             needs!(Login, AlarmRequest::default());
             for action in [AlarmRequest::ACTIVATE, AlarmRequest::DEACTIVATE] {
-                needs!(Permission, AlarmRequest { action, member_id: 7, alarm: AlarmMember::CORRUPT });
+                needs!(
+                    Permission,
+                    AlarmRequest { action, member_id: 7, alarm: AlarmMember::CORRUPT }
+                );
             }
         }
-        "Lease/LeaseLeases" | "Maintenance/Defragment" | "Maintenance/Hash" | "Maintenance/HashKV"
-        | "Maintenance/Snapshot" | "Maintenance/MoveLeader" | "Cluster/MemberAdd"
-        | "Cluster/MemberRemove" | "Cluster/MemberPromote" | "Cluster/MemberUpdate"
-        | "Auth/AuthEnable" | "Auth/AuthDisable" | "Auth/AuthStatus" | "Auth/UserList"
+        "Lease/LeaseLeases"
+        | "Maintenance/Defragment"
+        | "Maintenance/Hash"
+        | "Maintenance/HashKV"
+        | "Maintenance/Snapshot"
+        | "Maintenance/MoveLeader"
+        | "Cluster/MemberAdd"
+        | "Cluster/MemberRemove"
+        | "Cluster/MemberPromote"
+        | "Cluster/MemberUpdate"
+        | "Auth/AuthEnable"
+        | "Auth/AuthDisable"
+        | "Auth/AuthStatus"
+        | "Auth/UserList"
         | "Auth/RoleList" => needs!(Permission, Empty {}),
         "Lock/Lock" | "Election/Campaign" => {
             for (name, lease) in [("secret", 0), ("read", 0), ("app", LEASE)] {
-                needs!(Permission, CampaignRequest { name: bytes(name), lease, value: Bytes::new() });
+                needs!(
+                    Permission,
+                    CampaignRequest { name: bytes(name), lease, value: Bytes::new() }
+                );
             }
         }
         "Lock/Unlock" => needs!(Permission, UnlockRequest { key: bytes("secret/key") }),
         "Election/Proclaim" | "Election/Resign" => {
             needs!(Permission, ProclaimRequest { leader, value: Bytes::new() });
         }
-        "Election/Leader" | "Election/Observe" => needs!(Permission, LeaderRequest { name: secret }),
+        "Election/Leader" | "Election/Observe" => {
+            needs!(Permission, LeaderRequest { name: secret })
+        }
         "Auth/UserAdd" => {
             needs!(Permission, new_user("new"));
             let options = Some(UserAddOptions { no_password: true });
@@ -124,7 +143,10 @@ async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, Value
         "Auth/UserChangePassword" => {
             for (name, password, hash) in [("ann", "new", ""), ("root", "", HASH)] {
                 let (name, password, hashed_password) = (name.into(), password.into(), hash.into());
-                needs!(Permission, AuthUserChangePasswordRequest { name, password, hashed_password });
+                needs!(
+                    Permission,
+                    AuthUserChangePasswordRequest { name, password, hashed_password }
+                );
             }
         }
         "Auth/UserGrantRole" => needs!(Permission, role_for("ann", "root")),
@@ -151,7 +173,8 @@ async fn try_all(members: usize) {
     change(&root, ADD_ROLE, AuthRoleAddRequest { name: "other".into() }).await;
     for (name, perm_type) in [("read", Permission::READ), ("write", Permission::WRITE)] {
         let perm = below(name).perm.map(|perm| Permission { perm_type, ..perm });
-        change(&root, GRANT_PERMISSION, AuthRoleGrantPermissionRequest { perm, ..below(name) }).await;
+        change(&root, GRANT_PERMISSION, AuthRoleGrantPermissionRequest { perm, ..below(name) })
+            .await;
     }
     let ann = token(&first, "ann", &password_of("ann")).await.unwrap();
     // Ann's signature, under root's name.
@@ -160,21 +183,28 @@ async fn try_all(members: usize) {
     let (before, mut refusals) = (state().await, 0);
     for (address, is_json) in servers.addresses.iter().flat_map(|it| [(it, false), (it, true)]) {
         let client = &anonymous(address).await;
-        for (token, expected) in [(None, ANONYMOUS), (Some(&*forged), INVALID), (Some(&*ann), DENIED)] {
+        for (token, expected) in
+            [(None, ANONYMOUS), (Some(&*forged), INVALID), (Some(&*ann), DENIED)]
+        {
             let caller = Caller { address, client, token, is_json };
             for (path, _) in slotcask_etcd::methods().filter(|it| !is_json || !it.1.is_empty()) {
                 for (at, (need, response)) in try_method(&caller, path).await.iter().enumerate() {
-                    let is_refused = *need == Need::Permission || *need == Need::Login && expected != DENIED;
+                    let is_refused =
+                        *need == Need::Permission || *need == Need::Login && expected != DENIED;
                     // Some methods put other words before the reason.
                     let reason = error_of(response).and_then(|error| error.rsplit(": ").next());
                     let expected = expected.rsplit(": ").next().filter(|_| is_refused);
-                    assert_eq!(reason, expected, "{path}, request {at}, JSON: {is_json}: {response}");
+                    assert_eq!(
+                        reason, expected,
+                        "{path}, request {at}, JSON: {is_json}: {response}"
+                    );
                     refusals += usize::from(is_refused);
                 }
             }
         }
     }
-    let revisions = |it: AuthStatusResponse| (it.header.unwrap().revision, it.auth_revision, it.enabled);
+    let revisions =
+        |it: AuthStatusResponse| (it.header.unwrap().revision, it.auth_revision, it.enabled);
     assert_eq!(revisions(state().await), revisions(before));
     let ann = first.with_token(&ann).unwrap();
     assert_eq!([write(&ann, "write/key").await, read(&ann, "read/key").await], ["", ""]);

@@ -7,13 +7,12 @@ mod methods;
 mod sequences;
 mod streams;
 mod tokens;
+mod versus;
 
 use super::*;
 use callers::{Caller, error_of};
 use serde_json::Value;
 use slotcask_etcd::wire::*;
-
-pub use sequences::UserSequence;
 
 const ENABLE: &str = "/etcdserverpb.Auth/AuthEnable";
 const DISABLE: &str = "/etcdserverpb.Auth/AuthDisable";
@@ -46,12 +45,13 @@ const INVALID: &str = "etcdserver: invalid auth token";
 const LOGIN_FAILED: &str = "etcdserver: authentication failed, invalid user ID or password";
 
 /// Options for quick logins, and for a cluster that keeps its leader on a busy machine.
-pub fn quick(members: usize) -> &'static [&'static str] {
+fn quick(members: usize) -> &'static [&'static str] {
     &["--etcd-bcrypt-cost", "4", "--cluster-heartbeat", "500ms"][..if members > 1 { 4 } else { 2 }]
 }
 
 /// The hash that etcd 3.5.16 has stored for the password [`HASHED`], in base64.
-const HASH: &str = "JDJhJDA0JEJWMTZOTkh1empNU25YbjZHc3BXa3VUN2lBNEhpOFA0bGJHMi9Pckdub0VXSkV6STM5czlL";
+const HASH: &str =
+    "JDJhJDA0JEJWMTZOTkh1empNU25YbjZHc3BXa3VUN2lBNEhpOFA0bGJHMi9Pckdub0VXSkV6STM5czlL";
 const HASHED: &str = "hashed by etcd";
 
 fn password_of(user: &str) -> String {
@@ -80,7 +80,8 @@ fn below(name: &str) -> AuthRoleGrantPermissionRequest {
 /// Adds `root`, and `ann` with the role `app` for the keys below `app/`. Enables authentication.
 async fn enable(client: &Client) {
     // A member refuses the first user until it has heard from the others.
-    until("all members", async || client.call::<_, Empty>(ADD_USER, new_user("root")).await.ok()).await;
+    until("all members", async || client.call::<_, Empty>(ADD_USER, new_user("root")).await.ok())
+        .await;
     change(client, GRANT_ROLE, role_for("root", "root")).await;
     change(client, ADD_USER, new_user("ann")).await;
     change(client, ADD_ROLE, AuthRoleAddRequest { name: "app".into() }).await;

@@ -85,7 +85,8 @@ impl<'a> UserSequence<'a> {
             // These calls take the users and keys that the member has applied, as in etcd.
             read(client, "any").await;
         }
-        let caller = Caller { address, client, token: self.token.as_deref(), is_json: self.is_json };
+        let caller =
+            Caller { address, client, token: self.token.as_deref(), is_json: self.is_json };
         let text = format!("{path} {request:?}");
         let answer = caller.call::<A, B>(path, request).await;
         let mut shown = answer.clone();
@@ -147,7 +148,8 @@ impl<'a> UserSequence<'a> {
             let request = AuthUserAddRequest { password, options, ..new_user(name) };
             (self.call::<_, HeaderResponse>(ADD_USER, request).await, !no_password)
         } else {
-            let mut request = AuthUserChangePasswordRequest { name: name.into(), ..Default::default() };
+            let mut request =
+                AuthUserChangePasswordRequest { name: name.into(), ..Default::default() };
             if is_plain {
                 request.password.clone_from(&password);
             } else {
@@ -186,14 +188,29 @@ impl<'a> UserSequence<'a> {
             8..=13 => _ = self.call::<_, HeaderResponse>(GRANT_ROLE, role_for(&name, &role)).await,
             14..=17 => {
                 let role = if self.keys.one_in(2) { "root".into() } else { role };
-                self.call::<_, HeaderResponse>(REVOKE_ROLE, AuthUserRevokeRoleRequest { name, role }).await;
+                self.call::<_, HeaderResponse>(
+                    REVOKE_ROLE,
+                    AuthUserRevokeRoleRequest { name, role },
+                )
+                .await;
             }
-            18..=20 => _ = self.call::<_, HeaderResponse>(ADD_ROLE, AuthRoleAddRequest { name: role }).await,
-            21..=22 => _ = self.call::<_, HeaderResponse>(DELETE_ROLE, AuthRoleRequest { role }).await,
+            18..=20 => {
+                _ = self
+                    .call::<_, HeaderResponse>(ADD_ROLE, AuthRoleAddRequest { name: role })
+                    .await
+            }
+            21..=22 => {
+                _ = self.call::<_, HeaderResponse>(DELETE_ROLE, AuthRoleRequest { role }).await
+            }
             23..=31 => {
                 let perm = (!self.keys.one_in(20)).then(|| self.permission());
                 // etcd's sort is stable only for up to 12 permissions.
-                let known = self.answer::<_, AuthRoleGetResponse>(GET_ROLE, AuthRoleRequest { role: role.clone() }).await;
+                let known = self
+                    .answer::<_, AuthRoleGetResponse>(
+                        GET_ROLE,
+                        AuthRoleRequest { role: role.clone() },
+                    )
+                    .await;
                 if known["perm"].as_array().is_none_or(|known| known.len() < 12) {
                     let request = AuthRoleGrantPermissionRequest { name: role, perm };
                     self.call::<_, HeaderResponse>(GRANT_PERMISSION, request).await;
@@ -204,7 +221,9 @@ impl<'a> UserSequence<'a> {
                 let request = AuthRoleRevokePermissionRequest { role, key, range_end };
                 self.call::<_, HeaderResponse>(REVOKE_PERMISSION, request).await;
             }
-            35..=36 => _ = self.call::<_, AuthRolesResponse>(GET_USER, AuthUserRequest { name }).await,
+            35..=36 => {
+                _ = self.call::<_, AuthRolesResponse>(GET_USER, AuthUserRequest { name }).await
+            }
             37 => _ = self.call::<_, AuthUserListResponse>(LIST_USERS, Empty {}).await,
             38 => _ = self.call::<_, AuthRolesResponse>(LIST_ROLES, Empty {}).await,
             // A failed login takes half a second, so it is rare.
@@ -271,13 +290,23 @@ impl<'a> UserSequence<'a> {
             31 if is_free => self.call::<_, LeaseResponse>(KEEP_ALIVE, LeaseId { id }).await,
             32 if is_free => self.call::<_, LeaseLeasesResponse>(LEASES, Empty {}).await,
             33 if is_free => {
-                self.call::<_, HeaderResponse>(COMPACT, CompactionRequest { revision: 1 << 40, physical: false }).await
+                self.call::<_, HeaderResponse>(
+                    COMPACT,
+                    CompactionRequest { revision: 1 << 40, physical: false },
+                )
+                .await
             }
             34 if is_free => {
                 let request = AlarmRequest { action: id as i32 - 1, ..Default::default() };
                 self.call::<_, AlarmResponse>(ALARM, request).await
             }
-            35 => self.call::<_, HeaderResponse>("/etcdserverpb.Cluster/MemberRemove", MemberId { id: 7 }).await,
+            35 => {
+                self.call::<_, HeaderResponse>(
+                    "/etcdserverpb.Cluster/MemberRemove",
+                    MemberId { id: 7 },
+                )
+                .await
+            }
             36 => self.call::<_, HeaderResponse>("/etcdserverpb.Maintenance/Hash", Empty {}).await,
             37..=39 => self.elect(is_known).await,
             _ => return self.manage(true).await,
@@ -288,16 +317,29 @@ impl<'a> UserSequence<'a> {
     async fn elect(&mut self, is_known: bool) -> bool {
         let (name, key, lease) = (bytes("e"), bytes("e/9"), 9);
         if is_known {
-            self.call::<_, LeaseResponse>(GRANT, LeaseGrantRequest { id: lease, ttl: 90_000 }).await;
+            self.call::<_, LeaseResponse>(GRANT, LeaseGrantRequest { id: lease, ttl: 90_000 })
+                .await;
         }
         let leader = Some(LeaderKey { name: name.clone(), key: key.clone(), rev: 1, lease });
         let campaign = CampaignRequest { name: name.clone(), lease, value: bytes("value") };
         let proclaim = ProclaimRequest { leader, value: bytes("value") };
         match self.keys.below(6) {
-            0 => self.call::<_, LockResponse>(LOCK, CampaignRequest { value: Bytes::new(), ..campaign }).await,
+            0 => {
+                self.call::<_, LockResponse>(
+                    LOCK,
+                    CampaignRequest { value: Bytes::new(), ..campaign },
+                )
+                .await
+            }
             1 => self.call::<_, HeaderResponse>(UNLOCK, UnlockRequest { key }).await,
             2 => self.call::<_, HeaderResponse>(PROCLAIM, proclaim).await,
-            3 => self.call::<_, HeaderResponse>(RESIGN, ProclaimRequest { value: Bytes::new(), ..proclaim }).await,
+            3 => {
+                self.call::<_, HeaderResponse>(
+                    RESIGN,
+                    ProclaimRequest { value: Bytes::new(), ..proclaim },
+                )
+                .await
+            }
             4 => self.call::<_, LeaderResponse>(LEADER, LeaderRequest { name }).await,
             _ => self.call::<_, CampaignResponse>(CAMPAIGN, campaign).await,
         }

@@ -28,9 +28,11 @@ async fn a_withdrawal_on_one_member_ends_the_streams_on_another() {
     let campaign = |lease| CampaignRequest { name: bytes("job"), lease, value: bytes("first") };
     change(&root, CAMPAIGN, campaign(grant(&root, 600).await)).await;
     let (lease, candidate) = (grant(&ann, 600).await, ann.clone());
-    let waiting = tokio::spawn(async move { candidate.call::<_, Empty>(LOCK, campaign(lease)).await });
+    let waiting =
+        tokio::spawn(async move { candidate.call::<_, Empty>(LOCK, campaign(lease)).await });
     until("the candidate", async || get(&ann, &format!("job/{lease:x}")).await).await;
-    let observed = ann.responses::<_, LeaderResponse>(OBSERVE, LeaderRequest { name: bytes("job") });
+    let observed =
+        ann.responses::<_, LeaderResponse>(OBSERVE, LeaderRequest { name: bytes("job") });
     let mut observed = observed.await.unwrap();
     assert_eq!(observed.message().await.unwrap().unwrap().kv.unwrap().value, "first");
     let renewed = ann.stream::<_, LeaseResponse>(KEEP_ALIVE, LeaseId { id: lease }).await;
@@ -69,7 +71,8 @@ async fn leases_expire_and_old_revisions_are_compacted_without_a_caller() {
     put(&client, "app/key", "value", grant(&client, 2).await).await;
     enable(&client).await;
     let ann = logged_in(&client, "ann").await;
-    until("the end of the lease", async || get(&ann, "app/key").await.is_none().then_some(())).await;
+    until("the end of the lease", async || get(&ann, "app/key").await.is_none().then_some(()))
+        .await;
     let old = RangeRequest { revision: put(&ann, "app/key", "old", 0).await, ..key("app/key") };
     let error = until("a compaction", async || {
         put(&ann, "app/key", "new", 0).await;

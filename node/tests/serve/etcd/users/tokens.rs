@@ -41,7 +41,12 @@ async fn a_token_outlives_its_member_and_a_restart_but_not_its_password() {
     // A new user of the same name does not inherit the token.
     change(&root_client, DELETE_USER, AuthUserRequest { name: "ann".into() }).await;
     let (password, hashed_password) = (String::new(), HASH.into());
-    change(&root_client, ADD_USER, AuthUserAddRequest { password, hashed_password, ..new_user("ann") }).await;
+    change(
+        &root_client,
+        ADD_USER,
+        AuthUserAddRequest { password, hashed_password, ..new_user("ann") },
+    )
+    .await;
     assert_eq!(errors(&ann).await, [INVALID; 6]);
     assert_eq!(errors(&token(client, "ann", HASHED).await.unwrap()).await, [DENIED; 6]);
 
@@ -82,16 +87,24 @@ async fn failed_logins_are_logged_and_no_secret_is() {
     let start = |options: &[&str]| {
         let mut command = slotcask(&["serve", &place.db(), "--listen", "none", "--etcd", &address]);
         let log = std::fs::File::options().append(true).create(true).open(place.path("log"));
-        Process::of(command.args(["--log-filter", "trace"]).args(quick(1)).args(options).stderr(log.unwrap()))
+        Process::of(
+            command
+                .args(["--log-filter", "trace"])
+                .args(quick(1))
+                .args(options)
+                .stderr(log.unwrap()),
+        )
     };
     let server = start(&[]);
     let client = anonymous(&address).await;
     enable(&client).await;
     let old = token(&client, "root", &password_of("root")).await.unwrap();
     let (long, unknown) = ("password of ".repeat(100_000), password_of("nobody"));
-    let failed = tokio::join!(token(&client, "ann", &long), token(&client, &unknown, "password of it"));
+    let failed =
+        tokio::join!(token(&client, "ann", &long), token(&client, &unknown, "password of it"));
     assert_eq!([failed.0.unwrap_err(), failed.1.unwrap_err()], [LOGIN_FAILED; 2]);
-    let (mut stream, mut metrics) = (std::net::TcpStream::connect(&address).unwrap(), String::new());
+    let (mut stream, mut metrics) =
+        (std::net::TcpStream::connect(&address).unwrap(), String::new());
     write!(stream, "GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     stream.read_to_string(&mut metrics).unwrap();
     assert!(metrics.contains("\nslotcask_etcd_failed_logins_total 2\n"), "{metrics}");
@@ -108,7 +121,8 @@ async fn failed_logins_are_logged_and_no_secret_is() {
     assert_eq!(write(&client.with_token(&new).unwrap(), "key").await, "");
 
     let log = std::fs::read_to_string(place.path("log")).unwrap();
-    let failures: Vec<_> = log.lines().filter(|line| line.contains("login to etcd's API has failed")).collect();
+    let failures: Vec<_> =
+        log.lines().filter(|line| line.contains("login to etcd's API has failed")).collect();
     assert_eq!(failures.len(), 2, "{log}");
     assert!(failures.iter().all(|line| line.contains("client=127.")), "{failures:?}");
     assert_eq!(failures.iter().filter(|line| line.contains("\"ann\"")).count(), 1);
