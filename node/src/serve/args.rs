@@ -47,7 +47,7 @@ pub struct ServeArgs {
     /// Path of a Unix socket for clients. A socket that an ended server has left there is replaced
     #[arg(long, env = "SLOTCASK_UNIXSOCKET", value_name = "PATH")]
     pub unixsocket: Option<String>,
-    /// Permissions of the Unix socket, in octal. A client needs the permission to write
+    /// Permissions of the Unix sockets, in octal. A client needs the permission to write
     #[arg(long, env = "SLOTCASK_UNIXSOCKETPERM", value_name = "MODE", default_value = "700", value_parser = parse_mode)]
     pub unixsocketperm: u32,
     /// PEM file with the server's certificate, followed by intermediate certificates. The TLS files are read again
@@ -199,7 +199,7 @@ impl ServeArgs {
             let limits = [FreeMemory::now().map(|free| free.bytes), resident_limit()];
             (limits.into_iter().flatten().min().unwrap_or(u64::MAX) / 8).clamp(64 << 20, 256 << 20)
         });
-        self.value_cache.unwrap_or(if self.etcd.etcd.is_some() { 1 << 30 } else { *DEFAULT })
+        self.value_cache.unwrap_or(if self.etcd.is_on() { 1 << 30 } else { *DEFAULT })
     }
 
     /// Returns whether Redis clients can connect.

@@ -49,7 +49,7 @@ fn needs(args: &ServeArgs) -> Vec<Need> {
     let clients = args.clients_max.get();
     let all = [
         (args.has_redis_port(), Port::Clients, clients, 4, 1),
-        (args.etcd.etcd.is_some(), Port::Etcd, clients, 4, 1),
+        (args.etcd.is_on(), Port::Etcd, clients, 4, 1),
         // A member opens about as many connections as it accepts.
         (!args.cluster.is_empty(), Port::Members, 256, 2, 2),
         (args.replicate.is_some(), Port::Followers, 1024, 3, 2),

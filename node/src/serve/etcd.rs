@@ -3,13 +3,15 @@
 use crate::errors::{Exit, Failure};
 use crate::serve::args::{ServeArgs, parse_address, parse_count};
 use crate::serve::descriptors;
+use crate::serve::etcd_listeners::{Listen, Listener, Socket, parse_listen, sockets};
 use crate::serve::member::Member;
 use crate::serve::role::Role;
 use crate::text::{parse_duration, parse_size};
 use parking_lot::Mutex;
 use slotcask_etcd::{Etcd, EtcdOptions, Peer};
-use slotcask_net::socket::{bind, notice_loss};
+use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::{Files, PemFile, Tls, advice_for_server, x509};
+use slotcask_net::unix::UnixSocket;
 use slotcask_raft::cluster::gate::{Gate, Place, Standing};
 use socket2::SockRef;
 use std::io::ErrorKind;
@@ -22,7 +24,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
@@ -43,13 +45,16 @@ const LOG_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Options for etcd's API (docs/operating/ETCD.md)")]
 pub struct EtcdArgs {
-    /// Address and port for clients of etcd's API, such as 127.0.0.1:2379. Addresses other than loopback need
-    /// --etcd-trusted-ca-file or --etcd-no-auth
-    #[arg(long, env = "SLOTCASK_ETCD", value_name = "ADDRESS", value_parser = parse_listen_url)]
-    pub etcd: Option<SocketAddr>,
-    /// URL of this port in the list of members; default: its address
-    #[arg(long, env = "SLOTCASK_ETCD_ADVERTISE", value_name = "URL", value_parser = parse_url)]
-    etcd_advertise: Option<String>,
+    /// Addresses for clients of etcd's API, such as 127.0.0.1:2379, or URLs with http://, https://, unix:// or unixs://.
+    /// Addresses other than loopback need --etcd-trusted-ca-file or --etcd-no-auth
+    #[arg(long, env = "SLOTCASK_ETCD", value_name = "ADDRESS,..", value_delimiter = ',', value_parser = parse_listen)]
+    etcd: Vec<Listen>,
+    /// URLs of this server in the list of members; default: its first address that is not local, or else its first
+    #[arg(long, env = "SLOTCASK_ETCD_ADVERTISE", value_name = "URL,..", value_delimiter = ',', value_parser = parse_url)]
+    etcd_advertise: Vec<String>,
+    /// Origins of web pages that may call the JSON gateway, such as https://admin.example; * allows all
+    #[arg(long, env = "SLOTCASK_ETCD_CORS", value_name = "ORIGIN,..", value_delimiter = ',', value_parser = parse_origin)]
+    etcd_cors: Vec<String>,
     /// PEM file with the certificate of this port, which then requires TLS. The TLS files are read again when they
     /// change
     #[arg(long, env = "SLOTCASK_ETCD_CERT_FILE", value_name = "FILE")]
@@ -69,6 +74,9 @@ pub struct EtcdArgs {
     /// Compact automatically, and keep this number of revisions; 0: only clients compact
     #[arg(long, env = "SLOTCASK_ETCD_KEEP_REVISIONS", value_name = "N", default_value = "0")]
     etcd_keep_revisions: u64,
+    /// Compact automatically, and keep the revisions of this time, such as 1h; 0s: only clients compact
+    #[arg(long, env = "SLOTCASK_ETCD_KEEP_TIME", value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    etcd_keep_time: Duration,
     /// Maximum size of a request, up to 10M
     #[arg(long, env = "SLOTCASK_ETCD_REQUEST_MAX", value_name = "SIZE", default_value = "1536K", value_parser = parse_request_max)]
     etcd_request_max: usize,
@@ -80,18 +88,21 @@ pub struct EtcdArgs {
     etcd_progress_interval: Duration,
 }
 
-/// Parses an address, which may be written as a URL of etcd's `--listen-client-urls`.
-fn parse_listen_url(text: &str) -> Result<SocketAddr, String> {
-    let address = parse_address(text.strip_prefix("http://").unwrap_or(text));
-    address.map_err(|_| {
-        "one IP address and port, such as 127.0.0.1:2379; --etcd-cert-file turns on TLS".to_owned()
-    })
+fn parse_url(text: &str) -> Result<String, String> {
+    let is_valid = text.split_once("://").is_some_and(|(scheme, rest)| {
+        ["http", "https", "unix", "unixs"].contains(&scheme) && !rest.is_empty()
+    });
+    if is_valid { Ok(text.to_owned()) } else { Err("a URL, such as https://db1:2379".to_owned()) }
 }
 
-fn parse_url(text: &str) -> Result<String, String> {
-    let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
-    let is_valid = rest.is_some_and(|rest| !rest.is_empty());
-    if is_valid { Ok(text.to_owned()) } else { Err("a URL, such as https://db1:2379".to_owned()) }
+fn parse_origin(text: &str) -> Result<String, String> {
+    let origin = text.trim_end_matches('/').to_ascii_lowercase();
+    let is_valid = origin == "*" || origin.split_once("://").is_some_and(|it| !it.1.contains('/'));
+    if is_valid {
+        Ok(origin)
+    } else {
+        Err("an origin, such as https://admin.example, or *".to_owned())
+    }
 }
 
 fn parse_request_max(text: &str) -> Result<usize, String> {
@@ -119,6 +130,11 @@ pub fn failure(error: &slotcask_etcd::Error) -> Failure {
 }
 
 impl EtcdArgs {
+    /// Returns whether the server has etcd's API.
+    pub const fn is_on(&self) -> bool {
+        !self.etcd.is_empty()
+    }
+
     fn tls(&self) -> Result<Option<Arc<Tls>>, Failure> {
         let ca = self.etcd_trusted_ca_file.as_deref();
         let revoked = self.etcd_crl_file.as_deref();
@@ -140,14 +156,16 @@ impl EtcdArgs {
 
 /// The port for etcd's API. It serves from the call of [`Port::serve`] until it is dropped.
 pub struct Port<'a> {
-    /// The bound address.
-    pub address: SocketAddr,
+    /// The bound sockets.
+    pub sockets: Vec<Socket>,
+    /// Dropping these removes their files.
+    _files: Vec<UnixSocket>,
     runtime: &'a Runtime,
     /// The port's certificate, if it has one.
     pub tls: Option<Arc<Tls>>,
     /// The server, once there is a store.
     etcd: watch::Sender<Option<Etcd>>,
-    acceptor: JoinHandle<()>,
+    acceptors: JoinSet<()>,
     gate: Arc<Gate>,
     drain: Duration,
 }
@@ -164,18 +182,19 @@ impl<'a> Port<'a> {
         wait: Duration,
     ) -> Result<Option<Self>, Failure> {
         let tls = args.etcd.tls()?;
-        let Some(address) = args.etcd.etcd else {
-            let help = "give --etcd ADDRESS, where clients of etcd's API connect";
-            return tls
-                .map_or(Ok(None), |_| Err(Failure::usage("--etcd-cert-file needs --etcd", help)));
-        };
+        let mut sockets = sockets(&args.etcd.etcd, tls.is_some())?;
+        if sockets.is_empty() {
+            return Ok(None);
+        }
         if args.replicate.is_some() || args.leader_addr.is_some() {
             return Err(Failure::usage(
                 "--etcd excludes --replicate and --leader-addr: a promoted follower could repeat revisions",
                 "use --cluster for copies that take over, or leave out --etcd",
             ));
         }
-        if !address.ip().is_loopback() && !tls.as_ref().is_some_and(|tls| tls.knows_clients()) {
+        let knows_clients = tls.as_ref().is_some_and(|tls| tls.knows_clients());
+        let unguarded = sockets.iter().filter(|socket| !(socket.has_tls && knows_clients));
+        for address in unguarded.filter_map(|socket| socket.endpoint.exposed()) {
             if !args.etcd.etcd_no_auth {
                 return Err(Failure::usage(
                     format!(
@@ -189,16 +208,17 @@ impl<'a> Port<'a> {
         if let Some(tls) = &tls {
             tls.keep_current(runtime)?;
         }
-        let listener = bind(address, "--etcd", wait)?;
-        let address = listener.local_addr().map_err(|error| Failure::stream("--etcd", &error))?;
         let _inside = runtime.enter();
-        let listener = tokio::net::TcpListener::from_std(listener);
-        let listener = listener.map_err(|error| Failure::stream("--etcd", &error))?;
         let (gate, etcd) = (descriptors::gate(descriptors::Port::Etcd), watch::Sender::new(None));
+        let (mut acceptors, mut files) = (JoinSet::new(), Vec::new());
+        for socket in &mut sockets {
+            let (listener, file) = socket.listen(args.unixsocketperm, wait)?;
+            files.extend(file);
+            let tls = tls.clone().filter(|_| socket.has_tls);
+            acceptors.spawn(accept(listener, etcd.subscribe(), tls, Arc::clone(&gate)));
+        }
         let drain = args.drain_timeout.min(DRAIN_MAX);
-        let acceptor =
-            tokio::spawn(accept(listener, etcd.subscribe(), tls.clone(), Arc::clone(&gate)));
-        Ok(Some(Self { address, runtime, tls, etcd, acceptor, gate, drain }))
+        Ok(Some(Self { sockets, _files: files, runtime, tls, etcd, acceptors, gate, drain }))
     }
 
     /// Starts serving `member`, or the store of `role` if `member` is `None`. No-op if already serving.
@@ -234,14 +254,14 @@ impl<'a> Port<'a> {
     /// Builds the server's options. `member` is this member's peer address; its host replaces a wildcard address such
     /// as 0.0.0.0.
     fn options(&self, args: &ServeArgs, member: Option<String>) -> EtcdOptions {
-        let (args, port) = (&args.etcd, self.address.port());
-        let host = member.as_ref().and_then(|member| member.rsplit_once(':'));
-        let address = match self.address.ip().is_unspecified() {
-            true => format!("{}:{port}", host.map_or("localhost", |(host, _)| host)),
-            false => self.address.to_string(),
-        };
-        let url = format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" });
-        let mut options = EtcdOptions::new(args.etcd_advertise.clone().unwrap_or(url));
+        let (args, host) = (&args.etcd, member.as_ref().and_then(|it| it.rsplit_once(':')));
+        let exposed = self.sockets.iter().find(|socket| socket.endpoint.exposed().is_some());
+        let url = exposed.unwrap_or(&self.sockets[0]).url(host.map_or("localhost", |it| it.0));
+        let mut urls = args.etcd_advertise.iter().cloned();
+        let mut options = EtcdOptions::new(urls.next().unwrap_or(url));
+        options.other_urls = urls.collect();
+        options.origins.clone_from(&args.etcd_cors);
+        options.keep_time = args.etcd_keep_time;
         options.keep_revisions = args.etcd_keep_revisions;
         options.request_max = args.etcd_request_max;
         options.txn_ops_max = args.etcd_txn_ops_max.get().min(1 << 20);
@@ -259,7 +279,7 @@ impl<'a> Port<'a> {
 
 impl Drop for Port<'_> {
     fn drop(&mut self) {
-        self.acceptor.abort();
+        self.acceptors.abort_all();
         let Some(etcd) = self.etcd.send_replace(None) else { return };
         etcd.drain();
         self.runtime.block_on(async { drop(timeout(self.drain, self.gate.emptied()).await) });
@@ -269,19 +289,21 @@ impl Drop for Port<'_> {
 
 /// Accepts connections. At the limit, a new one takes the place of one that has not begun, or waits.
 async fn accept(
-    listener: tokio::net::TcpListener,
+    listener: Listener,
     etcd: watch::Receiver<Option<Etcd>>,
     tls: Option<Arc<Tls>>,
     gate: Arc<Gate>,
 ) {
     let logged_at = Arc::new(Mutex::new(None::<Instant>));
     loop {
-        let (stream, client, place) = descriptors::accept(&listener, &gate).await;
+        let (stream, address) = listener.accept().await;
+        let place = gate.admit().await;
         let (etcd, tls, logged_at) = (etcd.clone(), tls.clone(), Arc::clone(&logged_at));
         tokio::spawn(async move {
-            let connected = connect(stream, etcd, tls.as_deref(), &place).await;
+            let connected = connect(stream, address, etcd, tls.as_deref(), &place).await;
             drop(place);
             let (Err(error), mut last) = (connected, logged_at.lock()) else { return };
+            let client = address.map_or("a Unix socket".to_owned(), |it| it.to_string());
             // Errors of TLS have this kind. A refused client tries again at once.
             if error.kind() == ErrorKind::InvalidData
                 && last.is_none_or(|at| at.elapsed() >= LOG_EVERY)
@@ -298,14 +320,17 @@ async fn accept(
 
 async fn connect(
     stream: TcpStream,
+    address: Option<SocketAddr>,
     etcd: watch::Receiver<Option<Etcd>>,
     tls: Option<&Tls>,
     place: &Place,
 ) -> std::io::Result<()> {
-    stream.set_nodelay(true)?;
-    notice_loss(&SockRef::from(&stream), Duration::ZERO);
+    if address.is_some() {
+        stream.set_nodelay(true)?;
+        notice_loss(&SockRef::from(&stream), Duration::ZERO);
+    }
     let mut peer = Peer::default();
-    peer.address = stream.peer_addr().ok();
+    peer.address = address;
     if let Some(tls) = tls {
         let mut config = Arc::unwrap_or_clone(tls.config());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

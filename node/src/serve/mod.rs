@@ -8,6 +8,7 @@ pub mod args;
 mod backups;
 mod descriptors;
 pub mod etcd;
+mod etcd_listeners;
 mod foreign_server;
 mod hand_over;
 mod http;

@@ -80,7 +80,7 @@ pub fn listen(
     tls: Option<&Arc<Tls>>,
     wait: Duration,
 ) -> Result<Listeners, Failure> {
-    if !args.has_redis_port() && args.etcd.etcd.is_none() {
+    if !args.has_redis_port() && !args.etcd.is_on() {
         let help = "give --tls-listen ADDRESS or --unixsocket PATH, or leave out --listen none";
         return Err(Failure::usage("no client could connect", help));
     }

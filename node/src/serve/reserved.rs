@@ -31,7 +31,7 @@ fn refusal(table: &str) -> Failure {
 /// If another part of this server would use the table too.
 pub fn check_options(args: &ServeArgs) -> Result<(), Failure> {
     let table = args.table.as_str();
-    let is_taken = args.etcd.etcd.is_some() && table.starts_with("etcd.")
+    let is_taken = args.etcd.is_on() && table.starts_with("etcd.")
         || !args.cluster.is_empty() && RAFT.contains(&table);
     if is_taken { Err(refusal(table)) } else { Ok(()) }
 }

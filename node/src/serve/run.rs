@@ -5,6 +5,7 @@ use crate::output::Output;
 use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
 use crate::serve::etcd::Port;
+use crate::serve::etcd_listeners::Socket;
 use crate::serve::http::{self, Page};
 use crate::serve::loading::Starting;
 use crate::serve::member::Member;
@@ -74,7 +75,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         tls.keep_current(runtime)?;
     }
     let etcd = Port::open(args, runtime, output.wait())?;
-    let etcd_address = etcd.as_ref().map(|port| port.address);
+    let etcd_sockets = etcd.as_ref().map(|port| port.sockets.clone()).unwrap_or_default();
     let listeners = ports::listen(args, tls.as_ref(), output.wait())?;
     let replicate =
         args.replicate.map(|address| port_for_followers(address, output.wait())).transpose()?;
@@ -102,7 +103,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.
     let leader = args.leader_addr.clone().or(member.as_ref().map(|_| "?:0".to_owned()));
-    let has_etcd = args.etcd.etcd.is_some();
+    let has_etcd = args.etcd.is_on();
     let host = Starting { member: member.clone(), has_etcd, leader, ..Starting::default() };
     let mut startup = Startup {
         runtime,
@@ -119,7 +120,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let mut is_announced = false;
     let mut announce = |role: &Role| -> Result<(), Failure> {
         if !std::mem::replace(&mut is_announced, true) {
-            say_where(args, role, page.as_ref(), etcd_address, output)?;
+            say_where(args, role, page.as_ref(), &etcd_sockets, output)?;
             tell_manager(&[NotifyState::Ready]);
         }
         Ok(())
@@ -308,7 +309,7 @@ fn say_where(
     args: &ServeArgs,
     role: &Role,
     page: Option<&Page>,
-    etcd: Option<SocketAddr>,
+    etcd: &[Socket],
     output: &mut Output,
 ) -> Result<(), Failure> {
     let metrics = page.map(|page| page.address.to_string());
@@ -342,8 +343,12 @@ fn say_where(
     if let Some(path) = &args.unixsocket {
         object["unixsocket"] = json!(path);
     }
-    if let Some(etcd) = etcd {
-        object["etcd"] = json!(etcd.to_string());
+    let etcd: Vec<String> = etcd.iter().map(Socket::to_string).collect();
+    if let Some(first) = etcd.first() {
+        object["etcd"] = json!(first);
+    }
+    if etcd.len() > 1 {
+        object["etcd_addresses"] = json!(etcd);
     }
     let lines = [
         listen.map(|address| format!("listening on {address}")),
@@ -353,7 +358,7 @@ fn say_where(
         args.sentinel.map(|address| format!("sentinel on {address}")),
         replicate.map(|replicate| format!("followers connect to {replicate}")),
         follows.map(|leader| format!("following {leader}")),
-        etcd.map(|etcd| format!("etcd's API on {etcd}")),
+        (!etcd.is_empty()).then(|| format!("etcd's API on {}", etcd.join(", "))),
     ];
     let lines: Vec<String> = lines.into_iter().flatten().collect();
     output.result(&object, &lines.join("\n"))?;

@@ -10,6 +10,8 @@ use std::time::Duration;
 pub struct EtcdOptions {
     /// URL at which clients reach this server, for the list of members.
     pub url: String,
+    /// Further URLs for that list.
+    pub other_urls: Vec<String>,
     /// Maximum bytes of a request that writes.
     pub request_max: usize,
     /// Maximum number of comparisons of a transaction, and of operations in each branch.
@@ -33,6 +35,7 @@ impl EtcdOptions {
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
+            other_urls: Vec::new(),
             request_max: 1536 << 10,
             txn_ops_max: 128,
             keep_revisions: 0,

@@ -1,6 +1,7 @@
 //! Starts the server, serves its connections, and stops it.
 
 use crate::call::Peer;
+use crate::connection::Limited;
 use crate::http::{self, Page};
 use crate::hub::{Hub, Published};
 use crate::options::EtcdOptions;
@@ -35,7 +36,9 @@ const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 128 * STREAM_WINDOW;
 /// Interval of the pings that detect dead clients.
 const PING_EVERY: Duration = Duration::from_secs(120);
-/// Timeout for the answer to a ping, and for the headers of an HTTP/1 request.
+/// Timeout for the headers of an HTTP/1 request. It includes the idle time since the previous response.
+const HEADERS_WITHIN: Duration = Duration::from_secs(120);
+/// Timeout for the answer to a ping.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Lifetime of a connection that was accepted before the store was open. Its client then connects again.
 const REFUSE_FOR: Duration = Duration::from_secs(1);
@@ -130,7 +133,7 @@ impl Etcd {
         peer: Peer,
     ) {
         let mut builder = Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(PEER_TIMEOUT);
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADERS_WITHIN);
         builder
             .http2()
             .timer(TokioTimer::new())
@@ -146,7 +149,8 @@ impl Etcd {
             let answer = method::route(Arc::clone(&service), Arc::clone(&peer), request);
             async move { Ok::<_, Infallible>(answer.await) }
         });
-        let mut served = pin!(builder.serve_connection(TokioIo::new(connection), answer));
+        let connection = TokioIo::new(Limited::new(connection));
+        let mut served = pin!(builder.serve_connection(connection, answer));
         // A client may disconnect at any time.
         tokio::select! {
             _ = served.as_mut() => return,

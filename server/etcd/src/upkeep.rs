@@ -2,6 +2,7 @@
 //! leader.
 
 use crate::hub::Published;
+use crate::retention::Retention;
 use crate::service::{Identity, Service};
 use crate::stored::Stored;
 use slotcask_mvcc::wire::{Command, CompactionRequest, Empty};
@@ -31,6 +32,7 @@ impl Identity {
 impl Service {
     /// Expires leases, compacts, and continues compactions and large deletes.
     pub async fn keep_ticking(&self) {
+        let mut retention = Retention::new(self.options.keep_revisions, self.options.keep_time);
         let mut has_failed = false;
         loop {
             let Identity { member, leader, .. } = *self.identity.read();
@@ -40,9 +42,7 @@ impl Service {
                 drop(timeout(TICK_EVERY, self.hub.wait_for(State::has_work)).await);
             }
             let state = self.hub.current().state.clone();
-            let keep = i64::try_from(self.options.keep_revisions).unwrap_or(i64::MAX);
-            let revision = state.revision - keep;
-            if keep > 0 && revision > state.compacted.max(0) + keep / 10 {
+            if let Some(revision) = retention.due(Instant::now(), state.revision, state.compacted) {
                 // Another member may have compacted already.
                 let compact = CompactionRequest { revision, physical: false };
                 drop(self.run(Command::Compact(compact)).await);

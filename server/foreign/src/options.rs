@@ -97,7 +97,15 @@ const ETCD: Equivalents = &[
         &["heartbeat-interval", "election-timeout"],
         "use --cluster-heartbeat TIME; the election timeout follows from it",
     ),
-    (&["auto-compaction-retention", "auto-compaction-mode"], "use --etcd-keep-revisions N"),
+    (
+        &["auto-compaction-retention", "auto-compaction-mode"],
+        "use --etcd-keep-time TIME, or --etcd-keep-revisions N",
+    ),
+    (
+        &["listen-client-http-urls", "enable-grpc-gateway"],
+        "leave it out: each address of --etcd serves gRPC and JSON",
+    ),
+    (&["cors"], "use --etcd-cors ORIGIN,.."),
     (&["max-request-bytes"], "use --etcd-request-max SIZE"),
     (&["max-txn-ops"], "use --etcd-txn-ops-max N"),
     (

@@ -44,10 +44,7 @@ impl Listeners {
             Some((listener, tls)) => Some((register(listener)?, Arc::clone(tls))),
             None => None,
         };
-        let unix = self
-            .unix
-            .as_ref()
-            .map(|socket| Ok((UnixListener::from_std(socket.listener.try_clone()?)?, socket.path)));
+        let unix = self.unix.as_ref().map(|socket| Ok((socket.register()?, socket.path)));
         let unix = unix.transpose().map_err(|error| Error::Io("--unixsocket".to_owned(), error))?;
         Ok(Accepting { plain, tls, unix })
     }
@@ -93,6 +90,5 @@ async fn accept_unix(
     socket: Option<&(UnixListener, &'static str)>,
 ) -> io::Result<(TcpStream, Address)> {
     let Some((listener, path)) = socket else { return pending().await };
-    let descriptor = OwnedFd::from(listener.accept().await?.0.into_std()?);
-    Ok((TcpStream::from_std(descriptor.into())?, Address::Unix(path)))
+    Ok((crate::unix::accept(listener).await?, Address::Unix(path)))
 }

@@ -9,6 +9,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::net::TcpStream;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -20,8 +21,8 @@ const LOCK_WITHIN: Duration = Duration::from_secs(1);
 /// A listening Unix socket. Dropping it removes its file.
 #[derive(Debug)]
 pub struct UnixSocket {
-    pub(crate) listener: UnixListener,
-    /// Leaked, so that the addresses of clients are `Copy`. A process binds one socket.
+    listener: UnixListener,
+    /// Leaked, so that the addresses of clients are `Copy`. A process binds its sockets once.
     pub(crate) path: &'static str,
     /// Device and inode of the file.
     file: (u64, u64),
@@ -34,6 +35,14 @@ impl UnixSocket {
     /// # Errors
     /// If the path cannot be used.
     pub fn bind(path: &str, mode: u32, wait: Duration) -> Result<Self, Error> {
+        Self::bind_for("--unixsocket", path, mode, wait)
+    }
+
+    /// As [`UnixSocket::bind`]. `option` names the command-line option, for errors.
+    ///
+    /// # Errors
+    /// If the path cannot be used.
+    pub fn bind_for(option: &str, path: &str, mode: u32, wait: Duration) -> Result<Self, Error> {
         let start = Instant::now();
         let bound = loop {
             match Self::try_bind(path, mode) {
@@ -44,7 +53,7 @@ impl UnixSocket {
             }
         };
         bound.map_err(|error| {
-            let what = format!("--unixsocket {}: {error}", path.escape_debug());
+            let what = format!("{option} {}: {error}", path.escape_debug());
             let help = match error.kind() {
                 ErrorKind::AddrInUse => {
                     let help = "another process listens there: end it, or take another path";
@@ -63,6 +72,14 @@ impl UnixSocket {
     /// The path of the socket.
     pub const fn path(&self) -> &'static str {
         self.path
+    }
+
+    /// Registers the socket with the current runtime.
+    ///
+    /// # Errors
+    /// If there are no descriptors left.
+    pub fn register(&self) -> io::Result<tokio::net::UnixListener> {
+        tokio::net::UnixListener::from_std(self.listener.try_clone()?)
     }
 
     fn try_bind(path: &str, mode: u32) -> io::Result<Self> {
@@ -134,6 +151,15 @@ fn remove_stale(path: &str, address: &SockAddr) -> io::Result<()> {
         Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
         _ => Err(ErrorKind::AddrInUse.into()),
     }
+}
+
+/// Accepts the next connection.
+///
+/// # Errors
+/// Errors of the system.
+pub async fn accept(listener: &tokio::net::UnixListener) -> io::Result<tokio::net::TcpStream> {
+    let descriptor = OwnedFd::from(listener.accept().await?.0.into_std()?);
+    tokio::net::TcpStream::from_std(descriptor.into())
 }
 
 /// Returns whether a path leads to a Unix socket.

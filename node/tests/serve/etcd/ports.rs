@@ -63,7 +63,7 @@ async fn pages_answer_and_a_signal_ends_streams() {
         ("/health", r#"{"health":"true","reason":""}"#),
         ("/version", r#""etcdserver":"3.5."#),
         ("/metrics", "\netcd_debugging_mvcc_current_revision 2\n"),
-        ("/v3/kv/range", "501 Not Implemented"),
+        ("/v3/kv/range", "405 Method Not Allowed"),
     ];
     for (path, expected) in pages {
         let (mut stream, mut text) =

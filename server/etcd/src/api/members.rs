@@ -1,7 +1,7 @@
 //! The Cluster service, and the `MoveLeader` call.
 
 use crate::call::Call;
-use crate::service::{Service, status};
+use crate::service::{Service, status, stopped};
 use slotcask_mvcc::wire::{
     HeaderResponse, Member, MemberAddRequest, MemberAddResponse, MemberId, MemberListRequest,
     MemberUpdateRequest, MembersResponse, MoveLeaderRequest,
@@ -18,7 +18,8 @@ impl Service {
     /// This member, as it announces itself.
     pub fn own_member(&self) -> Member {
         let name = self.cluster().map_or("default".to_owned(), |cluster| cluster.status().address);
-        let (id, client_urls) = (self.identity.read().member, vec![self.options.url.clone()]);
+        let urls = std::iter::once(&self.options.url).chain(&self.options.other_urls);
+        let (id, client_urls) = (self.identity.read().member, urls.cloned().collect());
         Member { id, name, client_urls, ..Member::default() }
     }
 
@@ -67,20 +68,25 @@ fn not_found() -> Status {
     Status::not_found("etcdserver: member not found")
 }
 
-pub async fn list(call: Call, request: MemberListRequest) -> Result<MembersResponse, Status> {
-    let members = call.members(request.linearizable).await?;
-    Ok(MembersResponse { header: call.header(0), members })
-}
-
-pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddResponse, Status> {
-    let address = match &request.peer_urls[..] {
+/// Returns the address in the only URL of a member.
+fn peer_address(urls: &[String]) -> Result<&str, Status> {
+    let address = match urls {
         [url] => url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")),
         _ => None,
     };
     let has_port =
         |it: &&str| it.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     let invalid = || Status::invalid_argument("etcdserver: given member URLs are invalid");
-    let address = address.filter(has_port).ok_or_else(invalid)?;
+    address.filter(has_port).ok_or_else(invalid)
+}
+
+pub async fn list(call: Call, request: MemberListRequest) -> Result<MembersResponse, Status> {
+    let members = call.members(request.linearizable).await?;
+    Ok(MembersResponse { header: call.header(0), members })
+}
+
+pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddResponse, Status> {
+    let address = peer_address(&request.peer_urls)?;
     let is_new = |member: &Member| member.name == address;
     if call.members(true).await?.iter().any(is_new) {
         return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
@@ -99,10 +105,37 @@ pub async fn remove(call: Call, request: MemberId) -> Result<MembersResponse, St
     call.change(Change::Remove { address }, is_gone).await
 }
 
-pub async fn update(_: Call, _: MemberUpdateRequest) -> Result<MembersResponse, Status> {
-    Err(Status::unimplemented(
-        "slotcask: a member keeps its address: add a new member, and remove the old one",
-    ))
+/// Moves a member to another address. Its files belong to its address, so the empty member that runs at the new one
+/// takes its place. That one catches up before the old one is removed.
+pub async fn update(call: Call, request: MemberUpdateRequest) -> Result<MembersResponse, Status> {
+    let address = peer_address(&request.peer_urls)?.to_owned();
+    let members = call.members(true).await?;
+    let old = members.iter().find(|member| member.id == request.id).ok_or_else(not_found)?.clone();
+    // A single server has no use for a peer address.
+    if old.name == address || call.cluster().is_none() {
+        return Ok(MembersResponse { header: call.header(0), members });
+    }
+    if members.iter().any(|member| member.name == address) {
+        return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
+    }
+    // The copy may take longer than the client waits, and a task of its own still completes both steps.
+    let replace = tokio::spawn(async move {
+        let add = Change::Add { address: address.clone(), votes: !old.is_learner };
+        call.change(add, |members| members.iter().any(|member| member.name == address)).await?;
+        let is_gone = |members: &[Member]| members.iter().all(|member| member.id != old.id);
+        call.change(Change::Remove { address: old.name.clone() }, is_gone).await.inspect_err(
+            |error| {
+                let (old, error) = (&old.name, error.message());
+                tracing::warn!(
+                    old,
+                    new = address,
+                    error,
+                    "a member has its successor, but stays: remove it"
+                );
+            },
+        )
+    });
+    replace.await.map_err(|_| stopped())?
 }
 
 pub async fn promote(call: Call, request: MemberId) -> Result<MembersResponse, Status> {

@@ -17,7 +17,7 @@ use crate::grpc::Exchange;
 use crate::http::Page;
 use crate::method::Streams;
 use crate::service::Service;
-use http_body_util::{Either, Full};
+use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
@@ -74,11 +74,7 @@ async fn serve(
         return Page::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n").into_response();
     }
     let requests = Requests::new(body, method.request, service.options.json_max());
-    let body = match method.streams {
-        Streams::Both => requests.stream().await,
-        _ => requests.only().await.map(|request| Body::new(Full::new(request))),
-    };
-    let mut translated = match body {
+    let mut translated = match requests.begin(method.streams == Streams::Both).await {
         Ok(body) => Request::new(Either::Right(body)),
         Err(status) => return refusal(&status).into_response(),
     };

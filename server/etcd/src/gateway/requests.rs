@@ -3,13 +3,14 @@
 use super::decode;
 use crate::grpc::PREFIX_LEN;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use http_body_util::{BodyExt, Full};
 use hyper::body::{Frame, Incoming};
 use slotcask_mvcc::wire::schema::Fields;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 use tonic::body::Body;
 
@@ -17,6 +18,8 @@ use tonic::body::Body;
 pub(super) const DEPTH_MAX: u32 = 100;
 /// Time within which a request must arrive. In a stream of requests, it counts from the first byte of each.
 const REQUEST_WITHIN: Duration = Duration::from_secs(30);
+/// Time for which the rest of a refused body is accepted.
+const DISCARD_FOR: Duration = Duration::from_secs(2);
 
 fn malformed(reason: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("slotcask: invalid JSON: {reason}"))
@@ -78,6 +81,12 @@ fn framed(message: &[u8]) -> Bytes {
     bytes.into()
 }
 
+/// Drops the rest of a refused body for a moment. Many clients read the answer only after they have sent all of it.
+fn discard(mut body: impl hyper::body::Body<Data = Bytes> + Send + Unpin + 'static) {
+    let to_its_end = async move { while let Some(Ok(_)) = body.frame().await {} };
+    tokio::spawn(timeout(DISCARD_FOR, to_its_end));
+}
+
 impl<B: hyper::body::Body<Data = Bytes> + Send + Unpin + 'static> Requests<B> {
     /// `len_max` is the maximum bytes of each request.
     pub fn new(body: B, fields: Fields, len_max: usize) -> Self {
@@ -90,9 +99,25 @@ impl<B: hyper::body::Body<Data = Bytes> + Send + Unpin + 'static> Requests<B> {
         Status::resource_exhausted(format!("slotcask: a request in JSON has more than {max} bytes"))
     }
 
+    /// Returns the requests as a body of gRPC, once the first has arrived and is valid.
+    pub async fn begin(mut self, is_stream: bool) -> Result<Body, Status> {
+        let first = match is_stream {
+            true => poll_fn(|context| self.poll_request(context)).await,
+            false => self.only().await.map(Some),
+        };
+        match first {
+            Ok(Some(only)) if !is_stream => Ok(Body::new(Full::new(only))),
+            Ok(first) => Ok(Body::new(Self { first, is_stream, ..self })),
+            Err(refusal) => {
+                discard(self.body);
+                Err(refusal)
+            }
+        }
+    }
+
     /// Returns the request of a call that has only one. As in etcd, an empty body is an empty request, and whatever
     /// follows the object is ignored.
-    pub async fn only(mut self) -> Result<Bytes, Status> {
+    async fn only(&mut self) -> Result<Bytes, Status> {
         if self.body.size_hint().lower() > self.len_max as u64 {
             return Err(self.too_large());
         }
@@ -103,13 +128,6 @@ impl<B: hyper::body::Body<Data = Bytes> + Send + Unpin + 'static> Requests<B> {
             len += self.text.split().len();
         }
         Ok(request.unwrap_or_else(|| framed(&[])))
-    }
-
-    /// Returns all requests as a body of gRPC, once the first has arrived and is valid.
-    pub async fn stream(mut self) -> Result<Body, Status> {
-        self.first = poll_fn(|context| self.poll_request(context)).await?;
-        self.is_stream = true;
-        Ok(Body::new(self))
     }
 
     /// Appends the next piece of the body to the text. Returns whether there was one.
