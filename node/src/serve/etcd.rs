@@ -1,14 +1,14 @@
 //! The port for clients of etcd's API, and its options.
 
 use crate::errors::{Exit, Failure};
-use crate::serve::args::{ServeArgs, parse_address, parse_count};
+use crate::serve::args::{ServeArgs, parse_count};
 use crate::serve::descriptors;
 use crate::serve::etcd_listeners::{Listen, Listener, Socket, parse_listen, sockets};
 use crate::serve::member::Member;
 use crate::serve::role::Role;
 use crate::text::{parse_duration, parse_size};
 use parking_lot::Mutex;
-use slotcask_etcd::{Etcd, EtcdOptions, Peer};
+use slotcask_etcd::{AuthOptions, Etcd, EtcdOptions, Peer};
 use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::{Files, PemFile, Tls, advice_for_server, x509};
 use slotcask_net::unix::UnixSocket;
@@ -46,7 +46,7 @@ const LOG_EVERY: Duration = Duration::from_secs(1);
 #[command(next_help_heading = "Options for etcd's API (docs/operating/ETCD.md)")]
 pub struct EtcdArgs {
     /// Addresses for clients of etcd's API, such as 127.0.0.1:2379, or URLs with http://, https://, unix:// or unixs://.
-    /// Addresses other than loopback need --etcd-trusted-ca-file or --etcd-no-auth
+    /// Addresses other than loopback need --etcd-trusted-ca-file, --etcd-require-auth or --etcd-no-auth
     #[arg(long, env = "SLOTCASK_ETCD", value_name = "ADDRESS,..", value_delimiter = ',', value_parser = parse_listen)]
     etcd: Vec<Listen>,
     /// URLs of this server in the list of members; default: its first address that is not local, or else its first
@@ -168,6 +168,7 @@ pub struct Port<'a> {
     acceptors: JoinSet<()>,
     gate: Arc<Gate>,
     drain: Duration,
+    auth: AuthOptions,
 }
 
 impl<'a> Port<'a> {
@@ -192,15 +193,17 @@ impl<'a> Port<'a> {
                 "use --cluster for copies that take over, or leave out --etcd",
             ));
         }
+        let auth = args.etcd_auth.options()?;
         let knows_clients = tls.as_ref().is_some_and(|tls| tls.knows_clients());
-        let unguarded = sockets.iter().filter(|socket| !(socket.has_tls && knows_clients));
+        let unguarded =
+            sockets.iter().filter(|it| !(auth.is_required || it.has_tls && knows_clients));
         for address in unguarded.filter_map(|socket| socket.endpoint.exposed()) {
             if !args.etcd.etcd_no_auth {
                 return Err(Failure::usage(
                     format!(
                         "{address} can be reached from other machines, and clients of etcd's API send no secret"
                     ),
-                    "require certificates with --etcd-cert-file, --etcd-key-file and --etcd-trusted-ca-file; or listen on 127.0.0.1; on a trusted network, give --etcd-no-auth",
+                    "require passwords with --etcd-require-auth, or certificates with --etcd-cert-file, --etcd-key-file and --etcd-trusted-ca-file; or listen on 127.0.0.1; on a trusted network, give --etcd-no-auth",
                 ));
             }
             tracing::warn!(%address, "etcd's API accepts all clients without authentication (--etcd-no-auth)");
@@ -218,7 +221,7 @@ impl<'a> Port<'a> {
             acceptors.spawn(accept(listener, etcd.subscribe(), tls, Arc::clone(&gate)));
         }
         let drain = args.drain_timeout.min(DRAIN_MAX);
-        Ok(Some(Self { sockets, _files: files, runtime, tls, etcd, acceptors, gate, drain }))
+        Ok(Some(Self { sockets, _files: files, runtime, tls, etcd, acceptors, gate, drain, auth }))
     }
 
     /// Starts serving `member`, or the store of `role` if `member` is `None`. No-op if already serving.
@@ -259,6 +262,7 @@ impl<'a> Port<'a> {
         let url = exposed.unwrap_or(&self.sockets[0]).url(host.map_or("localhost", |it| it.0));
         let mut urls = args.etcd_advertise.iter().cloned();
         let mut options = EtcdOptions::new(urls.next().unwrap_or(url));
+        options.auth = self.auth.clone();
         options.other_urls = urls.collect();
         options.origins.clone_from(&args.etcd_cors);
         options.keep_time = args.etcd_keep_time;

@@ -7,6 +7,7 @@
 
 mod api;
 mod application;
+mod auth;
 pub mod bench;
 mod call;
 mod client;
@@ -32,6 +33,7 @@ mod writer;
 
 /// The earlier name of [`mod@bench`].
 pub use crate::bench as load;
+pub use auth::AuthOptions;
 pub use call::Peer;
 pub use client::Client;
 // For the fuzz targets.

@@ -81,11 +81,13 @@ fn peer_address(urls: &[String]) -> Result<&str, Status> {
 }
 
 pub async fn list(call: Call, request: MemberListRequest) -> Result<MembersResponse, Status> {
+    call.require_login().await?;
     let members = call.members(request.linearizable).await?;
     Ok(MembersResponse { header: call.header(0), members })
 }
 
 pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddResponse, Status> {
+    call.require_root().await?;
     let address = peer_address(&request.peer_urls)?;
     let is_new = |member: &Member| member.name == address;
     if call.members(true).await?.iter().any(is_new) {
@@ -100,6 +102,7 @@ pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddRespo
 }
 
 pub async fn remove(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
     let address = call.member(request.id).await?.ok_or_else(not_found)?.name;
     let is_gone = |members: &[Member]| members.iter().all(|member| member.id != request.id);
     call.change(Change::Remove { address }, is_gone).await
@@ -108,6 +111,7 @@ pub async fn remove(call: Call, request: MemberId) -> Result<MembersResponse, St
 /// Moves a member to another address. Its files belong to its address, so the empty member that runs at the new one
 /// takes its place. That one catches up before the old one is removed.
 pub async fn update(call: Call, request: MemberUpdateRequest) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
     let address = peer_address(&request.peer_urls)?.to_owned();
     let members = call.members(true).await?;
     let old = members.iter().find(|member| member.id == request.id).ok_or_else(not_found)?.clone();
@@ -123,22 +127,17 @@ pub async fn update(call: Call, request: MemberUpdateRequest) -> Result<MembersR
         let add = Change::Add { address: address.clone(), votes: !old.is_learner };
         call.change(add, |members| members.iter().any(|member| member.name == address)).await?;
         let is_gone = |members: &[Member]| members.iter().all(|member| member.id != old.id);
-        call.change(Change::Remove { address: old.name.clone() }, is_gone).await.inspect_err(
-            |error| {
-                let (old, error) = (&old.name, error.message());
-                tracing::warn!(
-                    old,
-                    new = address,
-                    error,
-                    "a member has its successor, but stays: remove it"
-                );
-            },
-        )
+        let removed = call.change(Change::Remove { address: old.name.clone() }, is_gone).await;
+        if let Err(error) = removed.as_ref().map_err(Status::message) {
+            tracing::warn!(old.name, error, "a member has a successor, but stays: remove it");
+        }
+        removed
     });
     replace.await.map_err(|_| stopped())?
 }
 
 pub async fn promote(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
     let member = call.member(request.id).await?.ok_or_else(not_found)?;
     if !member.is_learner {
         return Err(Status::failed_precondition("etcdserver: can only promote a learner member"));
@@ -148,6 +147,7 @@ pub async fn promote(call: Call, request: MemberId) -> Result<MembersResponse, S
 }
 
 pub async fn move_leader(call: Call, request: MoveLeaderRequest) -> Result<HeaderResponse, Status> {
+    call.require_root().await?;
     let voter = call.member(request.target_id).await?.filter(|member| !member.is_learner);
     let unfit = || Status::failed_precondition("etcdserver: bad leader transferee");
     let address = voter.ok_or_else(unfit)?.name;
