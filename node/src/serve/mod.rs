@@ -9,6 +9,7 @@ mod backups;
 mod descriptors;
 pub mod etcd;
 pub mod etcd_auth;
+mod etcd_listeners;
 mod foreign_server;
 mod hand_over;
 mod http;
