@@ -51,8 +51,10 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
     reserved::check_options(args)?;
     let unguarded = [args.listen, tls_listen].into_iter().flatten().find(|_| secret.is_none());
-    if let Some(address) = unguarded.filter(|_| args.etcd.etcd_trusted_ca_file.is_some()) {
-        tracing::warn!(%address, "etcd's clients need a certificate, but every local process can stop this server, start backups and change members on the port for Redis clients: give --secret-file FILE, or --listen none");
+    if let Some(address) = unguarded
+        .filter(|_| args.etcd.etcd_trusted_ca_file.is_some() || args.etcd_auth.etcd_require_auth)
+    {
+        tracing::warn!(%address, "etcd's clients need a certificate or password, but every local process can stop this server, start backups and change members on the port for Redis clients: give --secret-file FILE, or --listen none");
     }
     // A member would add its own files before it notices.
     let is_new_member = !args.cluster.is_empty() && !Member::has_files(&args.dir);

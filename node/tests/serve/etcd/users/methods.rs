@@ -4,7 +4,7 @@ use super::*;
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Need {
+pub enum Need {
     Nothing,
     Login,
     Permission,
@@ -49,7 +49,7 @@ fn transactions() -> Vec<TxnRequest> {
 }
 
 /// Sends the requests that stand for a method. Returns what each needs, and its response.
-async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, Value)> {
+pub async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, Value)> {
     let mut tried = Vec::new();
     macro_rules! needs {
         ($need:ident, $request:expr) => {

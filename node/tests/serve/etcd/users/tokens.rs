@@ -131,3 +131,38 @@ async fn failed_logins_are_logged_and_no_secret_is() {
         assert_eq!(log.lines().chain(metrics.lines()).find(leaks), None);
     }
 }
+
+/// The clients are pipes within this process, for which the test states an address.
+#[tokio::test]
+async fn other_machines_are_refused_until_authentication_is_enabled() {
+    let place = Place::new();
+    let store = slotcask::Store::open(place.db()).unwrap();
+    let mut options = slotcask_etcd::EtcdOptions::new("http://localhost:2379");
+    (options.auth.is_required, options.auth.bcrypt_cost) = (true, 4);
+    let etcd = slotcask_etcd::Etcd::single(&store, options).unwrap();
+    let from = async |address: &str| {
+        let ((near, far), mut peer) = (tokio::io::duplex(1 << 16), slotcask_etcd::Peer::default());
+        peer.address = Some(address.parse().unwrap());
+        let etcd = etcd.clone();
+        tokio::spawn(async move { etcd.serve_peer(far, peer).await });
+        Client::over(near, "http://localhost").await.unwrap()
+    };
+    let (local, remote) = (from("[::ffff:127.0.0.1]:1").await, from("192.0.2.1:1").await);
+    let are_all_refused = async || {
+        let caller = Caller { address: "", client: &remote, token: None, is_json: false };
+        for (path, _) in slotcask_etcd::methods().filter(|it| it.0 != AUTHENTICATE) {
+            for (need, response) in methods::try_method(&caller, path).await {
+                let is_refused =
+                    error_of(&response).is_some_and(|it| it.contains("--etcd-require-auth"));
+                assert_eq!(is_refused, need != methods::Need::Nothing, "{path}: {response}");
+            }
+        }
+    };
+    are_all_refused().await;
+    enable(&local).await;
+    let root = logged_in(&remote, "root").await;
+    assert_eq!([write(&root, "key").await, write(&remote, "key").await], ["", ANONYMOUS]);
+    change(&root, DISABLE, Empty {}).await;
+    are_all_refused().await;
+    etcd.stop();
+}
