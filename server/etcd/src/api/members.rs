@@ -81,7 +81,8 @@ fn peer_address(urls: &[String]) -> Result<&str, Status> {
 }
 
 pub async fn list(call: Call, request: MemberListRequest) -> Result<MembersResponse, Status> {
-    call.require_login().await?;
+    // As in etcd 3.5.24, this needs no login: Patroni lists the members before it authenticates.
+    call.permit().await?;
     let members = call.members(request.linearizable).await?;
     Ok(MembersResponse { header: call.header(0), members })
 }

@@ -94,7 +94,9 @@ pub async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, V
             needs!(Login, LeaseTimeToLiveRequest { id: LEASE, keys: false });
             needs!(Permission, LeaseTimeToLiveRequest { id: LEASE, keys: true });
         }
-        "Maintenance/Status" | "Cluster/MemberList" => needs!(Login, Empty {}),
+        "Maintenance/Status" => needs!(Login, Empty {}),
+        // Patroni lists the members before it logs in.
+        "Cluster/MemberList" => needs!(Nothing, Empty {}),
         "Maintenance/Alarm" => {
             needs!(Login, AlarmRequest::default());
             for action in [AlarmRequest::ACTIVATE, AlarmRequest::DEACTIVATE] {
