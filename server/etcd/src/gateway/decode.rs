@@ -4,17 +4,18 @@
 //! Errors never quote a value, which may be a password.
 
 use base64::Engine;
-use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use prost::encoding::{WireType, encode_key, encode_varint};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use slotcask_mvcc::wire::schema::{Field, Fields, Kind};
 use std::fmt;
 
-/// Base64 as Go reads it: with padding, and with any bits after the last byte.
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &base64::alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
-);
+const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
+    .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+    .with_decode_allow_trailing_bits(true);
+const BASE64: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, LENIENT);
+/// Below this, a float holds every integer.
+const EXACT_BELOW: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
 /// Returns the protobuf of the JSON object in `text`.
 pub(super) fn message(text: &[u8], fields: Fields) -> serde_json::Result<Vec<u8>> {
@@ -114,7 +115,7 @@ impl Value<'_> {
             Some(Kind::U64) => "an unsigned integer of 64 bits".to_owned(),
             Some(Kind::Bool) => "true or false".to_owned(),
             Some(Kind::String) => "a string".to_owned(),
-            Some(Kind::Bytes) => "a string in base64, with padding".to_owned(),
+            Some(Kind::Bytes) => "a string in base64".to_owned(),
             Some(Kind::Enum(names)) => format!("one of {}, or its number", names.join(", ")),
             Some(Kind::Message(_) | Kind::OneOf(_)) => "an object".to_owned(),
         };
@@ -185,17 +186,18 @@ impl<'de> Visitor<'de> for Value<'_> {
         self.integer(number.into())
     }
 
-    fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
-        self.unfit()
+    fn visit_f64<E: Error>(self, number: f64) -> Result<(), E> {
+        let is_integer = number.fract() == 0.0 && number.abs() < EXACT_BELOW;
+        if is_integer { self.integer(number as i128) } else { self.unfit() }
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
         match self.kind() {
             Some(Kind::String) => self.delimited(text.as_bytes()),
             Some(Kind::Bytes) => {
-                // Programs such as `base64` break their lines.
-                let unbroken = |_| BASE64.decode(text.replace(['\r', '\n'], ""));
-                match BASE64.decode(text).or_else(unbroken) {
+                // Programs such as `base64` break their lines, and the alphabet for URLs has two other letters.
+                let plain = || text.replace(['\r', '\n'], "").replace('-', "+").replace('_', "/");
+                match BASE64.decode(text).or_else(|_| BASE64.decode(plain())) {
                     Ok(content) => self.delimited(&content),
                     Err(_) => self.unfit(),
                 }
@@ -206,7 +208,7 @@ impl<'de> Visitor<'de> for Value<'_> {
             },
             _ => match text.trim_ascii().parse() {
                 Ok(number) => self.integer(number),
-                Err(_) => self.unfit(),
+                Err(_) => self.visit_f64(text.parse().unwrap_or(f64::NAN)),
             },
         }
     }

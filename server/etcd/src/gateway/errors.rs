@@ -1,4 +1,4 @@
-//! The bodies and HTTP statuses of errors, as etcd 3.5 has them.
+//! The bodies and HTTP statuses of errors, as etcd 3.5 has them. They also have the keys that clients of etcd 3.6 read.
 
 use crate::http::Page;
 use hyper::StatusCode;
@@ -37,7 +37,7 @@ pub(super) fn end_of_stream(status: &Status) -> Page {
     let http = http_status(status.code());
     let (number, name) = (http.as_u16(), http.canonical_reason().unwrap_or_default());
     let error = format!(
-        r#"{{"grpc_code":{code},"http_code":{number},"message":{text},"http_status":"{name}"}}"#
+        r#"{{"code":{code},"grpc_code":{code},"http_code":{number},"message":{text},"http_status":"{name}"}}"#
     );
     Page::json(http, format!("{{\"error\":{error}}}\n"))
 }

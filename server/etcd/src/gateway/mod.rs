@@ -23,6 +23,7 @@ use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use requests::Requests;
 use std::sync::Arc;
+use tonic::Status;
 use tonic::body::Body;
 
 /// The prefix of etcd 3.4 and later, and those of earlier releases.
@@ -65,7 +66,11 @@ async fn serve(
     let (request, body) = request.into_parts();
     let route = route_of(request.uri.path()).unwrap_or_default();
     let Some(method) = METHODS.iter().find(|method| method.routes.contains(&route)) else {
-        return Page::text(StatusCode::NOT_FOUND, "Not Found\n").into_response();
+        let unknown = match route {
+            "maintenance/downgrade" => Status::unimplemented("slotcask: unknown service or method"),
+            _ => Status::not_found("Not Found"),
+        };
+        return refusal(&unknown).into_response();
     };
     if request.method == Method::OPTIONS {
         return Response::default();
@@ -103,8 +108,11 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
 #[must_use]
 pub fn check_json(bytes: &[u8]) -> usize {
     let (mut rest, mut accepted) = (bytes, 0);
+    let mut messages: Vec<_> = METHODS.iter().flat_map(|it| [it.request, it.response]).collect();
+    messages.sort_unstable_by_key(|fields| fields.as_ptr());
+    messages.dedup_by_key(|fields| fields.as_ptr());
     while let Ok(Some(len)) = requests::Scanner::default().scan(rest) {
-        for fields in METHODS.iter().flat_map(|method| [method.request, method.response]) {
+        for &fields in &messages {
             let Ok(message) = decode::message(&rest[..len], fields) else { continue };
             let text = encode::whole(message.into(), fields).expect("the message has JSON");
             let again = decode::message(&text, fields).expect("the JSON is accepted");
