@@ -1,9 +1,9 @@
 //! The type of a target, and the list of all targets.
 
 use crate::targets::{
-    compressed, double_write, etcd, extension, file_name, flush, frame, hint, history, log_scan,
-    lua, manifest, page_map, raft, range_delete, rdb, reader, record, schema, segment, slot,
-    slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
+    bolt, compressed, double_write, etcd, extension, file_name, flush, frame, hint, history,
+    log_scan, lua, manifest, page_map, raft, range_delete, rdb, reader, record, schema, segment,
+    slot, slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
 use slotcask_node::fuzzing as server;
@@ -320,6 +320,14 @@ pub const TARGETS: &[Target] = &[
     listed!("write_set", cluster::write_set),
     listed!("etcd_rows", etcd::rows),
     listed!("etcd_snapshot", etcd::snapshot),
+    listed!("etcd_json", |data| slotcask_etcd::check_json(data) > 0),
+    Target {
+        name: "bbolt",
+        run: bolt::target,
+        seeds: bolt::seeds,
+        reseal: Some(bolt::reseal),
+        layout: None,
+    },
     listed!("etcd_token", etcd::token),
     listed!("etcd_users", etcd::users),
 ];

@@ -10,10 +10,10 @@ use crate::tls::TlsArgs;
 use clap::Subcommand;
 use serde_json::json;
 use slotcask::{Options, Store};
-use slotcask_etcd::copy::{self, Copied, CopyError};
+use slotcask_etcd::copy::{self, Backend, BackendError, BoltError, Copied, CopyError, is_bolt};
 use slotcask_etcd::{Client, Status, load};
 use slotcask_net::tls::advice;
-use std::io::BufReader;
+use std::io::{BufRead, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -62,8 +62,8 @@ enum Action {
         /// New or empty directory for the store
         dir: PathBuf,
     },
-    /// Create a store from a file that `etcdctl snapshot save` has saved from slotcask. It continues at a later
-    /// revision than the source can have reached, so clients read all keys again
+    /// Create a store from a file that `etcdctl snapshot save` has saved from slotcask, or from etcd 3.4 to 3.6.
+    /// It continues at a later revision than the source can have reached, so clients read all keys again
     Restore {
         /// The snapshot file
         file: PathBuf,
@@ -204,16 +204,7 @@ pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
             };
             fill(dir, &server.address, import, output)
         }
-        Action::Restore { file, dir, bump_revision } => {
-            let name = file.display().to_string();
-            let file = std::fs::File::open(file).map_err(|error| Failure::stream(&name, &error))?;
-            fill(
-                dir,
-                &name,
-                |store| copy::restore(BufReader::new(file), store, *bump_revision),
-                output,
-            )
-        }
+        Action::Restore { file, dir, bump_revision } => restore(file, dir, *bump_revision, output),
         Action::Bench { server, workload, clients, time } => {
             let measured = runtime()?.block_on(async {
                 let connections = server.clients(CONNECTIONS_MAX.min(*clients)).await?;
@@ -230,6 +221,33 @@ pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
             Ok(Exit::Done)
         }
     }
+}
+
+/// Restores a snapshot of slotcask or of etcd.
+fn restore(file: &Path, dir: &Path, bump: u32, output: &mut Output) -> Result<Exit, Failure> {
+    let name = file.display().to_string();
+    let failed = |error| Failure::stream(&name, &error);
+    if file.is_dir() {
+        let help = "name the file of `etcdctl snapshot save`, or member/snap/db of an etcd that was stopped cleanly";
+        return Err(Failure::usage(printable(&format!("{name} is a directory")), help));
+    }
+    let mut file = BufReader::new(std::fs::File::open(file).map_err(failed)?);
+    if !is_bolt(file.fill_buf().map_err(failed)?) {
+        return fill(dir, &name, |store| copy::restore(file, store, bump), output);
+    }
+    // A running etcd has this lock on its database.
+    if let Err(std::fs::TryLockError::WouldBlock) = file.get_ref().try_lock_shared() {
+        let what = printable(&format!("{name} is in use"));
+        let help = "save a snapshot with `etcdctl snapshot save`, or run `slotcask etcd import`";
+        return Err(Failure::new(Exit::Busy, what, help));
+    }
+    let backend = Backend::open(file.into_inner()).map_err(|error| explain(&error, &name))?;
+    if !backend.has_checksum() {
+        tracing::warn!(
+            "the file has no SHA-256, so damaged values go unnoticed; the database of an etcd that was killed also lacks the last writes"
+        );
+    }
+    fill(dir, &name, |store| backend.restore(store, bump), output)
 }
 
 /// Creates a store in `dir` with a copy of `source`. The store has one shard, so that it can become a member of a
@@ -301,11 +319,25 @@ fn explain(error: &CopyError, source: &str) -> Failure {
         ),
         CopyError::Target(error) => failure(error),
         CopyError::Io(error) => Failure::stream(source, error),
-        CopyError::Foreign => Failure::usage(
+        CopyError::Backend(BackendError::Bolt(BoltError::Io(error))) => match error.kind() {
+            ErrorKind::NotSeekable => {
+                Failure::usage(what, "save a snapshot of etcd to a file first")
+            }
+            _ => Failure::stream(source, error),
+        },
+        CopyError::Foreign | CopyError::Backend(BackendError::Foreign) => Failure::usage(
             what,
-            "for a snapshot of etcd: restore it with etcdutl, start that etcd, and run slotcask etcd import",
+            "name a file that `etcdctl snapshot save` has written; unpack it if it is compressed",
         ),
-        CopyError::Damaged => Failure::new(Exit::Corrupt, what, "use another snapshot"),
+        CopyError::Backend(BackendError::Newer | BackendError::Bolt(BoltError::Version(_))) => {
+            Failure::usage(
+                what,
+                "restore it with etcdutl, start that etcd, and run slotcask etcd import",
+            )
+        }
+        CopyError::Damaged | CopyError::Backend(_) => {
+            Failure::new(Exit::Corrupt, what, "use another snapshot")
+        }
         CopyError::Source(status) if is_about_users(status) => Failure::usage(what, LOGIN_HELP),
         CopyError::Source(status) if status.message().contains("compacted") => {
             Failure::new(Exit::Io, what, "turn off automatic compaction there, and run this again")

@@ -5,7 +5,10 @@
 //! padding the file to a multiple of 512 bytes. The file ends with the SHA-256 of all preceding bytes, as `etcdctl`
 //! expects.
 
+mod backend;
 mod users;
+
+pub use backend::{Backend, BackendError, BoltError, is_bolt};
 
 use crate::auth::random;
 use crate::client::Client;
@@ -53,12 +56,15 @@ pub enum CopyError {
     /// The file could not be read.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The file was not saved from slotcask.
-    #[error("this file is not a slotcask snapshot")]
+    /// The file is not in the format of slotcask's snapshots. [`Backend`] reads those of etcd.
+    #[error("this file is not a snapshot of slotcask or etcd")]
     Foreign,
     /// The file is truncated or corrupt.
     #[error("the snapshot is damaged")]
     Damaged,
+    /// The snapshot of a real etcd cannot be read.
+    #[error(transparent)]
+    Backend(#[from] BackendError),
     /// The store has revisions already.
     #[error("the store has keys of etcd's API already")]
     NotEmpty,
@@ -221,7 +227,10 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    fn finish(self) -> Result<Copied, CopyError> {
+    fn finish(mut self) -> Result<Copied, CopyError> {
+        if self.copied.source_revision < self.copied.revision {
+            self.loader.skip_revisions();
+        }
         self.tables.commit(&self.loader.finish())?;
         Ok(self.copied)
     }

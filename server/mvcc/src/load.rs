@@ -88,6 +88,12 @@ impl<'a> Loader<'a> {
         self.view.load_auth(is_enabled, revision, &secret)
     }
 
+    /// Declares that the copy's revision is later than its source's. That revision then has no events, so a watch may
+    /// begin at it.
+    pub const fn skip_revisions(&mut self) {
+        self.view.state.imported = self.view.state.revision - 1;
+    }
+
     /// Size of the writes that were not taken yet.
     #[must_use]
     pub const fn size(&self) -> usize {
@@ -117,7 +123,9 @@ pub fn skip_to(tables: &dyn Tables, revision: i64) -> Result<Writes> {
     let (mut state, mut writes) = (State::read(tables)?, Writes::default());
     // An incomplete delete has rows in the revision after the last one.
     let revision = revision.max(state.revision.saturating_add(1));
-    (state.revision, state.compacted, state.imported) = (revision, revision, revision);
+    // A later revision has no events. Patroni begins its watch at the revision that it has read.
+    state.imported = (revision - 1).max(state.revision.saturating_add(1));
+    (state.revision, state.compacted) = (revision, revision);
     state.sequence += 1;
     writes.0.push(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
     Ok(writes)

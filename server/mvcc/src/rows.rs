@@ -180,7 +180,7 @@ pub struct State {
     /// Position at which the removal of compacted rows continues; empty if it is complete.
     #[prost(bytes = "bytes", tag = 6)]
     pub(crate) sweep: Bytes,
-    /// Revision of the last import or restore; 0 if there was none. Events up to this revision are unknown.
+    /// Events up to this revision are unknown, because of an import or restore; 0 if there was none.
     #[prost(int64, tag = 7)]
     pub(crate) imported: i64,
     /// Number of leases.

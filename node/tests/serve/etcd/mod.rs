@@ -1,6 +1,9 @@
 //! etcd's API on a single server and on a cluster.
 
+mod backend;
 mod calls;
+mod gateway;
+mod listeners;
 mod monitoring;
 mod moving;
 mod other_port;

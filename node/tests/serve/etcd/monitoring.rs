@@ -7,7 +7,7 @@ use slotcask_etcd::wire::{AlarmMember, AlarmRequest, AlarmResponse};
 use std::io::{Read, Write};
 
 /// Returns the status and the body of a page.
-fn fetch(address: &str, path: &str) -> (u16, String) {
+pub fn fetch(address: &str, path: &str) -> (u16, String) {
     let mut stream = wait_for("the port", || std::net::TcpStream::connect(address).ok());
     write!(stream, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
     let mut text = String::new();

@@ -43,7 +43,7 @@ async fn an_import_and_a_restored_snapshot_equal_their_source() {
         let mut watch = Watch::open(&copy, create).await.unwrap();
         assert_eq!(
             [watch.next().await, watch.next().await].map(|it| it.compact_revision),
-            [0, next]
+            [0, if verb == "import" { next } else { next - 1 }]
         );
         let revoked: HeaderResponse = copy.call(REVOKE, LeaseId { id }).await.unwrap();
         assert_eq!(

@@ -32,7 +32,7 @@ async fn a_restored_backup_continues_above_all_earlier_revisions() {
         };
         let mut watch = Watch::open(&client, create).await.unwrap();
         let responses = [watch.next().await, watch.next().await];
-        assert_eq!(responses.map(|it| it.compact_revision), [0, revision + 1]);
+        assert_eq!(responses.map(|it| it.compact_revision), [0, revision]);
         // A restart is no restore.
         servers.restart(0);
         seen = put(&servers.client(0).await, "key", "new", 0).await;
