@@ -5,7 +5,7 @@ use crate::output::Output;
 use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
 use crate::serve::etcd::Port;
-use crate::serve::etcd_listeners::Socket;
+use crate::serve::etcd_listeners::Socket as EtcdSocket;
 use crate::serve::http::{self, Page};
 use crate::serve::loading::Starting;
 use crate::serve::member::Member;
@@ -311,7 +311,7 @@ fn say_where(
     args: &ServeArgs,
     role: &Role,
     page: Option<&Page>,
-    etcd: &[Socket],
+    etcd: &[EtcdSocket],
     output: &mut Output,
 ) -> Result<(), Failure> {
     let metrics = page.map(|page| page.address.to_string());
@@ -345,7 +345,7 @@ fn say_where(
     if let Some(path) = &args.unixsocket {
         object["unixsocket"] = json!(path);
     }
-    let etcd: Vec<String> = etcd.iter().map(Socket::to_string).collect();
+    let etcd: Vec<String> = etcd.iter().map(EtcdSocket::to_string).collect();
     if let Some(first) = etcd.first() {
         object["etcd"] = json!(first);
     }
