@@ -1,5 +1,6 @@
 //! The Auth service.
 
+use crate::auth::Passwords;
 use crate::call::Call;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -61,6 +62,7 @@ pub async fn authenticate(
 }
 
 async fn hashed(call: &Call, name: String, password: String) -> Result<NewPassword, Status> {
+    Passwords::check_len(&password)?;
     // The leader checks again. This check keeps others from filling the queue.
     call.require_root().await?;
     let hash = call.auth.passwords.hash(call.caller.peer.address, password).await?;

@@ -119,6 +119,11 @@ impl Pages<'_> {
     }
 }
 
+/// Hashes the current keys. The response of `Hash` has no compacted revision.
+pub async fn hash_latest(call: Call, _: Empty) -> Result<HashResponse, Status> {
+    Ok(HashResponse { compact_revision: 0, ..hash(call, HashRequest::default()).await? })
+}
+
 /// Hashes the keys as of a revision. The hash does not depend on how far a member has compacted.
 pub async fn hash(call: Call, request: HashRequest) -> Result<HashResponse, Status> {
     require_root(&call).await?;

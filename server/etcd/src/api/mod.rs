@@ -33,7 +33,7 @@ pub(crate) static METHODS: LazyLock<Vec<Method>> = LazyLock::new(|| vec![
     unary("/etcdserverpb.Maintenance/Status", &["maintenance/status"], maintenance::report),
     unary("/etcdserverpb.Maintenance/Alarm", &["maintenance/alarm"], maintenance::alarm),
     unary("/etcdserverpb.Maintenance/Defragment", &["maintenance/defragment"], maintenance::defragment),
-    unary("/etcdserverpb.Maintenance/Hash", &["maintenance/hash"], maintenance::hash),
+    unary("/etcdserverpb.Maintenance/Hash", &["maintenance/hash"], maintenance::hash_latest),
     unary("/etcdserverpb.Maintenance/HashKV", &["maintenance/hashkv"], maintenance::hash),
     stream("/etcdserverpb.Maintenance/Snapshot", &["maintenance/snapshot"], maintenance::snapshot),
     unary("/etcdserverpb.Maintenance/MoveLeader", &["maintenance/transfer-leadership"], members::move_leader),

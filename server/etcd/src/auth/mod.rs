@@ -8,6 +8,7 @@ mod service;
 mod sessions;
 
 pub use options::AuthOptions;
+pub(crate) use passwords::Passwords;
 pub(crate) use permit::Permit;
 pub(crate) use service::Auth;
 

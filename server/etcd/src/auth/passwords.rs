@@ -96,15 +96,19 @@ impl Passwords {
         timeout(QUEUED_WITHIN, wait).await.ok().flatten().ok_or_else(too_many)
     }
 
+    /// Refuses a new password of which bcrypt would ignore a part.
+    pub fn check_len(password: &str) -> Result<(), Status> {
+        let fits = password.len() <= AuthOptions::PASSWORD_LEN_MAX;
+        if fits { Ok(()) } else { Err(status(Error::Auth(AuthError::PasswordTooLong))) }
+    }
+
     /// Returns the hash of a new password, in the form that etcd writes.
     pub async fn hash(
         &self,
         client: Option<SocketAddr>,
         password: String,
     ) -> Result<Bytes, Status> {
-        if password.len() > AuthOptions::PASSWORD_LEN_MAX {
-            return Err(status(Error::Auth(AuthError::PasswordTooLong)));
-        }
+        Self::check_len(&password)?;
         let (admitted, cost) = (self.admit(client).await?, self.cost);
         let hashed = spawn_blocking(move || {
             let _admitted = admitted;

@@ -40,8 +40,37 @@ fn normalize(value: &mut Value) {
             (_, value) => normalize(value),
         }
     }
-    object.retain(|name, _| !["cluster_id", "member_id", "raft_term"].contains(&&**name));
+    // Debian builds etcd with a later gateway than etcd's own releases have. Its errors lack some keys.
+    if let Some(code) = object.remove("grpc_code") {
+        object.insert("code".into(), code);
+    }
+    let ignored = ["cluster_id", "member_id", "raft_term", "http_code", "http_status"];
+    object.retain(|name, value| {
+        !ignored.contains(&&**name) && !(name == "error" && value.is_string())
+    });
     object.sort_keys();
+}
+
+/// Swaps the ends of a range that ends before it begins. Whether etcd permits such a range depends on the shape of
+/// its tree of permissions.
+fn order(key: &mut Bytes, end: &mut Bytes) {
+    if !matches!(**end, [] | [0]) && end < key {
+        std::mem::swap(key, end);
+    }
+}
+
+/// Orders all ranges of a transaction. Unless `is_free` is set, its puts get neither leases nor `prev_kv`.
+fn adjust(txn: &mut TxnRequest, is_free: bool) {
+    txn.compare.iter_mut().for_each(|it| order(&mut it.key, &mut it.range_end));
+    for op in txn.success.iter_mut().chain(&mut txn.failure) {
+        match op.request.as_mut().unwrap() {
+            Op::Range(it) => order(&mut it.key, &mut it.range_end),
+            Op::Delete(it) => order(&mut it.key, &mut it.range_end),
+            Op::Put(_) if is_free => {}
+            Op::Put(put) => (put.prev_kv, put.lease) = (false, 0),
+            Op::Txn(nested) => adjust(nested, is_free),
+        }
+    }
 }
 
 impl<'a> UserSequence<'a> {
@@ -259,25 +288,24 @@ impl<'a> UserSequence<'a> {
                 self.call::<_, PutResponse>(PUT, request).await
             }
             9..=14 => {
-                let request = self.keys.range();
+                let mut request = self.keys.range();
+                order(&mut request.key, &mut request.range_end);
                 self.call::<_, RangeResponse>(RANGE, request).await
             }
             15..=17 => {
-                let request = self.keys.delete();
+                let mut request = self.keys.delete();
+                order(&mut request.key, &mut request.range_end);
                 self.call::<_, DeleteRangeResponse>(DELETE, request).await
             }
             18..=23 => {
                 let mut request = self.keys.txn(if is_free { 0 } else { 2 });
-                for op in request.success.iter_mut().chain(&mut request.failure) {
-                    if let (Some(Op::Put(put)), false) = (&mut op.request, is_free) {
-                        (put.prev_kv, put.lease) = (false, 0);
-                    }
-                }
+                adjust(&mut request, is_free);
                 self.call::<_, TxnResponse>(TXN, request).await
             }
             24..=26 => {
-                let request = watch_of(self.keys.key(), self.keys.end(is_free));
-                self.call::<_, WatchResponse>(WATCH, request).await
+                let (mut key, mut end) = (self.keys.key(), self.keys.end(is_free));
+                order(&mut key, &mut end);
+                self.call::<_, WatchResponse>(WATCH, watch_of(key, end)).await
             }
             27..=28 if may_lease => {
                 self.call::<_, LeaseResponse>(GRANT, LeaseGrantRequest { id, ttl: 90_000 }).await

@@ -1,7 +1,7 @@
 //! Sequences of calls with users and permissions get the same responses as from etcd 3.5, by gRPC and by JSON.
 //!
 //! The variables are those of [`crate::etcd::versus`], with 200 sequences by default. `SLOTCASK_TEST_STRICT=1` adds the
-//! calls that only etcd 3.5.33 and later check as slotcask does.
+//! calls that only etcd 3.5.33 and later check as slotcask does. `SLOTCASK_TEST_SHOW=N` prints one sequence.
 
 use super::sequences::UserSequence;
 use super::*;
@@ -9,7 +9,7 @@ use crate::common::times;
 use crate::etcd::versus::real_etcd;
 
 /// Number of sequences, and the hashes of their transcripts from etcd 3.5.16, by gRPC and by JSON.
-const RECORDED: (usize, [u64; 2]) = (6, [0, 0]);
+const RECORDED: (usize, [u64; 2]) = (6, [0x87fb_c5cd_0986_b533, 0x5433_ffed_bef2_5086]);
 
 async fn compare(count: usize, is_json: bool) {
     let (servers, mut members) = (Servers::start(count, quick(count)), Vec::new());
@@ -40,13 +40,18 @@ async fn compare(count: usize, is_json: bool) {
         (times("SLOTCASK_TEST_FIRST", 0), times("SLOTCASK_TEST_SEQUENCES", 200));
     for number in first..first + sequences {
         tokio::join!(theirs.run(number), ours.run(number));
-        for (expected, found) in theirs.transcript.iter().zip(&ours.transcript) {
+        for (at, (expected, found)) in theirs.transcript.iter().zip(&ours.transcript).enumerate() {
+            let before = || theirs.transcript[..at].join("\n");
             assert!(
                 expected == found,
-                "sequence {number}\netcd:     {expected}\nslotcask: {found}"
+                "sequence {number}\n{}\netcd:     {expected}\nslotcask: {found}",
+                before()
             );
         }
         assert_eq!(theirs.transcript.len(), ours.transcript.len());
+        if times("SLOTCASK_TEST_SHOW", usize::MAX) == number {
+            println!("{}", theirs.transcript.join("\n"));
+        }
         lines.append(&mut theirs.transcript);
         if number + 1 == RECORDED.0 {
             println!("hash of the first sequences (JSON: {is_json}): {:#x}", hash(&lines));
