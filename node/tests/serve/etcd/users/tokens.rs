@@ -154,7 +154,8 @@ async fn other_machines_are_refused_until_authentication_is_enabled() {
             for (need, response) in methods::try_method(&caller, path).await {
                 let is_refused =
                     error_of(&response).is_some_and(|it| it.contains("--etcd-require-auth"));
-                assert_eq!(is_refused, need != methods::Need::Nothing, "{path}: {response}");
+                let is_guarded = need != methods::Need::Nothing || path.ends_with("/MemberList");
+                assert_eq!(is_refused, is_guarded, "{path}: {response}");
             }
         }
     };
