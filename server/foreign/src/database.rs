@@ -17,7 +17,7 @@ const IMPORT_RDB: &str = "import it: slotcask redis import FILE NEW_DIR";
 const OPEN_REDIS: &str =
     "import its dump.rdb, or a running redis-server: slotcask redis import FILE|HOST:PORT NEW_DIR";
 const PIPE: &str = "send it to `slotcask serve`: redis-cli -p PORT --pipe < FILE";
-const OPEN_ETCD: &str = "start etcd on its data, and run: slotcask etcd import HOST:PORT NEW_DIR";
+const OPEN_ETCD: &str = "start etcd on its data, and run: slotcask etcd import HOST:PORT NEW_DIR; or run `slotcask etcd restore` on a snapshot, or on member/snap/db after a clean stop";
 const BOLT: &str = "for a snapshot of etcd, run: slotcask etcd restore FILE NEW_DIR";
 const LDB: &str = "print its rows with RocksDB's `ldb scan`, convert them to TSV, and load that";
 const MDB: &str = "print its rows with mdb_dump, convert them to TSV, and load that";
