@@ -8,6 +8,8 @@ pub mod args;
 mod backups;
 mod descriptors;
 pub mod etcd;
+pub mod etcd_auth;
+mod etcd_listeners;
 mod foreign_server;
 mod hand_over;
 mod http;
@@ -44,7 +46,8 @@ mod tests {
             include_str!("../../../docs/operating/MIGRATION.md"),
             include_str!("../../../docs/operating/REPLICATION.md"),
             include_str!("../../../docs/operating/CLUSTER.md"),
-            include_str!("../../../docs/operating/ETCD.md")
+            include_str!("../../../docs/operating/ETCD.md"),
+            include_str!("../../../docs/operating/ETCD_USERS.md")
         );
         for name in slotcask_redis::names() {
             let name = name.to_ascii_uppercase();

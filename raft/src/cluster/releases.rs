@@ -24,28 +24,43 @@ pub(crate) enum Feature {
     RedisTypes,
     Guards,
     RedisUsers,
+    /// It has no bit in a store, because earlier releases refuse the format of etcd's state.
+    EtcdUsers,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Self; 3] = [Self::RedisTypes, Self::Guards, Self::RedisUsers];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::RedisTypes, Self::Guards, Self::RedisUsers, Self::EtcdUsers];
 
     /// Its label in the answer to a probe.
     pub(crate) const fn label(self) -> &'static str {
-        ["raft-redis-types", "raft-guards", "raft-redis-users"][self as usize]
+        ["raft-redis-types", "raft-guards", "raft-redis-users", "raft-etcd-users"][self as usize]
     }
 
     /// The table that stands for it.
     pub(crate) const fn table(self) -> &'static str {
-        [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE][self as usize]
+        [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE, Cluster::ETCD_USERS_TABLE]
+            [self as usize]
     }
 
     /// Name of its file in a member's directory.
     const fn file(self) -> &'static str {
-        ["upgraded", "upgraded-guards", "upgraded-redis-users"][self as usize]
+        ["upgraded", "upgraded-guards", "upgraded-redis-users", "upgraded-etcd-users"]
+            [self as usize]
     }
 }
 
 impl Cluster {
+    /// Name of an empty table that shows that etcd's API has users or roles. The cluster then adds no member of an
+    /// earlier release.
+    pub const ETCD_USERS_TABLE: &str = "etcd.auth";
+
+    /// As [`Cluster::older_members`], for etcd's users and roles.
+    #[must_use]
+    pub fn members_without_etcd_users(&self, within: Duration) -> Vec<String> {
+        self.link.member.lacking(Feature::EtcdUsers, within)
+    }
+
     /// Returns the addresses of the members that are not known to run a release with the feature `redis_types`. Blocks for
     /// up to `within` until all members have been probed. Call it regularly: each call saves what the probes have found.
     #[must_use]

@@ -1,11 +1,18 @@
-//! Copies of all keys and leases as of one revision: from a running server, or from the file of `etcdctl snapshot save`.
+//! Copies of all keys, leases, users and roles as of one revision: from a running server, or from the file of `etcdctl snapshot save`.
 //!
 //! A snapshot has the 16 bytes `slotcask-etcd-1\n`, the revision (8 bytes, little-endian), and items. Each item has a
-//! kind (1: lease, 2: key), a length (4 bytes, little-endian) and the protobuf message. At least one zero byte follows,
+//! kind (1: lease, 2: key, 3: user, 4: role, 5: `AuthStatusResponse`, after all users), a length (4 bytes, little-endian) and the protobuf message. At least one zero byte follows,
 //! padding the file to a multiple of 512 bytes. The file ends with the SHA-256 of all preceding bytes, as `etcdctl`
 //! expects.
 
+mod backend;
+mod users;
+
+pub use backend::{Backend, BackendError, BoltError, is_bolt};
+
+use crate::auth::random;
 use crate::client::Client;
+use crate::grpc::Wire;
 use crate::restored::revision_after;
 use crate::stored::Stored;
 use bytes::Bytes;
@@ -13,17 +20,20 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use slotcask::Store;
 use slotcask_mvcc::wire::{
-    Empty, KeyValue, LeaseGrantRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
+    AuthStatusResponse, Empty, KeyValue, LeaseGrantRequest, LeaseLeasesResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, Role, User,
 };
 use slotcask_mvcc::{Error, Loader, Span, State};
 use std::io::Read;
 use std::time::Duration;
-use tonic::Status;
+use tonic::{Code, Status};
 
 const MAGIC: &[u8; 16] = b"slotcask-etcd-1\n";
 const LEASE: u8 = 1;
 const KEY: u8 = 2;
+const USER: u8 = 3;
+const ROLE: u8 = 4;
+const AUTH: u8 = 5;
 const BLOCK_LEN: u64 = 512;
 /// Maximum length of an item. It exceeds the length of any key with its value.
 const ITEM_LEN_MAX: usize = 17 << 20;
@@ -46,12 +56,15 @@ pub enum CopyError {
     /// The file could not be read.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The file was not saved from slotcask.
-    #[error("this file is not a slotcask snapshot")]
+    /// The file is not in the format of slotcask's snapshots. [`Backend`] reads those of etcd.
+    #[error("this file is not a snapshot of slotcask or etcd")]
     Foreign,
     /// The file is truncated or corrupt.
     #[error("the snapshot is damaged")]
     Damaged,
+    /// The snapshot of a real etcd cannot be read.
+    #[error(transparent)]
+    Backend(#[from] BackendError),
     /// The store has revisions already.
     #[error("the store has keys of etcd's API already")]
     NotEmpty,
@@ -72,6 +85,12 @@ pub struct Copied {
     pub keys: u64,
     /// Number of leases.
     pub leases: u64,
+    /// Number of users.
+    pub users: u64,
+    /// Number of roles.
+    pub roles: u64,
+    /// Whether authentication is enabled.
+    pub is_auth_enabled: bool,
     /// Number of revisions that the source gained during an import, and that the copy lacks.
     pub missed_revisions: i64,
 }
@@ -79,6 +98,10 @@ pub struct Copied {
 pub(crate) enum Item {
     Lease(LeaseGrantRequest),
     Key(KeyValue),
+    User(User),
+    Role(Role),
+    /// Whether authentication is enabled, and the revision of the users. It comes after all users and roles.
+    Auth(AuthStatusResponse),
 }
 
 /// Encodes a snapshot.
@@ -101,6 +124,9 @@ impl SnapshotWriter {
         let (kind, message) = match item {
             Item::Lease(lease) => (LEASE, lease.encode_to_vec()),
             Item::Key(kv) => (KEY, kv.encode_to_vec()),
+            Item::User(user) => (USER, user.encode_to_vec()),
+            Item::Role(role) => (ROLE, role.encode_to_vec()),
+            Item::Auth(status) => (AUTH, status.encode_to_vec()),
         };
         self.bytes.push(kind);
         self.bytes.extend((message.len() as u32).to_le_bytes());
@@ -158,6 +184,9 @@ impl<R: Read> SnapshotReader<R> {
         let item = match kind {
             LEASE => Message::decode(message).ok().map(Item::Lease),
             KEY => Message::decode(message).ok().map(Item::Key),
+            USER => Message::decode(message).ok().map(Item::User),
+            ROLE => Message::decode(message).ok().map(Item::Role),
+            AUTH => Message::decode(message).ok().map(Item::Auth),
             _ => None,
         };
         item.map(Some).ok_or(CopyError::Damaged)
@@ -184,6 +213,13 @@ impl<'a> Target<'a> {
         match item {
             Item::Lease(lease) => self.loader.lease(&lease).map(|()| self.copied.leases += 1)?,
             Item::Key(kv) => self.loader.key(kv).map(|()| self.copied.keys += 1)?,
+            Item::User(user) => self.loader.user(user).map(|()| self.copied.users += 1)?,
+            Item::Role(role) => self.loader.role(role).map(|()| self.copied.roles += 1)?,
+            Item::Auth(status) => {
+                // The copy accepts no token of its source.
+                self.loader.auth(status.enabled, status.auth_revision, random())?;
+                self.copied.is_auth_enabled = status.enabled;
+            }
         }
         if self.loader.size() >= BATCH_SIZE.min(self.tables.store.batch_len_max() / 4) {
             self.tables.commit(&self.loader.take())?;
@@ -191,7 +227,10 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    fn finish(self) -> Result<Copied, CopyError> {
+    fn finish(mut self) -> Result<Copied, CopyError> {
+        if self.copied.source_revision < self.copied.revision {
+            self.loader.skip_revisions();
+        }
         self.tables.commit(&self.loader.finish())?;
         Ok(self.copied)
     }
@@ -229,28 +268,56 @@ async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, 
     tokio::time::timeout(ANSWER_WITHIN, call).await.map_err(late)?
 }
 
-/// Copies the keys and leases of a running server to a new store, as of the server's current revision. Blocks its thread while
-/// it writes. After an error, discard the store.
+/// Makes a call. Logs in again if the token has expired during a long import.
+async fn ask<A: Wire + Clone, B: Wire>(
+    client: &Client,
+    path: &'static str,
+    request: A,
+) -> Result<B, Status> {
+    match in_time(client.call(path, request.clone())).await {
+        Err(error)
+            if error.code() == Code::Unauthenticated && in_time(client.log_in_again()).await? =>
+        {
+            in_time(client.call(path, request)).await
+        }
+        result => result,
+    }
+}
+
+/// Copies the keys and leases of a running server to a new store, as of the server's current revision, and then its
+/// users and roles. Blocks its thread while it writes. After an error, discard the store.
 ///
 /// # Errors
 /// See [`CopyError`].
 pub async fn import(client: &Client, store: &Store) -> Result<Copied, CopyError> {
+    import_with(client, store, users::exist(client).await?).await
+}
+
+/// As [`import`], without users and roles. The new store has authentication disabled.
+///
+/// # Errors
+/// See [`CopyError`].
+pub async fn import_keys(client: &Client, store: &Store) -> Result<Copied, CopyError> {
+    import_with(client, store, false).await
+}
+
+async fn import_with(client: &Client, store: &Store, has_users: bool) -> Result<Copied, CopyError> {
     let zero = Bytes::from_static(&[0]);
     let mut request =
         RangeRequest { key: zero.clone(), range_end: zero, limit: 16, ..Default::default() };
     let read = async |request: &RangeRequest| -> Result<RangeResponse, Status> {
-        in_time(client.call("/etcdserverpb.KV/Range", request.clone())).await
+        ask(client, "/etcdserverpb.KV/Range", request.clone()).await
     };
     let mut page = read(&request).await?;
     request.revision = page.header.as_ref().map_or(1, |header| header.revision);
     let tables = Stored::create(store)?;
     let mut target = Target::new(&tables, request.revision)?;
     let listed: LeaseLeasesResponse =
-        in_time(client.call("/etcdserverpb.Lease/LeaseLeases", Empty {})).await?;
+        ask(client, "/etcdserverpb.Lease/LeaseLeases", Empty {}).await?;
     for id in listed.leases.into_iter().map(|lease| lease.id) {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let lease: LeaseTimeToLiveResponse =
-            in_time(client.call("/etcdserverpb.Lease/LeaseTimeToLive", request)).await?;
+            ask(client, "/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
         if lease.granted_ttl > 0 {
             target.add(Item::Lease(LeaseGrantRequest { id, ttl: lease.granted_ttl }))?;
         }
@@ -260,7 +327,12 @@ pub async fn import(client: &Client, store: &Store) -> Result<Copied, CopyError>
         let average = page.encoded_len() / page.kvs.len().max(1) + 1;
         page.kvs.into_iter().try_for_each(|kv| target.add(Item::Key(kv)))?;
         let Some(next) = next else {
-            let latest = read(&RangeRequest { range_end: Bytes::new(), ..request.clone() }).await?;
+            if has_users {
+                users::add_from_server(client, &mut target).await?;
+            }
+            let latest =
+                read(&RangeRequest { range_end: Bytes::new(), revision: 0, ..request.clone() })
+                    .await?;
             let latest = latest.header.map_or(0, |header| header.revision);
             target.copied.missed_revisions = (latest - request.revision).max(0);
             return target.finish();

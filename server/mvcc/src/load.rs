@@ -1,12 +1,13 @@
-//! Fills empty tables with the keys and leases of another server, and continues restored tables at a later revision.
+//! Fills empty tables with the keys, leases, users and roles of another server, and continues restored tables at a later revision.
 
+use crate::auth::SECRET_LEN;
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
 use crate::lease::TTL_MIN;
 use crate::rows::{Position, STATE, State};
 use crate::tables::{Table, Tables, Writes};
 use crate::view::View;
-use crate::wire::{KeyValue, LeaseGrantRequest};
+use crate::wire::{KeyValue, LeaseGrantRequest, Role, User};
 use bytes::Bytes;
 use prost::Message;
 
@@ -57,6 +58,42 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
+    /// Adds a user with its hash and the names of its roles.
+    ///
+    /// # Errors
+    /// [`Error::Auth`] for a name that is taken, or a user beyond the limits.
+    pub fn user(&mut self, user: User) -> Result<()> {
+        self.view.load_user(user)
+    }
+
+    /// Adds a role with its permissions.
+    ///
+    /// # Errors
+    /// As [`Loader::user`].
+    pub fn role(&mut self, role: Role) -> Result<()> {
+        self.view.load_role(role)
+    }
+
+    /// Sets the revision of the users, and whether authentication is enabled. Call it after the last user. `secret`
+    /// must be random; it signs the tokens. No-op if the source has never had a user or role.
+    ///
+    /// # Errors
+    /// [`Error::Auth`] if authentication would be enabled without a user `root` that has the role `root`.
+    pub fn auth(
+        &mut self,
+        is_enabled: bool,
+        revision: u64,
+        secret: [u8; SECRET_LEN],
+    ) -> Result<()> {
+        self.view.load_auth(is_enabled, revision, &secret)
+    }
+
+    /// Declares that the copy's revision is later than its source's. That revision then has no events, so a watch may
+    /// begin at it.
+    pub const fn skip_revisions(&mut self) {
+        self.view.state.imported = self.view.state.revision - 1;
+    }
+
     /// Size of the writes that were not taken yet.
     #[must_use]
     pub const fn size(&self) -> usize {
@@ -86,7 +123,9 @@ pub fn skip_to(tables: &dyn Tables, revision: i64) -> Result<Writes> {
     let (mut state, mut writes) = (State::read(tables)?, Writes::default());
     // An incomplete delete has rows in the revision after the last one.
     let revision = revision.max(state.revision.saturating_add(1));
-    (state.revision, state.compacted, state.imported) = (revision, revision, revision);
+    // A later revision has no events. Patroni begins its watch at the revision that it has read.
+    state.imported = (revision - 1).max(state.revision.saturating_add(1));
+    (state.revision, state.compacted) = (revision, revision);
     state.sequence += 1;
     writes.0.push(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
     Ok(writes)

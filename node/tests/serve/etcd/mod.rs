@@ -1,6 +1,9 @@
 //! etcd's API on a single server and on a cluster.
 
+mod backend;
 mod calls;
+mod gateway;
+mod listeners;
 mod monitoring;
 mod moving;
 mod other_port;
@@ -8,6 +11,7 @@ mod ports;
 mod reset;
 mod restores;
 mod sequences;
+mod users;
 mod versus;
 mod waits;
 mod watches;

@@ -1,12 +1,12 @@
 //! The Cluster service, and the `MoveLeader` call.
 
-use crate::service::{Service, status};
+use crate::call::Call;
+use crate::service::{Service, status, stopped};
 use slotcask_mvcc::wire::{
     HeaderResponse, Member, MemberAddRequest, MemberAddResponse, MemberId, MemberListRequest,
-    MembersResponse,
+    MemberUpdateRequest, MembersResponse, MoveLeaderRequest,
 };
 use slotcask_raft::cluster::{Change, MemberStatus};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Status;
@@ -18,7 +18,8 @@ impl Service {
     /// This member, as it announces itself.
     pub fn own_member(&self) -> Member {
         let name = self.cluster().map_or("default".to_owned(), |cluster| cluster.status().address);
-        let (id, client_urls) = (self.identity.read().member, vec![self.options.url.clone()]);
+        let urls = std::iter::once(&self.options.url).chain(&self.options.other_urls);
+        let (id, client_urls) = (self.identity.read().member, urls.cloned().collect());
         Member { id, name, client_urls, ..Member::default() }
     }
 
@@ -67,63 +68,93 @@ fn not_found() -> Status {
     Status::not_found("etcdserver: member not found")
 }
 
-pub async fn list(
-    service: Arc<Service>,
-    request: MemberListRequest,
-) -> Result<MembersResponse, Status> {
-    let members = service.members(request.linearizable).await?;
-    Ok(MembersResponse { header: service.header(0), members })
-}
-
-pub async fn add(
-    service: Arc<Service>,
-    request: MemberAddRequest,
-) -> Result<MemberAddResponse, Status> {
-    let address = match &request.peer_urls[..] {
+/// Returns the address in the only URL of a member.
+fn peer_address(urls: &[String]) -> Result<&str, Status> {
+    let address = match urls {
         [url] => url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")),
         _ => None,
     };
     let has_port =
         |it: &&str| it.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     let invalid = || Status::invalid_argument("etcdserver: given member URLs are invalid");
-    let address = address.filter(has_port).ok_or_else(invalid)?;
+    address.filter(has_port).ok_or_else(invalid)
+}
+
+pub async fn list(call: Call, request: MemberListRequest) -> Result<MembersResponse, Status> {
+    // As in etcd 3.5.24, this needs no login: Patroni lists the members before it authenticates.
+    call.permit().await?;
+    let members = call.members(request.linearizable).await?;
+    Ok(MembersResponse { header: call.header(0), members })
+}
+
+pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddResponse, Status> {
+    call.require_root().await?;
+    let address = peer_address(&request.peer_urls)?;
     let is_new = |member: &Member| member.name == address;
-    if service.members(true).await?.iter().any(is_new) {
+    if call.members(true).await?.iter().any(is_new) {
         return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
     }
     let change = Change::Add { address: address.to_owned(), votes: !request.is_learner };
     let is_added = |member: &Member| is_new(member) && member.is_learner == request.is_learner;
     let MembersResponse { header, members } =
-        service.change(change, |members| members.iter().any(is_added)).await?;
+        call.change(change, |members| members.iter().any(is_added)).await?;
     let member = members.iter().find(|member| is_new(member)).cloned().unwrap_or_default();
     Ok(MemberAddResponse { header, member: Some(member), members })
 }
 
-pub async fn remove(service: Arc<Service>, request: MemberId) -> Result<MembersResponse, Status> {
-    let address = service.member(request.id).await?.ok_or_else(not_found)?.name;
+pub async fn remove(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
+    let address = call.member(request.id).await?.ok_or_else(not_found)?.name;
     let is_gone = |members: &[Member]| members.iter().all(|member| member.id != request.id);
-    service.change(Change::Remove { address }, is_gone).await
+    call.change(Change::Remove { address }, is_gone).await
 }
 
-pub async fn promote(service: Arc<Service>, request: MemberId) -> Result<MembersResponse, Status> {
-    let member = service.member(request.id).await?.ok_or_else(not_found)?;
+/// Moves a member to another address. Its files belong to its address, so the empty member that runs at the new one
+/// takes its place. That one catches up before the old one is removed.
+pub async fn update(call: Call, request: MemberUpdateRequest) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
+    let address = peer_address(&request.peer_urls)?.to_owned();
+    let members = call.members(true).await?;
+    let old = members.iter().find(|member| member.id == request.id).ok_or_else(not_found)?.clone();
+    // A single server has no use for a peer address.
+    if old.name == address || call.cluster().is_none() {
+        return Ok(MembersResponse { header: call.header(0), members });
+    }
+    if members.iter().any(|member| member.name == address) {
+        return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
+    }
+    // The copy may take longer than the client waits, and a task of its own still completes both steps.
+    let replace = tokio::spawn(async move {
+        let add = Change::Add { address: address.clone(), votes: !old.is_learner };
+        call.change(add, |members| members.iter().any(|member| member.name == address)).await?;
+        let is_gone = |members: &[Member]| members.iter().all(|member| member.id != old.id);
+        let removed = call.change(Change::Remove { address: old.name.clone() }, is_gone).await;
+        if let Err(error) = removed.as_ref().map_err(Status::message) {
+            tracing::warn!(old.name, error, "a member has a successor, but stays: remove it");
+        }
+        removed
+    });
+    replace.await.map_err(|_| stopped())?
+}
+
+pub async fn promote(call: Call, request: MemberId) -> Result<MembersResponse, Status> {
+    call.require_root().await?;
+    let member = call.member(request.id).await?.ok_or_else(not_found)?;
     if !member.is_learner {
         return Err(Status::failed_precondition("etcdserver: can only promote a learner member"));
     }
     let votes = |members: &[Member]| members.iter().any(|it| it.id == request.id && !it.is_learner);
-    service.change(Change::Add { address: member.name, votes: true }, votes).await
+    call.change(Change::Add { address: member.name, votes: true }, votes).await
 }
 
-pub async fn move_leader(
-    service: Arc<Service>,
-    request: MemberId,
-) -> Result<HeaderResponse, Status> {
-    let voter = service.member(request.id).await?.filter(|member| !member.is_learner);
+pub async fn move_leader(call: Call, request: MoveLeaderRequest) -> Result<HeaderResponse, Status> {
+    call.require_root().await?;
+    let voter = call.member(request.target_id).await?.filter(|member| !member.is_learner);
     let unfit = || Status::failed_precondition("etcdserver: bad leader transferee");
     let address = voter.ok_or_else(unfit)?.name;
-    if service.cluster().is_some() {
-        let leads = |_: &[Member]| service.identity.read().leader == Some(request.id);
-        service.change(Change::Lead { address }, leads).await?;
+    if call.cluster().is_some() {
+        let leads = |_: &[Member]| call.identity.read().leader == Some(request.target_id);
+        call.change(Change::Lead { address }, leads).await?;
     }
     // etcd sends no header here.
     Ok(HeaderResponse::default())
