@@ -19,7 +19,7 @@ pub const LEN_LIMIT: i64 = 100_000;
 const JOINS_AMONG: usize = 10;
 const JOINS_WITHIN_MS: u64 = 60_000;
 
-/// What was refused.
+/// The kind of a denial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     Auth,

@@ -66,9 +66,9 @@ fn later_rules_override_earlier_ones() {
 
 #[test]
 fn a_user_has_limits() {
-    let many =
-        |count, rule: fn(usize) -> String| (0..count).map(rule).collect::<Vec<_>>().join(" ");
-    let cases: [(usize, fn(usize) -> String); 4] = [
+    type Rule = fn(usize) -> String;
+    let many = |count, rule: Rule| (0..count).map(rule).collect::<Vec<_>>().join(" ");
+    let cases: [(usize, Rule); 4] = [
         (16, |at| format!(">{at}")),
         (32, |_| "(+get)".to_owned()),
         (2044, |at| format!("~{at}")),
