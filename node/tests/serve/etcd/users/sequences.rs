@@ -300,6 +300,10 @@ impl<'a> UserSequence<'a> {
             18..=23 => {
                 let mut request = self.keys.txn(if is_free { 0 } else { 2 });
                 adjust(&mut request, is_free);
+                // etcd tells an anonymous caller its revision if the transaction names no key.
+                if self.token.is_none() && request == TxnRequest::default() {
+                    return;
+                }
                 self.call::<_, TxnResponse>(TXN, request).await
             }
             24..=26 => {
