@@ -51,6 +51,16 @@ impl EncryptedFile {
         Self { file, path: path.to_owned(), xts: Xts::new(key), notice, buffers }
     }
 
+    /// After a read that has met the end of the file, decrypts the bytes up to that end.
+    fn decrypt_to_end(&self, error: &IoError, offset: u64, buf: &mut [u8]) {
+        if error.kind == IoErrorKind::UnexpectedEof
+            && let Ok(size) = self.size()
+        {
+            let there = size.saturating_sub(offset).min(buf.len() as u64) as usize;
+            self.xts.decrypt(offset, &mut buf[..there.next_multiple_of(BLOCK_SIZE)]);
+        }
+    }
+
     /// Encrypts and writes parts that together fit in `buffer`.
     fn write_parts(&self, parts: &[Write<'_>], mut buffer: &mut [u8]) -> Result<()> {
         let seal = |part: &Write<'_>| {
@@ -77,16 +87,8 @@ impl fmt::Debug for EncryptedFile {
 impl File for EncryptedFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<()> {
         let read = self.file.read_at(offset.saturating_add(HIDDEN), buf);
-        match &read {
-            Ok(()) => self.xts.decrypt(offset, buf),
-            Err(error) if error.kind == IoErrorKind::UnexpectedEof => {
-                // The buffer starts with the bytes up to the end of the file.
-                let there = self.size()?.saturating_sub(offset).min(buf.len() as u64) as usize;
-                self.xts.decrypt(offset, &mut buf[..there.next_multiple_of(BLOCK_SIZE)]);
-            }
-            Err(_) => {}
-        }
-        read
+        read.map(|()| self.xts.decrypt(offset, buf))
+            .inspect_err(|error| self.decrypt_to_end(error, offset, buf))
     }
 
     fn read_in_pieces(
@@ -97,11 +99,13 @@ impl File for EncryptedFile {
         arrived: &mut Arrived<'_>,
     ) -> Result<()> {
         let mut done = 0;
-        self.file.read_in_pieces(offset.saturating_add(HIDDEN), buf, piece_len, &mut |there| {
-            self.xts.decrypt(offset + done as u64, &mut there[done..]);
-            done = if mutants::active("piece_decrypted_twice") { 0 } else { there.len() };
-            arrived(there)
-        })
+        let read =
+            self.file.read_in_pieces(offset.saturating_add(HIDDEN), buf, piece_len, &mut |there| {
+                self.xts.decrypt(offset + done as u64, &mut there[done..]);
+                done = if mutants::active("piece_decrypted_twice") { 0 } else { there.len() };
+                arrived(there)
+            });
+        read.inspect_err(|error| self.decrypt_to_end(error, offset + done as u64, &mut buf[done..]))
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()> {

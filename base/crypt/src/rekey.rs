@@ -92,10 +92,11 @@ pub fn rekey(env: &Env, root: &Path, keys: &EncryptionKeys) -> Result<RekeyRepor
 /// last.
 fn rank(name: &str) -> u8 {
     match (name, ShardFile::parse(name)) {
-        (HISTORY | MEMBER, _) | (_, Some(ShardFile::Manifest(_))) => 0,
-        (SUPERBLOCK, _) => 2,
-        (RAFT_LOG, _) => 3,
-        _ => 1,
+        (MEMBER, _) => 0,
+        (HISTORY, _) | (_, Some(ShardFile::Manifest(_))) => 1,
+        (SUPERBLOCK, _) => 3,
+        (RAFT_LOG, _) => 4,
+        _ => 2,
     }
 }
 

@@ -136,6 +136,12 @@ fn there(remote: &mut Remote, to: &Path) -> Result<Made, Failure> {
     let name = to.to_str().ok_or_else(|| {
         Failure::usage("the name of the backup is not UTF-8", "use a name in UTF-8")
     })?;
+    if keys::given().is_some() && !of_server(remote)?.encrypted {
+        return Err(Failure::usage(
+            "a key was given, but the server is not encrypted, and its backup would not be either",
+            "leave out --key-file and SLOTCASK_KEY_FILE, then encrypt that backup: `slotcask backup BACKUP TO --new-key-file FILE`",
+        ));
+    }
     let made = remote.ask(&[b"SLOTCASK", b"BACKUP", name.as_bytes()])?;
     let (mut bar, mut source) = (None, None);
     loop {

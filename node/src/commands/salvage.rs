@@ -5,9 +5,11 @@ use crate::backup;
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, environment, patiently};
 use crate::output::Output;
+use crate::serve::reserved::ETCD;
 use crate::text::{count, printable};
 use serde_json::json;
 use slotcask::tools::{self, Finding};
+use slotcask_redis::Users;
 use slotcask_redis::offline::{Family, Report};
 use std::path::PathBuf;
 
@@ -63,6 +65,15 @@ pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
         })
         .chain(values.findings.iter().map(describe))
         .collect();
+    let has_etcd = || {
+        opening::for_reading(&args.to, output.wait())
+            .is_ok_and(|store| store.open_cask(ETCD[0]).is_ok())
+    };
+    if !report.findings.is_empty() && (Users::are_in(&env, &args.to) || has_etcd()) {
+        tracing::warn!(
+            "users and permissions may be older than in the damaged store: check them before clients connect"
+        );
+    }
     let to = printable(&args.to.display().to_string());
     lines.push(format!("{} in {to}", count(report.rows, "row")));
     output.result(&object, &lines.join("\n"))?;

@@ -161,6 +161,7 @@ fn of_follower(follower: &Follower) -> Result<Status, Error> {
     let bytes = records
         .and_then(|records| size(records, now.shards.iter().map(|shard| shard.lag_bytes).sum()));
     Ok(Status {
+        encrypted: crate::keys::given().is_some(),
         role: Role::Follower,
         state: state(now.state),
         store: store.as_ref().map(|store| store.id().to_string()),

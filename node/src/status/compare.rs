@@ -52,6 +52,7 @@ mod tests {
             cuts: vec![*cut],
         });
         Status {
+            encrypted: false,
             role: Role::Follower,
             state: State::Closed,
             store: None,

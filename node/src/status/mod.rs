@@ -111,6 +111,9 @@ pub struct Status {
     /// reported.
     #[serde(default)]
     pub loss: Option<String>,
+    /// Whether the files, and so the backups, are encrypted.
+    #[serde(default)]
+    pub encrypted: bool,
     /// Whether the disk has no room for writes, or for the next records of the leader.
     #[serde(default)]
     pub disk_full: bool,

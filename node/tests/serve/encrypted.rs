@@ -65,7 +65,7 @@ fn a_leader_its_follower_and_its_backup_have_their_own_keys() {
     let follower = Server::start(text(&copy), &["--config", text(&config)]);
     assert_eq!(leader.client().ask(&format!("HSET hash {MARKER} 1")), ":1");
     await_answer(follower.address, &format!("HGET hash {MARKER}"), "'1'");
-    run(&["backup", &leader.address.to_string(), "monday"], 0);
+    run(&["backup", &leader.address.to_string(), "monday", "--key-file", &first], 0);
     drop(leader);
     stop(follower);
     [Path::new(&place.db()), &copy, &backups].into_iter().for_each(assert_hidden);
@@ -92,6 +92,9 @@ fn a_store_is_converted_and_its_key_is_rotated() {
     run(&["create", &db, "--table", "t", "--kind", "cask"], 0);
     run(&["put", &db, "t", "k", MARKER], 0);
     refused(&["get", &db, "t", "k", "--key-file", &old], "--new-key-file");
+    let server = Server::start(&db, &["--backups", text(&place.path("backups"))]);
+    refused(&["backup", &server.address.to_string(), "b", "--key-file", &old], "not encrypted");
+    stop(server);
     refused(&["rekey", &db, "--key-file", &old], "not encrypted");
     run(&["backup", &db, text(&encrypted), "--new-key-file", &old], 0);
     assert_hidden(&encrypted);

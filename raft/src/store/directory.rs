@@ -164,8 +164,12 @@ pub(crate) fn select_first(env: &Env, dir: &Path) -> Result<()> {
 }
 
 fn open_live<L: LiveStore>(env: &Env, dir: &Path, number: u32, options: Options) -> Result<L> {
+    use slotcask::Error::{CopiedDirectory, KeyNeeded, NotEncrypted, WrongKey};
     let store = options.open_in(env.clone(), dir_of(dir, number));
-    if let Err(error @ slotcask::Error::CopiedDirectory { .. }) = store {
+    if let Err(
+        error @ (CopiedDirectory { .. } | WrongKey { .. } | KeyNeeded { .. } | NotEncrypted { .. }),
+    ) = store
+    {
         return Err(Error::Store(error));
     }
     L::new(store.map_err(Error::machine)?, true)

@@ -90,3 +90,15 @@ fn a_refused_rotation_changes_nothing() {
     };
     assert_eq!(refusal(&no_store), IoErrorKind::NotFound);
 }
+
+/// A member reads the file `member` and the identity of its log, and then writes to the log.
+#[test]
+fn a_member_in_rotation_is_refused_before_its_log_changes() {
+    let disk = store(Profile::Sector512);
+    let files = ["/db/member", "/db/shard-000/raft-log"];
+    files.iter().for_each(|path| write(&env(&disk, &[1]), path, 1).unwrap());
+    for (disk, key) in killed(&disk, rotate).iter().flat_map(|disk| [(disk, 1), (disk, 2)]) {
+        let begins = files.iter().all(|path| read(&env(disk, &[key]), path).is_ok());
+        assert!(!begins || readable(disk, &[key]) == [true; 3]);
+    }
+}

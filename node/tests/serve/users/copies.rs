@@ -150,3 +150,40 @@ fn a_cluster_needs_all_releases_for_the_first_user_and_keeps_it_over_a_failover(
         assert_eq!(Client::to(server.address).say("ACL USERS"), "['app' 'default' 'ops']");
     }
 }
+
+#[test]
+fn a_member_that_missed_the_closing_of_default_admits_nobody_for_good() {
+    let trio = Trio::new();
+    await_answer(trio.servers[0].address, "ACL SETUSER ops on >word +@all ~*", "OK");
+    await_answer(trio.servers[2].address, "AUTH ops word", "OK");
+    let leader = trio.leader(0);
+    let (away, mut ops) = ((leader + 1) % 3, log_in(trio.servers[leader].address, "ops"));
+    let mut early = trio.client(away);
+    early.gets("PING", "PONG");
+    trio.servers[away].signal("STOP");
+    ops.ok("ACL SETUSER default >word");
+    // The member finds this command before it has applied the change.
+    early.write(&super::words("SET k anonymous"));
+    trio.servers[away].signal("CONT");
+    assert!(early.read().starts_with("-NOAUTH"));
+    wait_for("the change", || early.say("PING").starts_with("-NOAUTH").then_some(()));
+    ops.gets("GET k", "nil");
+    early.ok("AUTH word");
+    early.ok("SET k known");
+}
+
+#[test]
+fn a_lost_row_of_default_does_not_open_the_store() {
+    let place = Place::new();
+    let mut server = Server::start(&place.db(), &[]);
+    server.client().ok("ACL SETUSER ops on >word +@all");
+    server.signal("TERM");
+    server.ended();
+    let store = slotcask::Store::open(place.db()).unwrap();
+    let users = store.open_cask(slotcask_format::superblock::REDIS_USERS_TABLE).unwrap();
+    users.delete("user default").unwrap();
+    store.close().unwrap();
+    let server = Server::start(&place.db(), &[]);
+    await_answer(server.address, "AUTH ops word", "OK");
+    server.client().gets("GET k", "-NOAUTH");
+}

@@ -1,10 +1,10 @@
 //! The user of a connection: how it logs in, and what happens to the connection when the user changes.
 
-use crate::acl::Users;
 use crate::acl::catalogue::Entry;
 use crate::acl::log::{Denial, Reason};
 use crate::acl::needs::{Call, Need};
 use crate::acl::user::{self, DEFAULT, User};
+use crate::acl::{DEFAULT_BY_PASSWORD, Users};
 use crate::connection::client::{Client, Ended};
 use crate::connection::clients::Clients;
 use crate::effects::Kind;
@@ -96,7 +96,11 @@ impl Client {
             self.end(Ended::Revoked);
         }
         // The id stays after a logout, for a command that has just passed the gate.
-        user.iter().for_each(|user| self.user_id.store(user.id, Ordering::Relaxed));
+        if let Some(user) = &user {
+            let by_password = user.id == 0 && login.is_explicit && !user.takes_any_password;
+            let id = if by_password { DEFAULT_BY_PASSWORD } else { user.id };
+            self.user_id.store(id, Ordering::Relaxed);
+        }
         let is_unlimited = user.as_ref().is_some_and(|user| user.is_unlimited());
         self.is_unlimited.store(is_unlimited, Ordering::Relaxed);
         self.trusted.store(user.is_some(), Ordering::Release);
@@ -143,13 +147,16 @@ impl Users {
         !self.has_secret() && default.is_some_and(|user| user.takes_any_password)
     }
 
+    /// Returns `default` if a client gets it without a password.
+    fn anonymous(&self) -> Option<Arc<User>> {
+        self.for_login(DEFAULT.as_bytes()).filter(|it| it.is_on && self.is_default_open())
+    }
+
     /// Logs a client out. It is then `default` if that user needs no password.
     pub(crate) fn start_over(&self, client: &Client) {
         let mut login = client.login.lock();
-        let user =
-            self.for_login(DEFAULT.as_bytes()).filter(|it| it.is_on && self.is_default_open());
         login.is_explicit = false;
-        client.set_user(&mut login, user);
+        client.set_user(&mut login, self.anonymous());
     }
 
     /// Repeats the login of a client that a stage takes over. It may have become `default` before the users were known.
@@ -175,7 +182,11 @@ impl Users {
         if new.is_none() {
             client.end(Ended::Revoked);
         }
-        client.set_user(&mut login, new);
+        // A server that lags cannot tell whether a client without a password came before `default` was closed.
+        let is_anonymous = old.id == 0 && !login.is_explicit;
+        let is_shut_out =
+            is_anonymous && self.may_lag.load(Ordering::Relaxed) && self.anonymous().is_none();
+        client.set_user(&mut login, new.filter(|_| !is_shut_out));
         true
     }
 
@@ -231,7 +242,14 @@ impl Users {
 impl Clients {
     /// The client that runs the forwarded commands of the user with this id.
     pub(crate) fn stand_in(&self, id: u64) -> Arc<Client> {
-        let user = self.users.with_id(id);
+        let user = match id {
+            DEFAULT_BY_PASSWORD => self.users.with_id(0),
+            // The client's member may not know yet that `default` is closed.
+            0 if !self.users.has_secret() => {
+                self.users.with_id(0).filter(|it| it.is_on && it.takes_any_password)
+            }
+            id => self.users.with_id(id),
+        };
         if user.as_ref().is_some_and(|user| user.is_unlimited()) {
             return Arc::clone(&self.placeholder);
         }

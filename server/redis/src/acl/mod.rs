@@ -38,6 +38,10 @@ pub const TOO_MANY_USERS: &str = "a store has at most 1000 users";
 /// The id of `default` on a server that ignores the stored rules of that user.
 pub const RECOVERY: u64 = u64::MAX;
 
+/// The id with which a member forwards the commands of a client that has sent a password for `default`. With the id 0,
+/// the client may have sent none.
+const DEFAULT_BY_PASSWORD: u64 = u64::MAX - 1;
+
 /// The stamp while the users have not been read.
 const UNREAD: u64 = u64::MAX;
 
@@ -78,6 +82,8 @@ pub struct Users {
     reading: Mutex<()>,
     /// The last read has failed.
     has_failed: AtomicBool,
+    /// The store is a follower's or a member's, so its users may be outdated when a client connects.
+    may_lag: AtomicBool,
     /// The start of the current second, and its number of failed logins.
     logged: Mutex<(Instant, u64)>,
     /// Held by a command of a single server that changes users.
@@ -100,6 +106,7 @@ impl Users {
             stamp: UNREAD.into(),
             reading: Mutex::default(),
             has_failed: AtomicBool::new(false),
+            may_lag: AtomicBool::new(false),
             logged: Mutex::new((Instant::now(), 0)),
             changing: Mutex::default(),
             secrets: RwLock::new(secret.into_iter().collect()),
@@ -159,6 +166,12 @@ impl Users {
         }
     }
 
+    /// Returns `default` if the store has no row for it yet.
+    pub(crate) fn unstored_default(&self) -> Option<Arc<User>> {
+        let state = self.state.read();
+        state.by_name.get(DEFAULT).filter(|_| !state.checksums.contains_key(DEFAULT)).cloned()
+    }
+
     /// All users, by name.
     pub(crate) fn all(&self) -> Vec<Arc<User>> {
         self.state.read().by_name.values().cloned().collect()
@@ -173,7 +186,7 @@ impl Users {
                 old.by_name.get(&name).filter(|_| old.checksums.get(&name) == Some(&checksum));
             let user = same.cloned().unwrap_or_else(|| {
                 Arc::new(rows::decode(&name, &row).unwrap_or_else(|| {
-                    tracing::error!(user = name, "the row of a user is damaged, so the user is off and may do nothing: define it again with ACL SETUSER");
+                    tracing::error!(user = name, "the row of a user is damaged or lost, so the user is off and may do nothing: define it again with ACL SETUSER");
                     let id = if name == DEFAULT { 0 } else { rows::random() };
                     User::new(&name, id, Parsing::default())
                 }))
@@ -201,6 +214,7 @@ impl Server {
     pub(crate) fn adopt_users(&self) {
         let users = &self.clients.users;
         users.stamp.store(UNREAD, Ordering::Release);
+        users.may_lag.store(self.cluster.is_some() || !self.is_writable, Ordering::Relaxed);
         if !matches!(self.read_users(), Ok(()) | Err(Error::Closed)) {
             *users.state.write() = State::default();
         }

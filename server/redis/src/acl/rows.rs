@@ -44,7 +44,10 @@ pub fn encode(user: &User) -> Vec<u8> {
 pub fn decode(name: &str, row: &[u8]) -> Option<User> {
     let (mut reader, mut rules) = (Reader::new(row), Vec::new());
     let (version, id) = (reader.u8().ok()?, reader.u64().ok()?);
-    if version != VERSION || (id == 0) != (name == user::DEFAULT) || id == super::RECOVERY {
+    if version != VERSION
+        || (id == 0) != (name == user::DEFAULT)
+        || id >= super::DEFAULT_BY_PASSWORD
+    {
         return None;
     }
     while reader.remaining() > 0 {
@@ -70,7 +73,7 @@ pub fn stamp(table: &CaskTable) -> Result<u64, Error> {
     }
 }
 
-/// Reads the names and rows of all users. A damaged row is empty.
+/// Reads the names and rows of all users. A damaged row is empty, and so is a lost row of `default`.
 pub fn all(table: &CaskTable) -> Result<Vec<(String, Vec<u8>)>, Error> {
     // The iteration skips a record with a damaged key, and `default` must not lose its limits that way.
     let (mut names, mut keys) = (vec![user::DEFAULT.to_owned()], table.iter());
@@ -79,9 +82,12 @@ pub fn all(table: &CaskTable) -> Result<Vec<(String, Vec<u8>)>, Error> {
         names.extend(name.filter(|name| *name != user::DEFAULT).map(str::to_owned));
     }
     let mut rows = Vec::new();
+    // The first change writes the row of `default`.
+    let is_changed = names.len() > 1 || stamp(table)? != NO_STAMP;
     for name in names {
         let row = match table.get([USER, name.as_bytes()].concat()) {
             Err(Error::Corrupt { .. }) => Some(Vec::new()),
+            Ok(None) if name == user::DEFAULT && is_changed => Some(Vec::new()),
             row => row?,
         };
         rows.extend(row.map(|row| (name, row)));
@@ -102,6 +108,14 @@ impl std::fmt::Debug for Change {
 impl Change {
     pub fn put(&mut self, user: &User) {
         self.0.push(([USER, user.name.as_bytes()].concat(), Some(encode(user))));
+    }
+
+    /// Writes `user`, unless the change has a row for it.
+    pub fn put_first(&mut self, user: &User) {
+        let key = [USER, user.name.as_bytes()].concat();
+        if self.0.iter().all(|(written, _)| *written != key) {
+            self.0.insert(0, (key, Some(encode(user))));
+        }
     }
 
     pub fn delete(&mut self, name: &str) {

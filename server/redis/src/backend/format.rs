@@ -40,7 +40,7 @@ pub struct Head {
     pub resp3: bool,
     /// The selected database; `None` if no command uses another one than 0.
     pub db: Option<u8>,
-    /// The id of the client's user; 0 for `default`.
+    /// The id of the client's user; 0 for `default`, unless that user needs a stored password.
     pub user: u64,
     /// How the commands of the request run.
     pub kind: Kind,

@@ -197,8 +197,9 @@ fn change(
     let _changing = server.clients.users.changing.lock();
     server.read_users()?;
     let mut count = None;
-    let change = plan(&mut count)?;
+    let mut change = plan(&mut count)?;
     if !change.is_empty() {
+        server.clients.users.unstored_default().inspect(|default| change.put_first(default));
         check_releases(server, PROBED_WITHIN)?;
     }
     match server.cluster {
