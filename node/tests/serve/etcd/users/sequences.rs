@@ -46,7 +46,7 @@ fn normalize(value: &mut Value) {
     }
     let ignored = ["cluster_id", "member_id", "raft_term", "http_code", "http_status"];
     object.retain(|name, value| {
-        !ignored.contains(&&**name) && !(name == "error" && value.is_string())
+        !(ignored.contains(&&**name) || name == "error" && value.is_string())
     });
     object.sort_keys();
 }
