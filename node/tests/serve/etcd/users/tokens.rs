@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 
 #[tokio::test]
 async fn a_token_outlives_its_member_and_a_restart_but_not_its_password() {
-    let mut servers = Servers::start(3, &quick(1));
+    let mut servers = Servers::start(3, quick(1));
     let (leader, mut clients) = (servers.leader().await, Vec::new());
     let first = servers.client(leader).await;
     enable(&first).await;
