@@ -244,7 +244,7 @@ fn restore(file: &Path, dir: &Path, bump: u32, output: &mut Output) -> Result<Ex
     let backend = Backend::open(file.into_inner()).map_err(|error| explain(&error, &name))?;
     if !backend.has_checksum() {
         tracing::warn!(
-            "the file has no SHA-256, so damaged values go unnoticed; the database of an etcd that was killed also lacks the last writes"
+            "the file has no SHA-256, so damage may go unnoticed; the database of an etcd that was killed also lacks the last writes"
         );
     }
     fill(dir, &name, |store| backend.restore(store, bump), output)

@@ -110,7 +110,7 @@ impl<R: Read + Seek> Bolt<R> {
         Ok(Self { file, meta, has_checksum })
     }
 
-    /// Returns whether a SHA-256 covers the file. Without it, damage inside keys and values goes unnoticed.
+    /// Returns whether a SHA-256 covers the file. Without it, only damage that breaks the structure is noticed.
     pub const fn has_checksum(&self) -> bool {
         self.has_checksum
     }
@@ -129,7 +129,7 @@ impl<R: Read + Seek> Bolt<R> {
         }
         let Some((page, is_bucket, mut value)) = found else { return Ok(None) };
         // A bucket is the number of its root page, and a counter. A small one has the number 0, and its leaf follows.
-        if !is_bucket || value.len() < 16 {
+        if !is_bucket || value.len() < 16 || (value.len() > 16 && number::<8>(&value, 0) != 0) {
             return Err(Error::Damaged { page, reason: "a bucket is malformed" });
         }
         Ok(Some(match number::<8>(&value, 0) {

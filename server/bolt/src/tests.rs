@@ -48,7 +48,7 @@ fn every_cut_is_refused_unless_it_removes_exactly_the_checksum() {
 }
 
 #[test]
-fn a_changed_byte_is_noticed_with_a_checksum_and_loses_no_entries_silently_without() {
+fn a_flipped_bit_is_noticed_by_the_checksum_and_in_the_structure_without_it() {
     let whole = sample::with_checksum(&sample::file(PAGE_LEN, &buckets()));
     for at in 0..whole.len() {
         let mut file = whole.clone();
