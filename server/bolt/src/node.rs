@@ -63,7 +63,8 @@ impl Node {
     /// Parses the leaf of a small bucket, which is a value in `page`.
     pub fn inline(page: u64, bytes: Vec<u8>) -> Result<Self> {
         let node = Self::parse(page, bytes)?;
-        if node.is_leaf {
+        let end = node.elements.last().map_or(HEADER_LEN, |last| last.value.end);
+        if node.is_leaf && end == node.bytes.len() {
             Ok(node)
         } else {
             Err(Error::Damaged { page, reason: "a bucket is malformed" })
