@@ -19,6 +19,7 @@ pub use meta::is_bolt;
 use meta::Meta;
 use node::Node;
 use sha2::{Digest, Sha256};
+use std::collections::HashSet;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 
 /// Maximum bytes of a leaf or a branch. A leaf of etcd has at most four values that exceed a page.
@@ -121,8 +122,12 @@ impl<R: Read + Seek> Bolt<R> {
     /// [`Error::Damaged`], [`Error::Io`].
     pub fn bucket(&mut self, name: &[u8]) -> Result<Option<Entries<'_, R>>> {
         let mut buckets = Entries::at(&mut self.file, self.meta, self.meta.root);
-        let mut found = None;
+        let (mut found, mut roots) = (None, HashSet::new());
         while let Some(entry) = buckets.advance()? {
+            let root = entry.value.first_chunk().map_or(0, |root| u64::from_le_bytes(*root));
+            if entry.is_bucket && root != 0 && !roots.insert(root) {
+                return Err(Error::Damaged { page: root, reason: "two buckets begin at it" });
+            }
             if entry.key == name {
                 found = Some((entry.page, entry.is_bucket, entry.value.to_vec()));
             }
