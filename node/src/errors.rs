@@ -236,7 +236,7 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         {
             (
                 Exit::Usage,
-                "it belongs to a member of a cluster, whose store is data/store-N; the file data/current names it. `slotcask cluster leave DIR NEW` makes a store that belongs to no cluster",
+                "it belongs to a member of a cluster, whose store is data/store-N; the file data/current names it, unless that is encrypted. `slotcask cluster leave DIR NEW` makes a store that belongs to no cluster",
             )
         }
         Error::NotAStore { path, .. } if path.join(SUPERBLOCK).is_file() => {
@@ -272,7 +272,7 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         Error::KeyNeeded { .. } => (Exit::Usage, "give its key with --key-file"),
         Error::NotEncrypted { .. } => (
             Exit::Usage,
-            "leave out --key-file and SLOTCASK_KEY_FILE; to encrypt a store, copy it with `slotcask backup STORE TO --new-key-file FILE`",
+            "leave out --key-file and SLOTCASK_KEY_FILE; to encrypt a store, copy it with `slotcask backup STORE TO --new-key-file FILE`; for a member, see docs/operating/ENCRYPTION.md",
         ),
         Error::Compression { .. } => {
             (Exit::Usage, "use a slotcask that has this compression, or a newer one")

@@ -20,6 +20,8 @@ static KEYS: OnceLock<EncryptionKeys> = OnceLock::new();
 pub fn adopt(file: Option<&Path>) -> Result<(), Failure> {
     if let Some(keys) = file.map(read).transpose()? {
         KEYS.get_or_init(|| keys);
+    } else if std::env::var_os("SLOTCASK_KEY_FILE").is_some() {
+        tracing::warn!("SLOTCASK_KEY_FILE is empty, so new stores are not encrypted");
     }
     Ok(())
 }
@@ -39,6 +41,12 @@ pub fn options() -> Options {
 /// # Errors
 /// If the file cannot be read, or is no list of keys. No message quotes its content.
 pub fn read(path: &Path) -> Result<EncryptionKeys, Failure> {
+    if path.to_str().is_some_and(|text| EncryptionKeys::parse(text).is_ok()) && !path.exists() {
+        return Err(Failure::usage(
+            "a key was given in the place of its file",
+            "write the key to a file, and name that file",
+        ));
+    }
     let name = format!("the key file {}", path.display());
     let failed = |error: std::io::Error| Failure::stream(&name, &error);
     let file = std::fs::File::open(path).map_err(failed)?;

@@ -180,6 +180,10 @@ fn a_rotation_leaves_only_the_new_key() {
     store.close().unwrap();
     assert!(matches!(tools::rekey(&db, &key(2)), Err(Error::WrongKey { .. })));
     assert!(matches!(tools::rekey(dir.path(), &both), Err(Error::NotAStore { .. })));
+    // A shard may lie on another device.
+    let (shard, elsewhere) = (db.join("shard-000"), dir.path().join("elsewhere"));
+    Options::new().env().disk.rename(&shard, &elsewhere).unwrap();
+    std::os::unix::fs::symlink(&elsewhere, &shard).unwrap();
     let report = tools::rekey(&db, &both).unwrap();
     assert!(report.rewrapped > 5 && report.skipped.is_empty(), "{report:?}");
     assert!(matches!(Options::new().encryption(key(1)).open(&db), Err(Error::WrongKey { .. })));

@@ -6,7 +6,7 @@
 use crate::disk::is_disposable;
 use crate::header::{self, Copy, FileKey, Header};
 use crate::keys::EncryptionKeys;
-use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, ShardFile};
+use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, ShardFile, parse_shard_dir};
 use slotcask_format::{BLOCK_SIZE, mutants};
 use slotcask_io::{Env, File, IoError, IoErrorKind, OpenMode, Result};
 use std::path::{Path, PathBuf};
@@ -52,10 +52,16 @@ pub fn rekey(env: &Env, root: &Path, keys: &EncryptionKeys) -> Result<RekeyRepor
         }
         for entry in env.disk.list(&dir)? {
             let path = dir.join(&entry.name);
-            match (entry.stat.is_dir, entry.name.as_str()) {
-                (true, "lost+found") | (false, LOCK) => {}
-                (true, _) => dirs.extend((depth < DEPTH_MAX).then_some((path, depth + 1))),
-                (false, name) => paths.push((rank(name), path)),
+            // Unlike the listing, `stat` follows a link.
+            let (Some(stat), name) = (env.disk.stat(&path)?, entry.name.as_str()) else { continue };
+            if !stat.is_dir {
+                // Locks and sockets have no length.
+                paths.extend((stat.len > 0).then(|| (rank(name), path)));
+            } else if name != "lost+found"
+                && depth < DEPTH_MAX
+                && (entry.stat.is_dir || is_part(name))
+            {
+                dirs.push((path, depth + 1));
             }
         }
     }
@@ -86,6 +92,13 @@ pub fn rekey(env: &Env, root: &Path, keys: &EncryptionKeys) -> Result<RekeyRepor
         }
     }
     Ok(report)
+}
+
+/// Returns whether a directory of this name belongs to a store or member. Other links may lead to other stores.
+fn is_part(name: &str) -> bool {
+    parse_shard_dir(name).is_some()
+        || ["data", "log", "snapshots"].contains(&name)
+        || name.starts_with("store-")
 }
 
 /// The order of files. With only the old key, an opening fails at one of the first; with only the new key, at one of the

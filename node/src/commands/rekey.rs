@@ -13,7 +13,7 @@ Makes the first key of --key-file, or of --new-key-file, the only one that DIR n
 or member that no process has open. Only the headers of its files change, so the time does not depend on the number of \
 rows. If it is interrupted, run it again. It also repairs damaged copies of headers.
 
-Backups keep their key. If a key has leaked, encrypt all rows anew: `slotcask backup DIR TO --new-key-file FILE`.
+Backups outside DIR keep their key. If a key has leaked, encrypt all rows anew: `slotcask backup DIR TO --new-key-file FILE`.
 
 Examples:
   openssl rand -hex 32 > new.key

@@ -337,6 +337,7 @@ fn say_where(
         metrics,
         replicate,
         leader_addr = follows,
+        encrypted = crate::keys::given().is_some(),
         "the server starts"
     );
     let mut object = json!({

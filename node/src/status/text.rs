@@ -17,6 +17,7 @@ pub fn lines(status: &Status) -> Vec<String> {
     }
     let copies = if status.role == Role::Leader { "sending copies" } else { "copying" };
     lines.extend(status.copy.as_ref().map(|copy| format!("{copies}: {}", progress(copy))));
+    lines.extend(status.encrypted.then(|| "the files are encrypted".to_owned()));
     lines.extend(status.last_error.as_ref().map(|error| format!("last error: {error}")));
     if status.disk_full && status.leader.is_some() {
         let is_second = status.state == State::Copying && status.store.is_some();

@@ -116,6 +116,7 @@ fn a_bad_key_file_is_refused_before_a_store_is_created() {
         (place.file("short", &"a1".repeat(31)), "line 1 is not a key"),
         (place.file("empty", "\n"), "openssl rand -hex 32"),
         (place.file("pem", "-----BEGIN PRIVATE KEY-----\na1a1a1"), "--tls-key-file"),
+        ("a1".repeat(32), "in the place of its file"),
         ("/dev/zero".to_owned(), "more than 64 KiB"),
         (place.db() + ".key", "No such file"),
     ];
