@@ -70,6 +70,9 @@ enum Action {
         /// Continue at least this many revisions after the snapshot. Needed only if the clock is wrong
         #[arg(long, value_name = "N", default_value = "0")]
         bump_revision: u32,
+        /// Leave out users and roles. The new store then has authentication disabled
+        #[arg(long)]
+        without_users: bool,
         /// New or empty directory for the store
         dir: PathBuf,
     },
@@ -204,7 +207,9 @@ pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
             };
             fill(dir, &server.address, import, output)
         }
-        Action::Restore { file, dir, bump_revision } => restore(file, dir, *bump_revision, output),
+        Action::Restore { file, dir, bump_revision, without_users } => {
+            restore(file, dir, *bump_revision, *without_users, output)
+        }
         Action::Bench { server, workload, clients, time } => {
             let measured = runtime()?.block_on(async {
                 let connections = server.clients(CONNECTIONS_MAX.min(*clients)).await?;
@@ -224,7 +229,13 @@ pub fn run(args: &EtcdVerbArgs, output: &mut Output) -> Result<Exit, Failure> {
 }
 
 /// Restores a snapshot of slotcask or of etcd.
-fn restore(file: &Path, dir: &Path, bump: u32, output: &mut Output) -> Result<Exit, Failure> {
+fn restore(
+    file: &Path,
+    dir: &Path,
+    bump: u32,
+    without_users: bool,
+    output: &mut Output,
+) -> Result<Exit, Failure> {
     let name = file.display().to_string();
     let failed = |error| Failure::stream(&name, &error);
     if file.is_dir() {
@@ -233,7 +244,8 @@ fn restore(file: &Path, dir: &Path, bump: u32, output: &mut Output) -> Result<Ex
     }
     let mut file = BufReader::new(std::fs::File::open(file).map_err(failed)?);
     if !is_bolt(file.fill_buf().map_err(failed)?) {
-        return fill(dir, &name, |store| copy::restore(file, store, bump), output);
+        let restore = if without_users { copy::restore_keys } else { copy::restore };
+        return fill(dir, &name, |store| restore(file, store, bump), output);
     }
     // A running etcd has this lock on its database.
     if let Err(std::fs::TryLockError::WouldBlock) = file.get_ref().try_lock_shared() {
@@ -247,7 +259,8 @@ fn restore(file: &Path, dir: &Path, bump: u32, output: &mut Output) -> Result<Ex
             "the file has no SHA-256, so damage may go unnoticed; the database of an etcd that was killed also lacks the last writes"
         );
     }
-    fill(dir, &name, |store| backend.restore(store, bump), output)
+    let restore = if without_users { Backend::restore_keys } else { Backend::restore };
+    fill(dir, &name, |store| restore(backend, store, bump), output)
 }
 
 /// Creates a store in `dir` with a copy of `source`. The store has one shard, so that it can become a member of a
@@ -272,6 +285,7 @@ fn fill(
         keys,
         leases,
         missed_revisions,
+        keys_without_lease,
         users,
         roles,
         is_auth_enabled,
@@ -288,7 +302,7 @@ fn fill(
         store.close()?;
         copied
     })?;
-    let object = json!({ "dir": name, "revision": revision, "source_revision": source_revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions, "users": users, "roles": roles, "auth_enabled": is_auth_enabled });
+    let object = json!({ "dir": name, "revision": revision, "source_revision": source_revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions, "keys_without_lease": keys_without_lease, "users": users, "roles": roles, "auth_enabled": is_auth_enabled });
     let (keys, leases, name) = (count(keys, "key"), count(leases, "lease"), printable(&name));
     let mut text = format!("{keys} and {leases} in {name}, at revision {revision}");
     if revision != source_revision {
@@ -305,6 +319,12 @@ fn fill(
             count(missed_revisions.unsigned_abs(), "write")
         );
     }
+    if keys_without_lease > 0 {
+        text += &format!(
+            "\nwarning: the file lacks the lease of {}: such keys are restored without a lease, and never expire",
+            count(keys_without_lease, "key")
+        );
+    }
     output.result(&object, &text)?;
     Ok(Exit::Done)
 }
@@ -318,6 +338,10 @@ fn explain(error: &CopyError, source: &str) -> Failure {
             "free some space, or name a directory on another disk",
         ),
         CopyError::Target(error) => failure(error),
+        CopyError::User { .. } => Failure::usage(
+            what,
+            "change it in the source, or add --without-users to copy only keys and leases",
+        ),
         CopyError::Io(error) => Failure::stream(source, error),
         CopyError::Backend(BackendError::Bolt(BoltError::Io(error))) => match error.kind() {
             ErrorKind::NotSeekable => {

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 use slotcask::Store;
+use slotcask_mvcc::auth::{AuthError, NAME_LEN_MAX, ROOT};
 use slotcask_mvcc::wire::{
     AuthStatusResponse, Empty, KeyValue, LeaseGrantRequest, LeaseLeasesResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, Role, User,
@@ -68,6 +69,16 @@ pub enum CopyError {
     /// The store has revisions already.
     #[error("the store has keys of etcd's API already")]
     NotEmpty,
+    /// The store has refused a user or role.
+    #[error("the {kind} {name:?} cannot be copied: {error}")]
+    User {
+        /// `user` or `role`.
+        kind: &'static str,
+        /// The beginning of its name.
+        name: String,
+        /// The reason.
+        error: AuthError,
+    },
     /// The store has refused a key, or has failed.
     #[error(transparent)]
     Target(#[from] Error),
@@ -93,6 +104,8 @@ pub struct Copied {
     pub is_auth_enabled: bool,
     /// Number of revisions that the source gained during an import, and that the copy lacks.
     pub missed_revisions: i64,
+    /// Number of restored keys whose lease is missing from the file. They have no lease now.
+    pub keys_without_lease: u64,
 }
 
 pub(crate) enum Item {
@@ -198,6 +211,16 @@ struct Target<'a> {
     tables: &'a Stored,
     loader: Loader<'a>,
     copied: Copied,
+    has_users: bool,
+}
+
+/// Returns a function that adds the name of a user or role to its refusal.
+fn naming(kind: &'static str, name: &str) -> impl FnOnce(Error) -> CopyError + use<> {
+    let name = name.chars().take(NAME_LEN_MAX).collect();
+    move |error| match error {
+        Error::Auth(error) => CopyError::User { kind, name, error },
+        error => error.into(),
+    }
 }
 
 impl<'a> Target<'a> {
@@ -206,18 +229,53 @@ impl<'a> Target<'a> {
             return Err(CopyError::NotEmpty);
         }
         let copied = Copied { revision, source_revision: revision, ..Copied::default() };
-        Ok(Self { tables, loader: Loader::new(tables, revision), copied })
+        Ok(Self { tables, loader: Loader::new(tables, revision), copied, has_users: true })
+    }
+
+    /// Begins the restore of a snapshot that was taken at `revision`.
+    fn restoring(
+        tables: &'a Stored,
+        revision: i64,
+        bump: u32,
+        has_users: bool,
+    ) -> Result<Self, CopyError> {
+        let next = revision_after(revision).max(revision.saturating_add(bump.into()));
+        let mut target = Self { has_users, ..Self::new(tables, next)? };
+        target.copied.source_revision = revision;
+        Ok(target)
+    }
+
+    const fn is_restore(&self) -> bool {
+        self.copied.source_revision < self.copied.revision
     }
 
     fn add(&mut self, item: Item) -> Result<(), CopyError> {
         match item {
             Item::Lease(lease) => self.loader.lease(&lease).map(|()| self.copied.leases += 1)?,
-            Item::Key(kv) => self.loader.key(kv).map(|()| self.copied.keys += 1)?,
-            Item::User(user) => self.loader.user(user).map(|()| self.copied.users += 1)?,
-            Item::Role(role) => self.loader.role(role).map(|()| self.copied.roles += 1)?,
+            Item::Key(mut kv) => {
+                // As in etcd, the key stays. In an import, its lease has ended since, and so it expires.
+                if kv.lease != 0 && self.is_restore() && !self.loader.has_lease(kv.lease)? {
+                    kv.lease = 0;
+                    self.copied.keys_without_lease += 1;
+                }
+                self.loader.key(kv)?;
+                self.copied.keys += 1;
+            }
+            Item::User(_) | Item::Role(_) | Item::Auth(_) if !self.has_users => {}
+            Item::User(user) => {
+                let named = naming("user", &user.name);
+                self.loader.user(user).map_err(named)?;
+                self.copied.users += 1;
+            }
+            Item::Role(role) => {
+                let named = naming("role", &role.name);
+                self.loader.role(role).map_err(named)?;
+                self.copied.roles += 1;
+            }
             Item::Auth(status) => {
                 // The copy accepts no token of its source.
-                self.loader.auth(status.enabled, status.auth_revision, random())?;
+                let loaded = self.loader.auth(status.enabled, status.auth_revision, random());
+                loaded.map_err(naming("user", ROOT))?;
                 self.copied.is_auth_enabled = status.enabled;
             }
         }
@@ -228,7 +286,7 @@ impl<'a> Target<'a> {
     }
 
     fn finish(mut self) -> Result<Copied, CopyError> {
-        if self.copied.source_revision < self.copied.revision {
+        if self.is_restore() {
             self.loader.skip_revisions();
         }
         self.tables.commit(&self.loader.finish())?;
@@ -244,6 +302,23 @@ impl<'a> Target<'a> {
 /// # Errors
 /// See [`CopyError`].
 pub fn restore(file: impl Read, store: &Store, bump: u32) -> Result<Copied, CopyError> {
+    restore_with(file, store, bump, true)
+}
+
+/// As [`restore`], without users and roles. The new store has authentication disabled.
+///
+/// # Errors
+/// See [`CopyError`].
+pub fn restore_keys(file: impl Read, store: &Store, bump: u32) -> Result<Copied, CopyError> {
+    restore_with(file, store, bump, false)
+}
+
+fn restore_with(
+    file: impl Read,
+    store: &Store,
+    bump: u32,
+    has_users: bool,
+) -> Result<Copied, CopyError> {
     let mut reader = SnapshotReader { file, read: 0, hasher: Sha256::new() };
     match reader.array() {
         Ok(magic) if magic == *MAGIC => {}
@@ -254,9 +329,7 @@ pub fn restore(file: impl Read, store: &Store, bump: u32) -> Result<Copied, Copy
     if !(1..=REVISION_MAX).contains(&revision) {
         return Err(CopyError::Damaged);
     }
-    let next = revision_after(revision).max(revision.saturating_add(bump.into()));
-    let mut target = Target::new(&tables, next)?;
-    target.copied.source_revision = revision;
+    let mut target = Target::restoring(&tables, revision, bump, has_users)?;
     while let Some(item) = reader.next()? {
         target.add(item)?;
     }

@@ -1,5 +1,11 @@
-//! Serves gRPC calls with handler functions, and uses tonic to frame the messages. On the wire, a single request or
+//! Serves gRPC calls with handler functions, and uses tonic to frame the responses. On the wire, a single request or
 //! response is a stream of length 1.
+
+mod items;
+mod requests;
+
+pub(crate) use items::count_items;
+pub(crate) use requests::{REQUEST_WITHIN, Requests};
 
 use crate::call::Call;
 use crate::method::Method;
@@ -170,49 +176,22 @@ fn cancelled() -> Status {
     Status::cancelled("etcdserver: request canceled")
 }
 
-/// The requests of a call.
-pub(crate) struct Requests<T>(Streaming<T>);
-
-impl<T> Requests<T> {
-    /// Returns the next request; `None` if the client sends no more. Cancel safe.
-    pub async fn next(&mut self) -> Result<Option<T>, Status> {
-        self.0.message().await.map_err(|error| {
-            let mut numbers = error.message().split(' ').filter(|it| it.parse::<u64>().is_ok());
-            match (error.code(), numbers.next(), numbers.next()) {
-                // Use the error text of grpc-go, which clients recognise.
-                (Code::OutOfRange, Some(found), Some(max)) => Status::resource_exhausted(format!(
-                    "grpc: received message larger than max ({found} vs. {max})"
-                )),
-                _ => error.clone(),
-            }
-        })
-    }
-
-    /// Returns the request of a call that has only one.
-    pub async fn only(mut self) -> Result<T, Status> {
-        match (self.next().await?, self.next().await?) {
-            (Some(request), None) => Ok(request),
-            _ => Err(Status::internal("the call needs exactly one request")),
-        }
-    }
-}
-
 type Answer<B> = Result<tonic::Response<Flow<B, Status>>, Status>;
 
 /// Adapts a handler to a service that is called once.
 struct Once<F>(Option<F>);
 
-impl<A, B, F, R> StreamingService<A> for Once<F>
+impl<B, F, R> StreamingService<()> for Once<F>
 where
-    F: FnOnce(Requests<A>) -> R,
+    F: FnOnce() -> R,
     R: Future<Output = Answer<B>> + Send + 'static,
 {
     type Response = B;
     type ResponseStream = Flow<B, Status>;
     type Future = R;
 
-    fn call(&mut self, request: tonic::Request<Streaming<A>>) -> R {
-        self.0.take().expect("tonic calls a service once")(Requests(request.into_inner()))
+    fn call(&mut self, _: tonic::Request<Streaming<()>>) -> R {
+        self.0.take().expect("tonic calls a service once")()
     }
 }
 
@@ -291,16 +270,18 @@ impl Exchange {
         let deadline = if is_refused { Err(no_leader()) } else { self.deadline() };
         let Self { call, method, request } = self;
         let tally = call.metrics.begin(method.path, method.streams.label());
-        let mut grpc = Grpc::new(ProstCodec::<B, A>::default())
-            .max_decoding_message_size(call.options.message_max())
-            .accept_compressed(CompressionEncoding::Gzip);
+        let mut grpc =
+            Grpc::new(ProstCodec::<B, ()>::default()).accept_compressed(CompressionEncoding::Gzip);
         // As in etcd, only compressed requests get compressed responses: many clients accept gzip without wanting it.
         let is_gzip = request.headers().get("grpc-encoding").is_some_and(|it| it == "gzip");
         if is_gzip {
             grpc = grpc.send_compressed(CompressionEncoding::Gzip);
         }
         let metrics = Arc::clone(&call.metrics);
-        let handler = Once(Some(move |requests| async move {
+        let (head, body) = request.into_parts();
+        let requests = Requests::new(body, method.request, is_gzip, &call);
+        let request = Request::from_parts(head, Body::empty());
+        let handler = Once(Some(move || async move {
             let answer = match deadline {
                 Ok(deadline) => handler(Accepted { call, requests, deadline, tally }).await,
                 Err(refusal) => {
@@ -332,7 +313,7 @@ impl Exchange {
         R: Future<Output = Result<B, Status>> + Send + 'static,
     {
         self.serve(move |accepted: Accepted<A>| async move {
-            let Accepted { call, requests, deadline, tally } = accepted;
+            let Accepted { call, mut requests, deadline, tally } = accepted;
             let work = async { handler(call, requests.only().await?).await };
             let result = before(deadline, work).await;
             tally.end(code_of(&result));

@@ -9,6 +9,7 @@ mod api;
 mod application;
 mod auth;
 pub mod bench;
+mod budget;
 mod call;
 mod client;
 mod connection;

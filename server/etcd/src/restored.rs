@@ -3,6 +3,7 @@
 //! The server that a backup was taken from has given out later revisions, and their number is unknown. No server writes
 //! a revision each microsecond, so a restored store continues at the clock's time in microseconds.
 
+use crate::auth::random;
 use crate::stored::Stored;
 use slotcask::{EpochKind, Store};
 use slotcask_io::{Env, OsOptions};
@@ -23,7 +24,8 @@ fn revision_at(now_ms: u64, revision: i64) -> i64 {
 }
 
 /// Continues a store that was restored from a backup above all revisions that its original can have reached. Earlier
-/// revisions then count as compacted. Returns the new revision; `None` if the store has no tables of etcd's API.
+/// revisions then count as compacted, and earlier tokens are invalid.
+/// Returns the new revision; `None` if the store has no tables of etcd's API.
 ///
 /// No server may use the store during the call.
 ///
@@ -52,7 +54,7 @@ pub(crate) fn skip_if_restored(tables: &Stored) -> Result<()> {
 
 fn skip(tables: &Stored) -> Result<i64> {
     let revision = revision_after(State::read(tables)?.revision);
-    tables.commit(&skip_to(tables, revision)?)?;
+    tables.commit(&skip_to(tables, revision, &random())?)?;
     // The backup may have the first part of a large delete, which is visible now. Each batch continues it.
     let (room, mut machine) = (tables.store.batch_len_max(), Machine::default());
     let context = BatchContext { term: 1, now: Duration::ZERO, room, is_shared: false };

@@ -2,6 +2,7 @@
 
 use crate::application;
 use crate::auth::Auth;
+use crate::budget::Budget;
 use crate::hub::{Hub, Published};
 use crate::metrics::Metrics;
 use crate::options::EtcdOptions;
@@ -80,6 +81,7 @@ pub(crate) struct Health {
 pub(crate) struct Service {
     pub options: EtcdOptions,
     pub auth: Auth,
+    pub budget: Budget,
     pub hub: Arc<Hub>,
     pub backend: Backend,
     pub identity: RwLock<Identity>,
@@ -102,6 +104,7 @@ impl Service {
     ) -> Self {
         Self {
             auth: Auth::new(&options.auth),
+            budget: Budget::new(&options),
             options,
             hub,
             backend,

@@ -82,7 +82,7 @@ impl Subscription {
         published: &Published,
         request: &WatchCreateRequest,
     ) -> slotcask_mvcc::Result<()> {
-        if published.state.enabled_auth().is_none() {
+        if !self.permit.is_checked(&published.state) {
             return Ok(());
         }
         let key = if request.key.is_empty() { &Bytes::from_static(&[0]) } else { &request.key };
@@ -172,7 +172,9 @@ impl Subscription {
     pub async fn round(&mut self) -> Result<(), Status> {
         let Taken { published, floor, recent } =
             self.service.hub.take(self.stream, &mut self.watchers, ROUND_SIZE);
-        if published.state.auth_stamp() != self.seen.state.auth_stamp() {
+        if published.state.auth_stamp() != self.seen.state.auth_stamp()
+            || self.permit.is_barred(&published.state)
+        {
             self.end_refused(&published);
         }
         self.seen = Arc::clone(&published);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 pub const KEY_LEN_MAX: usize = 65_000;
 
 /// Maximum number of operations in all nested transactions together, as a multiple of the limit for one branch.
-const NESTED_FACTOR: usize = 32;
+pub const NESTED_FACTOR: usize = 32;
 
 fn require(holds: bool, error: Error) -> Result<()> {
     if holds { Ok(()) } else { Err(error) }

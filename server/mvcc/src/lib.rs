@@ -26,7 +26,7 @@ pub mod watch;
 pub mod wire;
 mod write;
 
-pub use check::{KEY_LEN_MAX, check_delete, check_put, check_range, check_txn};
+pub use check::{KEY_LEN_MAX, NESTED_FACTOR, check_delete, check_put, check_range, check_txn};
 pub use error::{Error, Result};
 pub use lease_deadlines::{Renewal, Renewals};
 pub use load::{Loader, skip_to};

@@ -38,6 +38,14 @@ impl<'a> Loader<'a> {
         self.view.grant(lease).map(drop)
     }
 
+    /// Returns whether a lease was added.
+    ///
+    /// # Errors
+    /// Errors of the tables.
+    pub fn has_lease(&self, id: i64) -> Result<bool> {
+        Ok(self.view.lease(id)?.is_some())
+    }
+
     /// Adds a key. If its lease ended after the copied revision, the key expires soon after the server starts.
     ///
     /// # Errors
@@ -49,7 +57,7 @@ impl<'a> Loader<'a> {
         if kv.version < 1 || !(1..=self.view.state.revision).contains(&kv.mod_revision) {
             return Err(Error::Damaged("a key of the source"));
         }
-        if kv.lease != 0 && self.view.lease(kv.lease)?.is_none() {
+        if kv.lease != 0 && !self.has_lease(kv.lease)? {
             self.lease(&LeaseGrantRequest { id: kv.lease, ttl: TTL_MIN })?;
         }
         self.count += 1;
@@ -115,11 +123,12 @@ impl<'a> Loader<'a> {
 }
 
 /// Returns the writes that continue `tables` at `revision`, which is above their own. Keys keep their revisions. All
-/// earlier revisions count as compacted, so a client that has seen any of them reads the keys again.
+/// earlier revisions count as compacted, so a client that has seen any of them reads the keys again. `secret` must be random. It
+/// signs the tokens from now on, so that the copy and its source accept none of each other.
 ///
 /// # Errors
 /// Errors of the tables.
-pub fn skip_to(tables: &dyn Tables, revision: i64) -> Result<Writes> {
+pub fn skip_to(tables: &dyn Tables, revision: i64, secret: &[u8; SECRET_LEN]) -> Result<Writes> {
     let (mut state, mut writes) = (State::read(tables)?, Writes::default());
     // An incomplete delete has rows in the revision after the last one.
     let revision = revision.max(state.revision.saturating_add(1));
@@ -127,6 +136,9 @@ pub fn skip_to(tables: &dyn Tables, revision: i64) -> Result<Writes> {
     state.imported = (revision - 1).max(state.revision.saturating_add(1));
     (state.revision, state.compacted) = (revision, revision);
     state.sequence += 1;
+    if let Some(auth) = &mut state.auth {
+        auth.renew(secret);
+    }
     writes.0.push(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
     Ok(writes)
 }

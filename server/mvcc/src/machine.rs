@@ -153,7 +153,7 @@ impl Batch<'_> {
     }
 
     fn permit(&self, command: &Command, caller: Option<&Principal>) -> Result<()> {
-        if self.view.state.enabled_auth().is_none() || !command.needs_caller() {
+        if !command.needs_caller() {
             return Ok(());
         }
         Access::of(&self.view, self.grants, caller)?.command(command)

@@ -123,3 +123,31 @@ fn damaged_cut_and_foreign_files_leave_no_store() {
         assert_eq!(place.path("").read_dir().unwrap().count(), 1);
     }
 }
+
+#[tokio::test]
+async fn a_key_whose_lease_is_missing_stays_without_one() {
+    let (place, mut buckets) = (Place::new(), buckets());
+    buckets.retain(|name, _| ["key", "meta"].contains(name));
+    let [file, dir] = ["file", "db-0"].map(|it| place.path(it).display().to_string());
+    std::fs::write(&file, sample::file(4096, &buckets)).unwrap();
+    let text = run(&["etcd", "restore", &file, &dir], 0);
+    let servers = Servers::start_in(place, 1, &[]);
+    assert_eq!(get(&servers.client(0).await, "b").await.map(|kv| kv.lease), Some(0));
+    assert!(text.contains("warning: the file lacks the lease of 1 key"), "{text}");
+}
+
+#[test]
+fn a_role_beyond_the_limits_is_named_and_can_be_left_out() {
+    let (place, mut buckets) = (Place::new(), buckets());
+    let key_permission = vec![Permission { key: bytes("a"), ..Permission::default() }; 1001];
+    let role = Role { name: "wide".to_owned(), key_permission }.encode_to_vec();
+    buckets.insert("authRoles", named([("wide", role)]));
+    let (file, dir) = (place.file("file", ""), place.db());
+    std::fs::write(&file, sample::file(4096, &buckets)).unwrap();
+    let output = slotcask(&["etcd", "restore", &file, &dir]).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(text.contains("role \"wide\"") && text.contains("--without-users"), "{text}");
+    let copied = json(&["etcd", "restore", &file, &dir, "--without-users"], 0);
+    assert_eq!(["keys", "leases", "users", "roles"].map(|it| &copied[it]), [2, 1, 0, 0]);
+    assert_eq!(copied["auth_enabled"], false);
+}

@@ -8,6 +8,7 @@ mod monitoring;
 mod moving;
 mod other_port;
 mod ports;
+mod requests;
 mod reset;
 mod restores;
 mod sequences;

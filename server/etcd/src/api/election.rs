@@ -218,7 +218,7 @@ pub async fn leader(call: Call, request: LeaderRequest) -> Result<LeaderResponse
 /// Streams each new leader and each value that it proclaims.
 pub async fn observe(
     call: Call,
-    requests: Requests<LeaderRequest>,
+    mut requests: Requests<LeaderRequest>,
     responses: Responses<LeaderResponse>,
 ) -> Result<(), Status> {
     let (name, call) = (requests.only().await?.name, call.identified().await.map_err(wrapped)?);

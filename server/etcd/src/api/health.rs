@@ -14,7 +14,7 @@ pub async fn check(_: Call, _: Empty) -> Result<HealthCheckResponse, Status> {
 /// Sends the status once. The stream ends when the server stops.
 pub async fn watch(
     _: Call,
-    requests: Requests<Empty>,
+    mut requests: Requests<Empty>,
     responses: Responses<HealthCheckResponse>,
 ) -> Result<(), Status> {
     requests.only().await?;

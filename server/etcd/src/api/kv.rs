@@ -42,7 +42,7 @@ pub async fn range_as<T: Send + 'static>(
     let (may_be_long, sign) =
         (!request.range_end.is_empty() || request.revision > 0, signer(&call));
     let read = move |view: &mut View<'_>| {
-        if view.state().enabled_auth().is_some() {
+        if permit.is_checked(view.state()) {
             permit.access(view)?.read(&Span::new(&request.key, &request.range_end))?;
         }
         let mut response = view.range(&request)?;

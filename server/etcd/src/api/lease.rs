@@ -62,8 +62,9 @@ pub async fn keep_alive(
 
 /// Renews leases together, and returns the responses in the order of `ids`.
 async fn renew(call: &Call, ids: &[i64]) -> Result<Vec<LeaseResponse>, Status> {
-    if call.hub.current().state.enabled_auth().is_some() {
-        let (permit, ids) = (call.permit().await?, Arc::<[i64]>::from(ids));
+    let permit = call.permit().await?;
+    if permit.is_checked(&call.hub.current().state) {
+        let ids = Arc::<[i64]>::from(ids);
         let check = move |view: &mut View<'_>| {
             let access = permit.access(view)?;
             ids.iter().try_for_each(|id| access.write_lease(*id))

@@ -147,15 +147,13 @@ pub async fn hash(call: Call, request: HashRequest) -> Result<HashResponse, Stat
 /// Sends the leases, users and roles, and the keys as of one revision, in the format of [`crate::copy`].
 pub async fn snapshot(
     call: Call,
-    requests: Requests<Empty>,
+    mut requests: Requests<Empty>,
     responses: Responses<SnapshotResponse>,
 ) -> Result<(), Status> {
     requests.only().await?;
     let call = call.identified().await?;
     require_root(&call).await?;
-    // A member without a leader can still serve a snapshot.
-    let is_led = call.identity.read().leader.is_some();
-    let published = freeze(&call, &*call.state(is_led).await?).await?;
+    let published = freeze(&call, &*call.state(false).await?).await?;
     let (revision, permit) = (published.state.revision, call.permit().await?);
     let send = async |mut bytes: Bytes, is_last: bool| {
         while !bytes.is_empty() {

@@ -8,9 +8,10 @@ use crate::service::{status, stopped};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask_mvcc::Error;
-use slotcask_mvcc::auth::AuthError;
+use slotcask_mvcc::auth::{AuthError, cost_of};
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -55,6 +56,12 @@ fn origin(client: SocketAddr) -> IpAddr {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
         ip => ip,
     }
+}
+
+/// Returns the costs of the hashes that fill the time of a failed login up to `cost`, after a hash of the cost `spent`.
+/// Each step of the cost doubles the time.
+fn padding(spent: Option<u32>, cost: u32) -> Range<u32> {
+    spent.map_or(cost..cost + 1, |spent| spent..cost)
 }
 
 impl Passwords {
@@ -118,27 +125,33 @@ impl Passwords {
         Ok(hash.format_for_version(bcrypt::Version::TwoA).into())
     }
 
-    /// Returns whether `password` has this hash. Without a valid hash, it takes as long and returns false. Calls
-    /// `on_failure` even if the future is dropped after the hashing has begun.
+    /// Returns whether `password` has this hash. A failure takes as long as the `highest` stored cost or the server's
+    /// own, also without a valid hash. Calls `on_failure` even if the future is dropped after the hashing has begun.
     pub async fn verify(
         &self,
         client: Option<SocketAddr>,
         (password, hash): (String, Bytes),
+        highest: u32,
         on_failure: impl FnOnce() + Send + 'static,
     ) -> Result<bool, Status> {
         // bcrypt ignores the rest, which would only take memory in the queue.
         let used = password.bytes().take(AuthOptions::PASSWORD_LEN_MAX).collect::<Vec<_>>();
         drop(password);
-        let (Admitted { places, thread }, cost) = (self.admit(client).await?, self.cost);
+        let Admitted { places, thread } = self.admit(client).await?;
+        let cost = highest.clamp(self.cost, AuthOptions::COST_MAX);
         let verified = tokio::spawn(async move {
             let (_places, began) = (places, Instant::now());
             let compare = move || {
                 let _thread = thread;
-                let hash = std::str::from_utf8(&hash).unwrap_or_default();
-                bcrypt::verify(&used, hash).unwrap_or_else(|_| {
+                let spent = match bcrypt::verify(&used, str::from_utf8(&hash).unwrap_or_default()) {
+                    Ok(true) => return true,
+                    Ok(false) => cost_of(&hash),
+                    Err(_) => None,
+                };
+                for cost in padding(spent, cost) {
                     drop(std::hint::black_box(bcrypt::hash_with_salt(&used, cost, [0; 16])));
-                    false
-                })
+                }
+                false
             };
             let is_right = spawn_blocking(compare).await.unwrap_or(false);
             if !is_right {
@@ -156,6 +169,14 @@ mod tests {
     use super::*;
     use std::pin::Pin;
     use std::task::{Context, Poll, Waker};
+
+    #[test]
+    fn all_failed_logins_take_the_same_number_of_rounds() {
+        for spent in (COST_MIN..=12).map(Some).chain([None]) {
+            let costs = spent.into_iter().chain(padding(spent, 12));
+            assert_eq!(costs.map(|cost| 1 << cost).sum::<u32>(), 1 << 12);
+        }
+    }
 
     #[tokio::test]
     async fn one_address_fills_only_its_share_of_the_queue() {

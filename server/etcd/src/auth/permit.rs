@@ -3,9 +3,9 @@
 use crate::call::{Call, Peer};
 use crate::hub::Published;
 use crate::service::status;
-use slotcask_mvcc::auth::{Access, Grants, Token};
+use slotcask_mvcc::auth::{Access, AuthError, Grants, Token};
 use slotcask_mvcc::wire::{Command, Principal, Reply};
-use slotcask_mvcc::{State, View};
+use slotcask_mvcc::{Error, State, View};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -22,6 +22,16 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
+    /// Returns whether the sender is refused in `state`, because it is remote and authentication is disabled.
+    pub fn is_barred(&self, state: &State) -> bool {
+        state.enabled_auth().is_none() && self.principal.as_ref().is_some_and(|it| it.needs_auth)
+    }
+
+    /// Returns whether any check can fail in `state`.
+    pub fn is_checked(&self, state: &State) -> bool {
+        state.enabled_auth().is_some() || self.is_barred(state)
+    }
+
     /// Returns what the sender may do in the state of `view`.
     pub fn access<'a>(&'a self, view: &'a View<'a>) -> slotcask_mvcc::Result<Access<'a>> {
         Access::of(view, &self.grants, self.principal.as_deref())
@@ -48,15 +58,11 @@ impl Call {
         if let Some(permit) = &self.caller.permit {
             return Ok(permit.clone());
         }
-        if self.options.auth.is_required
-            && is_remote(&self.caller.peer)
-            && self.hub.current().state.enabled_auth().is_none()
-        {
-            return Err(Status::permission_denied(
-                "slotcask: until authentication is enabled, this server accepts only clients on its own machine (--etcd-require-auth)",
-            ));
+        let needs_auth = self.options.auth.is_required && is_remote(&self.caller.peer);
+        if needs_auth && self.hub.current().state.enabled_auth().is_none() {
+            return Err(status(Error::Auth(AuthError::Required)));
         }
-        let principal = match (&self.caller.token, &self.caller.peer.common_name) {
+        let mut principal = match (&self.caller.token, &self.caller.peer.common_name) {
             // Boxed, so that the futures of calls without a token stay small.
             (Some(token), _) => Some(Box::pin(self.bearer(token.as_bytes())).await?),
             (None, Some(name)) if !name.is_empty() => {
@@ -64,6 +70,10 @@ impl Call {
             }
             (None, _) => None,
         };
+        // Authentication may be disabled later, or already on the leader.
+        if needs_auth {
+            principal.get_or_insert_default().needs_auth = true;
+        }
         Ok(Permit { grants: Arc::clone(&self.auth.grants), principal: principal.map(Arc::new) })
     }
 
@@ -77,8 +87,11 @@ impl Call {
     async fn bearer(&self, text: &[u8]) -> Result<Principal, Status> {
         let invalid = Principal { is_invalid: true, ..Principal::default() };
         let Some((token, signature)) = Token::parse(text) else { return Ok(invalid) };
-        let is_signed =
-            |state: &State| state.auth.as_ref().is_some_and(|it| token.is_signed(&signature, it));
+        // A token with a later revision would outlast a new password.
+        let is_signed = |state: &State| {
+            let auth = state.auth.as_ref().filter(|auth| token.revision <= auth.revision);
+            auth.is_some_and(|auth| token.is_signed(&signature, auth))
+        };
         let known = self.hub.current();
         let (revision, mut is_valid) = (known.state.auth_revision(), is_signed(&known.state));
         // The member that issued the token may be ahead of this one.
@@ -110,25 +123,17 @@ impl Call {
         self.state(false).await
     }
 
-    /// Runs a quick check for a call that a member answers alone.
-    async fn require(
-        &self,
-        check: fn(&Access<'_>) -> slotcask_mvcc::Result<()>,
-    ) -> Result<(), Status> {
-        let permit = self.permit().await?;
-        if self.hub.current().state.auth.is_none() {
-            return Ok(());
-        }
-        permit.check(&*self.state_of_users().await?, check).map_err(status)
-    }
-
-    /// Checks that the sender has a valid token or a certificate, if authentication is enabled.
+    /// Checks that the sender has a valid token or a certificate, if authentication is enabled. It needs no leader, and
+    /// so serves only `Status`, with which operators examine a cluster that has none.
     pub async fn require_login(&self) -> Result<(), Status> {
-        self.require(|_| Ok(())).await
+        let permit = self.permit().await?;
+        permit.check(&*self.state_of_users().await?, |_| Ok(())).map_err(status)
     }
 
-    /// Checks that the sender has the role `root`, if authentication is enabled.
+    /// Checks that the sender has the role `root`, if authentication is enabled. It needs a leader even if this member
+    /// knows no user, because the member may lag.
     pub async fn require_root(&self) -> Result<(), Status> {
-        self.require(|access| access.root()).await
+        let permit = self.permit().await?;
+        permit.check(&*self.state(true).await?, |access| access.root()).map_err(status)
     }
 }

@@ -4,16 +4,18 @@ use crate::auth::passwords::Passwords;
 use crate::auth::sessions::Sessions;
 use crate::auth::{AuthOptions, random};
 use crate::call::Call;
+use crate::hub::Published;
 use crate::service::{Service, status, stopped};
 use bytes::Bytes;
 use slotcask_io::{Clock, Env, OsOptions};
 use slotcask_mvcc::Error;
 use slotcask_mvcc::auth::{AuthError, Grants, ROOT, SECRET_LEN, Token};
-use slotcask_mvcc::wire::{AuthChange, AuthCommand, Command, NewPassword};
+use slotcask_mvcc::wire::{AuthChange, AuthCommand, Command, Empty, NewPassword};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::Mutex;
 use tonic::{Code, Status};
 
 /// Maximum wait for the first answers of members, before the first user or role is refused.
@@ -26,6 +28,8 @@ pub(crate) struct Auth {
     pub passwords: Passwords,
     pub(super) grants: Arc<Grants>,
     pub(super) sessions: Sessions,
+    /// The highest cost of a stored hash, with the stamp of the users that it belongs to.
+    highest_cost: Mutex<Option<(u64, u32)>>,
     clock: Arc<dyn Clock>,
 }
 
@@ -35,6 +39,7 @@ impl Auth {
             passwords: Passwords::new(options.bcrypt_cost),
             grants: Arc::default(),
             sessions: Sessions::new(options.token_ttl),
+            highest_cost: Mutex::default(),
             clock: Env::system(OsOptions::default()).clock,
         }
     }
@@ -60,6 +65,18 @@ fn command(change: AuthChange) -> Command {
 }
 
 impl Call {
+    /// Returns the highest cost of a stored hash. The first login after a change of the users reads them all.
+    async fn highest_cost(&self, published: &Arc<Published>) -> Result<u32, Status> {
+        let stamp = published.state.auth_stamp().unwrap_or(0);
+        let mut known = self.auth.highest_cost.lock().await;
+        if let Some((_, cost)) = known.filter(|known| known.0 == stamp) {
+            return Ok(cost);
+        }
+        let cost = self.read(Arc::clone(published), true, |view| view.highest_cost()).await?;
+        *known = Some((stamp, cost));
+        Ok(cost)
+    }
+
     /// Verifies a password. Returns a token, and the current revision.
     pub async fn log_in(&self, name: String, password: String) -> Result<(String, i64), Status> {
         let published = self.state(true).await?;
@@ -78,10 +95,15 @@ impl Call {
                 None => tracing::warn!(client, "a login to etcd's API has failed: unknown user"),
             }
         };
-        let is_right = self.auth.passwords.verify(client, (password, hash), on_failure).await?;
+        let highest = self.highest_cost(&published).await?;
+        let is_right =
+            self.auth.passwords.verify(client, (password, hash), highest, on_failure).await?;
         match user {
             Some(user) if is_right => {
-                // The row may be newer than the state.
+                // The row may be newer than the state. Members accept the token only once its revision is durable.
+                if user.changed_at > auth.revision {
+                    self.run(Command::Barrier(Empty {})).await?;
+                }
                 let revision = auth.revision.max(user.changed_at);
                 let token = Token { name: user.name, revision, issued_ms: self.auth.now_ms() };
                 Ok((token.sign(auth), published.state.revision))

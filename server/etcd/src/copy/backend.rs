@@ -9,7 +9,6 @@
 //! | `authUsers`, `authRoles` | a name | `User`, `Role` |
 
 use super::{Copied, CopyError, Item, REVISION_MAX, Target, users};
-use crate::restored::revision_after;
 use crate::stored::Stored;
 use prost::Message;
 use slotcask::Store;
@@ -151,11 +150,26 @@ impl<R: Read + Seek> Backend<R> {
     ///
     /// # Errors
     /// See [`CopyError`].
-    pub fn restore(mut self, store: &Store, bump: u32) -> Result<Copied, CopyError> {
+    pub fn restore(self, store: &Store, bump: u32) -> Result<Copied, CopyError> {
+        self.restore_with(store, bump, true)
+    }
+
+    /// As [`Backend::restore`], without users and roles. The new store has authentication disabled.
+    ///
+    /// # Errors
+    /// See [`CopyError`].
+    pub fn restore_keys(self, store: &Store, bump: u32) -> Result<Copied, CopyError> {
+        self.restore_with(store, bump, false)
+    }
+
+    fn restore_with(
+        mut self,
+        store: &Store,
+        bump: u32,
+        has_users: bool,
+    ) -> Result<Copied, CopyError> {
         let tables = Stored::create(store)?;
-        let next = revision_after(self.revision).max(self.revision + i64::from(bump));
-        let mut target = Target::new(&tables, next)?;
-        target.copied.source_revision = self.revision;
+        let mut target = Target::restoring(&tables, self.revision, bump, has_users)?;
         self.read_leases(|lease| target.add(lease))?;
         let (mut latest, mut indexes) = (self.latest.iter().peekable(), 0..);
         scan(&mut self.bolt, "key", |_, value| match latest.next_if_eq(&&indexes.next()?) {
@@ -166,7 +180,9 @@ impl<R: Read + Seek> Backend<R> {
             // The file has changed since it was opened.
             return Err(BackendError::Entry("key").into());
         }
-        users::add_from_bolt(&mut self.bolt, &mut target)?;
+        if has_users {
+            users::add_from_bolt(&mut self.bolt, &mut target)?;
+        }
         target.finish()
     }
 }

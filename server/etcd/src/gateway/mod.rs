@@ -13,7 +13,7 @@ pub(crate) use errors::refusal;
 
 use crate::api::METHODS;
 use crate::call::{Call, Caller, Peer};
-use crate::grpc::Exchange;
+use crate::grpc::{Exchange, count_items};
 use crate::http::Page;
 use crate::method::Streams;
 use crate::service::Service;
@@ -78,7 +78,8 @@ async fn serve(
     if request.method != Method::POST {
         return Page::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n").into_response();
     }
-    let requests = Requests::new(body, method.request, service.options.json_max());
+    let requests =
+        Requests::new(body, method.request, service.options.json_max(), service.budget.share());
     let mut translated = match requests.begin(method.streams == Streams::Both).await {
         Ok(body) => Request::new(Either::Right(body)),
         Err(status) => return refusal(&status).into_response(),
@@ -111,9 +112,14 @@ pub fn check_json(bytes: &[u8]) -> usize {
     let mut messages: Vec<_> = METHODS.iter().flat_map(|it| [it.request, it.response]).collect();
     messages.sort_unstable_by_key(|fields| fields.as_ptr());
     messages.dedup_by_key(|fields| fields.as_ptr());
+    // The counter of items also gets the bytes as protobuf. No item is shorter than a byte.
+    for &fields in &messages {
+        assert!(count_items(bytes, fields, usize::MAX).unwrap_or(0) <= bytes.len());
+    }
     while let Ok(Some(len)) = requests::Scanner::default().scan(rest) {
         for &fields in &messages {
             let Ok(message) = decode::message(&rest[..len], fields) else { continue };
+            assert!(count_items(&message, fields, usize::MAX).unwrap_or(0) <= message.len());
             let text = encode::whole(message.into(), fields).expect("the message has JSON");
             let again = decode::message(&text, fields).expect("the JSON is accepted");
             assert_eq!(encode::whole(again.into(), fields), Some(text));

@@ -1,7 +1,8 @@
 //! Splits a body into JSON objects, within limits on size, depth and time, and frames them for gRPC.
 
 use super::decode;
-use crate::grpc::PREFIX_LEN;
+use crate::budget::Share;
+use crate::grpc::{PREFIX_LEN, REQUEST_WITHIN};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Frame, Incoming};
@@ -16,8 +17,6 @@ use tonic::body::Body;
 
 /// Maximum nesting of objects and arrays. Each nested transaction takes three levels.
 pub(super) const DEPTH_MAX: u32 = 100;
-/// Time within which a request must arrive. In a stream of requests, it counts from the first byte of each.
-const REQUEST_WITHIN: Duration = Duration::from_secs(30);
 /// Time for which the rest of a refused body is accepted.
 const DISCARD_FOR: Duration = Duration::from_secs(2);
 
@@ -65,6 +64,7 @@ pub(super) struct Requests<B = Incoming> {
     fields: Fields,
     len_max: usize,
     text: BytesMut,
+    share: Share,
     scanner: Scanner,
     /// Whether the client may pause between requests.
     is_stream: bool,
@@ -89,9 +89,19 @@ fn discard(mut body: impl hyper::body::Body<Data = Bytes> + Send + Unpin + 'stat
 
 impl<B: hyper::body::Body<Data = Bytes> + Send + Unpin + 'static> Requests<B> {
     /// `len_max` is the maximum bytes of each request.
-    pub fn new(body: B, fields: Fields, len_max: usize) -> Self {
+    pub fn new(body: B, fields: Fields, len_max: usize, share: Share) -> Self {
         let (text, scanner) = (BytesMut::new(), Scanner::default());
-        Self { body, fields, len_max, text, scanner, is_stream: false, deadline: None, first: None }
+        Self {
+            body,
+            fields,
+            len_max,
+            text,
+            share,
+            scanner,
+            is_stream: false,
+            deadline: None,
+            first: None,
+        }
     }
 
     fn too_large(&self) -> Status {
@@ -135,7 +145,7 @@ impl<B: hyper::body::Body<Data = Bytes> + Send + Unpin + 'static> Requests<B> {
         match Pin::new(&mut self.body).poll_frame(context) {
             Poll::Ready(Some(Ok(frame))) => {
                 self.text.extend_from_slice(&frame.into_data().unwrap_or_default());
-                Poll::Ready(Ok(true))
+                Poll::Ready(self.share.raise_to(self.text.capacity()).map(|()| true))
             }
             Poll::Ready(Some(Err(_))) => Poll::Ready(Err(malformed("the body is incomplete"))),
             Poll::Ready(None) => Poll::Ready(Ok(false)),
@@ -164,6 +174,7 @@ impl<B: hyper::body::Body<Data = Bytes> + Send + Unpin + 'static> Requests<B> {
             if self.is_stream && self.scanner.depth == 0 {
                 // There are only spaces. An idle stream keeps no buffer.
                 (self.text, self.scanner) = Default::default();
+                self.share.release();
             }
             if !ready!(self.poll_more(context))? {
                 let is_cut = self.scanner.depth > 0;

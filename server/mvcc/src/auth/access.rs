@@ -43,14 +43,21 @@ impl<'a> Access<'a> {
     ///
     /// # Errors
     /// While authentication is enabled: [`AuthError::UserEmpty`] without a caller, and [`AuthError::InvalidToken`].
+    /// Otherwise [`AuthError::Required`].
     pub fn of(view: &'a View<'a>, grants: &Grants, caller: Option<&'a Principal>) -> Result<Self> {
         let Some(auth) = view.state.enabled_auth() else {
+            if caller.is_some_and(|caller| caller.needs_auth) {
+                return Err(AuthError::Required.into());
+            }
             return Ok(Self { view, name: "", level: Level::All });
         };
-        let Principal { name, revision, is_invalid, is_server } =
+        let Principal { name, revision, is_invalid, is_server, .. } =
             caller.ok_or(AuthError::UserEmpty)?;
         if *is_server {
             return Ok(Self { view, name, level: Level::All });
+        }
+        if name.is_empty() && !is_invalid {
+            return Err(AuthError::UserEmpty.into());
         }
         let granted = grants.of(view, auth.stamp, name)?;
         let is_current = |it: &Arc<Granted>| *revision >= it.changed_at.max(auth.enabled_at);

@@ -8,7 +8,7 @@ use crate::wire::{
     AuthChange, AuthCommand, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest,
     NewPassword, Permission, Role, User, UserAddOptions,
 };
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 
 fn require(holds: bool, error: AuthError) -> Result<()> {
     if holds { Ok(()) } else { Err(error.into()) }
@@ -84,26 +84,19 @@ impl View<'_> {
             AuthChange::RevokePermission(revoke) => self.revoke_permission(revoke)?,
         }
         self.state.auth_mut().revision = before + 1;
-        self.restamp(random);
+        self.state.auth_mut().restamp(random);
         if self.writes.size() > self.room {
             return Err(Error::TooManyWrites { max: self.room });
         }
         Ok(())
     }
 
-    /// Gives the users a new stamp. It depends on the last one, because a command may be repeated in another state.
-    fn restamp(&mut self, random: &[u8; SECRET_LEN]) {
-        let auth = self.state.auth_mut();
-        auth.stamp = auth.stamp.rotate_left(1) ^ (&random[..]).get_u64();
-    }
-
     fn enable(&mut self, random: &[u8; SECRET_LEN]) -> Result<()> {
         let root = self.user(ROOT)?.ok_or(AuthError::NoRootUser)?;
         require(root.has_role(ROOT), AuthError::NoRootRole)?;
-        self.restamp(random);
         let auth = self.state.auth_mut();
         (auth.is_enabled, auth.enabled_at) = (true, auth.revision);
-        auth.secret = Bytes::copy_from_slice(random);
+        auth.renew(random);
         Ok(())
     }
 

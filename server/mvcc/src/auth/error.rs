@@ -42,6 +42,10 @@ pub enum AuthError {
     NoPassword,
     #[error("bcrypt: password length exceeds 72 bytes")]
     PasswordTooLong,
+    #[error(
+        "slotcask: until authentication is enabled, this server accepts only clients on its own machine (--etcd-require-auth)"
+    )]
+    Required,
     #[error("slotcask: the limit is {max} {what}")]
     Limit { max: usize, what: &'static str },
 }
@@ -58,7 +62,7 @@ impl AuthError {
             | Self::InvalidChange
             | Self::LoginFailed
             | Self::Limit { .. } => 3,
-            Self::Denied => 7,
+            Self::Denied | Self::Required => 7,
             Self::UserNotFound
             | Self::UserExists
             | Self::RoleNotFound

@@ -16,6 +16,6 @@ pub use error::AuthError;
 pub use grants::Grants;
 pub use rows::{
     AuthState, COST_MAX, NAME_LEN_MAX, PERMISSIONS_MAX, ROLE_LEN_MAX, ROLES_MAX, ROOT, SECRET_LEN,
-    USER_ROLES_MAX, USERS_MAX,
+    USER_ROLES_MAX, USERS_MAX, cost_of,
 };
 pub use token::{Signature, Token};

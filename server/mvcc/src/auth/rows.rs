@@ -7,7 +7,7 @@ use crate::rows::{ROLE, USER};
 use crate::tables::Table;
 use crate::view::View;
 use crate::wire::{Role, User};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use prost::Message;
 use std::fmt;
 
@@ -68,6 +68,19 @@ impl AuthState {
         Self { revision: Self::FIRST_REVISION, ..Self::default() }
     }
 
+    /// Invalidates all tokens, and all cached permissions.
+    pub(crate) fn renew(&mut self, random: &[u8; SECRET_LEN]) {
+        self.restamp(random);
+        if self.is_enabled {
+            self.secret = Bytes::copy_from_slice(random);
+        }
+    }
+
+    /// Gives the users a new stamp. It depends on the last one, because a command may be repeated in another state.
+    pub(super) fn restamp(&mut self, random: &[u8; SECRET_LEN]) {
+        self.stamp = self.stamp.rotate_left(1) ^ (&random[..]).get_u64();
+    }
+
     pub(crate) const fn is_valid(&self) -> bool {
         self.revision >= Self::FIRST_REVISION
             && self.revision < u64::MAX
@@ -87,8 +100,9 @@ pub(super) fn at_most(found: usize, max: usize, what: &'static str) -> Result<()
     if found <= max { Ok(()) } else { Err(AuthError::Limit { max, what }.into()) }
 }
 
-/// The cost of a hash of the form `$2a$10$...`.
-fn cost_of(hash: &[u8]) -> Option<usize> {
+/// Returns the cost of a hash of the form `$2a$10$...`.
+#[must_use]
+pub fn cost_of(hash: &[u8]) -> Option<u32> {
     std::str::from_utf8(hash.split(|byte| *byte == b'$').nth(2)?).ok()?.parse().ok()
 }
 
@@ -147,13 +161,25 @@ impl View<'_> {
         self.names(ROLE)
     }
 
+    /// Returns the highest cost of any user's hash, or 0. It reads all users.
+    ///
+    /// # Errors
+    /// Errors of the tables.
+    pub fn highest_cost(&self) -> Result<u32> {
+        self.user_names()?.iter().try_fold(0, |highest, name| {
+            let cost = self.user(name)?.and_then(|user| cost_of(&user.password));
+            Ok(cost.unwrap_or(0).max(highest))
+        })
+    }
+
     pub(super) fn write_user(&mut self, user: &User) -> Result<()> {
         at_most(user.name.len(), NAME_LEN_MAX, "bytes for the name of a user")?;
         at_most(user.roles.len(), USER_ROLES_MAX, "roles for a user")?;
         let longest = user.roles.iter().map(String::len).max().unwrap_or(0);
         at_most(longest, NAME_LEN_MAX, "bytes for the name of a role")?;
         at_most(user.password.len(), HASH_LEN_MAX, "bytes for the hash of a password")?;
-        at_most(cost_of(&user.password).unwrap_or(0), COST_MAX as usize, "for the cost of a hash")?;
+        let cost = cost_of(&user.password).unwrap_or(0);
+        at_most(cost as usize, COST_MAX as usize, "for the cost of a hash")?;
         self.writes.push(Table::Meta, row_key(USER, &user.name), Some(user.encode_to_vec().into()));
         Ok(())
     }

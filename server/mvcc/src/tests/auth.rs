@@ -185,3 +185,23 @@ fn a_token_with_any_other_digit_or_secret_is_refused() {
         assert_eq!([verified(&changed, &auth), verified(&text[..at], &auth)], [None, None]);
     }
 }
+
+/// The member that has received these writes may not know yet that authentication is disabled.
+#[test]
+fn a_caller_that_needs_authentication_writes_nothing_without_it() {
+    let mut server = Server::with_users();
+    let [anonymous, root] =
+        ["", ROOT].map(|name| Principal { needs_auth: true, ..principal(name) });
+    let put = Command::Put(PutRequest { key: "key".into(), ..PutRequest::default() });
+    let disable = change(AuthChange::Disable(Empty {}));
+    let batch =
+        [(&put, &anonymous), (&put, &root), (&disable, &root), (&put, &anonymous), (&put, &root)];
+    let mut each = batch.into_iter().map(|(command, caller)| (command, Some(caller)));
+    let context = BatchContext { term: 1, now: server.now, room: 4 * ROOM, is_shared: false };
+    let (outcomes, _) = server.machine.run_as(&server.tables, &mut each, context).unwrap();
+    let code = |outcome: Outcome| match outcome.reply {
+        Some(Reply::Failed(failure)) => failure.code,
+        _ => 0,
+    };
+    assert_eq!(outcomes.into_iter().map(code).collect::<Vec<_>>(), [3, 0, 0, 7, 7]);
+}

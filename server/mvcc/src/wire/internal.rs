@@ -37,8 +37,9 @@ message! {
 message! {
     /// The sender of a call, as the member that received the call has identified it. `revision` is that of the users
     /// when the sender's token was issued, or 0 if a certificate gave the name. `is_invalid` stands for a forged or
-    /// expired token, and `is_server` for the server's own commands.
-    Principal { 1 name: String, 2 revision: u64, 3 is_invalid: bool, 4 is_server: bool, }
+    /// expired token, and `is_server` for the server's own commands. `needs_auth` refuses the sender while
+    /// authentication is disabled; only then may an anonymous sender have a principal, with an empty name.
+    Principal { 1 name: String, 2 revision: u64, 3 is_invalid: bool, 4 is_server: bool, 5 needs_auth: bool, }
 }
 
 one_of! {

@@ -3,13 +3,11 @@
 use super::*;
 use crate::common::{json, run};
 
-async fn verify(place: Place, token_of_source: Option<&str>, revision: u64) {
+async fn verify(place: Place, token_of_source: &str, revision: u64) {
     let copy = Servers::start_in(place, 1, quick(1));
     let client = anonymous(&copy.addresses[0]).await;
     assert_eq!(read(&client, "app/key").await, ANONYMOUS);
-    if let Some(token) = token_of_source {
-        assert_eq!(read(&client.with_token(token).unwrap(), "app/key").await, INVALID);
-    }
+    assert_eq!(read(&client.with_token(token_of_source).unwrap(), "app/key").await, INVALID);
     let (ann, root) = (logged_in(&client, "ann").await, logged_in(&client, "root").await);
     assert_eq!(get(&ann, "app/key").await.unwrap().value, "value");
     assert_eq!([write(&ann, "app/new").await, write(&ann, "other").await], ["", DENIED]);
@@ -37,7 +35,7 @@ async fn copy_from(address: &str) -> u64 {
         let dir = place.path("db-0").display().to_string();
         let copied = json(&[&["etcd"], source, &[&dir]].concat(), 0);
         assert_eq!([&copied["keys"], &copied["users"], &copied["roles"]], [1, 2, 1]);
-        verify(place, Some(&token), status.auth_revision).await;
+        verify(place, &token, status.auth_revision).await;
     }
     let (dir, ann) = (files.db(), files.file("ann", &password_of("ann")));
     for login in [
@@ -49,8 +47,11 @@ async fn copy_from(address: &str) -> u64 {
         run(&[&["etcd", "import", address, &dir], login].concat(), 2);
         assert!(!std::path::Path::new(&dir).exists());
     }
-    let copied = json(&[&["etcd"], &import[..], &[&dir, "--without-users"]].concat(), 0);
-    assert_eq!([&copied["keys"], &copied["users"]], [1, 0]);
+    let restore = ["restore", file.to_str().unwrap()];
+    for (source, dir) in [(&import[..], dir.clone()), (&restore, dir + "-restored")] {
+        let copied = json(&[&["etcd"], source, &[&dir, "--without-users"]].concat(), 0);
+        assert_eq!([&copied["keys"], &copied["users"]], [1, 0]);
+    }
     status.auth_revision
 }
 
@@ -58,12 +59,56 @@ async fn copy_from(address: &str) -> u64 {
 async fn copies_of_slotcask_have_its_users() {
     let mut source = Servers::start(1, quick(1));
     let revision = copy_from(&source.addresses[0]).await;
+    let client = anonymous(&source.addresses[0]).await;
+    let token = token(&client, "root", &password_of("root")).await.unwrap();
     source.kill(0);
     let place = Place::new();
     let [dir, backup] = ["db-0", "backup"].map(|it| source.place.path(it).display().to_string());
     run(&["backup", &dir, &backup], 0);
     run(&["restore", &backup, place.path("db-0").to_str().unwrap()], 0);
-    verify(place, None, revision).await;
+    verify(place, &token, revision).await;
+}
+
+#[tokio::test]
+async fn no_copy_of_a_store_accepts_the_tokens_of_its_source() {
+    let mut source = Servers::start(1, quick(1));
+    let client = source.client(0).await;
+    put(&client, "app/key", "value", 0).await;
+    enable(&client).await;
+    let token = token(&client, "root", &password_of("root")).await.unwrap();
+    let root = client.with_token(&token).unwrap();
+    let status: AuthStatusResponse = root.call(AUTH_STATUS, Empty {}).await.unwrap();
+    source.kill(0);
+    let dir = |place: &Place| place.path("db-0").display().to_string();
+    let [served, restored, resharded, left] = [(); 4].map(|()| Place::new());
+    let (backup, member) = (dir(&served), source.place.path("member").display().to_string());
+    run(&["backup", &dir(&source.place), &backup], 0);
+    run(&["restore", &backup, &dir(&restored)], 0);
+    run(&["reshard", &backup, &dir(&resharded), "--shards", "1"], 0);
+    run(&["cluster", "reset", &backup, &member, "127.0.0.1:1"], 0);
+    run(&["cluster", "leave", &member, &dir(&left)], 0);
+    for place in [restored, resharded, left, served] {
+        verify(place, &token, status.auth_revision).await;
+    }
+}
+
+/// A copy of the files is no restore, and so has the secret of its source.
+#[tokio::test]
+async fn a_token_from_a_later_revision_of_the_users_is_refused() {
+    let (mut source, place) = (Servers::start(1, quick(1)), Place::new());
+    enable(&source.client(0).await).await;
+    source.kill(0);
+    let copied =
+        Command::new("cp").arg("-R").args([source.place.path("db-0"), place.path("db-0")]).status();
+    assert!(copied.unwrap().success());
+    source.restart(0);
+    let copy = Servers::start_in(place, 1, quick(1));
+    let client = anonymous(&copy.addresses[0]).await;
+    let role = AuthRoleAddRequest { name: "later".into() };
+    change(&logged_in(&client, "root").await, ADD_ROLE, role).await;
+    let token = token(&client, "root", &password_of("root")).await.unwrap();
+    let client = anonymous(&source.addresses[0]).await.with_token(&token).unwrap();
+    assert_eq!([read(&client, "key").await, write(&client, "key").await], [INVALID; 2]);
 }
 
 /// Runs only with `SLOTCASK_TEST_ETCD=PATH`.

@@ -3,6 +3,7 @@
 mod callers;
 mod certificates;
 mod copies;
+mod lagging;
 mod methods;
 mod sequences;
 mod streams;

@@ -163,7 +163,32 @@ async fn other_machines_are_refused_until_authentication_is_enabled() {
     enable(&local).await;
     let root = logged_in(&remote, "root").await;
     assert_eq!([write(&root, "key").await, write(&remote, "key").await], ["", ANONYMOUS]);
+    let create = WatchCreateRequest { key: bytes("key"), ..Default::default() };
+    let mut watch = Watch::open(&root, create.clone()).await.unwrap();
+    assert!(!watch.next().await.canceled);
+    let lease = LeaseId { id: grant(&root, 600).await };
+    let renewed = root.stream::<_, LeaseResponse>(KEEP_ALIVE, lease.clone()).await;
+    let (renewals, mut renewed) = renewed.unwrap();
+    renewed.message().await.unwrap();
+    put(&root, "job/1", "first", 0).await;
+    let observed =
+        root.responses::<_, LeaderResponse>(OBSERVE, LeaderRequest { name: bytes("job") });
+    let mut observed = observed.await.unwrap();
+    observed.message().await.unwrap();
     change(&root, DISABLE, Empty {}).await;
+    // Open streams get nothing more either.
+    put(&local, "key", "hidden", 0).await;
+    put(&local, "job/1", "hidden", 0).await;
+    watch.send(WatchAction::Create(create));
+    renewals.send(lease).unwrap();
+    for reason in [
+        watch.next().await.cancel_reason,
+        watch.next().await.cancel_reason,
+        renewed.message().await.unwrap_err().message().to_owned(),
+        observed.message().await.unwrap_err().message().to_owned(),
+    ] {
+        assert!(reason.contains("--etcd-require-auth"), "{reason}");
+    }
     are_all_refused().await;
     etcd.stop();
 }
