@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::common::{json, run};
+use std::path::Path;
 
 async fn verify(place: Place, token_of_source: &str, revision: u64) {
     let copy = Servers::start_in(place, 1, quick(1));
@@ -92,23 +93,37 @@ async fn no_copy_of_a_store_accepts_the_tokens_of_its_source() {
     }
 }
 
-/// A copy of the files is no restore, and so has the secret of its source.
+/// The store cannot notice that its files were rolled back in place, and so keeps its secret.
 #[tokio::test]
 async fn a_token_from_a_later_revision_of_the_users_is_refused() {
-    let (mut source, place) = (Servers::start(1, quick(1)), Place::new());
-    enable(&source.client(0).await).await;
-    source.kill(0);
-    let copied =
-        Command::new("cp").arg("-R").args([source.place.path("db-0"), place.path("db-0")]).status();
-    assert!(copied.unwrap().success());
-    source.restart(0);
-    let copy = Servers::start_in(place, 1, quick(1));
-    let client = anonymous(&copy.addresses[0]).await;
+    let mut servers = Servers::start(1, quick(1));
+    let (dir, saved) = (servers.place.path("db-0"), servers.place.path("saved"));
+    let copy = |from: &Path, to: &Path| {
+        let mut cp = std::process::Command::new("cp");
+        assert!(cp.arg("-R").arg(from.join(".")).arg(to).status().unwrap().success());
+    };
+    let client = servers.client(0).await;
+    enable(&client).await;
+    let earlier = token(&client, "root", &password_of("root")).await.unwrap();
+    servers.kill(0);
+    copy(&dir, &saved);
+    servers.restart(0);
+    let client = anonymous(&servers.addresses[0]).await;
     let role = AuthRoleAddRequest { name: "later".into() };
     change(&logged_in(&client, "root").await, ADD_ROLE, role).await;
-    let token = token(&client, "root", &password_of("root")).await.unwrap();
-    let client = anonymous(&source.addresses[0]).await.with_token(&token).unwrap();
-    assert_eq!([read(&client, "key").await, write(&client, "key").await], [INVALID; 2]);
+    let later = token(&client, "root", &password_of("root")).await.unwrap();
+    servers.kill(0);
+    for entry in dir.read_dir().unwrap().map(Result::unwrap) {
+        if entry.path().is_dir() {
+            std::fs::remove_dir_all(entry.path()).unwrap();
+        }
+    }
+    copy(&saved, &dir);
+    servers.restart(0);
+    let client = anonymous(&servers.addresses[0]).await;
+    let [earlier, later] = [earlier, later].map(|token| client.with_token(&token).unwrap());
+    assert_eq!([read(&later, "key").await, write(&later, "key").await], [INVALID; 2]);
+    assert_eq!(write(&earlier, "key").await, "");
 }
 
 /// Runs only with `SLOTCASK_TEST_ETCD=PATH`.
