@@ -36,8 +36,12 @@ fn untranslated(error: Status) -> Status {
     }
 }
 
+/// Checks a call that concerns only this member's own data. It works without a leader, so that operators can save a
+/// survivor. Check again before sending data that was read later.
 async fn require_root(call: &Call) -> Result<(), Status> {
-    call.require_root().await.map_err(untranslated)
+    let permit = call.permit().await.map_err(untranslated)?;
+    let checked = permit.check(&*call.state_of_users().await?, |access| access.root());
+    checked.map_err(|error| untranslated(status(error)))
 }
 
 pub async fn report(call: Call, _: Empty) -> Result<StatusResponse, Status> {
@@ -128,6 +132,7 @@ pub async fn hash_latest(call: Call, _: Empty) -> Result<HashResponse, Status> {
 pub async fn hash(call: Call, request: HashRequest) -> Result<HashResponse, Status> {
     require_root(&call).await?;
     let published = freeze(&call, &*call.state(false).await?).await?;
+    require_root(&call).await?;
     let state = published.state.clone();
     let revision = if request.revision > 0 { request.revision } else { state.revision };
     let mut pages = Pages { call: &call, published, revision, from: Bytes::new() };
@@ -153,7 +158,8 @@ pub async fn snapshot(
     requests.only().await?;
     let call = call.identified().await?;
     require_root(&call).await?;
-    let published = freeze(&call, &*call.state(false).await?).await?;
+    let is_led = call.identity.read().leader.is_some();
+    let published = freeze(&call, &*call.state(is_led).await?).await?;
     let (revision, permit) = (published.state.revision, call.permit().await?);
     let send = async |mut bytes: Bytes, is_last: bool| {
         while !bytes.is_empty() {

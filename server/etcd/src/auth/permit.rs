@@ -130,7 +130,7 @@ impl Call {
         permit.check(&*self.state_of_users().await?, |_| Ok(())).map_err(status)
     }
 
-    /// Checks that the sender has the role `root`, if authentication is enabled. It needs a leader even if this member
+    /// Checks that the sender of a change of members has the role `root`, if authentication is enabled. It needs a leader even if this member
     /// knows no user, because the member may lag.
     pub async fn require_root(&self) -> Result<(), Status> {
         let permit = self.permit().await?;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_lagging_member_serves_no_call_of_root() {
+async fn a_lagging_member_changes_no_members() {
     let mut servers = Servers::start(3, quick(1));
     let leader = servers.leader().await;
     let (client, late, other) = (servers.client(leader).await, (leader + 1) % 3, (leader + 2) % 3);
@@ -22,6 +22,12 @@ async fn a_lagging_member_serves_no_call_of_root() {
         client.call::<_, Empty>(RANGE, read).await.ok().map(|_| client)
     })
     .await;
+    // A survivor without a leader still gives its own data, under the users that it has.
+    until("a snapshot", async || {
+        let mut parts = lagging.responses::<_, Empty>(SNAPSHOT, Empty {}).await.ok()?;
+        parts.message().await.ok()?
+    })
+    .await;
     let call = async |path, id| {
         let answer =
             async { lagging.responses::<_, Empty>(path, MemberId { id }).await?.message().await };
@@ -32,9 +38,6 @@ async fn a_lagging_member_serves_no_call_of_root() {
     tokio::join!(
         call("/etcdserverpb.Cluster/MemberRemove", id),
         call("/etcdserverpb.Maintenance/MoveLeader", id),
-        call("/etcdserverpb.Maintenance/Hash", 0),
-        call("/etcdserverpb.Maintenance/Defragment", 0),
-        call(SNAPSHOT, 0),
         async { servers.restart(leader) },
     );
 }
