@@ -1,4 +1,4 @@
-//! A member that has missed `auth enable` does nothing for anonymous clients that needs the role `root`.
+//! A member that has missed `auth enable` changes no members for anonymous clients.
 
 use super::*;
 
