@@ -42,11 +42,12 @@ impl Backup {
     ///
     /// # Errors
     /// As [`Store::backup`].
+    #[cfg(feature = "replication")]
     pub fn begin(source: &Store, root: &Path) -> Result<(Self, Vec<BackupPart>)> {
         Self::begin_in(source, &source.inner.outside, root)
     }
 
-    /// As [`Backup::begin`], with the environment of the backup.
+    /// Creates an incomplete backup in `root` of the environment `env`. Returns it with one part for each shard.
     pub(crate) fn begin_in(
         source: &Store,
         env: &Env,

@@ -72,9 +72,8 @@ impl KeyHeader {
         if header.checksum.get() != header.sum() {
             return Err(Reason::Checksum { what: "key of a file" });
         }
-        let (supported, found) = (crate::FORMAT_VERSION, header.version.get());
-        if found > supported {
-            return Err(Reason::Version { supported, found });
+        if let Some(reason) = Reason::of_version(header.version.get()) {
+            return Err(reason);
         }
         match header.cipher.get() {
             CIPHER_XTS => Ok(header),

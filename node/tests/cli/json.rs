@@ -30,7 +30,7 @@ fn every_verb() {
     assert_eq!(json(&["--hex", "scan", &db, "t"], 0)[0]["key"], "6b223109");
 
     let stat = json(&["stat", &db], 0);
-    assert_eq!(keys(&stat), ["id", "recovery", "shard_count", "shards", "tables"]);
+    assert_eq!(keys(&stat), ["encrypted", "id", "recovery", "shard_count", "shards", "tables"]);
     assert_eq!(stat["tables"][0]["rows"], 1);
     let check = json(&["check", &db], 0);
     assert_eq!(

@@ -90,9 +90,11 @@ const ETCD: Equivalents = &[
         "members authenticate and encrypt with --cluster-secret-file FILE",
     ),
     (&["cert-file", "auto-tls"], "use --etcd-cert-file FILE"),
-    (&["key-file"], "use --etcd-key-file FILE"),
     (&["trusted-ca-file", "client-cert-auth"], "use --etcd-trusted-ca-file FILE"),
-    (&["auth-token"], "there are no users; --etcd-trusted-ca-file FILE requires certificates"),
+    (
+        &["auth-token"],
+        "every member accepts the tokens of the others, so there is no choice of their kind; --etcd-auth-token-ttl TIME sets their life",
+    ),
     (&["listen-metrics-urls"], "use --metrics ADDRESS:PORT"),
     (
         &["heartbeat-interval", "election-timeout"],

@@ -89,7 +89,9 @@ fn reopened(seed: u64, disk: &SimDisk) -> (Store, CaskTable) {
 }
 
 fn fill_delete_put(seed: u64, len: usize, segment: u64, order: impl Fn(&Model) -> Vec<u64>) {
-    let (env, disk) = full_world(seed, segment / 4096 * 150);
+    // Room for 150 segments. If they are encrypted, each of them and its hint has two hidden blocks.
+    let hidden = if std::env::var_os(crate::common::ENCRYPTED).is_some() { 4 } else { 0 };
+    let (env, disk) = full_world(seed, (segment / 4096 + hidden) * 150);
     let options = tiny(SHARDS).segment_size(segment).log_size(u64::from(SHARDS) * 6 * segment);
     let store = options.open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();

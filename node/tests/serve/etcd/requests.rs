@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 
 const GRPC: &str = "application/grpc";
 
+#[expect(clippy::big_endian_bytes, reason = "gRPC frames its messages so")]
 fn framed(flag: u8, message: &[u8]) -> Vec<u8> {
     [&[flag][..], &(message.len() as u32).to_be_bytes(), message].concat()
 }
