@@ -154,7 +154,7 @@ fn a_cluster_needs_all_releases_for_the_first_user_and_keeps_it_over_a_failover(
 #[test]
 fn a_member_that_missed_the_closing_of_default_admits_nobody_for_good() {
     let trio = Trio::new();
-    await_answer(trio.servers[0].address, "ACL SETUSER ops on >word +@all ~*", "OK");
+    await_answer(trio.servers[0].address, "ACL SETUSER ops on >word +@all allkeys", "OK");
     await_answer(trio.servers[2].address, "AUTH ops word", "OK");
     let leader = trio.leader(0);
     let (away, mut ops) = ((leader + 1) % 3, log_in(trio.servers[leader].address, "ops"));
@@ -170,6 +170,10 @@ fn a_member_that_missed_the_closing_of_default_admits_nobody_for_good() {
     ops.gets("GET k", "nil");
     early.ok("AUTH word");
     early.ok("SET k known");
+    // As in Redis, the connection that closes `default` stays.
+    ops.ok("ACL SETUSER default nopass");
+    let lines = ["ACL SETUSER default off", "ACL SETUSER other", "SET k own"].map(str::to_owned);
+    trio.client(leader).all_get(&lines, "OK");
 }
 
 #[test]

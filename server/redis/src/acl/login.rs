@@ -65,7 +65,7 @@ impl Grant {
 pub struct Login {
     /// `None` for a client that is not logged in, or is part of the server.
     user: Option<Arc<User>>,
-    /// The client has sent a password that was checked.
+    /// The client has sent a password that was checked, or a cluster's leader has accepted its change of users.
     is_explicit: bool,
     grants: BTreeSet<(Grant, Vec<u8>)>,
 }
@@ -97,7 +97,8 @@ impl Client {
         }
         // The id stays after a logout, for a command that has just passed the gate.
         if let Some(user) = &user {
-            let by_password = user.id == 0 && login.is_explicit && !user.takes_any_password;
+            let is_open = user.is_on && user.takes_any_password;
+            let by_password = user.id == 0 && login.is_explicit && !is_open;
             let id = if by_password { DEFAULT_BY_PASSWORD } else { user.id };
             self.user_id.store(id, Ordering::Relaxed);
         }
@@ -157,6 +158,13 @@ impl Users {
         let mut login = client.login.lock();
         login.is_explicit = false;
         client.set_user(&mut login, self.anonymous());
+    }
+
+    /// Keeps a client logged in as `default`, although its own command may have closed that user.
+    pub(crate) fn keep_default(&self, client: &Client) {
+        let mut login = client.login.lock();
+        login.is_explicit = true;
+        client.set_user(&mut login, self.with_id(0));
     }
 
     /// Repeats the login of a client that a stage takes over. It may have become `default` before the users were known.

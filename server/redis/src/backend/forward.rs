@@ -88,6 +88,8 @@ pub struct Replied {
     pub waiting: Option<Waiting>,
     /// The answers come from the commands, not from a fault of the cluster.
     pub has_run: bool,
+    /// The leader has run a change of users for this client as `default`, so the client's login is not outdated.
+    pub confirms_default: bool,
     /// The receipt of a blocking pop.
     pub receipt: Option<Held>,
     has_called: bool,
@@ -157,6 +159,8 @@ pub fn take(
     if is_busy
         && (kind != Some(Kind::Each)
             || session.asked.deferred.is_some()
+            // A change of users may change the id under which the next commands go.
+            || session.asked.changes_users
             || session.asked.kind != Kind::Each
             || !session.asked.route.joins(route)
             || !session.wants_answers()
@@ -429,13 +433,15 @@ impl Asked {
                 let settles = called_at.is_some_and(|at| at.elapsed() < HOLD_MAX);
                 let how = (route, settles, self.writer);
                 let asking = Box::pin(ask(Arc::clone(server), how, head, request.into(), ends));
+                let is_default = self.user == 0;
                 match self.changes_users.then(|| Arc::clone(server)) {
                     None => asking,
                     // The connections of this member have the new rules before the answer comes.
                     Some(server) => Box::pin(async move {
                         let replied = asking.await;
                         server.catch_up_with_users().await;
-                        replied
+                        let is_done = replied.has_run && !replied.bytes.starts_with(b"-");
+                        Replied { confirms_default: is_default && is_done, ..replied }
                     }),
                 }
             }

@@ -69,6 +69,9 @@ impl Connection {
             && let Poll::Ready(replied) = self.session.asked.poll(context)
         {
             replied.selected.inspect(|db| self.session.select(&self.client, *db));
+            if replied.confirms_default {
+                self.clients.users.keep_default(&self.client);
+            }
             self.replies.begin();
             if !replied.bytes.is_empty() && !self.session.is_muted() {
                 self.replies.buffer().extend_from_slice(&replied.bytes);
