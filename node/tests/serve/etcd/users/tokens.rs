@@ -69,6 +69,7 @@ async fn an_unused_token_expires_and_its_watch_continues() {
     })
     .await;
     until("the expiry", async || {
+        // Each use extends the token's life, so the polls must be further apart than its time to live.
         tokio::time::sleep(Duration::from_millis(1100)).await;
         (read(&ann, "app/key").await == INVALID).then_some(())
     })
