@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use slotcask_format::{BLOCK_SIZE, mutants};
 use slotcask_io::{AlignedBuf, Arrived, File, IoError, IoErrorKind, Result, Write};
 use std::fmt;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -86,8 +87,12 @@ impl fmt::Debug for EncryptedFile {
 
 impl File for EncryptedFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<()> {
+        self.read_part(offset, buf, 0..u64::MAX)
+    }
+
+    fn read_part(&self, offset: u64, buf: &mut [u8], wanted: Range<u64>) -> Result<()> {
         let read = self.file.read_at(offset.saturating_add(HIDDEN), buf);
-        read.map(|()| self.xts.decrypt(offset, buf))
+        read.map(|()| self.xts.decrypt_part(offset, buf, wanted))
             .inspect_err(|error| self.decrypt_to_end(error, offset, buf))
     }
 

@@ -6,6 +6,7 @@
 use aes::Aes256;
 use aes::cipher::{Array, BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 use slotcask_format::{BLOCK_SIZE, mutants};
+use std::ops::Range;
 
 /// The unit that a device writes atomically.
 const SECTOR: usize = 512;
@@ -22,8 +23,8 @@ impl Xts {
         Self { data: half(&key[..32]), tweak: half(&key[32..]) }
     }
 
-    /// Computes the masks of the block at `offset`.
-    fn masks(&self, offset: u64, masks: &mut [u8; BLOCK_SIZE]) {
+    /// Computes the first masks of the block at `offset`.
+    fn masks(&self, offset: u64, masks: &mut [u8]) {
         let mut first = Array(u128::from(offset / BLOCK_SIZE as u64).to_le_bytes());
         self.tweak.encrypt_block(&mut first);
         let mut mask = u128::from_le_bytes(first.0);
@@ -53,27 +54,36 @@ impl Xts {
 
     /// Decrypts blocks in place. A sector of zeros stays: it was reserved, and never written.
     pub(crate) fn decrypt(&self, offset: u64, bytes: &mut [u8]) {
+        self.decrypt_part(offset, bytes, 0..u64::MAX);
+    }
+
+    /// Like [`Xts::decrypt`], but skips the sectors that have none of the file's offsets `wanted`.
+    pub(crate) fn decrypt_part(&self, offset: u64, bytes: &mut [u8], wanted: Range<u64>) {
         let keeps_zeros = !mutants::active("zeros_decrypted");
         let mut masks = [0; BLOCK_SIZE];
-        for (at, block) in (offset..).step_by(BLOCK_SIZE).zip(bytes.as_chunks_mut().0) {
-            let block: &mut [u8; BLOCK_SIZE] = block;
-            let unwritten: [bool; BLOCK_SIZE / SECTOR] = std::array::from_fn(|sector| {
-                let bytes = &block[sector * SECTOR..][..SECTOR];
-                keeps_zeros && bytes[..8] == [0; 8] && bytes == [0; SECTOR]
-            });
+        let blocks = bytes.as_chunks_mut::<BLOCK_SIZE>().0;
+        for (at, block) in (offset..).step_by(BLOCK_SIZE).zip(blocks) {
+            let within = |place: u64| place.saturating_sub(at).min(BLOCK_SIZE as u64) as usize;
+            let from = within(wanted.start) / SECTOR * SECTOR;
+            let to = within(wanted.end).next_multiple_of(SECTOR).max(from);
+            let part = &mut block[from..to];
+            let mut unwritten = [true; BLOCK_SIZE / SECTOR];
+            for (unwritten, bytes) in unwritten.iter_mut().zip(part.as_chunks::<SECTOR>().0) {
+                *unwritten = keeps_zeros && bytes[..8] == [0; 8] && *bytes == [0; SECTOR];
+            }
             if !unwritten.contains(&false) {
                 continue;
             }
-            self.masks(at, &mut masks);
-            xor(block, &masks);
-            self.data.decrypt_blocks(Array::slice_as_chunks_mut(block).0);
-            xor(block, &masks);
-            let sectors = block.chunks_exact_mut(SECTOR).zip(unwritten);
+            self.masks(at, &mut masks[..to]);
+            xor(part, &masks[from..to]);
+            self.data.decrypt_blocks(Array::slice_as_chunks_mut(part).0);
+            xor(part, &masks[from..to]);
+            let sectors = part.chunks_exact_mut(SECTOR).zip(unwritten);
             sectors.filter(|(_, unwritten)| *unwritten).for_each(|(sector, _)| sector.fill(0));
         }
     }
 }
 
-fn xor(block: &mut [u8; BLOCK_SIZE], masks: &[u8; BLOCK_SIZE]) {
-    block.iter_mut().zip(masks).for_each(|(byte, mask)| *byte ^= mask);
+fn xor(bytes: &mut [u8], masks: &[u8]) {
+    bytes.iter_mut().zip(masks).for_each(|(byte, mask)| *byte ^= mask);
 }

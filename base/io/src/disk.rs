@@ -11,7 +11,7 @@
 
 use crate::error::Result;
 use std::fmt::Debug;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -197,6 +197,15 @@ pub trait File: Send + Sync + Debug {
     /// Fails with kind `UnexpectedEof` if the file is too short; `buf` then starts with the bytes
     /// up to the end of the file. Otherwise returns the operating system's error.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<()>;
+
+    /// Like [`File::read_at`], but only the bytes at the file's offsets `wanted` must be right. An
+    /// encrypted file leaves the others encrypted.
+    ///
+    /// # Errors
+    /// Same as [`File::read_at`].
+    fn read_part(&self, offset: u64, buf: &mut [u8], _wanted: Range<u64>) -> Result<()> {
+        self.read_at(offset, buf)
+    }
 
     /// Fills `buf` from `offset` in pieces of `piece_len` bytes, a multiple of the block size.
     /// After each piece, calls `arrived` with the part of `buf` filled so far, while reading ahead

@@ -16,7 +16,7 @@ use slotcask_format::{BLOCK_SIZE, Reason, round_up};
 use slotcask_io::{AlignedBuf, File, IoError, IoErrorKind};
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zerocopy::FromBytes;
@@ -401,8 +401,18 @@ pub fn read_blocks(
     start: u64,
     buf: &mut AlignedBuf,
 ) -> std::result::Result<(), slotcask_io::IoError> {
+    read_wanted(file, start, buf, 0..u64::MAX)
+}
+
+/// Like [`read_blocks`], but only the bytes at the file's offsets `wanted` are sure to be right.
+fn read_wanted(
+    file: &dyn File,
+    start: u64,
+    buf: &mut AlignedBuf,
+    wanted: Range<u64>,
+) -> std::result::Result<(), slotcask_io::IoError> {
     while !buf.is_empty() {
-        let Err(error) = file.read_at(start, buf) else { break };
+        let Err(error) = file.read_part(start, buf, wanted.clone()) else { break };
         if error.kind != IoErrorKind::UnexpectedEof {
             return Err(error);
         }
@@ -445,7 +455,7 @@ pub fn read_record(file: &dyn File, at: Location, seed: Seed) -> Result<CachedRe
     }
     with_buffer(len, |buf| {
         // The size in a location is rounded up, which can reach beyond the end of the file.
-        read_blocks(file, start, buf)?;
+        read_wanted(file, start, buf, at.offset()..at.offset() + at.size_max() as u64)?;
         if buf.len() <= skip {
             return Err(corrupt(&format!("the file ends at {}", file.size()?)));
         }

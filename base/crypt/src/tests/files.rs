@@ -58,6 +58,24 @@ pub(super) fn reserved_space_reads_as_zeros_and_written_zeros_are_hidden() {
 }
 
 #[test]
+fn a_part_is_decrypted_and_distant_sectors_are_not() {
+    let disk = with_file(4);
+    let file = env(&disk, &[1]).disk.open(Path::new(FILE), OpenMode::Read).unwrap();
+    let (plain, mut bytes) = (&content(4)[BLOCK..], AlignedBuf::zeroed(3 * BLOCK));
+    let edges = [0, 1, 511, 512, 513, BLOCK - 1, BLOCK, BLOCK + 700, 3 * BLOCK - 1, 3 * BLOCK];
+    for (at, from) in edges.into_iter().enumerate() {
+        for to in edges[at + 1..].iter().copied() {
+            let wanted = (BLOCK + from) as u64..(BLOCK + to) as u64;
+            file.read_part(BLOCK as u64, &mut bytes, wanted).unwrap();
+            for (sector, (found, plain)) in bytes.chunks(512).zip(plain.chunks(512)).enumerate() {
+                let is_wanted = (from / 512..to.div_ceil(512)).contains(&sector);
+                assert_eq!(found == plain, is_wanted, "sector {sector} for {from}..{to}");
+            }
+        }
+    }
+}
+
+#[test]
 pub(super) fn pieces_arrive_decrypted() {
     let disk = with_file(8);
     let file = env(&disk, &[1]).disk.open(Path::new(FILE), OpenMode::Pooled).unwrap();

@@ -4,6 +4,7 @@ use crate::files::Files;
 use slotcask_format::BLOCK_SIZE;
 use slotcask_io::disk::Arrived;
 use slotcask_io::{File, Result, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Reads each block from its memory image if there is one, and from the file otherwise.
@@ -16,17 +17,24 @@ pub(crate) struct MemoryFirst {
 
 impl File for MemoryFirst {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<()> {
+        self.read_part(offset, buf, 0..u64::MAX)
+    }
+
+    fn read_part(&self, offset: u64, buf: &mut [u8], wanted: Range<u64>) -> Result<()> {
         let (images, len) = (self.files.images(), buf.len());
+        let read = |from: usize, buf: &mut [u8]| {
+            self.file.read_part(offset + from as u64, buf, wanted.clone())
+        };
         let mut missing = None;
         for at in (0..len).step_by(BLOCK_SIZE) {
             let block = &mut buf[at..len.min(at + BLOCK_SIZE)];
             if !images.copy_block(self.generation, offset + at as u64, block) {
                 missing.get_or_insert(at);
             } else if let Some(from) = missing.take() {
-                self.file.read_at(offset + from as u64, &mut buf[from..at])?;
+                read(from, &mut buf[from..at])?;
             }
         }
-        missing.map_or(Ok(()), |from| self.file.read_at(offset + from as u64, &mut buf[from..]))
+        missing.map_or(Ok(()), |from| read(from, &mut buf[from..]))
     }
 
     fn read_in_pieces(
