@@ -144,6 +144,12 @@ async fn bad_bodies_are_refused_and_write_nothing() {
             "{found:?}"
         );
     }
+    for (header, reason) in
+        [(("content-encoding", "gzip"), "uncompressed"), (("grpc-timeout", "5s"), "such as 5S")]
+    {
+        let found = post(address, "/v3/kv/put", &[header], &large(4)).await;
+        assert!(found.0 == 400 && found.1["message"].to_string().contains(reason), "{found:?}");
+    }
     assert_eq!(post(address, "/v3/watch", &[], &large(2 << 20)).await.0, 429);
     assert_eq!(range(&client, everything()).await.count, 0);
 }

@@ -11,7 +11,7 @@ use slotcask_mvcc::wire::{
     AuthRoleRequest, AuthRoleRevokePermissionRequest, AuthRolesResponse, AuthStatusResponse,
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
     AuthUserListResponse, AuthUserRequest, AuthUserRevokeRoleRequest, AuthenticateRequest,
-    AuthenticateResponse, Command, Empty, HeaderResponse, NewPassword, ResponseHeader,
+    AuthenticateResponse, Command, Empty, HeaderResponse, NewPassword, Permission, ResponseHeader,
 };
 use tonic::Status;
 
@@ -69,10 +69,16 @@ async fn hashed(call: &Call, name: String, password: String) -> Result<NewPasswo
     Ok(NewPassword { name, hash, ..NewPassword::default() })
 }
 
-fn decoded(name: String, hash: &str) -> NewPassword {
+fn decoded(name: String, hash: &str) -> Result<NewPassword, Status> {
     let hash = STANDARD.decode(hash);
-    let is_malformed = hash.is_err();
-    NewPassword { name, hash: hash.unwrap_or_default().into(), is_malformed, no_password: false }
+    let (is_malformed, hash) = (hash.is_err(), hash.unwrap_or_default());
+    let is_bcrypt = str::from_utf8(&hash).is_ok_and(|it| it.parse::<bcrypt::HashParts>().is_ok());
+    // No password fits anything else, so the change would lock the user out.
+    if !hash.is_empty() && !is_bcrypt {
+        let why = "slotcask: hashedPassword must be a bcrypt hash such as $2a$10$..., in base64";
+        return Err(Status::invalid_argument(why));
+    }
+    Ok(NewPassword { name, hash: hash.into(), is_malformed, no_password: false })
 }
 
 pub async fn add_user(call: Call, request: AuthUserAddRequest) -> Changed {
@@ -81,7 +87,7 @@ pub async fn add_user(call: Call, request: AuthUserAddRequest) -> Changed {
         NewPassword { name, no_password: true, ..NewPassword::default() }
     } else if password.is_empty() && !hashed_password.is_empty() {
         // etcd ignores the hash here, and accepts the empty password instead.
-        decoded(name, &hashed_password)
+        decoded(name, &hashed_password)?
     } else {
         hashed(&call, name, password).await?
     };
@@ -91,7 +97,7 @@ pub async fn add_user(call: Call, request: AuthUserAddRequest) -> Changed {
 pub async fn change_password(call: Call, request: AuthUserChangePasswordRequest) -> Changed {
     let AuthUserChangePasswordRequest { name, password, hashed_password } = request;
     let new = match password.is_empty() {
-        true => decoded(name, &hashed_password),
+        true => decoded(name, &hashed_password)?,
         false => hashed(&call, name, password).await?,
     };
     change(call, AuthChange::ChangePassword(new)).await
@@ -132,6 +138,11 @@ pub async fn delete_role(call: Call, request: AuthRoleRequest) -> Changed {
 }
 
 pub async fn grant_permission(call: Call, request: AuthRoleGrantPermissionRequest) -> Changed {
+    let known = [Permission::READ, Permission::WRITE, Permission::READ_WRITE];
+    if request.perm.as_ref().is_some_and(|perm| !known.contains(&perm.perm_type)) {
+        let why = "slotcask: permType must be READ, WRITE or READWRITE";
+        return Err(Status::invalid_argument(why));
+    }
     change(call, AuthChange::GrantPermission(request)).await
 }
 

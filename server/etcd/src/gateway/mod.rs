@@ -13,7 +13,7 @@ pub(crate) use errors::refusal;
 
 use crate::api::METHODS;
 use crate::call::{Call, Caller, Peer};
-use crate::grpc::{Exchange, count_items};
+use crate::grpc::{Exchange, count_items, parse_timeout};
 use crate::http::Page;
 use crate::method::Streams;
 use crate::service::Service;
@@ -78,27 +78,41 @@ async fn serve(
     if request.method != Method::POST {
         return Page::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n").into_response();
     }
+    let metadata = match metadata(&request.headers) {
+        Ok(metadata) => metadata,
+        Err(why) => return refusal(&Status::invalid_argument(why)).into_response(),
+    };
     let requests =
         Requests::new(body, method.request, service.options.json_max(), service.budget.share());
     let mut translated = match requests.begin(method.streams == Streams::Both).await {
         Ok(body) => Request::new(Either::Right(body)),
         Err(status) => return refusal(&status).into_response(),
     };
-    *translated.headers_mut() = metadata(&request.headers);
+    *translated.headers_mut() = metadata;
     let call = Call { service, caller: Caller::of(translated.headers(), peer) };
     let response = (method.serve)(Exchange { call, method, request: translated }).await;
     responses::translate(response, method).await
 }
 
 /// Returns the headers that the call has in gRPC. `Grpc-Metadata-NAME` stands for `NAME`.
-fn metadata(headers: &HeaderMap) -> HeaderMap {
+fn metadata(headers: &HeaderMap) -> Result<HeaderMap, &'static str> {
+    let is_compressed = |it: &HeaderValue| it.as_bytes().eq_ignore_ascii_case(b"gzip");
+    if headers.get(header::CONTENT_ENCODING).is_some_and(is_compressed) {
+        return Err("slotcask: send the JSON uncompressed, without Content-Encoding");
+    }
     let names = ["authorization", "token", "hasleader", "grpc-timeout"];
     let passed = headers.iter().filter_map(|(name, value)| {
         let name = name.as_str().strip_prefix("grpc-metadata-").unwrap_or(name.as_str());
         let name = names.into_iter().find(|known| *known == name)?;
         Some((HeaderName::from_static(name), value.clone()))
     });
-    passed.collect()
+    let passed: HeaderMap = passed.collect();
+    match passed.get("grpc-timeout") {
+        Some(value) if parse_timeout(value.as_bytes()).is_none() => {
+            Err("slotcask: Grpc-Timeout must be a number and a unit, such as 5S or 500m")
+        }
+        _ => Ok(passed),
+    }
 }
 
 /// For the fuzz target: reads `bytes` as a stream of each method's requests and responses. Returns the number of

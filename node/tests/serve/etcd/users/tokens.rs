@@ -193,3 +193,23 @@ async fn other_machines_are_refused_until_authentication_is_enabled() {
     are_all_refused().await;
     etcd.stop();
 }
+
+#[tokio::test]
+async fn a_hash_or_permission_that_cannot_work_is_refused() {
+    let servers = Servers::start(1, quick(1));
+    let client = servers.client(0).await;
+    enable(&client).await;
+    let root = logged_in(&client, "root").await;
+    // The word `secret` in base64.
+    let (name, hashed_password) = ("root".into(), "c2VjcmV0".into());
+    let new = AuthUserChangePasswordRequest { name, hashed_password, ..Default::default() };
+    let refusal = root.call::<_, Empty>(CHANGE_PASSWORD, new).await.unwrap_err();
+    assert!(refusal.message().contains("must be a bcrypt hash"), "{refusal}");
+    token(&client, "root", &password_of("root")).await.unwrap();
+
+    let perm = below("app").perm.map(|perm| Permission { perm_type: 7, ..perm });
+    let grant = AuthRoleGrantPermissionRequest { perm, ..below("app") };
+    let refusal = root.call::<_, Empty>(GRANT_PERMISSION, grant).await.unwrap_err();
+    assert!(refusal.message().contains("permType must be"), "{refusal}");
+    put(&logged_in(&client, "ann").await, "app/key", "value", 0).await;
+}
