@@ -34,7 +34,7 @@ pub struct RekeyReport {
 ///
 /// # Errors
 /// Before any change, errors of the kinds `Locked`, `WrongKey` and `NotEncrypted`, and `NotFound` if `root` holds no
-/// store, member or Raft log. Errors of the disk.
+/// store, member or Raft log, or a part of it is on an absent device. Errors of the disk.
 pub fn rekey(env: &Env, root: &Path, keys: &EncryptionKeys) -> Result<RekeyReport> {
     assert!(!env.disk.is_encrypted(), "a rotation needs the disk below the encryption");
     let has =
@@ -50,10 +50,24 @@ pub fn rekey(env: &Env, root: &Path, keys: &EncryptionKeys) -> Result<RekeyRepor
         if env.disk.stat(&dir.join(LOCK))?.is_some() {
             locks.push(env.disk.lock(&dir.join(LOCK))?);
         }
-        for entry in env.disk.list(&dir)? {
-            let path = dir.join(&entry.name);
+        let entries = env.disk.list(&dir)?;
+        let is_whole = entries.iter().any(|entry| [SUPERBLOCK, MEMBER].contains(&&*entry.name));
+        for entry in entries {
+            let (path, name) = (dir.join(&entry.name), entry.name.as_str());
             // Unlike the listing, `stat` follows a link.
-            let (Some(stat), name) = (env.disk.stat(&path)?, entry.name.as_str()) else { continue };
+            let stat = env.disk.stat(&path)?;
+            let is_absent = match stat {
+                None => is_part(name) || ShardFile::parse(name).is_some(),
+                // An empty directory may be a mount point.
+                Some(stat) => {
+                    stat.is_dir && is_whole && has_files(name) && env.disk.list(&path)?.is_empty()
+                }
+            };
+            if is_absent {
+                let why = "its files are missing, and would keep the old key: mount their device";
+                return Err(IoError::new("rekey", &path, IoErrorKind::NotFound, why));
+            }
+            let Some(stat) = stat else { continue };
             if !stat.is_dir {
                 // Locks and sockets have no length.
                 paths.extend((stat.len > 0).then(|| (rank(name), path)));
@@ -96,9 +110,12 @@ pub fn rekey(env: &Env, root: &Path, keys: &EncryptionKeys) -> Result<RekeyRepor
 
 /// Returns whether a directory of this name belongs to a store or member. Other links may lead to other stores.
 fn is_part(name: &str) -> bool {
-    parse_shard_dir(name).is_some()
-        || ["data", "log", "snapshots"].contains(&name)
-        || name.starts_with("store-")
+    has_files(name) || name == "snapshots" || name.starts_with("store-")
+}
+
+/// Returns whether a store or member always has files in a directory of this name.
+fn has_files(name: &str) -> bool {
+    parse_shard_dir(name).is_some() || ["data", "log"].contains(&name)
 }
 
 /// The order of files. With only the old key, an opening fails at one of the first; with only the new key, at one of the

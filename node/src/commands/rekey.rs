@@ -6,6 +6,8 @@ use crate::opening::patiently;
 use crate::output::Output;
 use crate::text::{count, printable};
 use serde_json::json;
+use slotcask::Error;
+use slotcask_io::IoErrorKind;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -40,7 +42,13 @@ pub fn run(args: &RekeyArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     let new = args.new_key_file.as_deref().map(keys::read).transpose()?;
     let keys = new.map_or_else(|| present.clone(), |new| new.or(present));
-    let report = patiently(output.wait(), || slotcask::tools::rekey(&args.dir, &keys))?;
+    let report = patiently(output.wait(), || slotcask::tools::rekey(&args.dir, &keys));
+    let report = report.map_err(|error| match &error {
+        Error::Io(cause) if cause.kind == IoErrorKind::NotFound => {
+            Failure::usage(cause.to_string(), "keep the old key, and then run this again")
+        }
+        _ => error.into(),
+    })?;
     let skipped: Vec<_> = report.skipped.iter().map(|path| path.display().to_string()).collect();
     let object =
         json!({ "rewrapped": report.rewrapped, "unchanged": report.unchanged, "skipped": skipped });
