@@ -26,6 +26,9 @@ Examples:
 const OTHERS: [&str; 2] = ["next", "old"];
 const ASIDE: &str = "aside-";
 
+const ANOTHER: &str =
+    "restore another backup; `slotcask check BACKUP` lists all damage of this one";
+
 /// Mode of the store's files. Other users must not read the data.
 const FILE_MODE: u32 = 0o600;
 
@@ -61,10 +64,11 @@ pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
     let dir = args.dir.display().to_string();
     let object = json!({ "dir": dir, "bytes": total, "rows": rows, "epoch": epoch });
     let text = format!(
-        "{} in {}\nto serve it: slotcask serve {}",
+        "{} in {}\nto serve it: slotcask serve {}{}",
         count(rows, "row"),
         printable(&dir),
-        shell_word(&dir)
+        shell_word(&dir),
+        crate::keys::given().map_or("", |_| " --key-file FILE")
     );
     output.result(&object, &text)?;
     Ok(Exit::Done)
@@ -93,10 +97,13 @@ fn verify(backup: &Path, output: &Output) -> Result<(), Failure> {
     let env = environment();
     let report = patiently(output.wait(), || tools::check(&env, backup, &mut progress));
     let report = report.map_err(|error| {
-        let is_missing = matches!(error, Error::NotAStore { .. });
+        let is_missing = matches!(error, Error::NotAStore { .. } | Error::HalfCreated { .. });
+        let is_damaged = matches!(error, Error::Corrupt { .. });
         let mut failure = Failure::from(error);
         if is_missing {
             failure.help = "name the directory that `slotcask backup` made".to_owned();
+        } else if is_damaged {
+            failure.help = ANOTHER.to_owned();
         }
         failure
     })?;
@@ -111,7 +118,7 @@ fn verify(backup: &Path, output: &Output) -> Result<(), Failure> {
                 found.at,
                 found.reason
             ),
-            "restore another backup; `slotcask check BACKUP` lists all damage of this one",
+            ANOTHER,
         ));
     }
     let store = crate::keys::options()
