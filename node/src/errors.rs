@@ -228,6 +228,9 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
             Exit::Usage,
             "use that table, or choose another name; `slotcask stat DIR` lists the tables",
         ),
+        Error::NotAStore { path, .. } if path.join("store.unfinished").is_file() => {
+            (Exit::Usage, "repeat the backup, import or restore that has made this directory")
+        }
         Error::NotAStore { path, .. } if path.is_file() => {
             (Exit::Usage, "name a directory, such as the one that has this file")
         }

@@ -10,6 +10,7 @@ use crate::tls::TlsArgs;
 use clap::Subcommand;
 use serde_json::json;
 use slotcask::Store;
+use slotcask_directory::{mark_finished, mark_unfinished};
 use slotcask_etcd::copy::{self, Backend, BackendError, BoltError, Copied, CopyError, is_bolt};
 use slotcask_etcd::{Client, Status, load};
 use slotcask_net::tls::advice;
@@ -165,6 +166,10 @@ impl Server {
     }
 
     async fn connect(&self) -> Result<Client, Failure> {
+        // Other errors quote the address, and would show the password.
+        if self.address.contains('@') {
+            return Err(Failure::usage("an address cannot have a user or password", LOGIN_HELP));
+        }
         let secure = self.address.strip_prefix("https://");
         let address = secure.or(self.address.strip_prefix("http://")).unwrap_or(&self.address);
         let address = address.trim_end_matches('/');
@@ -291,7 +296,10 @@ fn fill(
         is_auth_enabled,
         ..
     } = into_place(dir, |dir| {
-        let store = crate::keys::options().shards(1).open(dir)?;
+        let options = crate::keys::options().shards(1);
+        let (env, store) = (options.env(), options.open(dir)?);
+        // A part of the copy has keys without their revision, and without the users that protect them.
+        mark_unfinished(&env, dir)?;
         let copied = copy(&store).map_err(|error| {
             let mut failure = explain(&error, source);
             if existed {
@@ -300,7 +308,10 @@ fn fill(
             failure
         });
         store.close()?;
-        copied
+        let copied = copied?;
+        mark_finished(&env, dir)?;
+        env.disk.sync_dir(dir).map_err(slotcask::Error::from)?;
+        Ok(copied)
     })?;
     let object = json!({ "dir": name, "revision": revision, "source_revision": source_revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions, "keys_without_lease": keys_without_lease, "users": users, "roles": roles, "auth_enabled": is_auth_enabled });
     let (keys, leases, name) = (count(keys, "key"), count(leases, "lease"), printable(&name));

@@ -9,6 +9,7 @@ use crate::text::{count, printable, shell_word};
 use serde_json::json;
 use slotcask::tools::{self, Severity};
 use slotcask::{Error, Store};
+use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_io::{Disk, inherit_owner};
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
@@ -159,6 +160,8 @@ fn files_of(root: &Path) -> Result<Vec<(PathBuf, u64)>, Failure> {
             }
         }
     }
+    // Without its superblock, an interrupted copy does not open.
+    files.sort_by_key(|(name, _)| name == Path::new(SUPERBLOCK));
     Ok(files)
 }
 

@@ -61,4 +61,12 @@ async fn an_import_and_a_restored_snapshot_equal_their_source() {
         run(&["etcd", "restore", &file, dir.to_str().unwrap()], code);
         assert!(!dir.exists());
     }
+    // A directory that was there stays, with the part that was copied.
+    std::fs::write(&file, &flipped).unwrap();
+    std::fs::create_dir(&dir).unwrap();
+    let dir = dir.to_str().unwrap();
+    run(&["etcd", "restore", &file, dir], 3);
+    assert!(json(&["stat", dir], 2).to_string().contains("not complete"));
+    let refusal = json(&["etcd", "import", "http://root:hidden@127.0.0.1:1", dir], 2).to_string();
+    assert!(refusal.contains("--user") && !refusal.contains("hidden"), "{refusal}");
 }
