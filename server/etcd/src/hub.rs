@@ -50,6 +50,15 @@ struct Inner {
     inboxes: HashMap<u64, Inbox>,
     last_stream: u64,
     watcher_count: usize,
+    /// Bytes of the watchers' keys and range ends.
+    watched_len: usize,
+}
+
+fn len_of(span: &Span) -> usize {
+    match span {
+        Span::Key(key) | Span::Range(key, None) => key.len(),
+        Span::Range(from, Some(to)) => from.len() + to.len(),
+    }
 }
 
 #[derive(Debug, Default)]
@@ -123,6 +132,11 @@ impl Hub {
         (inner.inboxes.len(), inner.watcher_count)
     }
 
+    /// Bytes of the keys and range ends of all watchers.
+    pub fn watched_len(&self) -> usize {
+        self.inner.lock().watched_len
+    }
+
     /// Registers a stream. The returned `Notify` fires when the stream has new marks.
     pub fn open(&self) -> (u64, Arc<Notify>) {
         let mut inner = self.inner.lock();
@@ -137,6 +151,7 @@ impl Hub {
         for (id, span) in inner.inboxes.remove(&stream).unwrap_or_default().watchers {
             inner.index.remove(&span, &(stream, id));
             inner.watcher_count -= 1;
+            inner.watched_len -= len_of(&span);
         }
     }
 
@@ -144,6 +159,7 @@ impl Hub {
     pub fn watch(&self, stream: u64, id: i64, span: Span) -> Arc<Published> {
         let mut inner = self.inner.lock();
         inner.index.insert(&span, (stream, id));
+        inner.watched_len += len_of(&span);
         inner.inboxes.entry(stream).or_default().watchers.insert(id, span);
         inner.watcher_count += 1;
         self.current()
@@ -156,6 +172,7 @@ impl Hub {
         if let Some(span) = inbox.watchers.remove(&id) {
             inner.index.remove(&span, &(stream, id));
             inner.watcher_count -= 1;
+            inner.watched_len -= len_of(&span);
         }
     }
 

@@ -17,6 +17,9 @@ use tonic::Status;
 const ROUND_SIZE: usize = 1 << 20;
 /// Maximum number of watchers of a server.
 const WATCHERS_MAX: usize = 1_000_000;
+/// Maximum bytes of their keys and range ends. A watcher with at most [`SHORT_LEN`] bytes is accepted beyond it.
+const WATCHED_LEN_MAX: usize = 64 << 20;
+const SHORT_LEN: usize = 1 << 10;
 /// Maximum number of previous values that a stream reads on its own thread for one watcher in a round.
 const READS_MAX: usize = 8;
 
@@ -90,9 +93,12 @@ impl Subscription {
     }
 
     pub fn create(&mut self, request: &WatchCreateRequest) {
-        let hub = &self.service.hub;
+        let (hub, len) = (&self.service.hub, request.key.len() + request.range_end.len());
         let created = match self.check(&hub.current(), request) {
             Err(error) => Err(reason(error)),
+            Ok(()) if len > SHORT_LEN && hub.watched_len() + len > WATCHED_LEN_MAX => {
+                Err("slotcask: the keys of all watchers exceed 64 MiB: cancel some".to_owned())
+            }
             Ok(()) if hub.counts().1 < WATCHERS_MAX => {
                 self.watchers.create(request).map_err(str::to_owned)
             }

@@ -5,6 +5,7 @@ use super::*;
 use flate2::{Compression, write::GzEncoder};
 use hyper::body::Frame;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use slotcask_etcd::wire::WatchCancelRequest;
 use std::io::Write;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -95,4 +96,24 @@ async fn unfinished_requests_share_a_budget_that_small_ones_do_not_need() {
     }
     let large = async || client.call::<_, Empty>(PUT, pair("key", &value[..1 << 20], 0)).await.ok();
     until("room for a large request", large).await;
+}
+
+#[tokio::test]
+async fn watchers_of_long_keys_share_a_limit_that_short_ones_do_not_need() {
+    let servers = Servers::start(1, &[]);
+    let client = servers.client(0).await;
+    let of_len = |len| WatchCreateRequest { key: vec![b'k'; len].into(), ..Default::default() };
+    let mut watch = Watch::open(&client, of_len(1 << 20)).await.unwrap();
+    let first = watch.next().await.watch_id;
+    let mut ask = async |action| {
+        watch.send(action);
+        watch.next().await.cancel_reason
+    };
+    for _ in 1..64 {
+        assert_eq!(ask(WatchAction::Create(of_len(1 << 20))).await, "");
+    }
+    assert!(ask(WatchAction::Create(of_len(1025))).await.contains("64 MiB"));
+    assert_eq!(ask(WatchAction::Create(of_len(1024))).await, "");
+    ask(WatchAction::Cancel(WatchCancelRequest { watch_id: first })).await;
+    assert_eq!(ask(WatchAction::Create(of_len(1025))).await, "");
 }
