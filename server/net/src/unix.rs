@@ -56,7 +56,7 @@ impl UnixSocket {
             let what = format!("{option} {}: {error}", path.escape_debug());
             let help = match error.kind() {
                 ErrorKind::AddrInUse => {
-                    let help = "another process listens there: end it, or take another path";
+                    let help = "another process listens there, or the options name it twice: end that process, or take another path";
                     return Error::AddressInUse(what, help);
                 }
                 ErrorKind::AlreadyExists => "remove that file, or take another path",
