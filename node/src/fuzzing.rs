@@ -4,7 +4,7 @@
 use rustls::pki_types::CertificateDer;
 use slotcask_foreign::{Start, options, start_of};
 use slotcask_net::tls::validity;
-use slotcask_net::tls::x509::{Leaf, revoked, serial};
+use slotcask_net::tls::x509::{Leaf, common_name, revoked, serial};
 pub use slotcask_redis::fuzzing::{
     forwarded, hyperloglog, notes, receipt, resp, script, stored_value, user_file, user_row,
 };
@@ -17,6 +17,7 @@ pub fn inspected(data: &[u8]) -> bool {
     let (leaf, number) = (Leaf::of(&original), serial(data));
     assert_eq!(serial(&leaf.der), number);
     assert!(validity(&original).is_none_or(|dates| validity(&leaf.der) == Some(dates)));
+    assert!(common_name(data).is_none_or(|name| (1..data.len()).contains(&name.len())));
     let list = revoked(data);
     assert!(list.as_ref().is_none_or(|list| 4 * list.len() < data.len()));
     let timeout = slotcask_etcd::parse_timeout(data);
