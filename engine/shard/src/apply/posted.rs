@@ -176,7 +176,7 @@ impl Shard {
         let is_barred = match key {
             HashedKey::Fixed(table, ..) => table.is_barred(),
             HashedKey::Cask(table, _) => table.is_barred(),
-        };
+        } && !mutants::active("post_ignores_clear");
         let Some(post) = (fits && !is_barred).then(|| self.posts.claim()).flatten() else {
             return Turn::Locked(self.lock());
         };
