@@ -2,7 +2,7 @@
 
 use slotcask::{Error, Follower};
 use slotcask_foreign::database;
-use slotcask_format::file_name::SUPERBLOCK;
+use slotcask_format::file_name::{SUPERBLOCK, UNFINISHED};
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};
 use std::path::Path;
@@ -228,7 +228,7 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
             Exit::Usage,
             "use that table, or choose another name; `slotcask stat DIR` lists the tables",
         ),
-        Error::NotAStore { path, .. } if path.join("store.unfinished").is_file() => {
+        Error::NotAStore { path, .. } if path.join(UNFINISHED).is_file() => {
             (Exit::Usage, "repeat the backup, import or restore that has made this directory")
         }
         Error::NotAStore { path, .. } if path.is_file() => {

@@ -2,6 +2,8 @@
 
 /// The superblock.
 pub const SUPERBLOCK: &str = "store";
+/// The superblock while a backup, an import or a restore writes the store.
+pub const UNFINISHED: &str = "store.unfinished";
 /// The history of epochs.
 pub const HISTORY: &str = "history";
 /// The lock file.

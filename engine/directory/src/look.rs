@@ -6,10 +6,9 @@
 //! directory belongs to another program. Such a directory is never changed.
 
 use crate::files::{read_front, refuse};
-use crate::superblock::UNFINISHED;
 use crate::swap::is_pending;
 use slotcask_format::file_name::{
-    HISTORY, LOCK, SUPERBLOCK, ShardFile, TEMPORARY, parse_shard_dir,
+    HISTORY, LOCK, SUPERBLOCK, ShardFile, TEMPORARY, UNFINISHED, parse_shard_dir,
 };
 use slotcask_format::history::History;
 use slotcask_format::superblock::{SUPERBLOCK_FILE_SIZE, Superblock};
@@ -77,7 +76,9 @@ pub fn look(env: &Env, root: &Path) -> Result<Found> {
         };
     }
     if entries.iter().any(|entry| entry.name == UNFINISHED) {
-        return not_ours("it holds a backup that is not complete; if none is running, remove it");
+        return not_ours(
+            "it holds an import, a restore or a backup that is not complete; if none is running, remove it",
+        );
     }
     // Only a lock file: a creation may be about to begin.
     if entries.iter().all(|entry| entry.name == LOCK && !entry.stat.is_dir) {

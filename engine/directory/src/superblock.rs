@@ -1,7 +1,7 @@
 //! Writes the superblock, and reads the identity of the lock file. That identity ties the superblock to its directory.
 
 use crate::files::{read_front, refuse};
-use slotcask_format::file_name::{LOCK, SUPERBLOCK, TEMPORARY};
+use slotcask_format::file_name::{LOCK, SUPERBLOCK, TEMPORARY, UNFINISHED};
 use slotcask_format::superblock::{SUPERBLOCK_FILE_SIZE, Superblock};
 use slotcask_io::{AlignedBuf, Env, OpenMode};
 use slotcask_shard::Result;
@@ -60,9 +60,6 @@ pub fn place_superblock(env: &Env, root: &Path) -> Result<()> {
 pub fn lock_identity(env: &Env, root: &Path) -> Result<Option<u64>> {
     Ok(env.disk.stat(&root.join(LOCK))?.map(|stat| stat.identity))
 }
-
-/// Name of the superblock while a backup is written.
-pub(crate) const UNFINISHED: &str = "store.unfinished";
 
 /// Renames the superblock of an open store, so that the directory cannot be opened as a store if this process is
 /// interrupted.
