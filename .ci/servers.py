@@ -39,9 +39,12 @@ def ask(port, command):
 class Server:
     """A process of slotcask, or of Redis if the binary is named `redis-server`."""
 
-    def __init__(self, binary, directory, *options):
+    def __init__(self, binary, directory, *options, store=None):
+        """Starts the server. The directory `store` is moved to become its store."""
         self.directory, self.port = Path(directory), free_port()
         self.directory.mkdir(parents=True)
+        if store:
+            store.rename(self.directory / "db")
         self.binary = binary
         self.command = [binary, *self.arguments(), *options]
         self.start()

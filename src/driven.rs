@@ -3,6 +3,7 @@
 mod commit;
 mod conversion;
 
+pub use crate::expiry::delayed;
 pub use crate::guard::{guarded, opening, writing};
 pub use crate::lock::LockLeases;
 pub use commit::{RowWrite, commit};

@@ -35,6 +35,14 @@ impl Options {
         self.encrypting(Env::system(OsOptions { direct: self.direct_io, uring: self.io_uring }))
     }
 
+    /// The keys of these options.
+    #[cfg(feature = "encryption")]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn encryption_keys(&self) -> Option<&crate::EncryptionKeys> {
+        self.keys.as_ref()
+    }
+
     /// Adds the keys of these options to `env`, unless it encrypts already.
     #[doc(hidden)]
     #[must_use]

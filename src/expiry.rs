@@ -48,3 +48,10 @@ impl Expiry {
         }
     }
 }
+
+/// Moves an expiry time by `delay_ms`. The deadline of a lease, and other times beyond all clocks, stay as they are.
+#[must_use]
+#[inline]
+pub const fn delayed(deadline_ms: u64, delay_ms: u64) -> u64 {
+    if deadline_ms < 1 << 62 { deadline_ms.saturating_add(delay_ms) } else { deadline_ms }
+}

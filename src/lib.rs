@@ -27,6 +27,7 @@
 //! | keys that expire with their owner's lease, locks | [`Leases`], [`Lock`] |
 //! | a live copy on another machine | [`Leader`], [`Follower`] |
 //! | a backup, a check, a repair | [`Store::backup`], [`tools`] |
+//! | to restore any second, from a directory or S3 | the module `archive`, behind the feature of that name |
 //!
 //! The [`guide`] explains kinds of tables, keys, time to live, transactions, async, fork and sizes.
 
@@ -38,11 +39,13 @@
 // 4. Atomic writes: `reads`, `batch`, `transact`.
 // 5. Typed tables and coordination: `map`, `fixed_map`, `lease`, `lock`.
 // 6. Shared with clusters: `backing`, and on it `index`, `queue`, `migrate`.
-// 7. Work on whole stores: `copy`, `leader`, `follower`, `changes`, `driven`, `tools`.
+// 7. Work on whole stores: `copy`, `leader`, `follower`, `changes`, `driven`, `tools`, `archive`.
 
 #![forbid(unsafe_code)]
 
 mod api;
+#[cfg(feature = "archive")]
+pub mod archive;
 #[doc(hidden)]
 pub mod backing;
 mod batch;

@@ -1,9 +1,9 @@
 //! The type of a target, and the list of all targets.
 
 use crate::targets::{
-    bolt, compressed, double_write, etcd, extension, file_name, flush, frame, hint, history, key,
-    log_scan, lua, manifest, page_map, raft, range_delete, rdb, reader, record, schema, segment,
-    slot, slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
+    archive, bolt, compressed, double_write, etcd, extension, file_name, flush, frame, hint,
+    history, key, log_scan, lua, manifest, page_map, raft, range_delete, rdb, reader, record,
+    schema, segment, slot, slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
 use slotcask_node::fuzzing as server;
@@ -327,6 +327,14 @@ pub const TARGETS: &[Target] = &[
         layout: None,
     },
     listed!("member_message", cluster::member_message),
+    Target {
+        name: "archive_object",
+        run: |data| slotcask::archive::parts::fuzzing::decode_any(data).into(),
+        seeds: archive::seeds,
+        reseal: None,
+        layout: None,
+    },
+    listed!("archive_text", archive::text),
     listed!("write_set", cluster::write_set),
     listed!("etcd_rows", etcd::rows),
     listed!("etcd_snapshot", etcd::snapshot),

@@ -1,9 +1,9 @@
 //! Definition of the command line.
 
 use crate::commands::{
-    aside, backup, check, clear, cluster, completions, copy, create, del, demo, drop, dump, etcd,
-    export, get, merge, promote, put, raft_check, raft_dump, redis, rekey, repair, reshard,
-    restore, salvage, scan, stat, status, switchover, ttl, watch,
+    archive, aside, backup, check, clear, cluster, completions, copy, create, del, demo, drop,
+    dump, etcd, export, get, merge, promote, put, raft_check, raft_dump, redis, rekey, repair,
+    reshard, restore, salvage, scan, stat, status, switchover, ttl, watch,
 };
 use crate::output::Global;
 use crate::serve::args::ServeArgs;
@@ -68,7 +68,9 @@ pub fn definition() -> clap::Command {
         let is_empty = value.is_some_and(|value| value.is_empty());
         if is_empty { argument.env(Resettable::Reset) } else { argument }
     };
-    Cli::command().mut_args(unset).mut_subcommands(|verb| verb.mut_args(unset))
+    let in_verb =
+        |verb: clap::Command| verb.mut_args(unset).mut_subcommands(|it| it.mut_args(unset));
+    Cli::command().mut_args(unset).mut_subcommands(in_verb)
 }
 
 /// Parses arguments. The first argument is the name of the program.
@@ -107,8 +109,8 @@ fn name_foreign_option(error: clap::Error, arguments: &[OsString]) -> clap::Erro
 
 /// Refuses a URL in the place of a path, unless a file has that name.
 fn refuse_urls(matches: &ArgMatches) -> Result<(), clap::Error> {
-    // `serve` starts with a URL for `--backups`, and refuses only the backups.
-    for id in matches.ids().map(clap::Id::as_str).filter(|id| *id != "backups") {
+    const WITH_URLS: [&str; 4] = ["archive", "backup", "backups", "destination"];
+    for id in matches.ids().map(clap::Id::as_str).filter(|id| !WITH_URLS.contains(id)) {
         let paths = matches.try_get_many::<PathBuf>(id).ok().flatten().into_iter().flatten();
         // The argument `of` is a directory or an address. Other arguments of its type are keys and values.
         let place = matches.try_get_one::<OsString>(id).ok().flatten().filter(|_| id == "of");
@@ -190,10 +192,12 @@ pub enum Command {
     Salvage(salvage::SalvageArgs),
     /// Copy a store to another number of shards
     Reshard(reshard::ReshardArgs),
-    /// Copy a store into a new directory, which can be opened at once
+    /// Copy a store into a new directory, which can be opened at once, or to S3
     Backup(backup::BackupArgs),
-    /// Create a store from a backup, in a new directory
+    /// Create a store from a backup, or from an archive at any time, in a new directory
     Restore(restore::RestoreArgs),
+    /// List, verify or take over a continuous archive, or print its changes
+    Archive(archive::ArchiveArgs),
     /// Change the key of an encrypted store
     Rekey(rekey::RekeyArgs),
     /// Show role, lag and followers of a store

@@ -173,6 +173,7 @@ pub fn raft_failure(error: &slotcask_raft::Error) -> Failure {
         Error::Store(error) => return error.clone().into(),
         Error::Locked { .. } => (Exit::Busy, "stop the node that has it open, and run it again"),
         Error::Founding { .. } => (Exit::Usage, "see docs/operating/CLUSTER.md"),
+        Error::Archive { .. } => (Exit::Usage, "see docs/operating/ARCHIVE.md"),
         error if error.is_corrupt() => (
             Exit::Corrupt,
             "keep a copy of the directory, then restore this node from its peers as a new member",

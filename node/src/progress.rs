@@ -24,6 +24,15 @@ impl Bytes {
         Self(bar)
     }
 
+    /// Creates a display of the bytes so far, for work whose total is unknown.
+    pub fn counting(what: &str) -> Self {
+        let bar = Self::new(what, 0);
+        if let Ok(style) = ProgressStyle::with_template("{spinner} {msg} {bytes}") {
+            bar.0.set_style(style);
+        }
+        bar
+    }
+
     /// Sets the number of bytes done, which may exceed the estimate.
     pub fn set(&self, done: u64) {
         if self.0.length().is_some_and(|total| done > total) {
@@ -61,11 +70,9 @@ impl Progress for Stages {
         if stage == Stage::Follow {
             self.notice("caught up: to cut over, stop the clients of the source, and press Ctrl-C");
         }
-        let bar = self.bar.insert(Bytes::new(stage.label(), total.unwrap_or(0)));
-        if let (None, Ok(style)) = (total, ProgressStyle::with_template("{spinner} {msg} {bytes}"))
-        {
-            bar.0.set_style(style);
-        }
+        let label = stage.label();
+        self.bar =
+            Some(total.map_or_else(|| Bytes::counting(label), |total| Bytes::new(label, total)));
     }
 
     fn advance(&mut self, done: u64) {

@@ -63,6 +63,7 @@ pub fn dispatch(command: &Command, output: &mut Output) -> Result<Exit, Failure>
         Command::Export(args) => commands::export::run(args, output),
         Command::Merge(args) => commands::merge::run(args, output),
         Command::Backup(args) => commands::backup::run(args, output),
+        Command::Archive(args) => commands::archive::run(args, output),
         Command::Restore(args) => commands::restore::run(args, output),
         Command::Rekey(args) => commands::rekey::run(args, output),
         Command::Status(args) => commands::status::run(args, output),

@@ -116,6 +116,32 @@ groups:
           summary: "{{ $labels.instance }} has no backup of the last two days"
           description: Only servers with --backups are watched. Make one with slotcask backup.
 
+      - alert: SlotcaskArchiveBehind
+        expr: slotcask_archive_age_seconds > 300
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: the newest restorable time is {{ $value | humanizeDuration }} old"
+          description: slotcask status has the error. Raise the threshold if --archive-interval exceeds a few minutes.
+
+      - alert: SlotcaskArchiveFailing
+        expr: slotcask_archive_failed == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: uploads to the archive fail"
+          description: slotcask status has the error. Without new bases, restores take longer and retention removes nothing.
+
+      - alert: SlotcaskArchiveGap
+        expr: increase(slotcask_archive_gaps_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: some times cannot be restored"
+          description: The log was gone before its upload. slotcask archive list shows the gap. Raise --archive-backlog.
+
       - alert: SlotcaskCertificateExpires
         expr: slotcask_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

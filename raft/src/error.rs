@@ -283,6 +283,12 @@ pub enum Error {
         /// The valid values.
         rule: &'static str,
     },
+    /// The options of a member's archive cannot be used.
+    #[error("{reason}")]
+    Archive {
+        /// The error of the archive, with its advice.
+        reason: String,
+    },
     /// The files are damaged.
     #[error("{} is corrupt: {reason}", path.display())]
     Corrupt {

@@ -2,7 +2,8 @@
 
 use crate::cask::CaskTable;
 use crate::either::{MapTable, either};
-use crate::store::{NamedTable, Store, StoreInner};
+use crate::expiry::delayed;
+use crate::store::{NamedTable, Store, StoreInner, finds_tables_by_name};
 use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_format::record::{
@@ -39,6 +40,17 @@ impl Store {
     /// [`Error::Corrupt`] when the records are damaged, do not continue the log of the shard, end inside a batch,
     /// or belong to a table that the shard lacks; [`Error::DiskFull`].
     pub(crate) fn apply(&self, shard: usize, records: &[u8], sequences: Sequences) -> Result<()> {
+        self.apply_later(shard, records, sequences, 0)
+    }
+
+    /// As [`Store::apply`], but values expire `delay_ms` later.
+    pub(crate) fn apply_later(
+        &self,
+        shard: usize,
+        records: &[u8],
+        sequences: Sequences,
+        delay_ms: u64,
+    ) -> Result<()> {
         let inner = &self.inner;
         let seed = inner.shards[shard].log.ident().record_seed();
         let corrupt = |reason: Reason| inner.bad_record(shard, reason);
@@ -60,7 +72,7 @@ impl Store {
                 return Err(corrupt(Reason::Mismatch { what, expected: next, found }));
             }
             match record.kind {
-                RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable => {
+                kind if is_ddl(kind) => {
                     tables.clear();
                     inner.apply_ddl(shard, &record)?;
                 }
@@ -70,7 +82,7 @@ impl Store {
                             entry.insert(inner.table_of(shard, record, sequences)?);
                         }
                     }
-                    self.apply_batch(shard, &batch, &tables)?;
+                    self.apply_batch(shard, &batch, &tables, delay_ms)?;
                 }
             }
             batch.clear();
@@ -82,7 +94,13 @@ impl Store {
         Ok(())
     }
 
-    fn apply_batch(&self, shard: usize, batch: &[Record<'_>], tables: &Tables) -> Result<()> {
+    fn apply_batch(
+        &self,
+        shard: usize,
+        batch: &[Record<'_>],
+        tables: &Tables,
+        delay_ms: u64,
+    ) -> Result<()> {
         let inner = &self.inner;
         let damaged = |reason: Reason| inner.bad_record(shard, reason);
         let table_of = |record: &Record<'_>| {
@@ -101,7 +119,7 @@ impl Store {
         }
         let steps = batch.iter().zip(&tables).zip(&unpacked).map(|((record, table), unpacked)| {
             let key = table.map(|table| either!(table, table => table.locate(record.key).1));
-            (key, change_of(record, unpacked.as_deref()))
+            (key, change_of(record, unpacked.as_deref(), delay_ms))
         });
         let steps: Vec<Step<'_>> = steps.collect();
         let epoch = batch.iter().map(|record| record.epoch).max().unwrap_or(0);
@@ -136,7 +154,7 @@ impl StoreInner {
             Some(NamedTable::Fixed(shared)) => MapTable::Fixed(Table::new(self.clone(), shared)),
             Some(NamedTable::Cask(shared)) => MapTable::Cask(CaskTable::new(self.clone(), shared)),
             None if sequences == Sequences::Aside => return Ok(None),
-            None if mutants::active("copy_finds_tables_by_name") => return Ok(None),
+            None if finds_tables_by_name() => return Ok(None),
             None => {
                 let Record { sequence, table, .. } = record;
                 let reason = format!(
@@ -146,6 +164,11 @@ impl StoreInner {
             }
         }))
     }
+}
+
+/// Returns whether records of this kind change the catalogue.
+pub(crate) const fn is_ddl(kind: RecordKind) -> bool {
+    matches!(kind, RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable)
 }
 
 /// Returns false for records that only occupy a sequence.
@@ -158,7 +181,7 @@ const fn has_table(record: &Record<'_>) -> bool {
 }
 
 /// Converts a record to a change. `unpacked` is its decompressed value, if it was compressed.
-fn change_of<'a>(record: &Record<'a>, unpacked: Option<&'a [u8]>) -> Change<'a> {
+fn change_of<'a>(record: &Record<'a>, unpacked: Option<&'a [u8]>, delay_ms: u64) -> Change<'a> {
     if is_evicted(record.extension) {
         return Change::evict(record.key);
     }
@@ -167,6 +190,7 @@ fn change_of<'a>(record: &Record<'a>, unpacked: Option<&'a [u8]>) -> Change<'a> 
     }
     let keeps = !mutants::active("copy_without_deadlines");
     let expires_ms = deadline_of(record.extension).ok().flatten().filter(|_| keeps);
+    let expires_ms = expires_ms.map(|at| delayed(at, delay_ms));
     let packed = unpacked.map(|_| record.value);
     Change::put(record.key, unpacked.unwrap_or(record.value), packed, expires_ms)
 }

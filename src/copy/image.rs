@@ -5,7 +5,7 @@ use slotcask_shard::{Image, Result, WaitPolicy};
 
 impl StoreInner {
     /// Begins an image. After a bulk load, first uses the sequences that the receiver needs for the loaded rows.
-    pub(super) fn image_of(&self, number: usize) -> Result<Image> {
+    pub(crate) fn image_of(&self, number: usize) -> Result<Image> {
         let shard = &self.shards[number];
         // While the log is kept, no further file is loaded.
         let _kept = shard.log.keep_all();

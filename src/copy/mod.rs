@@ -31,6 +31,8 @@ mod target;
 mod unfinished;
 
 pub(crate) use apply::Sequences;
+#[cfg(feature = "archive")]
+pub(crate) use apply::is_ddl;
 pub use backup::BackupReport;
 pub(crate) use backup::begin_copy;
 #[cfg(feature = "replication")]

@@ -1,10 +1,11 @@
 //! Sends the image of a shard: its live records, and then the log that was written meanwhile.
 
+use crate::copy::apply::is_ddl;
 use crate::copy::holds::CopyHolds;
 use crate::copy::place::Reached;
 use crate::copy::source::{Reader, of_store};
 use slotcask_format::mutants;
-use slotcask_format::record::{RecordKind, decode};
+use slotcask_format::record::decode;
 use slotcask_format::schema::Ddl;
 use slotcask_replication::position::FollowerId;
 use slotcask_replication::store::{ImagePart, ImageSource, LogReader, Read, Result, StoreError};
@@ -124,8 +125,4 @@ impl Sending {
         }
         newest
     }
-}
-
-const fn is_ddl(kind: RecordKind) -> bool {
-    matches!(kind, RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable)
 }

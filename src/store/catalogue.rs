@@ -7,6 +7,8 @@ mod copy;
 mod guards;
 mod rename;
 
+pub(crate) use copy::finds_tables_by_name;
+
 use crate::store::StoreInner;
 use crate::store::names::{NamedTable, TableParts};
 use parking_lot::MutexGuard;

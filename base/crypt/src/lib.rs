@@ -10,6 +10,7 @@ mod disk;
 mod file;
 mod header;
 mod keys;
+mod messages;
 mod rekey;
 #[cfg(test)]
 mod tests;

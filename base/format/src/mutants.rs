@@ -443,6 +443,24 @@ pub const ENCRYPTION: &[(&str, &str)] = &[
     ("backup_in_plain", "the backup of an encrypted store is not encrypted"),
 ];
 
+/// Planted bugs of archives. `tests/explore/tests/explore/archives/` catches them; `archive_uncommitted_entry` is caught
+/// by `raft/tests/raft/clusters/archives.rs`.
+pub const ARCHIVE: &[(&str, &str)] = &[
+    ("base_used_before_its_end", "a restore uses a base that ended after the time of the restore"),
+    (
+        "restore_without_barriers",
+        "a restore finds tables by name, although its shards do not wait for each other",
+    ),
+    ("done_before_parts", "a base counts before its last parts are confirmed"),
+    ("log_released_before_confirmation", "the store may drop log whose upload is not confirmed"),
+    ("hole_is_the_end", "a restore takes a lost chunk for the end of the archive"),
+    ("claim_without_listing", "an archiver does not look for rivals after it has put its line"),
+    ("retention_drops_needed_base", "retention removes the base that the oldest kept time needs"),
+    ("epoch_repeats", "a restored store may begin an epoch that the archive has already"),
+    ("archive_uncommitted_entry", "a leader archives entries that no majority has"),
+    ("archive_in_plain", "the archive of an encrypted store is not encrypted"),
+];
+
 /// Returns all planted bugs that the explorer must catch.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     CORE.iter().chain(CASK).chain(REPLICATION).copied()
@@ -482,7 +500,8 @@ pub fn active(name: &str) -> bool {
             WATCH,
             COLLECTIONS,
             LAYERS,
-            ENCRYPTION
+            ENCRYPTION,
+            ARCHIVE
         ]
         .concat()
         .iter()

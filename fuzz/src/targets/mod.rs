@@ -1,5 +1,6 @@
 //! One module per decoder.
 
+pub mod archive;
 pub mod bolt;
 pub mod compressed;
 pub mod double_write;

@@ -1,5 +1,6 @@
-//! `backup`: copies a store into a new directory, which can be opened at once.
+//! `backup`: copies a store into a new directory, which can be opened at once, or to a URL.
 
+use crate::archive::{is_url, now};
 use crate::commands::cluster;
 use crate::commands::status::{held, of_server};
 use crate::errors::{Exit, Failure};
@@ -11,6 +12,7 @@ use crate::text::{display_size, printable, shell_word};
 use crate::{backup, keys, opening};
 use serde_json::json;
 use slotcask::Options;
+use slotcask::archive::{ArchiveOptions, Time};
 use slotcask_io::Env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -24,9 +26,12 @@ the directory of its option --backups, and continues to serve clients. TO is the
 
 The backup of an encrypted store has the same key. --new-key-file and --decrypt convert a store.
 
+TO and --backups may be s3://bucket/prefix. If TO is the --archive of the server, the archive gets a new base.
+
 Examples:
   slotcask backup db /mnt/backups/db-monday
   slotcask backup db db-encrypted --new-key-file db.key
+  slotcask backup db s3://bucket/db-monday
   slotcask serve db --backups /mnt/backups
   slotcask backup 127.0.0.1:6379 db-tuesday";
 
@@ -40,8 +45,8 @@ pub struct BackupArgs {
     /// Directory of the store, or address of its server
     #[arg(value_name = "DIR|ADDR")]
     of: OsString,
-    /// New or empty directory for the backup
-    #[arg(value_name = "TO")]
+    /// New or empty directory for the backup, or s3://bucket/prefix
+    #[arg(id = "destination", value_name = "TO")]
     to: PathBuf,
     /// Encrypt the backup with the first key of this file
     #[arg(long, value_name = "FILE")]
@@ -56,6 +61,9 @@ pub struct BackupArgs {
 
 /// Makes a backup.
 pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
+    if let (Place::Dir(dir), true) = (Place::of(&args.of), is_url(&args.to)) {
+        return to_url(&dir, args, output);
+    }
     let converted = match &args.new_key_file {
         Some(file) => Some(Options::new().encryption(keys::read(file)?).env()),
         None => args.decrypt.then(|| Options::new().env()),
@@ -71,7 +79,13 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
                 "make the backup without --new-key-file and --decrypt, then convert that backup: it is a store",
             ));
         }
-        Place::Server(address) => there(&mut Remote::connect(&address, &args.secret)?, &args.to)?,
+        Place::Server(address) => {
+            let remote = &mut Remote::connect(&address, &args.secret)?;
+            if of_server(remote)?.archive.is_some_and(|it| Path::new(&it.url) == args.to) {
+                return new_base(remote, &args.to.to_string_lossy(), output);
+            }
+            there(remote, &args.to)?
+        }
     };
     let name = to.display().to_string();
     let follower = source.as_ref().filter(|source| source.role == Role::Follower);
@@ -80,15 +94,7 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
         "lag_records": follower.and_then(|follower| follower.lag_records),
         "lag_seconds": follower.and_then(|follower| follower.lag_seconds),
     });
-    let mut text = format!(
-        "{} of records in {}\nto restore it: slotcask restore {} NEW_DIR",
-        display_size(bytes),
-        printable(&name),
-        shell_word(&name)
-    );
-    if let Some(file) = &args.new_key_file {
-        text += &format!(" --key-file {}", shell_word(&file.to_string_lossy()));
-    }
+    let mut text = made_text(bytes, &name, args);
     if let Some(follower) = follower.filter(|follower| !is_current(follower)) {
         text += &format!(
             "\nthis is the copy of a follower that was behind its leader by {}",
@@ -126,6 +132,76 @@ fn here(
     drop(bar);
     store.close()?;
     Ok((report.bytes, report.sequences))
+}
+
+/// Uploads the backup of a closed store.
+fn to_url(dir: &Path, args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
+    if args.decrypt {
+        let help = "make a plain backup in a directory first, and back that up to the URL";
+        return Err(Failure::usage("a backup at a URL is encrypted if its store is", help));
+    }
+    let new_keys = args.new_key_file.as_deref().map(keys::read).transpose()?;
+    let options =
+        new_keys.into_iter().fold(ArchiveOptions::new(&args.to), ArchiveOptions::encryption);
+    options.validate()?;
+    let store = opening::for_writing(dir, output.wait()).map_err(held)?;
+    let bar = Bytes::new("backup", backup::size_of(&store)?);
+    let report = store.backup_to(&options, &|bytes| bar.set(bytes))?;
+    drop(bar);
+    store.close()?;
+    let name = args.to.display().to_string();
+    let object = json!({
+        "bytes": report.bytes, "sequences": report.sequences, "to": name, "lag_records": null, "lag_seconds": null,
+    });
+    output.result(&object, &made_text(report.bytes, &name, args))?;
+    Ok(Exit::Done)
+}
+
+fn made_text(bytes: u64, name: &str, args: &BackupArgs) -> String {
+    let key = args
+        .new_key_file
+        .as_ref()
+        .map(|file| format!(" --key-file {}", shell_word(&file.to_string_lossy())));
+    format!(
+        "{} of records in {}\nto restore it: slotcask restore {} NEW_DIR{}",
+        display_size(bytes),
+        printable(name),
+        shell_word(name),
+        key.unwrap_or_default()
+    )
+}
+
+/// Asks a server for a new base in its archive, and waits while the archiver works on it.
+fn new_base(remote: &mut Remote, url: &str, output: &mut Output) -> Result<Exit, Failure> {
+    let time_of = |text: &str| Time::parse(text, now()).ok();
+    let wanted = time_of(&remote.ask(&[b"SLOTCASK", b"BACKUP", url.as_bytes()])?);
+    let (bar, mut before) = (Bytes::counting("base"), None);
+    loop {
+        let archive = of_server(remote)?.archive.filter(|archive| archive.age_seconds.is_some());
+        let Some(archive) = archive else {
+            return Err(Failure::usage(
+                "only the leader writes to the archive",
+                "give the address of the leader",
+            ));
+        };
+        if let Some(base) = archive.base.filter(|base| time_of(base) >= wanted) {
+            drop(bar);
+            let text = format!("{} has a new base, as of {base}", printable(url));
+            output.result(&json!({ "to": url, "base": base }), &text)?;
+            return Ok(Exit::Done);
+        }
+        if let Some(error) = archive.error {
+            return Err(Failure::new(
+                Exit::Io,
+                error,
+                "the server takes the base when its archive works again",
+            ));
+        }
+        bar.set(
+            archive.uploaded_bytes.saturating_sub(*before.get_or_insert(archive.uploaded_bytes)),
+        );
+        std::thread::sleep(LOOK_EVERY);
+    }
 }
 
 /// Directory, bytes and sequences of a server's backup, and the status of the server when it began.

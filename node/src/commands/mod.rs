@@ -1,5 +1,6 @@
 //! The commands, one per file: arguments, examples and code.
 
+pub mod archive;
 pub mod aside;
 pub mod backup;
 pub mod check;

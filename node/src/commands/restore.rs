@@ -1,6 +1,8 @@
-//! `restore`: creates a store from a backup.
+//! `restore`: creates a store from a backup or an archive.
 
+use crate::archive::is_archive;
 use crate::backup;
+use crate::commands::archive::restore::FromArchive;
 use crate::errors::{Exit, Failure};
 use crate::opening::{environment, patiently};
 use crate::output::Output;
@@ -19,7 +21,12 @@ const EXAMPLES: &str = "\
 Verifies all checksums of the backup, copies it to a new directory, and opens the copy once. Changes neither the \
 backup nor an existing store: restore into a new directory, and start the server there.
 
+From an archive, restores any time: the store has every write that was durable by then, and none that began later. \
+`slotcask archive changes` finds the moment before a mistake.
+
 Examples:
+  slotcask restore s3://bucket/db db-restored --at '10 minutes ago'
+  slotcask restore /mnt/archive db-restored --at 2026-12-19T14:01:00Z
   slotcask restore /mnt/backups/db-monday db-restored
   slotcask serve db-restored";
 
@@ -37,16 +44,31 @@ const FILE_MODE: u32 = 0o600;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct RestoreArgs {
-    /// Directory of the backup
-    #[arg(value_name = "BACKUP")]
+    /// Directory of the backup or archive, or s3://bucket/prefix
+    #[arg(value_name = "BACKUP|URL")]
     backup: PathBuf,
     /// New or empty directory for the store
     #[arg(value_name = "DIR")]
     dir: PathBuf,
+    #[command(flatten)]
+    archive: FromArchive,
 }
 
 /// Restores a backup into a new store.
 pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
+    if is_archive(&args.backup)
+        || (args.archive.is_given() && !args.backup.join(SUPERBLOCK).exists())
+    {
+        return args.archive.run(&args.backup, &args.dir, output);
+    }
+    if args.archive.is_given() {
+        let what =
+            format!("{} is a store or a backup, which has only one time", args.backup.display());
+        return Err(Failure::usage(
+            what,
+            "leave out --at, --line and --extend-expiry, or name the server's --archive",
+        ));
+    }
     refuse_what_is_there(&args.dir)?;
     verify(&args.backup, output)?;
     let files = files_of(&args.backup)?;

@@ -17,7 +17,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let logged = merged.as_ref().unwrap_or(args);
     let filter = match logged.log_filter.as_str() {
         // The consensus library warns twenty times a second while a member is down.
-        "info" if !logged.cluster.is_empty() => "info,openraft=off",
+        "info" if !logged.cluster.is_empty() => "info,openraft=off,object_store=warn",
+        // The client of S3 logs each retry.
+        "info" => "info,object_store=warn",
         filter => filter,
     };
     logging::start(logged.log_format, filter);

@@ -26,6 +26,7 @@ Examples:
   slotcask serve db --replicate 127.0.0.1:7070
   slotcask serve copy --leader-addr 127.0.0.1:7070 --listen 127.0.0.1:6380
   slotcask serve db --cluster db1:7070,db2:7070,db3:7070 --cluster-secret-file secret
+  slotcask serve db --archive s3://bucket/db
   slotcask serve db --etcd 127.0.0.1:2379
   slotcask serve db --config serve.toml";
 
@@ -125,8 +126,8 @@ pub struct ServeArgs {
     /// Name under which Sentinel clients look up the cluster
     #[arg(long, env = "SLOTCASK_SENTINEL_NAME", value_name = "NAME", default_value = "slotcask", value_parser = parse_word)]
     pub sentinel_name: String,
-    /// Directory for the backups of BGSAVE
-    #[arg(long, env = "SLOTCASK_BACKUPS", value_name = "DIR")]
+    /// Directory or s3://bucket/prefix for the backups of BGSAVE
+    #[arg(long, env = "SLOTCASK_BACKUPS", value_name = "DIR|URL")]
     pub backups: Option<PathBuf>,
     /// Threads that run commands; default: one fewer than the cores
     #[arg(long, env = "SLOTCASK_THREADS", value_name = "N", value_parser = parse_count)]
@@ -178,7 +179,7 @@ pub struct ServeArgs {
     /// Maximum memory of a script
     #[arg(long, env = "SLOTCASK_SCRIPT_MEMORY", value_name = "SIZE", default_value = "256M", value_parser = parse_limit)]
     pub script_memory: usize,
-    /// Shutdown grace period for followers that lack records; SHUTDOWN NOW does not wait
+    /// Shutdown grace period for followers that lack records, and again for the archive; SHUTDOWN NOW does not wait
     #[arg(long, env = "SLOTCASK_SHUTDOWN_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub shutdown_timeout: Duration,
     /// Shutdown grace period for connections
@@ -190,6 +191,9 @@ pub struct ServeArgs {
     /// Filter of log lines: a level, or levels by module, such as info,slotcask_log=debug
     #[arg(long, env = "RUST_LOG", value_name = "FILTER", default_value = "info")]
     pub log_filter: String,
+    /// The continuous archive
+    #[command(flatten)]
+    pub archive: super::archiving::ArchiveArgs,
     /// Users of Redis clients
     #[command(flatten)]
     pub users: super::users::UserArgs,

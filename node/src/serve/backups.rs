@@ -1,11 +1,13 @@
-//! Backups requested by clients. Each is a store in a new subdirectory of `--backups`.
+//! Backups requested by clients. Each is a store in a new subdirectory of `--backups`, or lies below its URL.
 
+use crate::archive::is_url;
 use crate::backup;
 use crate::errors::Failure;
 use crate::status::{Backup, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS, Progress};
 use crate::text::is_unprintable;
 use parking_lot::Mutex;
 use slotcask::Store;
+use slotcask::archive::ArchiveOptions;
 use slotcask_foreign::url;
 use slotcask_format::file_name::SUPERBLOCK;
 use std::path::{Component, Path, PathBuf};
@@ -48,8 +50,10 @@ struct Ended {
 impl Backups {
     /// Uses `dir` for backups.
     pub fn new(dir: Option<PathBuf>) -> Self {
-        if let Some(what) = dir.as_deref().and_then(url::describe) {
-            tracing::warn!("--backups: {what}: {}", url::LOCAL_ONLY);
+        if let Some(Err(error)) =
+            dir.as_deref().filter(|dir| is_url(dir)).map(|url| ArchiveOptions::new(url).validate())
+        {
+            tracing::warn!("--backups: {error}");
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self { dir, began_s: now.as_secs(), last: Arc::default() }
@@ -64,16 +68,24 @@ impl Backups {
         let Some(dir) = &self.dir else {
             return Err(format!("ERR {NO_BACKUPS}"));
         };
-        // A directory with the name of a URL may hold older backups.
-        let paths = [name.map(Path::new), Some(dir.as_path()).filter(|dir| !dir.exists())];
-        if let Some(what) = paths.into_iter().flatten().find_map(url::describe) {
-            return Err(format!("ERR {what}: {}", url::LOCAL_ONLY));
+        // Clients must not choose where the server writes, so a URL must lie below the server's own.
+        let inside = |name| {
+            Path::new(name).strip_prefix(dir).ok().and_then(Path::to_str).filter(|_| is_url(dir))
+        };
+        let name = name.map(|name| inside(name).unwrap_or(name));
+        if let Some(what) = name.and_then(|name| url::describe(Path::new(name))) {
+            return Err(format!("ERR {what}: give a name or URL below {OUTSIDE_BACKUPS}"));
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let to = match name {
             Some(name) => below(dir, name)?,
             None => dir.join(format!("backup-{}", now.as_millis())),
         };
+        let remote = is_url(dir).then(|| ArchiveOptions::new(&to));
+        remote
+            .iter()
+            .try_for_each(ArchiveOptions::validate)
+            .map_err(|error| format!("ERR {error}"))?;
         if is_taken(&to) {
             return Err(format!("ERR {} exists already: {OTHER_NAME}", to.display()));
         }
@@ -89,15 +101,16 @@ impl Backups {
         let copied = Arc::new(AtomicU64::new(0));
         let (total, count) = (backup::size_of(&store).ok(), Arc::clone(&copied));
         let thread = std::thread::Builder::new().name("serve-backup".to_owned()).spawn(move || {
-            let result = std::fs::create_dir_all(path.parent().unwrap_or(&path))
-                .map_err(|error| Failure::stream(&path.display().to_string(), &error))
-                .and_then(|()| {
-                    let progress = |bytes| {
-                        // Several threads report their progress, in any order.
-                        count.fetch_max(bytes, Ordering::Relaxed);
-                    };
-                    backup::make(&store, &path, &progress)
-                });
+            let progress = |bytes| {
+                // Several threads report their progress, in any order.
+                count.fetch_max(bytes, Ordering::Relaxed);
+            };
+            let result = match remote {
+                Some(options) => store.backup_to(&options, &progress).map_err(Failure::from),
+                None => std::fs::create_dir_all(path.parent().unwrap_or(&path))
+                    .map_err(|error| Failure::stream(&path.display().to_string(), &error))
+                    .and_then(|()| backup::make(&store, &path, &progress)),
+            };
             let mut last = shared.lock();
             match &result {
                 Ok(report) => {

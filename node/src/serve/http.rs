@@ -175,6 +175,7 @@ impl Page {
                     if self.has_backups {
                         gather_backups(&host.backups);
                     }
+                    host.archiving.gather(&self.counters);
                     append_latencies(&server.counters, &mut latencies);
                 }
                 if let Some(role) = &*self.role.read() {

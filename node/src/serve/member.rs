@@ -7,6 +7,7 @@ use crate::serve::descriptors::{self, Port};
 use crate::serve::restored::advance_counters;
 use crate::serve::role::Role;
 use slotcask::Store;
+use slotcask::archive::ArchiveOptions;
 use slotcask_etcd::EtcdExtension;
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
@@ -53,7 +54,10 @@ impl Member {
     ///
     /// # Errors
     /// If options contradict each other, or the secret cannot be used.
-    pub fn of(args: &ServeArgs) -> Result<Option<Arc<Self>>, Failure> {
+    pub fn of(
+        args: &ServeArgs,
+        archive: Option<&ArchiveOptions>,
+    ) -> Result<Option<Arc<Self>>, Failure> {
         if args.cluster.is_empty() {
             if crate::opening::is_of_member(&args.dir) {
                 let dir = args.dir.display();
@@ -116,6 +120,7 @@ impl Member {
         }
         let options = options.connections_max(descriptors::connections_max(Port::Members));
         let options = options.on_restore(advance_counters);
+        let options = archive.cloned().into_iter().fold(options, ClusterOptions::archive);
         let options = secrets.fold(options, ClusterOptions::other_secret);
         let (commands, cluster) = (Arc::<Evaluator>::default(), OnceLock::new());
         let hearing = Arc::clone(&commands);

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 enum Kind {
     /// Counter without labels. It is shown from the start, as zero.
     Counter,
-    /// Counter with labels.
+    /// Counter with labels, or of a feature that may be off. It is shown once it is used.
     LabelledCounter,
     Gauge,
     Histogram,
@@ -96,6 +96,33 @@ const METRICS: &[(&str, Kind, &str)] = &[
     ),
     ("slotcask_backup_last_duration_seconds", Gauge, "Duration of the last backup."),
     ("slotcask_backup_failed", Gauge, "1 when the last backup failed."),
+    ("slotcask_archive_leading", Gauge, "1 while this server is the one that writes the archive."),
+    (
+        "slotcask_archive_age_seconds",
+        Gauge,
+        "Age of the newest restorable time; 0 on a server that does not lead.",
+    ),
+    (
+        "slotcask_archive_base_timestamp_seconds",
+        Gauge,
+        "Time of the newest base, Unix time; 0 when there is none.",
+    ),
+    ("slotcask_archive_failed", Gauge, "1 while uploads fail, or the archive refuses this server."),
+    (
+        "slotcask_archive_backlog_bytes",
+        Gauge,
+        "Disk space of log that is kept only for its upload.",
+    ),
+    (
+        "slotcask_archive_uploaded_bytes_total",
+        LabelledCounter,
+        "Bytes that were uploaded to the archive.",
+    ),
+    (
+        "slotcask_archive_gaps_total",
+        LabelledCounter,
+        "Times that the archive could not continue its log.",
+    ),
     ("slotcask_cluster_has_leader", Gauge, "1 while this member of a cluster knows a leader."),
     ("slotcask_cluster_leads", Gauge, "1 while this member leads its cluster."),
     ("slotcask_cluster_term", Gauge, "Term of the cluster, which grows with each election."),
@@ -175,9 +202,17 @@ pub struct Restarting(Mutex<HashMap<(&'static str, String), u64>>);
 impl Restarting {
     /// Adds the growth of the source since the last call.
     pub fn count(&self, name: &'static str, shard: &str, value: u64) {
+        counter!(name, "shard" => shard.to_owned()).increment(self.growth(name, shard, value));
+    }
+
+    /// As [`Restarting::count`], for a counter of the whole server.
+    pub fn count_all(&self, name: &'static str, value: u64) {
+        counter!(name).increment(self.growth(name, "", value));
+    }
+
+    fn growth(&self, name: &'static str, shard: &str, value: u64) -> u64 {
         let before = self.0.lock().insert((name, shard.to_owned()), value).unwrap_or(0);
-        let grown = value.checked_sub(before).unwrap_or(value);
-        counter!(name, "shard" => shard.to_owned()).increment(grown);
+        value.checked_sub(before).unwrap_or(value)
     }
 }
 

@@ -4,6 +4,7 @@
 //! store, and `loading` while there is none. `admin` has the commands that they run for clients.
 
 mod admin;
+mod archiving;
 pub mod args;
 mod backups;
 mod descriptors;
@@ -41,6 +42,7 @@ mod tests {
     fn the_page_has_all_commands_and_options() {
         let page = concat!(
             include_str!("../../../docs/operating/SERVING.md"),
+            include_str!("../../../docs/operating/ARCHIVE.md"),
             include_str!("../../../docs/operating/TYPES.md"),
             include_str!("../../../docs/operating/REDIS_USERS.md"),
             include_str!("../../../docs/operating/MIGRATION.md"),

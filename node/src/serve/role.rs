@@ -231,8 +231,9 @@ impl Means<'_> {
     fn options(&self) -> Options {
         let options =
             crate::keys::options().durability(Durability::Buffered).lock_timeout(self.wait);
-        // Keep log history long enough for followers to reconnect, so that interrupted copies can resume.
-        let history = if self.replicate.is_some() { HISTORY_TIME } else { Duration::ZERO };
+        // Keep log history long enough for followers to reconnect, and for the archiver to start.
+        let has_readers = self.replicate.is_some() || self.args.archive.archive.is_some();
+        let history = if has_readers { HISTORY_TIME } else { Duration::ZERO };
         // Keys can expire before the server listens for followers, whose subscribers need their names.
         let options = options.name_expired_keys(self.replicate.is_some());
         options.value_cache(self.args.value_cache()).history_time(history)

@@ -2,6 +2,7 @@
 
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
+use crate::serve::archiving::{Archiving, BRIEFLY};
 use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
 use crate::serve::etcd::Port;
@@ -62,7 +63,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         Failure::foreign(&args.dir).map_or(Ok(()), Err)?;
     }
     descriptors::plan(args);
-    let member = Member::of(args)?;
+    let archive = args.archive.options()?;
+    let member = Member::of(args, archive.as_ref())?;
+    let archiving = Archiving::new(archive, member.clone());
     if args.sync_replicas > 0 && args.replicate.is_none() {
         return Err(Failure::usage(
             "--sync-replicas waits for followers, and none can connect",
@@ -131,6 +134,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         Ok(())
     };
     let backups = Backups::new(args.backups.clone());
+    let mut upload_time = args.shutdown_timeout;
     let ended = loop {
         if let Some(page) = &page {
             page.play(&role);
@@ -157,6 +161,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                         _ => return Err(error),
                     }
                 }
+                if let Err(refusal) = archiving.play(&store) {
+                    break Err(refusal);
+                }
                 if let Some(page) = &page {
                     // Update the role, which now includes the listener for the copy's own followers.
                     page.play(&role);
@@ -169,6 +176,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     table: args.table.clone(),
                     member: member.clone(),
                     backups: backups.clone(),
+                    archiving: Arc::clone(&archiving),
                     has_etcd,
                     next_role: Mutex::new(NextRole::End),
                     ending: tokio::sync::Notify::new(),
@@ -197,8 +205,10 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             next_role => next_role,
         };
         if next_role == NextRole::EndNow {
+            upload_time = BRIEFLY;
             break Ok(());
         }
+        let _keeps_log = archiving.stop(BRIEFLY);
         match &next_role {
             NextRole::Follow(leader) | NextRole::HandOver { to: leader, .. } => {
                 startup.host.leader = Some(leader.clone());
@@ -213,6 +223,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     tell_manager(&[NotifyState::Stopping]);
     drop(etcd);
+    let _keeps_log = archiving.stop(upload_time);
     if let Some(member) = &member {
         member.stop()?;
     }

@@ -2,6 +2,7 @@
 
 use crate::opening::AnyTable;
 use crate::serve::admin::{info, replication, role_info};
+use crate::serve::archiving::Archiving;
 use crate::serve::backups::Backups;
 use crate::serve::member::Member;
 use crate::serve::reserved;
@@ -30,6 +31,7 @@ pub struct Serving {
     /// Set if the server is a member of a cluster.
     pub member: Option<Arc<Member>>,
     pub backups: Backups,
+    pub archiving: Arc<Archiving>,
     /// The server has a port for etcd's API.
     pub has_etcd: bool,
     pub next_role: Mutex<NextRole>,

@@ -179,6 +179,7 @@ fn of_follower(follower: &Follower) -> Result<Status, Error> {
         lag_seconds: lag.map(|lag| lag.as_secs_f64()),
         copy: now.copy.map(|copy| Progress::new(copy.bytes, None, copy.elapsed.as_secs_f64())),
         backup: None,
+        archive: None,
         last_error: foreign_server::found(follower)
             .or(now.last_error.clone())
             .or_else(|| leaderless(&now)),

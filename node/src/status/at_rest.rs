@@ -38,6 +38,7 @@ pub fn of_store(store: &Store, state: State) -> Result<Status, Error> {
         lag_seconds: None,
         copy: None,
         backup: None,
+        archive: None,
         last_error: None,
         disk_full,
         loss: None,

@@ -70,6 +70,7 @@ mod tests {
             lag_seconds: None,
             copy: None,
             backup: None,
+            archive: None,
             last_error: None,
             disk_full: false,
             loss: None,

@@ -105,6 +105,9 @@ pub struct Status {
     pub copy: Option<Progress>,
     /// The running backup, or else the last one.
     pub backup: Option<Backup>,
+    /// The archiver of a server with `--archive`.
+    #[serde(default)]
+    pub archive: Option<Archive>,
     /// The last error that still persists.
     pub last_error: Option<String>,
     /// Description of the possible loss if this follower is promoted; `None` if it has all records that the leader
@@ -125,6 +128,31 @@ pub struct Status {
     pub followers: Vec<Replica>,
     /// All epochs, oldest first. Two copies have the same records up to the first epoch that differs.
     pub epochs: Vec<Epoch>,
+}
+
+/// Status of an archiver.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Archive {
+    /// The archive.
+    pub url: String,
+    /// `standby`, `starting`, `first_base`, `archiving`, `stalled` or `refused`.
+    pub state: String,
+    /// The line that the archiver writes.
+    pub line: Option<String>,
+    /// The newest time that can be restored, if the archiver knows it.
+    pub restorable: Option<String>,
+    /// Age of that time, or else the time for which the server has led; `None` in standby.
+    pub age_seconds: Option<f64>,
+    /// Time of the newest base.
+    pub base: Option<String>,
+    /// Disk space of log that is kept only for its upload.
+    pub backlog_bytes: u64,
+    /// Bytes that were uploaded in this role.
+    pub uploaded_bytes: u64,
+    /// How often the archive could not continue its log in this role.
+    pub gaps: u64,
+    /// The error that still persists.
+    pub error: Option<String>,
 }
 
 /// Progress of a copy.

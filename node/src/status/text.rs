@@ -29,6 +29,7 @@ pub fn lines(status: &Status) -> Vec<String> {
     lines.extend(status.shards.iter().map(shard));
     lines.extend(status.followers.iter().map(replica));
     lines.extend(status.backup.as_ref().map(backup));
+    lines.extend(status.archive.as_ref().map(archive));
     lines.iter().map(|line| printable(line)).collect()
 }
 
@@ -151,6 +152,20 @@ fn replica(replica: &Replica) -> String {
         false => format!("behind by {}", count(replica.lag_records, "record")),
     };
     format!("follower{from}: {behind}, heard {} ago", seconds(replica.heard_seconds))
+}
+
+fn archive(archive: &super::Archive) -> String {
+    let mut line = format!("archive {}: {}", archive.url, archive.state.replace('_', " "));
+    if let (Some(time), Some(age)) = (&archive.restorable, archive.age_seconds) {
+        line += &format!(", restorable up to {time} ({} ago)", seconds(age));
+    }
+    if archive.backlog_bytes > 0 {
+        line += &format!(", backlog {}", display_size(archive.backlog_bytes));
+    }
+    if archive.gaps > 0 {
+        line += &format!(", {}", crate::text::count(archive.gaps, "gap"));
+    }
+    archive.error.iter().fold(line, |line, error| format!("{line}: {error}"))
 }
 
 fn backup(backup: &Backup) -> String {

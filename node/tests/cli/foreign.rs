@@ -57,9 +57,7 @@ fn a_url_is_no_path() {
         Run::from_output(command(arguments).current_dir(place.path("")).output().unwrap())
     };
     for arguments in [
-        &["backup", &db, "s3://b/x"][..],
-        &["restore", "s3://b/x", "new"],
-        &["create", "s3://b/x"],
+        &["create", "s3://b/x"][..],
         &["cluster", "leave", &db, "s3://b/x"],
         &["status", "s3://user:password@b:1"],
     ] {

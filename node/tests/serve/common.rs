@@ -22,7 +22,7 @@ pub struct Server {
 pub fn slotcask(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_slotcask"));
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("SLOTCASK_") {
+        if ["SLOTCASK_", "AWS_"].iter().any(|start| name.to_string_lossy().starts_with(start)) {
             command.env_remove(name);
         }
     }

@@ -20,7 +20,7 @@ fn names_with_control_characters_are_refused() {
 }
 
 #[test]
-fn a_backup_goes_to_no_url_and_into_no_store() {
+fn a_backup_goes_to_no_url_of_a_client_and_into_no_store() {
     let place = Place::new();
     let backups = place.path("");
     let server = Server::start(&place.db(), &["--backups", backups.to_str().unwrap()]);
@@ -29,7 +29,8 @@ fn a_backup_goes_to_no_url_and_into_no_store() {
     run(&["backup", &server.address.to_string(), "days/monday"], 0);
     drop(server);
 
-    let server = Server::of(serve(&place.db(), &["--backups", "s3://b"]).current_dir(&backups));
-    assert!(server.client().ask("BGSAVE").starts_with("-ERR s3://.. is a URL"));
-    assert!(!place.path("s3:").exists());
+    let server = Server::of(serve(&place.db(), &["--backups", "gs://b"]).current_dir(&backups));
+    assert!(server.client().ask("BGSAVE").starts_with("-ERR gs://.. is no URL of an archive"));
+    assert!(server.client().ask("SLOTCASK BACKUP s3://b/x").starts_with("-ERR s3://.. is a URL"));
+    assert!(!place.path("s3:").exists() && !place.path("gs:").exists());
 }

@@ -3,6 +3,7 @@
 #[path = "../../../raft/tests/raft/clusters/addresses.rs"]
 mod addresses;
 mod answer_memory;
+mod archives;
 mod backups;
 mod certificates;
 mod circles;

@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -99,6 +99,8 @@ pub(crate) struct Member {
     pub warnings: Mutex<BTreeMap<String, String>>,
     /// Messages for other members, by address.
     pub outboxes: Mutex<BTreeMap<String, Outbox>>,
+    /// Index of the last entry that this member's archiver no longer needs; `u64::MAX` if it needs none.
+    pub archived: AtomicU64,
     /// The member is being stopped.
     pub is_stopping: AtomicBool,
     /// Number of received messages that this member has not answered yet.

@@ -31,6 +31,8 @@
 
 mod adding;
 mod address;
+#[cfg(feature = "archive")]
+mod archiving;
 mod broadcast;
 mod change;
 mod claims;
@@ -51,6 +53,8 @@ mod probes;
 mod purging;
 mod reads;
 mod releases;
+#[cfg(feature = "archive")]
+pub(crate) mod restoring;
 mod router;
 mod start;
 mod status;
@@ -70,6 +74,8 @@ pub use leader::application::{Application, Evaluated, Extension, Route};
 pub use leader::evaluator::Evaluator;
 pub use options::ClusterOptions;
 pub use reads::Reading;
+#[cfg(feature = "archive")]
+pub use restoring::open_archive;
 pub use status::{ClusterStatus, MemberStatus};
 pub use stores::{is_store_of_member, leave, leave_in, reset, reset_in, reset_with};
 
@@ -116,6 +122,8 @@ struct Life {
     link: Link,
     /// `None` once the member has stopped.
     threads: Mutex<Option<Threads>>,
+    #[cfg(feature = "archive")]
+    archiver: std::sync::OnceLock<slotcask::archive::Archiver>,
 }
 
 /// Aborts a task when it is dropped.
@@ -171,9 +179,24 @@ impl Cluster {
         application: Arc<dyn Application>,
     ) -> Result<Self> {
         let dir = dir.as_ref();
+        #[cfg(feature = "archive")]
+        if let Some(archive) = &options.archive {
+            archive.validate().map_err(|error| archiving::of_archive(&error))?;
+        }
         let (link, threads) = outside_runtimes(|| start::start(dir, options, application))?;
         let silence_max = SILENCE_MAX.max(options.node.election * 4);
-        let life = Arc::new(Life { link: link.clone(), threads: Mutex::new(Some(threads)) });
+        let life = Arc::new(Life {
+            link: link.clone(),
+            threads: Mutex::new(Some(threads)),
+            #[cfg(feature = "archive")]
+            archiver: std::sync::OnceLock::new(),
+        });
+        #[cfg(feature = "archive")]
+        if let Some(archiver) = archiving::start(&link.member, &link.runtime, options)
+            .map_err(|error| archiving::of_archive(&error))?
+        {
+            life.archiver.get_or_init(|| archiver);
+        }
         Ok(Self { link, silence_max, life })
     }
 
@@ -371,6 +394,10 @@ impl Life {
     }
 
     fn end(&self, threads: Threads) -> Result<()> {
+        #[cfg(feature = "archive")]
+        if let Some(Err(error)) = self.archiver.get().map(|it| it.stop(archiving::STOP_TIME)) {
+            tracing::warn!(%error, "the next leader uploads the rest");
+        }
         self.link.member.is_stopping.store(true, Ordering::Relaxed);
         let node = &self.link.member.node;
         threads.runtime.block_on(async {

@@ -57,6 +57,8 @@ pub struct ClusterOptions {
     pub(crate) route: Option<Route>,
     #[cfg(feature = "encryption")]
     keys: Option<slotcask::EncryptionKeys>,
+    #[cfg(feature = "archive")]
+    pub(crate) archive: Option<slotcask::archive::ArchiveOptions>,
 }
 
 impl ClusterOptions {
@@ -81,6 +83,8 @@ impl ClusterOptions {
             route: None,
             #[cfg(feature = "encryption")]
             keys: None,
+            #[cfg(feature = "archive")]
+            archive: None,
             founding_delay: FOUNDING_DELAY,
             connections_max: 256,
             on_restore: |_| Ok(()),
@@ -126,6 +130,24 @@ impl ClusterOptions {
     pub fn encryption(mut self, keys: slotcask::EncryptionKeys) -> Self {
         self.keys = Some(keys);
         self
+    }
+
+    /// Makes this member write a continuous archive while it leads. Give all members the same archive, with the same
+    /// key; the default is the member's own key. [`open_archive`](super::open_archive) reads it.
+    ///
+    /// Entries wait for their upload in the Raft log. If that fills, the archive gets a gap and a new base. Needs the
+    /// cargo feature `archive`.
+    #[cfg(feature = "archive")]
+    #[must_use]
+    pub fn archive(mut self, options: slotcask::archive::ArchiveOptions) -> Self {
+        self.archive = Some(options);
+        self
+    }
+
+    /// The keys of the member's files, unless only the configuration of its log has them.
+    #[cfg(feature = "archive")]
+    pub(crate) fn keys(&self) -> Option<&slotcask::EncryptionKeys> {
+        self.keys.as_ref().or(self.store.encryption_keys())
     }
 
     /// The environment of all files of the member.

@@ -5,8 +5,8 @@
 //! | use of the budget | purged entries |
 //! | --- | --- |
 //! | below half | none |
-//! | from half on | all except the newest quarter, and except those that a running member still needs |
-//! | from [`FILL_URGENT`] on | all except the newest quarter. A member that still needs them gets a copy of the store |
+//! | from half on | all except the newest quarter, and except those that a running member or the archiver still needs |
+//! | from [`FILL_URGENT`] on | all except the newest quarter. A member that still needs them gets a copy of the store, and the archive a new base |
 //!
 //! The newest quarter is kept for members that return after a pause, and for watches. It goes too if the log or the disk is
 //! nearly full without anything older. All limits count bytes, because a few large entries can fill the log.
@@ -128,7 +128,7 @@ impl<'a, M: StateMachine, S: Surroundings> Purger<'a, M, S> {
         Ok(self.node.wait_until(STEP_TIME, is_purged).await.is_ok())
     }
 
-    /// Index of the last entry that no running member needs. Returns 0 while a snapshot is being transferred, because
+    /// Index of the last entry that neither a running member nor the archiver needs. Returns 0 while a snapshot is being transferred, because
     /// its receiver needs all entries after the snapshot.
     fn last_unneeded(&self, state: &NodeState) -> u64 {
         if self.node.handler().is_copying() {
@@ -137,6 +137,6 @@ impl<'a, M: StateMachine, S: Surroundings> Purger<'a, M, S> {
         let is_running =
             |id: u64| id != self.node.id() && self.surroundings.health_of(id).is_some();
         let running = state.matched.iter().filter(|(id, _)| is_running(**id));
-        running.map(|(_, last)| *last).min().unwrap_or(u64::MAX)
+        running.map(|(_, last)| *last).fold(self.surroundings.archived(), u64::min)
     }
 }

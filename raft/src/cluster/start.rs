@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use slotcask_io::Env;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::thread::JoinHandle;
 use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -176,6 +176,7 @@ pub(crate) fn start(
         pool: Default::default(),
         warnings: Mutex::default(),
         outboxes: Mutex::default(),
+        archived: AtomicU64::new(u64::MAX),
         is_stopping: AtomicBool::new(false),
         answering: AtomicUsize::new(0),
         refused_at: Mutex::default(),

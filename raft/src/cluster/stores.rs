@@ -128,7 +128,7 @@ fn log_of(env: &Env, dir: &Path) -> Result<Option<RaftLog>> {
 }
 
 /// Opens a store with the expiry of values and leases suspended. Writes are durable once the store is closed.
-fn open(env: &Env, dir: &Path) -> Result<Store> {
+pub(super) fn open(env: &Env, dir: &Path) -> Result<Store> {
     open_with(env, dir, driven::options)
 }
 
@@ -170,11 +170,16 @@ pub fn leave_in(env: Env, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Resul
     let source = Source::of(&env, &from)?;
     copy_whole(&env, &from, &to)?;
     let store = open(&env, &to)?;
-    let term = source.retire(&env, &store, |_| Ok(()))?;
-    driven::begin_epoch_above(&store, u32::try_from(term).unwrap_or(u32::MAX))?;
-    store::forget_entries(&store)?;
-    driven::writing(|| lessor::leave(&store))?;
+    make_plain(&env, &store, source.term)?;
     store.close().map_err(Error::machine)
+}
+
+/// Turns the copy of a member's store into a plain store, whose epoch is above `term`.
+pub(super) fn make_plain(env: &Env, store: &Store, term: u64) -> Result<()> {
+    let term = Source { term, may_lag: true }.retire(env, store, |_| Ok(()))?;
+    driven::begin_epoch_above(store, u32::try_from(term).unwrap_or(u32::MAX))?;
+    store::forget_entries(store)?;
+    Ok(driven::writing(|| lessor::leave(store))?)
 }
 
 /// Creates a single-member cluster in the new directory `dir`, from a copy of the store in `from`. More members can be

@@ -32,6 +32,11 @@ pub trait Surroundings: Sync {
 
     /// Transfers leadership from this node to the voter `id`, after the running requests.
     fn hand_over(&self, id: u64) -> impl Future<Output = Result<()>> + Send;
+
+    /// Returns the index of the last entry that this node's archiver no longer needs.
+    fn archived(&self) -> u64 {
+        u64::MAX
+    }
 }
 
 /// Does the upkeep of a node with the configuration [`node_config`], whose disk should keep `disk_reserve` bytes free.
@@ -86,6 +91,10 @@ impl Surroundings for Member {
         let heard = self.heard.lock();
         let heard = heard.get(&id).filter(|heard| heard.is_reachable)?;
         Some(Health::from_labels(&heard.labels, heard.is_disk_low))
+    }
+
+    fn archived(&self) -> u64 {
+        self.archived.load(Ordering::Relaxed)
     }
 
     async fn hand_over(&self, id: u64) -> Result<()> {

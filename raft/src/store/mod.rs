@@ -25,5 +25,7 @@ pub use command::{
 };
 pub use digest::Digest;
 pub use machine::StoreMachine;
+#[cfg(feature = "archive")]
+pub(crate) use tables::Replayed;
 pub use tables::TableMachine;
 pub use writes::{Head, Stamp, Write, WriteSet, Writes};

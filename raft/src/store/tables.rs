@@ -64,6 +64,29 @@ pub struct Tables {
     time_ms: AtomicU64,
     /// Index, time and state of the latest entries with [`Write::Digest`].
     frozen: Mutex<Vec<(u64, u64, Frozen)>>,
+    /// Milliseconds to add to expiry times. Only a restore from an archive sets it.
+    delay_ms: u64,
+}
+
+/// A store to which a restore applies entries.
+#[cfg(feature = "archive")]
+pub(crate) struct Replayed(Tables);
+
+#[cfg(feature = "archive")]
+impl Replayed {
+    /// Uses an open, time-driven store. Values expire `delay_ms` later than their entries say.
+    pub(crate) fn new(store: Store, delay_ms: u64) -> Result<Self> {
+        Ok(Self(Tables { delay_ms, ..Tables::new(store, true)? }))
+    }
+
+    /// Index of the next entry.
+    pub(crate) fn end(&self) -> u64 {
+        end_of(&self.0.row.lock().applied)
+    }
+
+    pub(crate) fn apply(&self, entry: &Entry) -> Result<()> {
+        driven::writing(|| self.0.apply(entry, false).map(drop))
+    }
 }
 
 /// A store between two entries.
@@ -193,6 +216,14 @@ impl TableMachine {
         Ok(Some(Moment { store, snapshot, time_ms: row.numbers[2], next_expiry_ms }))
     }
 
+    /// Runs `f` while no entry is being applied. Also returns the index of the next entry.
+    #[cfg(feature = "archive")]
+    pub(crate) fn between_entries<T>(&self, f: impl FnOnce() -> T) -> (u64, T) {
+        let live = self.directory.live();
+        let row = live.row.lock();
+        (end_of(&row.applied), f())
+    }
+
     /// Returns whether the entry at `index` is applied.
     #[cfg(feature = "cluster")]
     pub(crate) fn has_applied(&self, index: u64) -> bool {
@@ -286,7 +317,15 @@ impl LiveStore for Tables {
         let (state, row): (_, Row) = driven::writing(|| RowTable::open(&store, writable))?;
         driven::advance(&store, row.numbers[2]);
         let (time_ms, row) = (AtomicU64::new(row.numbers[2]), Mutex::new(row));
-        Ok(Self { store, state, row, tables: Mutex::default(), time_ms, frozen: Mutex::default() })
+        Ok(Self {
+            store,
+            state,
+            row,
+            tables: Mutex::default(),
+            time_ms,
+            frozen: Mutex::default(),
+            delay_ms: 0,
+        })
     }
 
     fn store(&self) -> &Store {
@@ -397,7 +436,10 @@ impl Tables {
                 Write::Put { key, expires_ms: Some(at), .. } if !lives.contains(&at) => {
                     (Some(key), None)
                 }
-                Write::Put { key, value, expires_ms } => (Some(key), Some((value, expires_ms))),
+                Write::Put { key, value, expires_ms } => (
+                    Some(key),
+                    Some((value, expires_ms.map(|at| driven::delayed(at, self.delay_ms)))),
+                ),
                 Write::Delete { key } | Write::Expire { key } => (Some(key), None),
                 Write::Clear => (None, None),
             };

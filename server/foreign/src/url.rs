@@ -3,8 +3,7 @@
 use std::path::Path;
 
 /// Advice for a URL in the place of a path.
-pub const LOCAL_ONLY: &str =
-    "name a local path, and copy between it and the other storage with that storage's own tool";
+pub const LOCAL_ONLY: &str = "name a local path; only backups and archives may lie in S3";
 
 /// Describes `path` if it is a URL. The description has only the scheme, because the rest may hold a password.
 pub fn describe(path: &Path) -> Option<String> {
@@ -12,5 +11,5 @@ pub fn describe(path: &Path) -> Option<String> {
     let (scheme, _) = text.split_once("://")?;
     let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
         && scheme.chars().all(|it| it.is_ascii_alphanumeric() || "+-.".contains(it));
-    is_scheme.then(|| format!("{scheme}://.. is a URL, and slotcask uses only local files"))
+    is_scheme.then(|| format!("{scheme}://.. is a URL, and not a local path"))
 }

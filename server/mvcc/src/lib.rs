@@ -33,7 +33,7 @@ pub use load::{Loader, skip_to};
 /// The earlier name of [`BatchContext`].
 pub use machine::BatchContext as Circumstances;
 pub use machine::{BatchContext, Machine};
-pub use rows::State;
+pub use rows::{State, change_in};
 pub use span::Span;
 pub use tables::{RevisionKey, Table, Tables, Visit, Writes};
 pub use view::View;

@@ -144,6 +144,12 @@ impl Record {
     }
 }
 
+/// Returns the change of a key that a row of the table of revisions records. A delete has version 0.
+#[must_use]
+pub fn change_in(row: &[u8]) -> Option<KeyValue> {
+    KeyValue::decode(row.get(Position::LEN..)?).ok()
+}
+
 /// A large delete that spans several batches but is one revision. Readers see none of it until the last batch.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Removal {

@@ -21,10 +21,15 @@ use slotcask_shard::{Error, NewTable, Result, TableHead, is_on_shard};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+/// Returns whether a planted bug makes copies depend on barriers between their shards, which they do not have.
+pub(crate) fn finds_tables_by_name() -> bool {
+    mutants::active("copy_finds_tables_by_name") || mutants::active("restore_without_barriers")
+}
+
 impl StoreInner {
     /// Returns the table with this id, if the shard holds a part of it.
     pub(crate) fn table_on(&self, shard: usize, id: u32) -> Option<NamedTable> {
-        if mutants::active("copy_finds_tables_by_name") {
+        if finds_tables_by_name() {
             return self.names.read().values().find(|table| table.id == id).cloned();
         }
         let table = self.role.tables.read().get(&id).cloned()?;
@@ -140,7 +145,7 @@ impl StoreInner {
         schema: &TableSchema,
     ) -> Result<()> {
         if let Some(table) = self.role.tables.read().get(&id).cloned() {
-            if mutants::active("copy_finds_tables_by_name") {
+            if finds_tables_by_name() {
                 self.names.write().insert(schema.name.clone(), table);
             }
             return Ok(());

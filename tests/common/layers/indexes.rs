@@ -25,7 +25,7 @@ fn lookups_find_rows_by_key_range_and_prefix() {
     assert_eq!(ids(city.range("O".."Oslo")), [4, 2]);
     assert_eq!(ids(city.range("Osl"..="Oslo")), [2, 1, 3]);
     assert_eq!(ids(city.range((Excluded("Osl"), Unbounded))), [1, 3]);
-    assert_eq!(ids(city.range("P".."A")), []);
+    assert_eq!(ids(city.range("P".."A")), [0; 0]);
     assert_eq!(ids(tag.iter()), [1, 1, 2, 4]);
     let found = store.transact(|tx| {
         tx.put(&users, &0, &user("ed", "Oslo", ""))?;

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod archives;
 pub mod catalogue;
 pub mod contents;
 pub mod copies;

@@ -10,8 +10,8 @@ use serde_json::json;
 use slotcask_explore::crash::{self, Budget, Tally};
 use slotcask_explore::cuts::replay;
 use slotcask_explore::{
-    catalogue, copies, damage, interleave, io_error, kill, killed, lengths, manifest, mutants,
-    pairs, race, reader, replicate, resurrect,
+    archives, catalogue, copies, damage, interleave, io_error, kill, killed, lengths, manifest,
+    mutants, pairs, race, reader, replicate, resurrect,
 };
 use slotcask_io::sim::Profile;
 use std::io::IsTerminal;
@@ -205,6 +205,15 @@ enum Command {
         /// Runs only this scenario.
         #[arg(long)]
         only: Option<copies::Scenario>,
+    },
+    /// Archives on a back end with faults, with kills, promotions and retention.
+    Archives {
+        /// Number of simulations, one for each seed.
+        #[arg(long, default_value_t = 1000)]
+        seeds: u64,
+        /// First seed.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
     },
     /// Manifests that lost their last records.
     Manifest {
@@ -416,6 +425,15 @@ fn main() -> ExitCode {
             let violation =
                 only.map_or_else(|| copies::run(seeds, seed), |only| only.run(seeds, seed));
             (json!({"seeds": seeds}), violation.into_iter().collect())
+        }
+        Command::Archives { seeds, seed } => {
+            let (counts, violation) = archives::run(seeds, seed);
+            let object = json!({
+                "seeds": seeds, "restores": counts.restores, "that split a change": counts.splits,
+                "kills": counts.kills, "promotions": counts.promotions, "without a gap": counts.continued,
+                "gaps": counts.gaps, "faulty requests": counts.faults, "deleted objects": counts.deleted,
+            });
+            (object, violation.into_iter().collect())
         }
         Command::Manifest { scripts, seed } => {
             let tally = manifest::run(scripts, 1, seed);

@@ -7,8 +7,8 @@
 mod cut_change;
 mod first_copy;
 mod heal;
-mod link;
-mod machine;
+pub(crate) mod link;
+pub(crate) mod machine;
 mod pipe;
 mod roles;
 mod truth;

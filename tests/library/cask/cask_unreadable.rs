@@ -149,7 +149,7 @@ fn a_merge_of_all_files_merges_the_others_and_says_which_it_could_not_read() {
     // The second flip of the same bit repairs the file. It can then be merged.
     damage(&disk, 2);
     assert!(store.merge().unwrap());
-    assert_eq!(segments(&disk), []);
+    assert_eq!(segments(&disk), [0; 0]);
     check(&table, is_even);
 }
 

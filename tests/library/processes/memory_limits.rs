@@ -132,7 +132,7 @@ fn fills_up_and_opens_again(kind: &str) {
         |kib: u32, step: &str| run(&format!("-d {kib}"), &format!("{step} {kind}"), dir.path());
     let rows = run(LIMIT, "fill")[0];
     assert!(rows > 30_000, "only {rows} rows fit");
-    assert_eq!(run(LIMIT / 4, "open"), [], "the store is larger than this limit");
+    assert_eq!(run(LIMIT / 4, "open"), [0; 0], "the store is larger than this limit");
     // The first opening replays the log of a killed process, and the second follows a close.
     for _ in 0..2 {
         let [found, peak, after] = run(LIMIT, "open")[..] else { panic!("the store is refused") };

@@ -46,6 +46,13 @@ pub fn persistence(server: &Serving, text: &mut String) {
         "rdb_last_save_time": server.backups.last_or_start(),
         "rdb_last_bgsave_status": if failed { "err" } else { "ok" },
     );
+    if let Some(archive) = server.archiving.status() {
+        fields!(text,
+            "archive_state": archive.phase.name(),
+            "archive_age_seconds": format_args!("{:.3}", archive.age.unwrap_or_default().as_secs_f64()),
+            "archive_gaps": archive.gaps,
+        );
+    }
 }
 
 pub fn cpu(text: &mut String) {

@@ -150,6 +150,7 @@ pub fn slotcask(host: &Serving, context: &mut Context<'_>, arguments: Arguments<
         2 if is(word, "STATUS") => {
             let mut status = host.role.status()?;
             status.backup = host.backups.status();
+            status.archive = host.archiving.status().map(Into::into);
             context.replies.bulk(json!(status).to_string().as_bytes());
         }
         2.. if is(word, "PROMOTE") => {
@@ -162,6 +163,10 @@ pub fn slotcask(host: &Serving, context: &mut Context<'_>, arguments: Arguments<
         3 if is(word, "BACKUP") => {
             let name = std::str::from_utf8(arguments.get(2))
                 .map_err(|_| CommandError::text("ERR the name of the backup is not UTF-8"))?;
+            if let Some(time) = host.archiving.begin_base(name) {
+                context.replies.bulk(time.to_string().as_bytes());
+                return Ok(());
+            }
             let store = context.server.keyspace.store();
             let to = host.backups.begin(store, Some(name)).map_err(CommandError::text)?;
             context.replies.bulk(to.display().to_string().as_bytes());

@@ -1,6 +1,8 @@
 //! Members of a cluster in this process, connected over TCP.
 
 mod addresses;
+#[cfg(feature = "archive")]
+mod archives;
 mod bad_input;
 mod conversion;
 mod costs;

@@ -92,6 +92,8 @@ pub struct Trio {
     pub addresses: Vec<String>,
     pub clocks: [Arc<Skewed>; 3],
     pub disk_reserve: u64,
+    #[cfg(feature = "archive")]
+    pub archive: Option<slotcask::archive::ArchiveOptions>,
     relays: Option<Arc<Relays>>,
 }
 
@@ -103,7 +105,16 @@ impl Trio {
     pub fn unstarted() -> Self {
         let (dir, members) = (tempfile::tempdir().unwrap(), vec![None, None, None]);
         let clocks = Default::default();
-        Self { members, dir, addresses: addresses(3), clocks, disk_reserve: 0, relays: None }
+        Self {
+            members,
+            dir,
+            addresses: addresses(3),
+            clocks,
+            disk_reserve: 0,
+            #[cfg(feature = "archive")]
+            archive: None,
+            relays: None,
+        }
     }
 
     pub fn relayed() -> Self {
@@ -129,6 +140,10 @@ impl Trio {
     pub fn start(&mut self, at: usize) {
         let options = options(&self.addresses, &self.addresses[at]);
         let mut options = options.clock(self.clocks[at].clone()).disk_reserve(self.disk_reserve);
+        #[cfg(feature = "archive")]
+        if let Some(archive) = &self.archive {
+            options = options.archive(archive.clone());
+        }
         if let Some(relays) = &self.relays {
             options = options.listen(relays.addresses[at].1);
         }

@@ -18,6 +18,12 @@ pub struct Family {
     pub first: String,
 }
 
+/// Returns whether a table has the name of the parts or the owner rows of a family.
+#[must_use]
+pub fn holds_no_keys(table: &str) -> bool {
+    [Slot::PARTS, Slot::META].iter().any(|slot| table.ends_with(&slot.name("")))
+}
+
 impl Family {
     /// Returns whether the store in `dir` may have a family. Reads only its superblock.
     pub fn may_be_in(env: &Env, dir: &Path) -> bool {

@@ -302,9 +302,7 @@ impl Machine {
     pub fn follow(&mut self, leader: usize) -> Result<(), Error> {
         let env = self.env();
         let dir = CopyDir::open(env, Path::new(ROOT), self.options(), &leader.to_string())?;
-        let rest = Reconnect::default();
-        let follows = Follows { dir, leader, running: None, rest, at: 0, trouble: None };
-        self.process = Process::Follows(Box::new(follows));
+        self.process = Process::Follows(Box::new(Follows::new(dir, leader)));
         Ok(())
     }
 }
@@ -319,8 +317,12 @@ pub fn history(history: &History) -> String {
 }
 
 impl Follows {
+    pub fn new(dir: CopyDir, leader: usize) -> Self {
+        Self { dir, leader, running: None, rest: Reconnect::default(), at: 0, trouble: None }
+    }
+
     /// Ends its sessions.
-    fn end(&mut self, links: &mut Links) {
+    pub fn end(&mut self, links: &mut Links) {
         if let Some(running) = self.running.take() {
             running.hang_up(links);
             // The next new copy replaces leftovers of this one.

@@ -1,5 +1,6 @@
 //! Short explorations, failures that explorations found, and the lists of planted bugs.
 
+mod archives;
 mod cuts_are_replays;
 mod failing;
 mod found;

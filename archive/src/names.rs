@@ -1,0 +1,139 @@
+//! The names of objects. No name ever gets two contents, so a repeated put is harmless.
+
+use std::fmt;
+use std::str::FromStr;
+
+/// The directories at the root of an archive.
+pub(crate) const LINES: &str = "lines";
+pub(crate) const LOG: &str = "log";
+pub(crate) const BASES: &str = "base";
+pub(crate) const RETIRED: &str = "retired";
+pub(crate) const ROOTS: [&str; 4] = [LINES, LOG, BASES, RETIRED];
+
+/// Name of the object that completes a base.
+pub(crate) const DONE: &str = "done";
+
+/// Chunks in one directory. S3 lists as many names in one request.
+pub(crate) const GROUP: u64 = 1000;
+
+/// Highest number in a name. It leaves room for sums.
+const NUMBER_MAX: u64 = u64::MAX / 4;
+
+/// Identifies a line: the objects that one run of an archiver has written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LineId {
+    /// Higher than the numbers of all earlier lines.
+    pub(crate) number: u64,
+    pub(crate) random: u64,
+}
+
+/// Identifies the writer of an archive: one copy of a store, or a whole cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct NodeId(pub [u8; 16]);
+
+/// What the name of a chunk tells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ChunkName {
+    pub line: LineId,
+    /// Counts on across lines that continue each other.
+    pub number: u64,
+    /// This chunk and the earlier ones have all records up to this time.
+    pub time_ms: u64,
+}
+
+/// Reads a number that has exactly the digits that names give it.
+pub(crate) fn number(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|number| *number <= NUMBER_MAX && padded(*number) == text)
+}
+
+pub(crate) fn padded(number: u64) -> String {
+    format!("{number:08}")
+}
+
+impl LineId {
+    pub(crate) fn object(self) -> String {
+        format!("{LINES}/{self}")
+    }
+
+    pub(crate) fn log(self) -> String {
+        format!("{LOG}/{self}")
+    }
+
+    pub(crate) fn group(self, group: u64) -> String {
+        format!("{LOG}/{self}/{}", padded(group))
+    }
+
+    pub(crate) fn bases(self) -> String {
+        format!("{BASES}/{self}")
+    }
+
+    pub(crate) fn base(self, base: u64) -> String {
+        format!("{BASES}/{self}/{}", padded(base))
+    }
+
+    pub(crate) fn part(self, base: u64, part: u64) -> String {
+        format!("{}/{}", self.base(base), padded(part))
+    }
+
+    pub(crate) fn done(self, base: u64) -> String {
+        format!("{}/{DONE}", self.base(base))
+    }
+
+    /// The name of a chunk whose time is unknown, for error messages.
+    pub(crate) fn some_chunk(self, number: u64) -> String {
+        format!("{}/{}-*", self.group(number / GROUP), padded(number))
+    }
+}
+
+impl fmt::Display for LineId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&format!("{}-{:016x}", padded(self.number), self.random))
+    }
+}
+
+impl FromStr for LineId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let id = text.split_once('-').and_then(|(first, second)| {
+            Some(Self { number: number(first)?, random: u64::from_str_radix(second, 16).ok()? })
+        });
+        id.filter(|id| id.to_string() == text)
+            .ok_or("give the whole name of a line, as `slotcask archive list` prints it")
+    }
+}
+
+impl fmt::Display for NodeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl FromStr for NodeId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let refusal = "give the 32 hex digits that the refused server has printed";
+        if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err(refusal);
+        }
+        let mut id = [0; 16];
+        for (at, byte) in id.iter_mut().enumerate() {
+            *byte = u8::from_str_radix(&text[2 * at..][..2], 16).map_err(|_| refusal)?;
+        }
+        Ok(Self(id))
+    }
+}
+
+impl ChunkName {
+    /// Reads the last part of a name.
+    pub(crate) fn parse(line: LineId, text: &str) -> Option<Self> {
+        let (first, second) = text.split_once('-')?;
+        Some(Self { line, number: number(first)?, time_ms: number(second)? })
+    }
+
+    pub(crate) fn object(self) -> String {
+        let group = self.line.group(self.number / GROUP);
+        format!("{group}/{}-{}", padded(self.number), padded(self.time_ms))
+    }
+}

@@ -1,0 +1,240 @@
+//! Chooses the base and the chunks of a restore, and reads them.
+
+use crate::bucket::Bucket;
+use crate::error::{Error, Result};
+use crate::lines::Chunk;
+use crate::names::{self, GROUP, LineId};
+use crate::objects::{Base, ChunkHead, Line, Piece};
+use crate::survey::{Chain, Survey};
+use crate::time::Time;
+use slotcask_format::mutants;
+
+/// The objects that restore one time. All of them were listed when the plan was made.
+#[derive(Debug)]
+pub struct Plan {
+    bucket: Bucket,
+    /// The time of the restore.
+    pub time: Time,
+    /// The newest line of the chain.
+    pub line: Line,
+    /// The base.
+    pub base: Base,
+    /// Name of the object that completes the base, for messages.
+    pub base_name: String,
+    /// Names and sizes of the base's parts.
+    parts: Vec<(String, u64)>,
+    chunks: Vec<Chunk>,
+}
+
+/// Gets the pieces of one object, and the object's stored bytes.
+type Visit<'a> = &'a mut dyn FnMut(&[Piece<'_>], u64) -> Result<()>;
+
+impl Survey {
+    /// Returns the chains to choose from, newest first.
+    fn choices(&self, line: Option<LineId>) -> Result<Vec<Chain>> {
+        let chains = match line {
+            Some(line) if !self.lines.contains_key(&line) => {
+                let reason = format!("{} has no line {line} that can be read", self.bucket.url());
+                return Err(Error::Options {
+                    reason,
+                    advice: "`slotcask archive list` prints its lines",
+                });
+            }
+            Some(line) => self.chain_of(line).into_iter().collect(),
+            None => self.chains.clone(),
+        };
+        match self.troubles.last() {
+            _ if !chains.is_empty() => Ok(chains),
+            Some((_, trouble)) => Err(trouble.clone()),
+            None => Err(Error::Empty { url: self.bucket.url().to_owned() }),
+        }
+    }
+
+    /// Returns the chain that restores `at`, and that time. The default is the newest time.
+    fn choose(&self, at: Option<Time>, line: Option<LineId>) -> Result<(Chain, u64)> {
+        let chains = self.choices(line)?;
+        let newest = &chains[0];
+        // An older state must not pass for the newest one.
+        let trouble = self.troubles.last().filter(|(id, _)| line.is_none() && *id > newest.head());
+        if let Some((_, trouble)) = trouble.filter(|_| at.is_none_or(|at| at.ms() > newest.to_ms)) {
+            return Err(trouble.clone().after(newest.to_ms));
+        }
+        let end = self.lines[&newest.head()].end;
+        if end.last.is_none() && end.next > self.lines[&newest.head()].line.first && at.is_none() {
+            return Err(self
+                .bucket
+                .missing(&newest.head().some_chunk(end.next - 1))
+                .after(newest.to_ms));
+        }
+        let at = at.unwrap_or(Time::from_ms(newest.to_ms));
+        match chains.iter().find(|chain| (chain.oldest_ms()..=chain.to_ms).contains(&at.ms())) {
+            Some(chain) => Ok((chain.clone(), at.ms())),
+            None => Err(Error::OutOfRange {
+                at,
+                before: chains.iter().map(|it| Time::from_ms(it.to_ms)).find(|to| *to < at),
+                after: chains
+                    .iter()
+                    .map(|it| Time::from_ms(it.oldest_ms()))
+                    .rfind(|from| *from > at),
+            }),
+        }
+    }
+
+    /// Plans a restore to `at`; by default to the newest time. With `line`, uses the chain that ends with that line.
+    /// Uses no base that is newer than `base_by`.
+    ///
+    /// # Errors
+    /// [`Error::OutOfRange`], [`Error::Empty`], [`Error::Missing`], and errors of the back end.
+    pub fn plan(
+        &self,
+        at: Option<Time>,
+        line: Option<LineId>,
+        base_by: Option<Time>,
+    ) -> Result<Plan> {
+        let (chain, at_ms) = self.choose(at, line)?;
+        let mut by_ms = base_by.map_or(at_ms, |by| by.ms().min(at_ms));
+        if mutants::active("base_used_before_its_end") {
+            by_ms += 2000;
+        }
+        let mut bases = chain.bases.iter().rev().filter(|(.., time_ms)| *time_ms <= by_ms);
+        let Some((line, number, _)) = bases.next() else {
+            let (at, after) = (Time::from_ms(by_ms), Some(Time::from_ms(chain.oldest_ms())));
+            return Err(Error::OutOfRange { at, before: None, after });
+        };
+        let newest = self.plan_from(&chain, (*line, *number), at_ms);
+        if newest.as_ref().is_err_and(Error::is_loss) {
+            // If only a part is lost, an older base and more log give the same state.
+            let older = bases
+                .next()
+                .map(|(line, number, _)| self.plan_from(&chain, (*line, *number), at_ms));
+            return older.filter(Result::is_ok).unwrap_or(newest);
+        }
+        newest
+    }
+
+    fn plan_from(&self, chain: &Chain, (line, number): (LineId, u64), at_ms: u64) -> Result<Plan> {
+        let base = self.base(line, number).clone();
+        let parts = self.parts_of(line, number)?;
+        let chunks = match self.chunks_of(chain, &base, at_ms) {
+            // A base restores its own time without any log.
+            Err(Error::Missing { .. }) if at_ms <= base.time_ms => Vec::new(),
+            chunks => chunks?,
+        };
+        let (bucket, time, base_name) =
+            (self.bucket.clone(), Time::from_ms(at_ms), line.done(number));
+        Ok(Plan {
+            bucket,
+            time,
+            line: self.lines[&chain.head()].line.clone(),
+            base,
+            base_name,
+            parts,
+            chunks,
+        })
+    }
+
+    /// Lists the parts of a base, with their sizes.
+    pub(crate) fn parts_of(&self, line: LineId, number: u64) -> Result<Vec<(String, u64)>> {
+        let entries = self.bucket.list(&line.base(number))?;
+        let mut found: Vec<_> =
+            entries.iter().filter_map(|it| Some((names::number(&it.name)?, it.size?))).collect();
+        found.sort_unstable();
+        let part = |part: u64| match found.get(part as usize).filter(|(found, _)| *found == part) {
+            Some((_, size)) => Ok((line.part(number, part), *size)),
+            None => Err(self.bucket.missing(&line.part(number, part))),
+        };
+        (0..self.base(line, number).parts).map(part).collect()
+    }
+
+    /// Lists the chunks after `base`, up to the first one that is complete for `at_ms`.
+    fn chunks_of(&self, chain: &Chain, base: &Base, at_ms: u64) -> Result<Vec<Chunk>> {
+        let (mut chunks, mut next, mut reached_ms) = (Vec::new(), base.first, base.time_ms);
+        for (line, until) in &chain.links {
+            let mut group = Vec::<Chunk>::new();
+            while next < *until {
+                if group.last().is_none_or(|(last, _)| last.number / GROUP != next / GROUP) {
+                    group = self.bucket.chunks_in(*line, next / GROUP)?;
+                }
+                let Ok(at) = group.binary_search_by_key(&next, |(name, _)| name.number) else {
+                    return Err(self.bucket.missing(&line.some_chunk(next)).after(reached_ms));
+                };
+                chunks.push(group[at]);
+                if group[at].0.time_ms >= at_ms {
+                    return Ok(chunks);
+                }
+                (next, reached_ms) = (next + 1, reached_ms.max(group[at].0.time_ms));
+            }
+        }
+        match reached_ms >= at_ms {
+            true => Ok(chunks),
+            false => Err(self.bucket.missing(&chain.head().some_chunk(next)).after(reached_ms)),
+        }
+    }
+}
+
+impl Plan {
+    /// Stored bytes of the base's parts.
+    #[must_use]
+    pub fn base_size(&self) -> u64 {
+        self.parts.iter().map(|(_, size)| size).sum()
+    }
+
+    /// Stored bytes of the chunks.
+    #[must_use]
+    pub fn log_size(&self) -> u64 {
+        self.chunks.iter().map(|(_, size)| size).sum()
+    }
+
+    /// Reads the parts of the base in order.
+    ///
+    /// # Errors
+    /// Errors of objects, of the back end, and of `visit`.
+    pub fn read_base(&self, visit: Visit<'_>) -> Result<()> {
+        self.bucket.read_each(&self.parts, Clone::clone, |(_, size), name, content| {
+            let content = content?;
+            visit(&Piece::decode_all(&content).map_err(|it| self.bucket.damaged(name, it))?, *size)
+        })
+    }
+
+    /// Reads the chunks in order. Passes on the pieces that are dated up to the plan's time, and that end after the base.
+    /// The first piece of a stream may begin inside the base.
+    ///
+    /// # Errors
+    /// As [`Plan::read_base`].
+    pub fn read_log(&self, visit: Visit<'_>) -> Result<()> {
+        let (ends, mut reached_ms) = (&self.base.ends, self.base.time_ms);
+        let mut has_ended = vec![false; ends.len()];
+        let name_of = |(name, size): &Chunk| (name.object(), *size);
+        self.bucket.read_each(&self.chunks, name_of, |(chunk, size), name, content| {
+            let content = match content {
+                // A base restores its own time without any log.
+                Err(error) if error.is_loss() && self.time.ms() <= self.base.time_ms => {
+                    has_ended.fill(true);
+                    return Ok(());
+                }
+                content => content.map_err(|error| error.after(reached_ms))?,
+            };
+            let pieces =
+                ChunkHead::decode(&content).and_then(|(_, pieces)| Piece::decode_all(pieces));
+            let mut pieces =
+                pieces.map_err(|reason| self.bucket.damaged(name, reason).after(reached_ms))?;
+            if pieces.iter().any(|piece| usize::from(piece.stream) >= ends.len()) {
+                return Err(self.bucket.damaged(name, "it has more shards than its base"));
+            }
+            pieces.retain(|piece| {
+                // The clock of a new leader may lag, so a piece may be dated before the previous one.
+                let stream = usize::from(piece.stream);
+                has_ended[stream] |= piece.time_ms > self.time.ms() && piece.last > ends[stream];
+                !has_ended[stream] && piece.last > ends[stream]
+            });
+            reached_ms = reached_ms.max(chunk.time_ms);
+            visit(&pieces, *size)
+        })
+    }
+
+    /// The error for content that the reader of the pieces cannot use.
+    #[must_use]
+    pub fn damaged(&self, reason: impl ToString) -> Error {
+        self.bucket.damaged(&self.base_name, reason)
+    }
+}

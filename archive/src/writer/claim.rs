@@ -1,0 +1,244 @@
+//! Decides whether a source may write to an archive, and begins its line.
+//!
+//! An archiver puts a line with the next number, and lists the lines again. It has won if no other line has the same or
+//! a higher number. Of two rivals, at least one sees the other, so no conditional put is needed.
+
+use crate::bucket::Bucket;
+use crate::error::{Error, Result};
+use crate::lines::End;
+use crate::names::{LineId, NodeId, ROOTS};
+use crate::objects::{Base, Kind, Line};
+use crate::writer::{LastBase, Moment, Run, Standing, Tip, Writer};
+use slotcask_format::mutants;
+
+/// The most lines in which a claim looks for a base. If they have none, the new line takes one.
+const DEPTH_MAX: usize = 32;
+
+/// If the archive's time is further ahead of the source's clock, the source takes a base and uses its own times.
+const AHEAD_MS_MAX: u64 = 60_000;
+
+/// The newest lines of an archive that decide who may write.
+#[derive(Debug, Default)]
+struct Newest {
+    /// The node of a take-over that is newer than all data.
+    heir: Option<NodeId>,
+    /// The newest line with data. Without one, the newest line.
+    last: Option<(LineId, Line, End)>,
+    /// A newer line that has no data yet. Its writer may be about to upload.
+    claimant: Option<Line>,
+    /// A line cannot be read, so its writer is unknown.
+    is_damaged: bool,
+}
+
+/// The result of a claim.
+pub(super) enum Claim {
+    /// The line is this archiver's. The flag is set if the line cannot continue the log of an earlier one.
+    Won(Run, bool),
+    /// A rival has put a line at the same time.
+    Lost,
+}
+
+impl Bucket {
+    fn newest(&self, ids: &[LineId]) -> Result<Newest> {
+        let mut newest = Newest::default();
+        for id in ids.iter().rev() {
+            let line = match self.line(*id) {
+                Ok(line) => line,
+                Err(Error::Missing { .. }) => continue,
+                Err(error) if error.is_loss() => {
+                    return Ok(Newest { is_damaged: true, last: None, ..newest });
+                }
+                // The heir takes a base, and needs no key of older lines.
+                Err(error) if error.is_about_keys() && newest.heir.is_some() => break,
+                Err(error) => return Err(error),
+            };
+            if line.kind == Kind::TakeOver {
+                newest.heir.get_or_insert(line.node);
+                continue;
+            }
+            let end = self.end_of(*id, line.first)?;
+            if end.next > line.first || !self.bases_of(*id)?.is_empty() {
+                newest.claimant = newest.last.replace((*id, line, end)).map(|(_, line, _)| line);
+                break;
+            }
+            newest.last.get_or_insert((*id, line, end));
+        }
+        Ok(newest)
+    }
+
+    /// The newest base that a line can use which continues `line` with the chunk `until`.
+    fn last_base(
+        &self,
+        (mut id, mut line): (LineId, Line),
+        mut until: u64,
+    ) -> Result<Option<Base>> {
+        for _ in 0..DEPTH_MAX {
+            let mut bases = self.bases_of(id)?.into_iter().filter_map(|(_, base)| base.ok());
+            if let Some(base) = bases.rfind(|base| base.until <= until) {
+                return Ok(Some(base));
+            }
+            let Some(parent) = line.parent else { break };
+            (id, until) = (parent, line.first);
+            line = match self.line(parent) {
+                Err(error @ Error::Unavailable { .. }) => return Err(error),
+                Err(_) => break,
+                Ok(line) => line,
+            };
+        }
+        Ok(None)
+    }
+
+    /// Refuses a place that holds other things than an archive.
+    pub(super) fn check_root(&self) -> Result<()> {
+        let is_foreign =
+            |name: &str| !ROOTS.contains(&name) && name != "lost+found" && !name.starts_with('.');
+        match self.list("")?.into_iter().find(|entry| is_foreign(&entry.name)) {
+            None => Ok(()),
+            Some(entry) => Err(Error::Options {
+                reason: format!(
+                    "{} is no archive, and has other things, such as {:?}",
+                    self.url(),
+                    entry.name
+                ),
+                advice: "give the archive a directory or prefix of its own",
+            }),
+        }
+    }
+
+    /// Puts a line after `ids`. Returns its id, or `None` if a rival has put one too.
+    pub(super) fn put_line(&self, ids: &[LineId], line: &Line) -> Result<Option<LineId>> {
+        let id =
+            LineId { number: ids.last().map_or(0, |last| last.number) + 1, random: self.random() };
+        let object = self.seal(id.object(), &line.encode());
+        self.repeat(|| self.put(&object))?;
+        if mutants::active("claim_without_listing") || self.is_newest(id)? {
+            return Ok(Some(id));
+        }
+        // Readers skip a line without data, so it may stay.
+        drop(self.delete(&[id.object()]));
+        Ok(None)
+    }
+
+    /// Returns whether the line exists, and no other one has the same or a higher number.
+    pub(super) fn is_newest(&self, id: LineId) -> Result<bool> {
+        let ids = self.line_ids()?;
+        Ok(ids.into_iter().filter(|other| other.number >= id.number).eq([id]))
+    }
+}
+
+impl Writer {
+    /// Begins a line. Unless `may_continue` is set, the line takes a base.
+    pub(super) fn claim(&self, may_continue: bool) -> Result<Claim> {
+        let (bucket, ids) = (&self.bucket, self.bucket.line_ids()?);
+        if ids.is_empty() {
+            bucket.check_root()?;
+        }
+        let (newest, mut line) = (bucket.newest(&ids)?, self.source.line()?);
+        let mut tip = None;
+        if let Some((.., End { next, last: Some(last) })) = newest.last {
+            match bucket.head_of(last) {
+                Ok(head) => {
+                    tip = Some(Tip {
+                        next,
+                        time_ms: last.time_ms,
+                        ends: head.ends,
+                        log_bytes: head.log_bytes,
+                    })
+                }
+                Err(error) if error.is_loss() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if may_continue {
+            // Keep the log before the check, so that it cannot go in between.
+            self.source.hold(&[]);
+        }
+        let standing = match &newest.last {
+            None if newest.is_damaged => {
+                Standing::Refused("has a damaged line, so its writer is unknown")
+            }
+            None => Standing::NeedsBase,
+            Some((_, last, _)) if (last.kind, last.store) != (line.kind, line.store) => {
+                Standing::Refused("is the archive of another store or cluster")
+            }
+            Some((_, last, _)) => {
+                self.source.standing(last, tip.as_ref().map_or(&[], |tip| &tip.ends))?
+            }
+        };
+        let claimant = newest.claimant.filter(|it| (it.kind, it.store) == (line.kind, line.store));
+        let to_claimant =
+            claimant.map(|claimant| self.source.standing(&claimant, &[])).transpose()?;
+        let refusal = match (newest.heir, standing, to_claimant) {
+            (Some(heir), ..) if heir != line.node => Some(format!("was given to the node {heir}")),
+            (None, Standing::Refused(reason), _) | (None, _, Some(Standing::Refused(reason))) => {
+                Some(reason.to_owned())
+            }
+            _ => None,
+        };
+        if let Some(reason) = refusal {
+            self.source.release();
+            return Err(Error::Taken { url: bucket.url().to_owned(), reason, node: line.node });
+        }
+        let had_log = tip.is_some();
+        let is_on_time = |tip: &Tip| tip.time_ms <= line.time_ms + AHEAD_MS_MAX;
+        let tip =
+            tip.filter(|tip| may_continue && standing == Standing::Continues && is_on_time(tip));
+        let (tip, base) = match tip.zip(newest.last) {
+            Some((tip, (id, last, _))) => {
+                (line.parent, line.first) = (Some(id), tip.next);
+                let base = bucket.last_base((id, last), tip.next)?;
+                (Some(tip), base)
+            }
+            None => (None, None),
+        };
+        let Some(id) = bucket.put_line(&ids, &line)? else { return Ok(Claim::Lost) };
+        let from_now = |it: Moment| Tip { time_ms: it.time_ms, ends: it.ends, ..Tip::default() };
+        let tip = tip.map_or_else(|| self.source.moment().map(from_now), Ok)?;
+        let base = base.map(|it| LastBase {
+            time_ms: it.time_ms,
+            bytes: it.bytes,
+            log_bytes: it.log_bytes,
+        });
+        let run = Run { line: id, made: tip.clone(), confirmed: tip, base };
+        Ok(Claim::Won(run, had_log && line.parent.is_none()))
+    }
+}
+
+/// Gives an archive to `node`. The present writer stops within a minute, and all times stay restorable.
+///
+/// # Errors
+/// [`Error::Empty`] if there is no archive; errors of keys, and of the back end.
+pub fn take_over(bucket: &Bucket, node: NodeId) -> Result<LineId> {
+    /// Rivals are starting archivers, which pause after a lost race.
+    const ATTEMPTS: usize = 10;
+    for _ in 0..ATTEMPTS {
+        let ids = bucket.line_ids()?;
+        let Some(newest) = ids.last() else {
+            return Err(Error::Empty { url: bucket.url().to_owned() });
+        };
+        match bucket.line(*newest) {
+            Err(error) if !error.is_loss() => return Err(error),
+            _ => {}
+        }
+        let (time_ms, history) = (bucket.env.clock.wall_ms(), Vec::new());
+        let line = Line {
+            kind: Kind::TakeOver,
+            store: [0; 16],
+            node,
+            epoch: 0,
+            time_ms,
+            parent: None,
+            first: 0,
+            history,
+        };
+        if let Some(id) = bucket.put_line(&ids, &line)? {
+            return Ok(id);
+        }
+    }
+    Err(Error::Unavailable {
+        action: "take over",
+        url: bucket.url().to_owned(),
+        reason: "other writers keep beginning lines".to_owned(),
+        advice: "stop them, and run this again",
+    })
+}

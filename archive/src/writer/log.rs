@@ -1,0 +1,259 @@
+//! Uploads the log as chunks.
+//!
+//! A **round** takes a moment of the source, and reads all streams up to it, in the order of their times. It makes one
+//! chunk, or several if the records exceed the size of an object. No record is dated at or before the time of an earlier
+//! chunk, so a restore to a time gives the same state whenever it runs.
+
+use crate::bucket::Sealed;
+use crate::error::{Error, Result};
+use crate::lines::WINDOW;
+use crate::names::{ChunkName, LineId};
+use crate::objects::{ChunkHead, Piece, PieceKind, Pieces};
+use crate::writer::claim::Claim;
+use crate::writer::{LOOK_EVERY, LogReader, Moment, Retry, Tip, Writer};
+use slotcask_format::mutants;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest pause after a lost race for a line, in milliseconds.
+const RACE_PAUSE_MS: u64 = 1000;
+
+/// The actor that claims a line and uploads its chunks.
+pub struct LogWriter {
+    writer: Arc<Writer>,
+    retry: Retry,
+    line: Option<Open>,
+}
+
+/// A line that is being written.
+struct Open {
+    id: LineId,
+    /// The epoch or term in which it was claimed.
+    tenure: u64,
+    reader: Box<dyn LogReader>,
+    made: Tip,
+    round: Option<Round>,
+    /// Chunks after the confirmed ones, each with its end. The object is `None` once its own put is confirmed.
+    pending: VecDeque<(Option<Sealed>, Tip)>,
+    /// Times on the monotonic clock: of the last round, the last chunk, and the last look for a newer line.
+    round_at: Option<Duration>,
+    chunk_at: Option<Duration>,
+    listed_at: Duration,
+}
+
+struct Round {
+    moment: Moment,
+    /// The next records of each stream, with their last position and their time.
+    ahead: Vec<Option<(Vec<u8>, u64, u64)>>,
+}
+
+impl LogWriter {
+    /// Creates the actor.
+    #[must_use]
+    pub fn new(writer: Arc<Writer>) -> Self {
+        Self { writer, retry: Retry::default(), line: None }
+    }
+
+    /// Does the work that is due. Returns the time until the next step.
+    pub fn step(&mut self) -> Duration {
+        let (writer, line) = (&*self.writer, &mut self.line);
+        let tenure = writer.source.tenure();
+        {
+            let mut state = writer.state.lock();
+            let has_ended =
+                |open: &mut Open| Some(open.tenure) != tenure || state.run_of(open.id).is_none();
+            if line.take_if(has_ended).is_some() {
+                state.run = None;
+            }
+            if !std::mem::replace(&mut state.leads, tenure.is_some()) {
+                (state.since_ms, state.restorable_ms) = (writer.source.now_ms(), None);
+                (state.log_error, self.retry) = (None, Retry::default());
+            }
+        }
+        let Some(tenure) = tenure else {
+            writer.source.stand_by();
+            return LOOK_EVERY;
+        };
+        self.retry.run(
+            writer,
+            |state| &mut state.log_error,
+            || {
+                let Some(open) = line else { return claim(writer, tenure, line) };
+                let result = open.step(writer);
+                if matches!(result, Err(Error::LogGone)) {
+                    writer.state.lock().run = None;
+                }
+                result
+            },
+        )
+    }
+}
+
+fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Duration> {
+    let (had_overflowed, gaps) = {
+        let state = writer.state.lock();
+        (state.has_overflowed, state.gaps)
+    };
+    let Claim::Won(run, has_gap) = writer.claim(!had_overflowed)? else {
+        return Ok(Duration::from_millis(writer.bucket.random() % RACE_PAUSE_MS));
+    };
+    let (url, id, made) = (writer.bucket.url(), run.line, run.made.clone());
+    let mut state = writer.state.lock();
+    // The guard has released the log during the claim.
+    if state.gaps != gaps {
+        return Ok(Duration::ZERO);
+    }
+    if has_gap && !had_overflowed {
+        state.gaps += 1;
+        tracing::warn!(
+            url,
+            "the log of this store does not continue the archive: the times until the next base cannot be restored"
+        );
+    }
+    tracing::info!(url, line = %id, needs_base = run.base.is_none(), "the archiver has begun a line");
+    writer.source.hold(&made.ends);
+    (state.run, state.has_overflowed) = (Some(run), false);
+    state.note_restorable();
+    drop(state);
+    let (reader, pending, listed_at) = (writer.source.reader(), VecDeque::new(), writer.now());
+    *line = Some(Open {
+        id,
+        tenure,
+        reader,
+        made,
+        round: None,
+        pending,
+        round_at: None,
+        chunk_at: None,
+        listed_at,
+    });
+    Ok(Duration::ZERO)
+}
+
+impl Open {
+    fn step(&mut self, writer: &Writer) -> Result<Duration> {
+        let (settings, now) = (&writer.settings, writer.now());
+        // After an outage, another writer may have taken over.
+        if now >= self.listed_at + settings.idle_interval {
+            if !writer.bucket.is_newest(self.id)? {
+                tracing::warn!(url = writer.bucket.url(), line = %self.id, "the archive has a newer line, or has lost this one");
+                writer.state.lock().run = None;
+                return Ok(Duration::ZERO);
+            }
+            self.listed_at = now;
+        }
+        let is_wanted = writer.state.lock().wanted_ms > self.made.time_ms;
+        let has_passed =
+            |at: Option<Duration>, time| at.is_none_or(|at| now >= at.saturating_add(time));
+        let is_free = self.round.is_none() && self.pending.is_empty();
+        if is_free && (is_wanted || has_passed(self.round_at, settings.interval)) {
+            let moment = writer.source.moment()?;
+            self.round_at = Some(now);
+            let has_records = moment.ends.iter().zip(&self.made.ends).any(|(end, made)| end > made);
+            if has_records || is_wanted || has_passed(self.chunk_at, settings.idle_interval) {
+                self.round = Some(Round { ahead: vec![None; moment.ends.len()], moment });
+                self.chunk_at = Some(now);
+            }
+        }
+        let mut read = Ok(());
+        while read.is_ok() && self.round.is_some() && (self.pending.len() as u64) < WINDOW {
+            read = self.make_chunk(writer);
+        }
+        self.upload(writer).and(read)?;
+        let due = self.round_at.unwrap_or(now).saturating_add(settings.interval);
+        Ok(if self.round.is_some() {
+            Duration::ZERO
+        } else {
+            due.saturating_sub(writer.now()).min(LOOK_EVERY)
+        })
+    }
+
+    /// Makes the next chunk of the round. After an error, a new round reads the same records again.
+    fn make_chunk(&mut self, writer: &Writer) -> Result<()> {
+        let Some(mut round) = self.round.take() else { return Ok(()) };
+        let (mut pieces, mut ends) = (Pieces::default(), self.made.ends.clone());
+        let earliest_ms = self.made.time_ms + 1;
+        let mut spare = Vec::new();
+        let time_ms = loop {
+            for (stream, ahead) in round.ahead.iter_mut().enumerate() {
+                if ahead.is_none() && ends[stream] < round.moment.ends[stream] {
+                    let mut records = std::mem::take(&mut spare);
+                    let (last, time_ms) = self.reader.read(stream, ends[stream], &mut records)?;
+                    *ahead = Some((records, last, time_ms.max(earliest_ms)));
+                }
+            }
+            let times =
+                round.ahead.iter().enumerate().filter_map(|(at, it)| Some((it.as_ref()?.2, at)));
+            let Some((time_ms, stream)) = times.min() else {
+                break round.moment.time_ms.max(earliest_ms);
+            };
+            if pieces.0.len() >= writer.settings.object_size {
+                // Records that the moment does not cover may follow with earlier times.
+                let complete_ms = (time_ms - 1).min(round.moment.time_ms).max(self.made.time_ms);
+                self.round = Some(round);
+                break complete_ms;
+            }
+            let (records, last, _) = round.ahead[stream].take().expect("it has a time");
+            pieces.push(&Piece {
+                kind: PieceKind::Log,
+                stream: stream as u8,
+                time_ms,
+                last,
+                bytes: &records,
+            });
+            (ends[stream], spare) = (last, records);
+            spare.clear();
+        };
+        let (number, log_bytes) = (self.made.next, self.made.log_bytes + pieces.0.len() as u64);
+        self.made = Tip { next: number + 1, time_ms, ends: ends.clone(), log_bytes };
+        let mut has_base = false;
+        if let Some(run) = writer.state.lock().run_of(self.id) {
+            (run.made, has_base) = (self.made.clone(), run.base.is_some());
+            if mutants::active("log_released_before_confirmation") {
+                writer.source.hold(&ends);
+            }
+        }
+        let head =
+            ChunkHead { confirmed: number - self.pending.len() as u64, log_bytes, has_base, ends };
+        let (name, content) =
+            (ChunkName { line: self.id, number, time_ms }.object(), head.encode(&pieces));
+        drop(pieces);
+        self.pending.push_back((Some(writer.bucket.seal(name, &content)), self.made.clone()));
+        Ok(())
+    }
+
+    /// Puts all unconfirmed chunks, and releases the log up to the first one that stays unconfirmed.
+    fn upload(&mut self, writer: &Writer) -> Result<()> {
+        let objects: Vec<&Sealed> =
+            self.pending.iter().filter_map(|(object, _)| object.as_ref()).collect();
+        if objects.is_empty() {
+            return Ok(());
+        }
+        let (results, mut first_error, mut bytes) = (writer.bucket.put_all(&objects), Ok(()), 0);
+        let objects =
+            self.pending.iter_mut().map(|(object, _)| object).filter(|object| object.is_some());
+        for (object, result) in objects.zip(results) {
+            if result.is_ok() {
+                bytes += object.take().map_or(0, |object| object.bytes.len() as u64);
+            }
+            first_error = first_error.and(result);
+        }
+        let count = self.pending.iter().take_while(|(object, _)| object.is_none()).count();
+        let confirmed = self.pending.drain(..count).next_back();
+        let mut state = writer.state.lock();
+        state.uploaded_bytes += bytes;
+        if let Some(((_, tip), run)) = confirmed.zip(state.run_of(self.id)) {
+            writer.source.hold(&tip.ends);
+            run.confirmed = tip;
+            state.note_restorable();
+        }
+        first_error
+    }
+}
+
+impl std::fmt::Debug for LogWriter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LogWriter").field("retry", &self.retry).finish_non_exhaustive()
+    }
+}

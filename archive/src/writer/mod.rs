@@ -1,0 +1,317 @@
+//! The steps of an archiver. Three actors share its state, each on a thread of its own or in a simulation.
+//!
+//! | actor | work | blocks on the back end |
+//! | --- | --- | --- |
+//! | [`LogWriter`] | claims a line, and uploads chunks | yes |
+//! | [`BaseWriter`] | uploads bases, and runs retention | yes |
+//! | [`Writer::guard`] | frees the store's disk during an outage | no |
+
+mod backup;
+mod bases;
+mod claim;
+mod log;
+mod source;
+mod status;
+
+pub use backup::back_up;
+pub use bases::BaseWriter;
+pub use claim::take_over;
+pub use log::LogWriter;
+pub use source::{BaseReader, LogReader, Moment, Source, Standing};
+pub use status::{Phase, Status};
+
+use crate::bucket::Bucket;
+use crate::error::{Error, Result};
+use crate::names::LineId;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval at which an actor without work looks for some.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Limits of the pause after a failed step. Each failure doubles it.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// The times and sizes of an archiver.
+#[derive(Debug, Clone, Copy)]
+pub struct Settings {
+    /// Time between two chunks.
+    pub interval: Duration,
+    /// Time between two chunks without records, and between two looks for a newer line.
+    pub idle_interval: Duration,
+    /// How far back restores can go.
+    pub keep: Duration,
+    /// Time between the retirement of an object and its deletion.
+    pub grace: Duration,
+    /// Maximum bytes of disk that the store spends on log that is not uploaded.
+    pub backlog: u64,
+    /// Time between two bases of a store that changes.
+    pub base_every: Duration,
+    /// Minimum time between two bases.
+    pub base_spacing: Duration,
+    /// Minimum bytes of log that cause a base before `base_every`.
+    pub base_after: u64,
+    /// Time between two passes of retention.
+    pub retain_every: Duration,
+    /// Time without progress after which a base lets the store merge again.
+    pub stall: Duration,
+    /// Bytes of records in one object.
+    pub object_size: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let day = Duration::from_secs(86_400);
+        Self {
+            interval: Duration::from_secs(1),
+            idle_interval: Duration::from_secs(60),
+            keep: 7 * day,
+            grace: day,
+            backlog: 4 << 30,
+            base_every: day,
+            base_spacing: Duration::from_secs(600),
+            base_after: 64 << 20,
+            retain_every: Duration::from_secs(3600),
+            stall: Duration::from_secs(30),
+            object_size: 4 << 20,
+        }
+    }
+}
+
+/// The state that the actors of an archiver share.
+pub struct Writer {
+    bucket: Bucket,
+    source: Box<dyn Source>,
+    settings: Settings,
+    /// Never held during a request or a read of the store.
+    state: Mutex<State>,
+    /// The running base. Never held during a request.
+    base: Mutex<Option<Box<dyn BaseReader>>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The line that is being written.
+    run: Option<Run>,
+    /// The guard has released the log. The next line needs a base.
+    has_overflowed: bool,
+    /// The source leads, as far as the last step knew.
+    leads: bool,
+    is_stopped: bool,
+    /// A caller waits for a chunk with this time.
+    wanted_ms: u64,
+    /// A caller waits for a base with this time.
+    base_wanted_ms: u64,
+    /// When the running base last read records, on the monotonic clock; `None` without such a base.
+    base_moved: Option<Duration>,
+    /// The errors of the last steps of the two writers.
+    log_error: Option<Error>,
+    base_error: Option<Error>,
+    /// The newest time that the archive is known to restore.
+    restorable_ms: Option<u64>,
+    /// When the source began to lead.
+    since_ms: u64,
+    backlog_bytes: u64,
+    uploaded_bytes: u64,
+    failures: u64,
+    gaps: u64,
+}
+
+/// A line that this archiver has claimed.
+#[derive(Debug, Clone)]
+struct Run {
+    line: LineId,
+    /// The end of the chunks that were made.
+    made: Tip,
+    /// The end of the chunks that the back end has confirmed.
+    confirmed: Tip,
+    /// The newest base of the chain.
+    base: Option<LastBase>,
+}
+
+/// The end of some chunks.
+#[derive(Debug, Clone, Default)]
+struct Tip {
+    /// Number of the chunk after them.
+    next: u64,
+    time_ms: u64,
+    ends: Vec<u64>,
+    log_bytes: u64,
+}
+
+impl Tip {
+    fn covers(&self, moment: &Moment) -> bool {
+        self.time_ms >= moment.time_ms
+            && self.ends.iter().zip(&moment.ends).all(|(own, end)| own >= end)
+    }
+}
+
+/// What decides when the next base is due.
+#[derive(Debug, Clone, Copy)]
+struct LastBase {
+    time_ms: u64,
+    bytes: u64,
+    log_bytes: u64,
+}
+
+impl State {
+    /// The run of `line`, unless it has ended.
+    fn run_of(&mut self, line: LineId) -> Option<&mut Run> {
+        self.run.as_mut().filter(|run| run.line == line)
+    }
+
+    fn note_restorable(&mut self) {
+        let run = self.run.as_ref().filter(|run| run.base.is_some());
+        self.restorable_ms = run.map(|run| run.confirmed.time_ms).or(self.restorable_ms);
+    }
+}
+
+impl Writer {
+    /// Creates an archiver, which at once keeps the source's log.
+    #[must_use]
+    pub fn new(bucket: Bucket, source: Box<dyn Source>, settings: Settings) -> Arc<Self> {
+        source.hold(&[]);
+        let (leads, since_ms) = (source.tenure().is_some(), source.now_ms());
+        let state = Mutex::new(State { leads, since_ms, ..State::default() });
+        Arc::new(Self { bucket, source, settings, state, base: Mutex::default() })
+    }
+
+    fn now(&self) -> Duration {
+        self.bucket.env.clock.monotonic()
+    }
+
+    /// Releases the log beyond the backlog, and the images of a base that stalls. Returns the time until the next call.
+    pub fn guard(&self) -> Duration {
+        let (held, max) = (self.source.held_bytes(), self.settings.backlog);
+        let moved = {
+            let mut state = self.state.lock();
+            state.backlog_bytes = held;
+            if held > max && state.leads {
+                // Under the lock, so that the log writer cannot renew the hold of the ended run.
+                self.source.release();
+                (state.run, state.has_overflowed) = (None, true);
+                state.gaps += 1;
+                tracing::error!(
+                    url = self.bucket.url(),
+                    bytes = held,
+                    "the log that waits for the archive has exceeded the backlog, and is released: the times until the next base cannot be restored. Restore the connection, or raise the backlog"
+                );
+            }
+            state.base_moved
+        };
+        if let Some(mut base) = self.base.try_lock() {
+            if base.take_if(|base| base.held_bytes() > max).is_some() {
+                tracing::error!(
+                    url = self.bucket.url(),
+                    "a base has fallen behind by more than the backlog, and starts again"
+                );
+            } else if moved.is_some_and(|moved| self.now() >= moved + self.settings.stall) {
+                base.iter_mut().for_each(|base| base.pause());
+            }
+        }
+        5 * LOOK_EVERY
+    }
+
+    /// Asks for a chunk with all writes so far. Returns the moment for [`Writer::has_reached`].
+    ///
+    /// # Errors
+    /// As [`Source::moment`].
+    pub fn want_chunk(&self) -> Result<Moment> {
+        let ends = self.source.moment()?.ends;
+        let time_ms = self.source.now_ms();
+        let mut state = self.state.lock();
+        state.wanted_ms = state.wanted_ms.max(time_ms);
+        Ok(Moment { time_ms, ends })
+    }
+
+    /// Returns whether the archive can restore `moment`.
+    #[must_use]
+    pub fn has_reached(&self, moment: &Moment) -> bool {
+        let state = self.state.lock();
+        state.run.as_ref().is_some_and(|run| run.base.is_some() && run.confirmed.covers(moment))
+    }
+
+    /// Asks for a base with all writes so far. Returns the time that it must reach.
+    pub fn want_base(&self) -> u64 {
+        let time_ms = self.source.now_ms() + 1;
+        self.state.lock().base_wanted_ms = time_ms;
+        time_ms
+    }
+
+    /// Returns whether the source leads.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.source.tenure().is_some()
+    }
+
+    /// Ends the running base, and makes long steps return early. The source keeps its log until the writer is dropped.
+    pub fn stop(&self) {
+        self.state.lock().is_stopped = true;
+        *self.base.lock() = None;
+    }
+}
+
+impl std::fmt::Debug for Writer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Writer").field("url", &self.bucket.url()).finish_non_exhaustive()
+    }
+}
+
+/// The pauses of an actor after failed steps.
+#[derive(Debug, Default)]
+struct Retry {
+    pause: Duration,
+    /// No step runs before this time on the monotonic clock.
+    until: Duration,
+    /// When the failure was last logged.
+    logged: Option<Duration>,
+}
+
+impl Retry {
+    /// Pause after an error that only an operator can end.
+    const REFUSED: Duration = Duration::from_secs(5);
+    /// Interval of log lines about a lasting failure.
+    const LOG_EVERY: Duration = Duration::from_secs(60);
+
+    /// Runs `step` unless a pause lasts, and records its error in the field that `slot` returns. Returns the time until
+    /// the next step.
+    fn run(
+        &mut self,
+        writer: &Writer,
+        slot: fn(&mut State) -> &mut Option<Error>,
+        step: impl FnOnce() -> Result<Duration>,
+    ) -> Duration {
+        if let Some(left) = self.until.checked_sub(writer.now()).filter(|left| !left.is_zero()) {
+            return left;
+        }
+        let (result, url) = (step(), writer.bucket.url());
+        let (now, mut state) = (writer.now(), writer.state.lock());
+        *slot(&mut state) = result.as_ref().err().cloned();
+        state.failures += u64::from(result.is_err());
+        let is_stopped = state.is_stopped;
+        drop(state);
+        let error = match result {
+            Ok(wait) => {
+                if std::mem::take(self).logged.is_some() {
+                    tracing::info!(url, "the archiver works again");
+                }
+                return wait;
+            }
+            Err(error) => error,
+        };
+        if !is_stopped && self.logged.is_none_or(|logged| now >= logged + Self::LOG_EVERY) {
+            self.logged = Some(now);
+            tracing::error!(url, %error, "the archive falls behind");
+        }
+        self.pause = match error {
+            Error::Unavailable { .. } | Error::LogGone | Error::Cluster { .. } => {
+                (self.pause * 2).clamp(RETRY_MIN, RETRY_MAX)
+            }
+            _ => Self::REFUSED,
+        };
+        self.until = now + self.pause;
+        self.pause
+    }
+}

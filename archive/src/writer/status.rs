@@ -1,0 +1,103 @@
+//! The status of an archiver.
+
+use crate::error::Error;
+use crate::names::LineId;
+use crate::time::Time;
+use crate::writer::Writer;
+use std::time::Duration;
+
+/// What an archiver is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Phase {
+    /// The store or member does not lead, so another one writes the archive.
+    Standby,
+    /// The archiver looks for the end of the archive.
+    Starting,
+    /// The archiver uploads the base without which its log restores nothing.
+    FirstBase,
+    /// The archive follows the store.
+    Archiving,
+    /// Requests or reads fail, and are repeated.
+    Stalled,
+    /// The archiver may not write to this archive. The error says what to do.
+    Refused,
+}
+
+impl Phase {
+    /// The name in lower case.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Standby => "standby",
+            Self::Starting => "starting",
+            Self::FirstBase => "first_base",
+            Self::Archiving => "archiving",
+            Self::Stalled => "stalled",
+            Self::Refused => "refused",
+        }
+    }
+}
+
+/// The status of an archiver.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Status {
+    /// The archive.
+    pub url: String,
+    /// What the archiver is doing.
+    pub phase: Phase,
+    /// The line that it writes.
+    pub line: Option<LineId>,
+    /// The newest time that the archive is known to restore.
+    pub restorable: Option<Time>,
+    /// The age of `restorable`. While that is unknown, the time for which this store has led. `None` in standby.
+    pub age: Option<Duration>,
+    /// The time of the newest base.
+    pub base: Option<Time>,
+    /// Bytes of disk that the store spends on log that is not uploaded.
+    pub backlog_bytes: u64,
+    /// Stored bytes of the chunks and bases that this archiver has uploaded.
+    pub uploaded_bytes: u64,
+    /// Number of failed steps.
+    pub failures: u64,
+    /// How often the log could not be continued. The times up to the next base cannot be restored.
+    pub gaps: u64,
+    /// The error of the last step.
+    pub error: Option<Error>,
+}
+
+impl Writer {
+    /// Returns the status, without any request.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let (now_ms, leads) = (self.source.now_ms(), self.leads());
+        let state = self.state.lock();
+        let error =
+            state.log_error.as_ref().or(state.base_error.as_ref()).filter(|_| leads).cloned();
+        let base = state.run.as_ref().and_then(|run| run.base);
+        let phase = match (&error, &state.run) {
+            _ if !leads => Phase::Standby,
+            (Some(error), _) if error.is_refusal() => Phase::Refused,
+            (Some(_), _) => Phase::Stalled,
+            (None, None) => Phase::Starting,
+            (None, Some(_)) if base.is_none() => Phase::FirstBase,
+            (None, Some(_)) => Phase::Archiving,
+        };
+        let restorable_ms = state.restorable_ms.filter(|_| leads);
+        let age_ms = now_ms.saturating_sub(restorable_ms.unwrap_or(state.since_ms));
+        Status {
+            url: self.bucket.url().to_owned(),
+            phase,
+            line: state.run.as_ref().map(|run| run.line),
+            restorable: restorable_ms.map(Time::from_ms),
+            age: leads.then(|| Duration::from_millis(age_ms)),
+            base: base.map(|base| Time::from_ms(base.time_ms)),
+            backlog_bytes: state.backlog_bytes,
+            uploaded_bytes: state.uploaded_bytes,
+            failures: state.failures,
+            gaps: state.gaps,
+            error,
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! `restore` from an archive.
+
+use crate::archive::{ArchiveKeyArgs, now, parse_time};
+use crate::errors::{Exit, Failure};
+use crate::keys;
+use crate::output::Output;
+use crate::progress::Bytes;
+use crate::signals::Interrupt;
+use crate::text::{count, printable, shell_word};
+use serde_json::json;
+use slotcask::archive::{Error, LineId, RestoreOptions, Time};
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// A restore waits for the upload of a time that is younger than this, in milliseconds.
+const UPLOAD_MS: u64 = 3000;
+
+/// The options of `restore` that only archives have.
+#[derive(Debug, clap::Args)]
+pub struct FromArchive {
+    /// Time to restore from an archive, with a zone, or such as "10 minutes ago" [default: the newest]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: Option<Time>,
+    /// Follow this line of the archive to its end, even where a later writer has replaced it
+    #[arg(long, value_name = "LINE")]
+    line: Option<LineId>,
+    /// Give each key the time to live that it had left at the restored time
+    #[arg(long)]
+    extend_expiry: bool,
+    #[command(flatten)]
+    key: ArchiveKeyArgs,
+}
+
+impl FromArchive {
+    /// Returns whether an option is given that a backup in a directory cannot serve.
+    pub const fn is_given(&self) -> bool {
+        self.at.is_some() || self.line.is_some() || self.extend_expiry
+    }
+
+    /// Restores the archive at `url` into `dir`.
+    pub fn run(&self, url: &Path, dir: &Path, output: &mut Output) -> Result<Exit, Failure> {
+        let archive = self.key.open(url)?;
+        let mut options =
+            RestoreOptions::new().extend_expiry(self.extend_expiry).store(keys::options());
+        options = self.at.into_iter().fold(options, RestoreOptions::at);
+        options = self.line.into_iter().fold(options, RestoreOptions::line);
+        let shown = OnceLock::new();
+        let options = options.progress(move |done, total| {
+            let (bar, interrupt) =
+                shown.get_or_init(|| (Bytes::new("restore", total), Interrupt::install()));
+            bar.set(done);
+            !interrupt.is_requested()
+        });
+        let report = loop {
+            match archive.restore(dir, &options) {
+                Err(Error::OutOfRange { at, after: None, .. })
+                    if (at.ms()..at.ms() + UPLOAD_MS).contains(&now().ms()) =>
+                {
+                    std::thread::sleep(Duration::from_millis(200));
+                }
+                report => break report?,
+            }
+        };
+        drop(options);
+        let (name, time) = (dir.display().to_string(), report.time.to_string());
+        let text = format!(
+            "{} in {}, as of {time}\nto serve it: slotcask serve {}{}",
+            count(report.rows, "row"),
+            printable(&name),
+            shell_word(&name),
+            keys::given().map_or("", |_| " --key-file FILE")
+        );
+        let object = json!({
+            "dir": name, "bytes": report.bytes, "rows": report.rows, "epoch": report.epoch,
+            "time": time, "base": report.base.to_string(),
+        });
+        output.result(&object, &text)?;
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,151 @@
+//! The server's archiver: its options, its start in each role, and its status and metrics.
+
+use crate::archive::ArchiveKeyArgs;
+use crate::errors::Failure;
+use crate::serve::member::Member;
+use crate::serve::metrics::Restarting;
+use crate::status::Archive;
+use crate::text::{parse_duration, parse_size};
+use metrics::gauge;
+use parking_lot::Mutex;
+use slotcask::Store;
+use slotcask::archive::{ArchiveOptions, Archiver, Phase, Status, Time};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// How long the start of a server waits for the archive to accept or refuse its store.
+const VERDICT_WITHIN: Duration = Duration::from_secs(2);
+
+/// Maximum wait for the last upload before a change of role, or a stop that should not wait.
+pub const BRIEFLY: Duration = Duration::from_millis(500);
+
+/// The options of `serve` for the archive.
+#[derive(Debug, Clone, clap::Args)]
+pub struct ArchiveArgs {
+    /// Directory or s3://bucket/prefix of a continuous archive, which restores any second; see
+    /// docs/operating/ARCHIVE.md. Give it to all followers and members too
+    #[arg(long, env = "SLOTCASK_ARCHIVE", value_name = "URL")]
+    pub archive: Option<PathBuf>,
+    /// Time between two uploads to the archive, from 10ms to 1h
+    #[arg(long, env = "SLOTCASK_ARCHIVE_INTERVAL", value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
+    pub archive_interval: Duration,
+    /// How far back restores can go
+    #[arg(long, env = "SLOTCASK_ARCHIVE_KEEP", value_name = "TIME", default_value = "7d", value_parser = parse_duration)]
+    pub archive_keep: Duration,
+    /// Disk space for log that waits for its upload. Beyond it, the archive gets a gap and a new base
+    #[arg(long, env = "SLOTCASK_ARCHIVE_BACKLOG", value_name = "SIZE", default_value = "4G", value_parser = parse_size)]
+    pub archive_backlog: u64,
+    /// The key of the archive
+    #[command(flatten)]
+    pub key: ArchiveKeyArgs,
+}
+
+impl ArchiveArgs {
+    /// Returns the checked options of the archive, if the server has one.
+    ///
+    /// # Errors
+    /// If the URL, the variables of S3 or the key file cannot be used.
+    pub fn options(&self) -> Result<Option<ArchiveOptions>, Failure> {
+        let Some(url) = &self.archive else { return Ok(None) };
+        let options = self.key.options(url)?.interval(self.archive_interval);
+        let options = options.keep(self.archive_keep).backlog(self.archive_backlog);
+        options.validate()?;
+        Ok(Some(options))
+    }
+}
+
+/// The archiver of the server, across its roles.
+#[derive(Debug, Default)]
+pub struct Archiving {
+    /// The options for a server that is no member. A member starts its archiver itself.
+    options: Option<ArchiveOptions>,
+    member: Option<Arc<Member>>,
+    current: Mutex<Option<Arc<Archiver>>>,
+    has_started: AtomicBool,
+}
+
+impl Archiving {
+    /// Prepares the archiver. `member` has got the same options.
+    pub fn new(options: Option<ArchiveOptions>, member: Option<Arc<Member>>) -> Arc<Self> {
+        Arc::new(Self { options: options.filter(|_| member.is_none()), member, ..Self::default() })
+    }
+
+    /// Starts archiving the store of a new role.
+    ///
+    /// # Errors
+    /// If the archive refuses the store at the start of the server. Later refusals only show in the status, because a
+    /// promoted server must go on serving.
+    pub fn play(&self, store: &Store) -> Result<(), Failure> {
+        let Some(options) = &self.options else { return Ok(()) };
+        let archiver = match Archiver::start(store, options) {
+            // The follower has replaced its copy meanwhile.
+            Err(slotcask::archive::Error::Store(slotcask::Error::Closed)) => return Ok(()),
+            archiver => Arc::new(archiver?),
+        };
+        *self.current.lock() = Some(Arc::clone(&archiver));
+        match self.has_started.swap(true, Ordering::Relaxed) {
+            true => Ok(()),
+            false => Ok(archiver.wait_started(VERDICT_WITHIN)?),
+        }
+    }
+
+    /// Uploads the rest, for at most `within`. Drop the result after the store is closed, so that the store keeps the log
+    /// that was not uploaded.
+    pub fn stop(&self, within: Duration) -> Option<Arc<Archiver>> {
+        let archiver = self.current.lock().take()?;
+        match archiver.stop(within) {
+            Err(error) if !error.is_refusal() => {
+                tracing::warn!(%error, "the next leader, or the next start, uploads the rest")
+            }
+            _ => {}
+        }
+        Some(archiver)
+    }
+
+    fn with<T>(&self, f: impl FnOnce(&Archiver) -> T) -> Option<T> {
+        let own = self.current.lock().clone();
+        own.as_deref().or_else(|| self.member.as_ref()?.cluster()?.archiver()).map(f)
+    }
+
+    /// The status of the archiver, if there is one.
+    pub fn status(&self) -> Option<Status> {
+        self.with(Archiver::status)
+    }
+
+    /// Asks for a new base if `url` is the server's archive. Returns the time that the base must reach.
+    pub fn begin_base(&self, url: &str) -> Option<Time> {
+        self.with(|it| (Path::new(&it.status().url) == Path::new(url)).then(|| it.begin_base()))?
+    }
+
+    /// Sets the metrics.
+    pub fn gather(&self, counters: &Restarting) {
+        let Some(status) = self.status() else { return };
+        let seconds = |time: Option<Time>| time.map_or(0.0, |time| time.ms() as f64 / 1000.0);
+        gauge!("slotcask_archive_leading").set(f64::from(u8::from(status.phase != Phase::Standby)));
+        gauge!("slotcask_archive_age_seconds").set(status.age.unwrap_or_default().as_secs_f64());
+        gauge!("slotcask_archive_base_timestamp_seconds").set(seconds(status.base));
+        gauge!("slotcask_archive_failed").set(f64::from(u8::from(status.error.is_some())));
+        gauge!("slotcask_archive_backlog_bytes").set(status.backlog_bytes as f64);
+        counters.count_all("slotcask_archive_uploaded_bytes_total", status.uploaded_bytes);
+        counters.count_all("slotcask_archive_gaps_total", status.gaps);
+    }
+}
+
+impl From<Status> for Archive {
+    fn from(status: Status) -> Self {
+        Self {
+            url: status.url,
+            state: status.phase.name().to_owned(),
+            line: status.line.map(|line| line.to_string()),
+            restorable: status.restorable.map(|time| time.to_string()),
+            age_seconds: status.age.map(|age| age.as_secs_f64()),
+            base: status.base.map(|time| time.to_string()),
+            backlog_bytes: status.backlog_bytes,
+            uploaded_bytes: status.uploaded_bytes,
+            gaps: status.gaps,
+            error: status.error.map(|error| error.to_string()),
+        }
+    }
+}

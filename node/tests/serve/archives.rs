@@ -1,0 +1,208 @@
+//! Servers with an archive in a directory, and the verbs that read it. `.ci/archive` does the same with S3.
+
+use crate::clusters::Trio;
+use crate::common::{Place, Server, json, run, serve, slotcask, wait_for};
+use crate::pages::{get, pages_of};
+use crate::replicated::{await_answer, lead};
+use serde_json::Value;
+use slotcask::archive::Time;
+use std::process::Command;
+use std::time::SystemTime;
+
+fn text(place: &Place, name: &str) -> String {
+    place.path(name).to_str().unwrap().to_owned()
+}
+
+fn options(url: &str) -> [&str; 4] {
+    ["--archive", url, "--archive-interval", "20ms"]
+}
+
+fn status(server: &Server) -> Value {
+    json(&["status", &server.address.to_string()], 0)["archive"].clone()
+}
+
+/// Waits until the server's archive has a base, and all that was written so far.
+fn uploaded(server: &Server) {
+    let now = Time::from(SystemTime::now()).to_string();
+    wait_for("the archive", || {
+        // An idle store uploads only once a minute.
+        assert_eq!(server.client().ask("SET tick 1"), "OK");
+        status(server)["restorable"].as_str().is_some_and(|time| *time > *now).then_some(())
+    });
+}
+
+/// Runs a command that must fail. Returns its message.
+fn refusal(command: &mut Command, code: i32) -> String {
+    let output = command.output().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{message}");
+    message
+}
+
+/// The moment before the first change that `archive changes` prints with these options.
+fn before(url: &str, options: &[&str]) -> (Value, String) {
+    let change = json(&[&["archive", "changes", url, "--count", "1"], options].concat(), 0);
+    let time = Time::parse(change["time"].as_str().unwrap(), Time::from_ms(0)).unwrap();
+    (change, Time::from_ms(time.ms() - 1).to_string())
+}
+
+#[test]
+fn keys_return_after_flushall_and_the_restored_store_takes_over() {
+    let place = Place::new();
+    let (url, new) = (text(&place, "archive"), text(&place, "new"));
+    let mut server =
+        Server::start(&place.db(), &[&options(&url)[..], &["--metrics", "127.0.0.1:0"]].concat());
+    let (pages, mut client) = (pages_of(&mut server), server.client());
+    uploaded(&server);
+    assert_eq!(client.ask("SET name Ann"), "OK");
+    assert_eq!(client.ask("HSET user age 41"), ":1");
+    assert_eq!(client.ask("SET session s PX 600000"), "OK");
+    uploaded(&server);
+    assert_eq!(client.ask("FLUSHALL"), "OK");
+    uploaded(&server);
+    assert!(get(&pages, "/metrics").contains("slotcask_archive_leading 1\n"));
+    client.send("INFO persistence");
+    assert!(client.receive().unwrap().contains("archive_state:archiving"));
+    assert!(
+        run(&["archive", "changes", &url, "--prefix", "na", "--values"], 0)
+            .contains("\tput\tkeys\tname\tAnn\n")
+    );
+
+    let (mistake, time) = before(&url, &["--removals"]);
+    assert_eq!((&mistake["event"], &mistake["table"]), (&"clear".into(), &"keys".into()));
+    assert_eq!(json(&["restore", &url, &new, "--at", &time], 0)["time"], *time);
+    assert!(refusal(&mut slotcask(&["restore", &url, &new]), 2).contains("is not empty"));
+    run(&["check", &new], 0);
+    drop(server);
+
+    let message = refusal(&mut serve(&new, &options(&url)), 2);
+    let node =
+        message.rsplit_once(&format!("take-over {url} ")).unwrap().1.split('`').next().unwrap();
+    run(&["archive", "take-over", &url, node], 0);
+    let mut server = Server::start(&new, &options(&url));
+    assert_eq!(server.client().ask("GET name"), "'Ann'");
+    assert_eq!(server.client().ask("HGET user age"), "'41'");
+    assert_ne!(server.client().ask("PTTL session"), ":-1");
+    assert!(json(&["backup", &server.address.to_string(), &url], 0)["base"].is_string());
+    // The stop uploads the last write.
+    assert_eq!(server.client().ask("SET name Bob"), "OK");
+    server.signal("TERM");
+    assert!(server.ended().success());
+    run(&["restore", &url, &text(&place, "last")], 0);
+    assert_eq!(run(&["get", &text(&place, "last"), "keys", "name"], 0).trim(), "Bob");
+    assert_eq!(json(&["archive", "list", &url], 0)["spans"].as_array().unwrap().len(), 2);
+    run(&["archive", "verify", &url], 0);
+}
+
+#[test]
+fn a_promoted_follower_continues_the_archive() {
+    let place = Place::new();
+    let (url, key) = (text(&place, "archive"), place.file("key", &"5e".repeat(32)));
+    let options = [&options(&url)[..], &["--archive-key-file", &key]].concat();
+    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &options);
+    uploaded(&leader);
+    let follower = Server::start(
+        &text(&place, "copy"),
+        &[&options[..], &["--leader-addr", &replicate]].concat(),
+    );
+    await_answer(follower.address, "GET tick", "'1'");
+    uploaded(&leader);
+    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    await_answer(follower.address, "GET a", "'1'");
+    assert_eq!(status(&follower)["state"], "standby");
+    drop(leader);
+    run(&["promote", &follower.address.to_string(), "--accept-loss"], 0);
+    await_answer(follower.address, "SET b 2", "OK");
+    uploaded(&follower);
+
+    let new = text(&place, "new");
+    assert!(refusal(&mut slotcask(&["restore", &url, &new]), 2).contains("--archive-key-file"));
+    let listing = json(&["archive", "list", &url, "--archive-key-file", &key], 0);
+    assert_eq!(listing["lines"][1]["continues"], listing["lines"][0]["line"], "{listing}");
+    assert_eq!(json(&["restore", &url, &new, "--archive-key-file", &key], 0)["rows"], 3);
+    assert!(refusal(&mut serve(&place.db(), &options), 2).contains("another copy of this store"));
+}
+
+#[test]
+fn the_next_leader_of_a_cluster_continues_the_archive() {
+    let mut trio = Trio::unstarted();
+    let (url, new) = (text(&trio.place, "archive"), text(&trio.place, "new"));
+    trio.options = options(&url).map(str::to_owned).into();
+    trio.start_all();
+    let old = trio.leader(0);
+    uploaded(&trio.servers[old]);
+    assert_eq!(trio.client(old).ask("RPUSH jobs a b"), ":2");
+    trio.servers[old].child.kill().unwrap();
+    let next = wait_for("the next leader", || {
+        Some(trio.leader((old + 1) % 3)).filter(|next| *next != old)
+    });
+    await_answer(trio.servers[next].address, "SET name Ann", "OK");
+    uploaded(&trio.servers[next]);
+    assert_eq!(trio.client(next).ask("DEL name jobs"), ":2");
+    uploaded(&trio.servers[next]);
+
+    let listing = json(&["archive", "list", &url], 0);
+    assert_eq!(listing["spans"].as_array().unwrap().len(), 1, "{listing}");
+    let (_, time) = before(&url, &["--removals", "--prefix", "name"]);
+    run(&["restore", &url, &new, "--at", &time], 0);
+    let server = Server::start(&new, &[]);
+    assert_eq!(server.client().ask("GET name"), "'Ann'");
+    assert_eq!(server.client().ask("LLEN jobs"), ":2");
+}
+
+#[test]
+fn bad_input_is_refused_with_advice() {
+    let place = Place::new();
+    let (db, new, backup) = (place.db(), text(&place, "new"), text(&place, "backup"));
+    let url = format!("file://{backup}");
+    run(&["create", &db, "--table", "t", "--kind", "cask"], 0);
+    run(&["put", &db, "t", "k", "v"], 0);
+    run(&["backup", &db, &url], 0);
+    let (inside, whole) = (format!("{db}/archive"), text(&place, ""));
+    for (arguments, words) in [
+        (&["backup", &db, &url][..], "is not empty"),
+        (&["restore", &url, &new, "--at", "2026-01-01T00:00:00"], "has no zone"),
+        (&["restore", &url, &new, "--at", "2001-01-01T00:00Z"], "its oldest time is"),
+        (&["restore", &url, &new, "--at", "2999-01-01T00:00Z"], "its newest time is"),
+        (&["restore", &db, &new, "--at", "1s ago"], "has only one time"),
+        (&["restore", "gs://user:password@bucket/db", &new], "gs://.. is no URL of an archive"),
+        (&["restore", "s3://user:password@bucket/db", &new], "not of the form s3://bucket/prefix"),
+        (&["archive", "list", &new], "has no archive"),
+        (&["archive", "take-over", &url, "7"], "32 hex digits"),
+        (&["serve", &db, "--listen", "0", "--archive", &inside], "lies inside the store"),
+        (&["serve", &db, "--listen", "0", "--archive", &whole], "is no archive"),
+        (
+            &["serve", &db, "--listen", "0", "--archive", &new, "--archive-interval", "0s"],
+            "from 10ms to 1h",
+        ),
+    ] {
+        let message = refusal(&mut slotcask(arguments), 2);
+        assert!(
+            message.contains(words) && !message.contains("password"),
+            "{arguments:?}: {message}"
+        );
+    }
+    assert!(!place.path("new").exists());
+    assert_eq!(json(&["restore", &backup, &new], 0)["rows"], 1);
+
+    let line = json(&["archive", "list", &url], 0)["lines"][0]["line"].as_str().unwrap().to_owned();
+    std::fs::write(format!("{backup}/base/{line}/00000001/00000000"), "another file").unwrap();
+    assert!(
+        refusal(&mut slotcask(&["restore", &url, &text(&place, "next")]), 3)
+            .contains("is damaged or foreign")
+    );
+    assert!(run(&["archive", "verify", &url], 1).contains("00000001/00000000 is damaged"));
+}
+
+#[test]
+fn an_unreachable_service_does_not_stop_the_server() {
+    let (place, nobody) = (Place::new(), crate::addresses::free_address());
+    let mut command = serve(&place.db(), &["--archive", "s3://bucket/db"]);
+    command.env("AWS_ENDPOINT_URL", format!("http://{nobody}")).env("AWS_ACCESS_KEY_ID", "made-up");
+    let server = Server::of(command.env("AWS_SECRET_ACCESS_KEY", "made-up-secret"));
+    assert_eq!(server.client().ask("SET a 1"), "OK");
+    let stalled =
+        wait_for("an error", || Some(status(&server)).filter(|it| it["state"] == "stalled"));
+    let error = stalled["error"].as_str().unwrap();
+    assert!(error.contains("AWS_ENDPOINT_URL") && !error.contains("made-up-secret"), "{error}");
+}

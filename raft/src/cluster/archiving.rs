@@ -1,0 +1,249 @@
+//! The applied entries of a leader, as the source of an archiver.
+//!
+//! The logs of the members' stores differ, but committed entries never fork. So each leader continues the archive at the
+//! index at which the last one has stopped. A position is the number of entries, which is the next index.
+
+use crate::cluster::Cluster;
+use crate::cluster::member::Member;
+use crate::cluster::options::ClusterOptions;
+use crate::error::Error as RaftError;
+use crate::ids::Entry;
+use crate::machine::StateMachine;
+use crate::store::{Payload, Writes};
+use slotcask::archive::parts::writer::{BaseReader, LogReader, Moment, Source, Standing};
+use slotcask::archive::parts::{Line, Pieces, StoreBase};
+use slotcask::archive::{Archiver, Error, Kind, NodeId, Result};
+use slotcask_format::mutants;
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// Maximum wait for a majority to confirm the lead.
+const CONFIRM_TIME: Duration = Duration::from_secs(3);
+
+/// Bytes of entries to read at once.
+const READ_LEN: usize = 1 << 20;
+
+/// Maximum wait of a stopping leader for its last upload.
+pub(super) const STOP_TIME: Duration = Duration::from_secs(5);
+
+/// Converts an error for the archiver.
+pub(super) fn of_raft(error: RaftError) -> Error {
+    match error {
+        RaftError::Store(error) => Error::Store(error),
+        error => Error::Cluster { reason: error.to_string() },
+    }
+}
+
+/// Converts an error of an archiver's start.
+pub(super) fn of_archive(error: &Error) -> RaftError {
+    RaftError::Archive { reason: error.to_string() }
+}
+
+/// Starts the archiver of a member, if its options have an archive.
+pub(super) fn start(
+    member: &Arc<Member>,
+    runtime: &Handle,
+    options: &ClusterOptions,
+) -> Result<Option<Archiver>> {
+    let Some(archive) = &options.archive else { return Ok(None) };
+    let source = Box::new(Leader { member: Arc::clone(member), runtime: runtime.clone() });
+    let writer = archive.writer(source, &member.env, &member.dir, options.keys())?;
+    Archiver::run(writer, Arc::clone(&member.env.clock)).map(Some)
+}
+
+impl Cluster {
+    /// Returns the archiver of this member, if it has [an archive](ClusterOptions::archive). It is in standby while
+    /// another member leads. Needs the cargo feature `archive`.
+    #[must_use]
+    pub fn archiver(&self) -> Option<&Archiver> {
+        self.life.archiver.get()
+    }
+}
+
+struct Leader {
+    member: Arc<Member>,
+    runtime: Handle,
+}
+
+impl Leader {
+    /// Returns the number of applied entries, which include all that any leader has answered.
+    fn confirmed_end(&self) -> Result<u64> {
+        let node = &self.member.node;
+        if mutants::active("archive_uncommitted_entry") {
+            return Ok(node.log().state().last.map_or(0, |last| last.index + 1));
+        }
+        let ((sender, answer), asked) = (mpsc::channel(), Arc::clone(node));
+        // The send fails only after the wait below has ended.
+        let task = self.runtime.spawn(async move { drop(sender.send(asked.confirm().await)) });
+        let confirmed = answer.recv_timeout(CONFIRM_TIME);
+        task.abort();
+        let reason = "this member cannot confirm that it leads; start a majority of the members";
+        confirmed
+            .ok()
+            .and_then(std::result::Result::ok)
+            .ok_or_else(|| Error::Cluster { reason: reason.to_owned() })?;
+        Ok(node
+            .handler()
+            .machine()
+            .applied()
+            .map_err(of_raft)?
+            .last
+            .map_or(0, |last| last.index + 1))
+    }
+}
+
+impl Source for Leader {
+    fn tenure(&self) -> Option<u64> {
+        let member = &self.member;
+        member
+            .node
+            .leads_in()
+            .filter(|_| member.peers.cluster.get().is_some() && !member.is_gathering())
+    }
+
+    fn line(&self) -> Result<Line> {
+        let lost = || Error::Cluster {
+            reason: "this member no longer leads; the next leader continues".to_owned(),
+        };
+        let (epoch, cluster) =
+            self.tenure().zip(self.member.peers.cluster.get().copied()).ok_or_else(lost)?;
+        // A leader that was replaced without knowing it must not end the line of its successor.
+        self.confirmed_end()?;
+        let (kind, node, time_ms) = (Kind::Cluster, NodeId(cluster), self.now_ms());
+        Ok(Line {
+            kind,
+            store: cluster,
+            node,
+            epoch,
+            time_ms,
+            parent: None,
+            first: 0,
+            history: Vec::new(),
+        })
+    }
+
+    fn standing(&self, line: &Line, ends: &[u64]) -> Result<Standing> {
+        let (applied, first) = (self.confirmed_end()?, self.member.node.log().first_index());
+        Ok(match ends {
+            _ if self.tenure().is_some_and(|term| term < line.epoch) => Standing::Refused(
+                "has a later term than this cluster, which runs on older copies of its directories",
+            ),
+            [end] if *end > applied => Standing::Refused(
+                "has later entries than this cluster, which runs on older copies of its directories",
+            ),
+            [end] if *end >= first => Standing::Continues,
+            _ => Standing::NeedsBase,
+        })
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.member.archive_time_ms()
+    }
+
+    fn moment(&self) -> Result<Moment> {
+        let time_ms = self.now_ms().saturating_sub(1);
+        Ok(Moment { time_ms, ends: vec![self.confirmed_end()?] })
+    }
+
+    fn reader(&self) -> Box<dyn LogReader> {
+        Box::new(Entries { member: Arc::clone(&self.member), ahead: VecDeque::new(), time_ms: 0 })
+    }
+
+    fn hold(&self, after: &[u64]) {
+        let last = after.first().map_or(0, |end| end.saturating_sub(1));
+        self.member.archived.store(last, Ordering::Relaxed);
+    }
+
+    fn release(&self) {
+        self.member.archived.store(u64::MAX, Ordering::Relaxed);
+    }
+
+    /// The Raft log has a limit of its own, at which it drops the entries.
+    fn held_bytes(&self) -> u64 {
+        0
+    }
+
+    fn base(&self) -> Result<Box<dyn BaseReader>> {
+        let store = StoreBase::begin(&self.member.node.handler().machine().store())?;
+        Ok(Box::new(Base { member: Arc::clone(&self.member), store }))
+    }
+}
+
+impl Member {
+    /// The time of the cluster. Until a majority has reported its clocks, the time of this machine.
+    fn archive_time_ms(&self) -> u64 {
+        let last_ms = self.node.handler().machine().time_ms();
+        self.clocks
+            .read(last_ms)
+            .map_or_else(|| self.env.clock.wall_ms().max(last_ms), |(time_ms, _)| time_ms)
+    }
+}
+
+/// Reads applied entries. A piece has the term, a byte that is 1 for a void entry, and the payload.
+struct Entries {
+    member: Arc<Member>,
+    ahead: VecDeque<Entry>,
+    /// Time of the last entry. An entry without commands has the time of the previous one.
+    time_ms: u64,
+}
+
+impl LogReader for Entries {
+    fn read(&mut self, _: usize, index: u64, out: &mut Vec<u8>) -> Result<(u64, u64)> {
+        let node = &self.member.node;
+        let machine = node.handler().machine();
+        if self.ahead.front().is_none_or(|entry| entry.id.index != index) {
+            // Entries that are not applied yet may still be replaced.
+            let end = machine
+                .applied()
+                .map_err(of_raft)?
+                .last
+                .map_or(0, |last| last.index + 1)
+                .max(index + 1);
+            self.ahead = match node.log().read_up_to(index..end, READ_LEN) {
+                Ok(entries) => entries.into(),
+                Err(_) if index < node.log().first_index() => VecDeque::new(),
+                Err(error) => return Err(of_raft(error)),
+            };
+        }
+        let entry =
+            self.ahead.pop_front().filter(|entry| entry.id.index == index).ok_or(Error::LogGone)?;
+        let is_void = machine.is_void(index).map_err(of_raft)?;
+        if let (false, Ok(Payload::Command(command))) = (is_void, Payload::decode(&entry.payload)) {
+            self.time_ms =
+                self.time_ms.max(Writes::decode(&command).map_or(0, |writes| writes.head.time_ms));
+        }
+        out.extend(entry.id.term.to_le_bytes());
+        out.push(is_void.into());
+        out.extend_from_slice(&entry.payload);
+        Ok((index + 1, self.time_ms))
+    }
+}
+
+/// A base of the leader's store, whose moment lies between two entries.
+struct Base {
+    member: Arc<Member>,
+    store: StoreBase,
+}
+
+impl BaseReader for Base {
+    fn read(&mut self, max: usize, out: &mut Pieces) -> Result<bool> {
+        self.store.read(max, out)
+    }
+
+    fn choose(&mut self) -> Result<(Moment, Vec<u8>)> {
+        let (end, chosen) =
+            self.member.node.handler().machine().between_entries(|| self.store.choose());
+        Ok((Moment { time_ms: self.member.archive_time_ms(), ends: vec![end] }, chosen?.1))
+    }
+
+    fn pause(&mut self) {
+        self.store.pause();
+    }
+
+    fn held_bytes(&self) -> u64 {
+        self.store.held_bytes()
+    }
+}

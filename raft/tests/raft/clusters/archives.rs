@@ -1,0 +1,91 @@
+//! The archive of a cluster has exactly the committed entries, across changes of the leader.
+
+use super::trio::{PATIENCE, Trio, wait_for};
+use slotcask::archive::{ArchiveOptions, Phase, RestoreOptions, Time};
+use slotcask::{Store, WriteOptions};
+use slotcask_raft::cluster::open_archive;
+use std::time::Duration;
+
+fn archived(trio: &mut Trio) -> ArchiveOptions {
+    let options =
+        ArchiveOptions::new(trio.dir.path().join("archive")).interval(Duration::from_millis(20));
+    trio.archive.insert(options).clone()
+}
+
+fn flush(trio: &Trio) -> Time {
+    wait_for("the archive", || trio.member(trio.leader()).archiver()?.flush(PATIENCE).ok())
+}
+
+fn restore(trio: &Trio, name: &str, options: &RestoreOptions) -> Store {
+    let dir = trio.dir.path().join(name);
+    open_archive(trio.archive.as_ref().unwrap()).unwrap().restore(&dir, options).unwrap();
+    Store::open(dir).unwrap()
+}
+
+#[test]
+fn each_leader_continues_the_archive() {
+    let mut trio = Trio::unstarted();
+    let options = archived(&mut trio);
+    let trio = trio.started();
+    let mut times = Vec::new();
+    for round in 0..4_u64 {
+        let leader = trio.member(trio.leader());
+        flush(&trio);
+        let numbers = leader.map::<u64, u64>("numbers").unwrap();
+        wait_for("a write", || {
+            numbers.put_with(&round, &round, &WriteOptions::new().ttl(PATIENCE * 9)).ok()
+        });
+        if round == 2 {
+            let wanted = leader.archiver().unwrap().begin_base();
+            wait_for("a base", || leader.archiver()?.status().base.filter(|base| *base >= wanted));
+        }
+        times.push(flush(&trio));
+        trio.lead(trio.roles()[1]);
+    }
+    let term = trio.member(trio.leader()).status().term;
+    for (round, time) in times.into_iter().enumerate() {
+        let store = restore(&trio, &format!("at-{round}"), &RestoreOptions::new().at(time));
+        assert_eq!(store.map::<u64, u64>("numbers").unwrap().len(), round as u64 + 1);
+        assert!(u64::from(store.history().last()) > term);
+    }
+    let plain = slotcask::archive::Archive::open(&options).unwrap();
+    assert_eq!(plain.list().unwrap().spans.len(), 1);
+    let refused = plain.restore(trio.dir.path().join("plain"), &RestoreOptions::new()).unwrap_err();
+    assert!(refused.to_string().contains("open_archive"), "{refused}");
+}
+
+#[test]
+fn an_entry_without_a_majority_is_not_archived() {
+    let mut trio = Trio::unstarted();
+    archived(&mut trio);
+    let mut trio = trio.started();
+    let [leader, second, third] = trio.roles();
+    let names = trio.member(leader).map::<u64, String>("names").unwrap();
+    names.put(&1, "committed").unwrap();
+    flush(&trio);
+    trio.stop(second);
+    trio.stop(third);
+    // The leader appends this entry to its own log.
+    assert!(
+        names.put_with(&2, "lost", &WriteOptions::new().timeout(Duration::from_secs(1))).is_err()
+    );
+    let archiver = trio.member(leader).archiver().unwrap();
+    drop(archiver.flush(Duration::from_secs(1)));
+    let store = restore(&trio, "new", &RestoreOptions::new());
+    assert_eq!(store.map::<u64, String>("names").unwrap().len(), 1);
+    wait_for("a report", || {
+        matches!(archiver.status().phase, Phase::Stalled | Phase::Standby).then_some(())
+    });
+}
+
+/// Changes the planted bug of the whole process, so it must run alone.
+#[cfg(slotcask_mutants)]
+#[test]
+fn the_planted_bug_of_a_clusters_archive_is_caught() {
+    crate::alone::alone(|| {
+        slotcask_format::mutants::pick(Some("archive_uncommitted_entry"));
+        let panic =
+            std::panic::catch_unwind(an_entry_without_a_majority_is_not_archived).unwrap_err();
+        assert!(panic.downcast_ref::<String>().is_some_and(|text| text.contains("left: 2")));
+    });
+}

@@ -1,0 +1,126 @@
+//! An archive as its readers see it.
+
+use crate::EncryptionKeys;
+use crate::archive::changes::ChangeKind;
+use crate::archive::options::ArchiveOptions;
+use crate::archive::restore::Replay;
+use crate::options::Options;
+use crate::store::Store;
+use slotcask_archive::writer::take_over;
+use slotcask_archive::{
+    Bucket, Error, Kind, LineId, Listing, NodeId, Plan, Result, Survey, Verification,
+};
+use slotcask_io::Env;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the first request is repeated. Its failure is most likely a wrong setting.
+pub(super) const PROBE_TIME: Duration = Duration::from_millis(500);
+
+/// How long later requests are repeated.
+pub(super) const PATIENCE: Duration = Duration::from_secs(300);
+
+/// Reads an archive. It needs no store, and may be used while an archiver writes. The [module](super) has an example.
+///
+/// Each method looks at the archive anew. Once the archive has answered, a failed request is repeated for 5 minutes.
+#[derive(Debug, Clone)]
+pub struct Archive {
+    bucket: Bucket,
+    pub(super) keys: Option<EncryptionKeys>,
+    entries: Option<Arc<dyn Entries>>,
+}
+
+/// Understands the Raft entries in the archive of a cluster.
+pub trait Entries: Send + Sync + Debug {
+    /// Applies the plan's entries to the closed store of its base, and makes that a plain store. Returns it open.
+    ///
+    /// # Errors
+    /// Errors of the archive, and of the store.
+    fn replay(&self, replay: &Replay<'_>) -> Result<Store>;
+
+    /// Passes on each change of the entry in a piece, with the name of its table.
+    ///
+    /// # Errors
+    /// Why the piece is no entry.
+    fn changes(
+        &self,
+        piece: &[u8],
+        visit: &mut dyn FnMut(&str, ChangeKind<'_>),
+    ) -> std::result::Result<(), String>;
+}
+
+impl Archive {
+    /// Prepares the back end, without any request. For the archive of a cluster, use `open_archive` of `slotcask-raft`.
+    ///
+    /// # Errors
+    /// [`Error::Options`].
+    pub fn open(options: &ArchiveOptions) -> Result<Self> {
+        Self::open_in(&Options::new().env(), options)
+    }
+
+    /// As [`Archive::open`], with the clock and the random numbers of `env`.
+    #[doc(hidden)]
+    pub fn open_in(env: &Env, options: &ArchiveOptions) -> Result<Self> {
+        Ok(Self { bucket: options.bucket(env)?, keys: options.keys.clone(), entries: None })
+    }
+
+    /// Lets this handle read the archives of clusters too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_entries(self, entries: Arc<dyn Entries>) -> Self {
+        Self { entries: Some(entries), ..self }
+    }
+
+    /// The URL of the archive.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        self.bucket.url()
+    }
+
+    fn reached(&self) -> Result<Bucket> {
+        self.bucket.patient(PROBE_TIME).probe().map(|()| self.bucket.patient(PATIENCE))
+    }
+
+    pub(super) fn survey(&self) -> Result<Survey> {
+        Survey::of(&self.reached()?)
+    }
+
+    /// Returns the reader of the plan's entries; `None` if the plan has the records of a store.
+    pub(super) fn entries_of(&self, plan: &Plan) -> Result<Option<&dyn Entries>> {
+        match (plan.line.kind, &self.entries) {
+            (Kind::Cluster, None) => Err(Error::Options {
+                reason: format!("{} is the archive of a cluster", self.url()),
+                advice: "open it with slotcask_raft::cluster::open_archive",
+            }),
+            (kind, entries) => Ok(entries.as_deref().filter(|_| kind == Kind::Cluster)),
+        }
+    }
+
+    /// Returns the times that the archive restores, and its lines and bases. Reads no records, so it does not notice
+    /// every lost object.
+    ///
+    /// # Errors
+    /// Errors of keys, and of the back end.
+    pub fn list(&self) -> Result<Listing> {
+        Ok(self.survey()?.listing())
+    }
+
+    /// Reads all objects of those times, and checks their checksums and that none is missing. `progress` gets the bytes
+    /// so far, and returns whether to go on.
+    ///
+    /// # Errors
+    /// [`Error::Empty`]; errors of keys, and of the back end. Lost objects are findings, not errors.
+    pub fn verify(&self, progress: &mut dyn FnMut(u64) -> bool) -> Result<Verification> {
+        self.survey()?.verify(progress)
+    }
+
+    /// Gives the archive to `node`, which an [`Error::Taken`] has named. The former writer stops within a minute. All
+    /// times stay restorable until retention removes them.
+    ///
+    /// # Errors
+    /// [`Error::Empty`]; errors of keys, and of the back end.
+    pub fn take_over(&self, node: NodeId) -> Result<LineId> {
+        take_over(&self.reached()?, node)
+    }
+}

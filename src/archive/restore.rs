@@ -1,0 +1,199 @@
+//! Makes a new store from an archive.
+//!
+//! The store is built in a subdirectory of its destination. Its files move up when it is complete, the superblock last.
+//! So an interrupted restore leaves no store, even on a mount point.
+
+use crate::archive::options::RestoreOptions;
+use crate::archive::reading::Archive;
+use crate::archive::replay::Copy;
+use crate::driven;
+use crate::options::Options;
+use slotcask_archive::{Error, Plan, Result, Survey, Time};
+use slotcask_directory::make_root;
+use slotcask_format::file_name::SUPERBLOCK;
+use slotcask_format::history::dated_epoch;
+use slotcask_format::mutants;
+use slotcask_io::{Env, IoErrorKind};
+use std::cell::Cell;
+use std::path::Path;
+
+/// The subdirectory in which the store is built.
+const STAGED: &str = "unfinished-restore";
+
+/// Result of a restore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreReport {
+    /// The time that the new store shows.
+    pub time: Time,
+    /// The time of the base that the restore began with.
+    pub base: Time,
+    /// Stored bytes of the objects that were read.
+    pub bytes: u64,
+    /// Rows of all tables.
+    pub rows: u64,
+    /// The first epoch of the new store. It is above all epochs and terms in the archive.
+    pub epoch: u32,
+}
+
+/// A restore in progress.
+pub struct Replay<'a> {
+    /// The environment of the new store.
+    pub env: &'a Env,
+    /// Its directory.
+    pub dir: &'a Path,
+    /// The objects.
+    pub plan: &'a Plan,
+    /// Milliseconds to add to expiry times.
+    pub delay_ms: u64,
+    /// The first epoch of the new store must be higher.
+    pub epoch: u32,
+    /// Counts stored bytes as done. Fails if the caller has cancelled the restore.
+    pub advance: &'a dyn Fn(u64) -> Result<()>,
+    /// Options for opening the new store.
+    pub options: &'a Options,
+}
+
+impl std::fmt::Debug for Replay<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Replay").field("dir", &self.dir).finish_non_exhaustive()
+    }
+}
+
+impl Archive {
+    /// Creates a store in the directory `path`, which is empty or missing. The store has every write that was durable at
+    /// the time of the restore, and none that began later. The archive of a cluster gives a plain store, which can found
+    /// a new cluster.
+    ///
+    /// Epochs and fencing tokens of the new store are higher than all in the archive. Leases begin their full time
+    /// again. If the newest base is damaged, the restore uses an older one and more log.
+    ///
+    /// # Errors
+    /// [`Error::NotEmpty`], [`Error::OutOfRange`], [`Error::Missing`], [`Error::Damaged`]; errors of keys, of the back
+    /// end, and of the new store. A failed restore removes its files.
+    pub fn restore(
+        &self,
+        path: impl AsRef<Path>,
+        options: &RestoreOptions,
+    ) -> Result<RestoreReport> {
+        self.restore_in(self.store_options(options).env(), path.as_ref(), options)
+    }
+
+    /// As [`Archive::restore`], in another environment.
+    #[doc(hidden)]
+    pub fn restore_in(
+        &self,
+        env: Env,
+        path: &Path,
+        options: &RestoreOptions,
+    ) -> Result<RestoreReport> {
+        let env = &self.store_options(options).encrypting(env);
+        let (root, disk) = (&*env.disk.absolute(path)?, &env.disk);
+        let (not_empty, found) = (|| Error::NotEmpty { path: path.to_owned() }, disk.stat(root)?);
+        if let Some(found) = found
+            && (!found.is_dir || disk.list(root)?.iter().any(|entry| entry.name != "lost+found"))
+        {
+            return Err(not_empty());
+        }
+        let survey = self.survey()?;
+        let plan = survey.plan(options.at, options.line, None)?;
+        self.entries_of(&plan)?;
+        make_root(env, root)?;
+        let staged = root.join(STAGED);
+        match disk.create_dir(&staged) {
+            Err(error) if error.kind == IoErrorKind::AlreadyExists => return Err(not_empty()),
+            created => created?,
+        }
+        let report = self.build_from_any_base(env, &staged, (&survey, plan), options);
+        let report = report.and_then(|report| move_up(env, &staged, root).map(|()| report));
+        let removed = disk.remove_dir_all(&staged).and_then(|()| match found {
+            None if report.is_err() && disk.list(root)?.is_empty() => disk.remove_dir_all(root),
+            _ => disk.sync_dir(root),
+        });
+        let report = report?;
+        removed?;
+        Ok(report)
+    }
+
+    fn store_options(&self, options: &RestoreOptions) -> Options {
+        let with_keys = || self.keys.iter().cloned().fold(Options::new(), Options::encryption);
+        options.store.clone().unwrap_or_else(with_keys)
+    }
+
+    /// Builds the store in `dir`. If the plan's base is lost, tries the earlier ones.
+    fn build_from_any_base(
+        &self,
+        env: &Env,
+        dir: &Path,
+        (survey, mut plan): (&Survey, Plan),
+        options: &RestoreOptions,
+    ) -> Result<RestoreReport> {
+        let given = self.store_options(options);
+        let store = Options::new().huge_pages(given.huge_pages).background(given.background);
+        let ((highest, newest), now_ms) = (survey.highest(), env.clock.wall_ms());
+        // Tokens of a restored store come from the clock, and this machine's clock may lag behind the archive's.
+        let by_clock = if now_ms < newest.ms() { dated_epoch(newest.ms()) } else { 0 };
+        let epoch = u32::try_from(highest).unwrap_or(u32::MAX).max(by_clock);
+        let delay_ms =
+            if options.extends_expiry { now_ms.saturating_sub(plan.time.ms()) } else { 0 };
+        loop {
+            let (done, total) = (Cell::new(0), plan.base_size() + plan.log_size());
+            let advance = |bytes: u64| {
+                done.set(done.get() + bytes);
+                let goes_on =
+                    options.progress.as_ref().is_none_or(|progress| progress(done.get(), total));
+                if goes_on { Ok(()) } else { Err(Error::Interrupted) }
+            };
+            let replay = Replay {
+                env,
+                dir,
+                plan: &plan,
+                delay_ms,
+                epoch,
+                advance: &advance,
+                options: &store,
+            };
+            let error = match self.build(&replay) {
+                Err(error) if error.is_loss() && done.get() < plan.base_size() => error,
+                built => return built,
+            };
+            let before = Time::from_ms(plan.base.time_ms.saturating_sub(1));
+            let Ok(older) = survey.plan(Some(plan.time), options.line, Some(before)) else {
+                return Err(error);
+            };
+            tracing::warn!(%error, "the restore starts again from an older base");
+            env.disk.remove_dir_all(dir)?;
+            plan = older;
+        }
+    }
+
+    fn build(&self, replay: &Replay<'_>) -> Result<RestoreReport> {
+        let (plan, entries) = (replay.plan, self.entries_of(replay.plan)?);
+        Copy::begin(replay)?.fill(entries.is_none())?;
+        let store = match entries {
+            Some(entries) => entries.replay(replay)?,
+            None => {
+                let options = replay.options.clone().create(false).background(false);
+                let store = options.open_in(replay.env.clone(), replay.dir)?;
+                let repeats = mutants::active("epoch_repeats");
+                driven::begin_epoch_above(&store, if repeats { 0 } else { replay.epoch })?;
+                store
+            }
+        };
+        let (epoch, rows) =
+            (store.history().last(), store.tables()?.iter().map(|table| table.len).sum());
+        store.close()?;
+        let (base, bytes) = (Time::from_ms(plan.base.time_ms), plan.base_size() + plan.log_size());
+        Ok(RestoreReport { time: plan.time, base, bytes, rows, epoch })
+    }
+}
+
+/// Moves a closed store to the directory above it.
+fn move_up(env: &Env, staged: &Path, root: &Path) -> Result<()> {
+    let names = env.disk.list(staged)?.into_iter().map(|entry| entry.name);
+    for name in names.filter(|name| name != SUPERBLOCK) {
+        env.disk.rename(&staged.join(&name), &root.join(&name))?;
+    }
+    env.disk.sync_dir(root)?;
+    Ok(env.disk.rename(&staged.join(SUPERBLOCK), &root.join(SUPERBLOCK))?)
+}

@@ -1,0 +1,229 @@
+//! The logs of a store's shards, as the source of an archiver.
+
+use crate::archive::base::StoreBase;
+use crate::archive::options::ArchiveOptions;
+use crate::archive::standing::{Own, standing};
+use crate::store::{Store, StoreInner};
+use parking_lot::Mutex;
+use slotcask_archive::writer::{BaseReader, LogReader, Moment, Source, Standing, Writer};
+use slotcask_archive::{Error, Kind, Line, NodeId, Result};
+use slotcask_directory::look;
+use slotcask_format::history::History;
+use slotcask_log::{Cursor, Keeping, LogError, Run};
+use slotcask_shard::Shard;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Bytes of records in one piece.
+pub(super) const PIECE: usize = 1 << 20;
+
+/// Maximum wait for the flush of accepted records.
+const FLUSH_TIME: Duration = Duration::from_secs(30);
+
+/// A follower keeps its log for this time, so that it can continue the archive after a promotion. The archive of an
+/// idle leader ends earlier, but then no records lie in between.
+const STANDBY_TIME: Duration = Duration::from_secs(60);
+
+/// Creates the archiver of a store, without threads.
+///
+/// # Errors
+/// As [`super::Archiver::start`].
+pub fn writer_of(store: &Store, options: &ArchiveOptions) -> Result<Arc<Writer>> {
+    let inner = &store.inner;
+    inner.check_maintained("archive it")?;
+    if inner.options.is_time_driven {
+        let reason = "the store belongs to a member of a cluster".to_owned();
+        return Err(Error::Options {
+            reason,
+            advice: "give the archive to ClusterOptions::archive",
+        });
+    }
+    let standby_time = STANDBY_TIME + options.settings.interval;
+    let source = StoreSource {
+        store: store.clone(),
+        held: Mutex::default(),
+        marks: Mutex::default(),
+        standby_time,
+    };
+    options.writer(Box::new(source), &inner.env, &inner.root, inner.options.keys.as_ref())
+}
+
+struct StoreSource {
+    store: Store,
+    /// For each shard, the last sequence that is not kept, and the guard of the later ones. Empty after a release.
+    held: Mutex<Vec<(u64, Keeping)>>,
+    /// In standby: times on the monotonic clock, each with the durable sequences of that time.
+    marks: Mutex<VecDeque<(Duration, Vec<u64>)>>,
+    standby_time: Duration,
+}
+
+impl StoreInner {
+    /// Describes a line of this store, as of its current history.
+    pub(super) fn archive_line(&self) -> Result<Line> {
+        let (superblock, _) = look(&self.env, &self.root)?.store(&self.root)?;
+        let history = self.epoch.lock().history.clone();
+        Ok(Line {
+            kind: Kind::Store,
+            store: self.id.0,
+            node: NodeId(superblock.node),
+            epoch: history.last().into(),
+            time_ms: self.now_ms(),
+            parent: None,
+            first: 0,
+            history: history.encode_file(self.id, self.shard_count as u8),
+        })
+    }
+
+    /// Waits until a shard's log can be read up to `sequence`.
+    pub(super) fn await_flush(&self, shard: &Shard, sequence: u64) -> Result<()> {
+        Ok(shard.wait_durable(sequence, Some(self.env.clock.monotonic() + FLUSH_TIME))?)
+    }
+}
+
+/// Returns the bytes of the segments that a shard keeps only as history, and that have records after `after`.
+pub(super) fn held_bytes(shard: &Shard, after: u64) -> u64 {
+    if shard.log.status().history_bytes == 0 {
+        return 0;
+    }
+    let state = shard.log.manifest_state();
+    let ends =
+        state.history.iter().skip(1).map(|kept| kept.first_sequence).chain([state.floor_sequence]);
+    let is_data =
+        |generation: u64| state.data.binary_search_by_key(&generation, |it| it.generation).is_ok();
+    let held = state
+        .history
+        .iter()
+        .zip(ends)
+        .filter(|(kept, end)| *end > after + 1 && !is_data(kept.generation));
+    held.count() as u64 * shard.log.config().segment_size
+}
+
+/// Reads the next records of a shard, which must be durable. Creates the cursor if it is missing or elsewhere.
+pub(super) fn read_log(
+    shard: &Shard,
+    (cursor, by_flush): (&mut Option<Cursor>, bool),
+    after: u64,
+    out: &mut Vec<u8>,
+) -> Result<Run> {
+    let cursor = match cursor {
+        Some(cursor) if cursor.next() == after + 1 => cursor,
+        _ => {
+            let new = shard.log.cursor(after + 1).map_err(|_| Error::LogGone)?;
+            cursor.insert(if by_flush { new.by_flush() } else { new })
+        }
+    };
+    match shard.log.read_run(cursor, PIECE, out) {
+        Ok(Some(run)) if run.first == after + 1 => Ok(run),
+        Ok(_) | Err(LogError::Gone(_)) => Err(Error::LogGone),
+        Err(error @ LogError::Corrupt { .. }) => {
+            // A base needs only the live records, and the log after them.
+            tracing::error!(%error, "the archiver cannot read the log");
+            Err(Error::LogGone)
+        }
+        Err(error) => Err(slotcask_shard::Error::of_log(error, shard.id()).into()),
+    }
+}
+
+impl Source for StoreSource {
+    fn tenure(&self) -> Option<u64> {
+        // A promotion opens the store again, so the role of one opening never changes.
+        (!self.store.is_copy()).then_some(0)
+    }
+
+    fn line(&self) -> Result<Line> {
+        // The line then has all epochs of its records.
+        self.store.begin_epoch()?;
+        self.store.inner.archive_line()
+    }
+
+    fn standing(&self, line: &Line, ends: &[u64]) -> Result<Standing> {
+        let inner = &self.store.inner;
+        let Ok(theirs) = History::decode_file(&line.history, inner.id, inner.shard_count as u8)
+        else {
+            return Ok(Standing::Refused("is the archive of a store with other shards"));
+        };
+        let kept =
+            inner.shards.iter().map(|it| it.log.oldest().saturating_sub(1)..=it.log.durable());
+        let is_writer = inner.archive_line()?.node == line.node;
+        Ok(standing(
+            &Own { history: self.store.history(), kept: kept.collect(), is_writer },
+            &theirs,
+            ends,
+        ))
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.store.inner.now_ms()
+    }
+
+    fn moment(&self) -> Result<Moment> {
+        let inner = &self.store.inner;
+        inner.check_open()?;
+        // A flush of this millisecond may still begin.
+        let time_ms = inner.now_ms().saturating_sub(1);
+        let ends: Vec<u64> =
+            inner.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
+        inner
+            .shards
+            .iter()
+            .zip(&ends)
+            .try_for_each(|(shard, end)| inner.await_flush(shard, *end))?;
+        Ok(Moment { time_ms, ends })
+    }
+
+    fn reader(&self) -> Box<dyn LogReader> {
+        Box::new(Cursors(
+            self.store.inner.shards.iter().map(|shard| (Arc::clone(shard), None)).collect(),
+        ))
+    }
+
+    fn hold(&self, after: &[u64]) {
+        let keep = |(at, shard): (usize, &Arc<Shard>)| {
+            let after = after.get(at).copied().unwrap_or(0);
+            (after, shard.log.keep_from(after + 1))
+        };
+        // The new guards exist before the old ones end.
+        *self.held.lock() = self.store.inner.shards.iter().enumerate().map(keep).collect();
+    }
+
+    fn release(&self) {
+        self.held.lock().clear();
+    }
+
+    fn held_bytes(&self) -> u64 {
+        let after: Vec<u64> = self.held.lock().iter().map(|(after, _)| *after).collect();
+        self.store
+            .inner
+            .shards
+            .iter()
+            .zip(after)
+            .map(|(shard, after)| held_bytes(shard, after))
+            .sum()
+    }
+
+    fn stand_by(&self) {
+        let (inner, mut marks) = (&self.store.inner, self.marks.lock());
+        let now = inner.env.clock.monotonic();
+        if marks.back().is_none_or(|(at, _)| now >= *at + Duration::from_secs(1)) {
+            marks.push_back((now, inner.shards.iter().map(|shard| shard.log.durable()).collect()));
+        }
+        while let Some((_, ends)) = marks.front().filter(|(at, _)| now >= *at + self.standby_time) {
+            self.hold(ends);
+            marks.pop_front();
+        }
+    }
+
+    fn base(&self) -> Result<Box<dyn BaseReader>> {
+        Ok(Box::new(StoreBase::begin(&self.store)?))
+    }
+}
+
+struct Cursors(Vec<(Arc<Shard>, Option<Cursor>)>);
+
+impl LogReader for Cursors {
+    fn read(&mut self, stream: usize, after: u64, out: &mut Vec<u8>) -> Result<(u64, u64)> {
+        let (shard, cursor) = &mut self.0[stream];
+        read_log(shard, (cursor, true), after, out).map(|run| (run.last, run.time_floor_ms))
+    }
+}

@@ -1,0 +1,185 @@
+//! Who may write to an archive.
+
+use super::{archived, put, refusal, value_at};
+use slotcask::archive::{Error, NodeId, Phase, RestoreOptions};
+use slotcask::{Lock, Store};
+use slotcask_explore::archives::{Node, Site};
+use slotcask_io::Clock;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// Runs the archiver of a store that the archive must refuse. Returns the id that a take-over needs.
+fn refused(site: &Site, node: &mut Node, words: &str) -> NodeId {
+    site.pass(10_000, &mut [node]);
+    let status = node.status();
+    assert_eq!(status.phase, Phase::Refused);
+    match status.error {
+        Some(Error::Taken { reason, node, .. }) if reason.contains(words) => node,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn take_over(site: &mut Site, node: &mut Node) {
+    let id = refused(site, node, "");
+    site.archive().unwrap().take_over(id).unwrap();
+    site.flush(node).unwrap();
+}
+
+#[test]
+fn restored_store_archives_again() {
+    let (mut site, mut node, first) = archived(2);
+    put(&node, "k", "mistake");
+    let mistake = site.flush(&mut node).unwrap();
+    let mut restored = site.restore(Some(first)).unwrap();
+    take_over(&mut site, &mut restored);
+    put(&restored, "k", "mended");
+    let mended = site.flush(&mut restored).unwrap();
+    // The former writer uploads until it notices, and that has no effect.
+    put(&node, "k", "stale");
+    refused(&site, &mut node, "restored store");
+    for (at, value) in [
+        (Some(first), "first"),
+        (Some(mistake), "mistake"),
+        (Some(mended), "mended"),
+        (None, "mended"),
+    ] {
+        assert_eq!(value_at(&mut site, at).unwrap(), value);
+    }
+    // The new writer needs no second take-over after a restart.
+    let mut restored = site.open(restored.close().unwrap()).unwrap();
+    put(&restored, "k", "later");
+    site.flush(&mut restored).unwrap();
+    assert_eq!((value_at(&mut site, None).unwrap().as_str(), restored.status().gaps), ("later", 0));
+}
+
+#[test]
+fn trial_restore_is_refused() {
+    let (mut site, mut node, _) = archived(1);
+    let (mut trial, before) = (site.restore(None).unwrap(), site.memory.names(""));
+    put(&trial, "k", "trial");
+    refused(&site, &mut trial, "restored or copied");
+    assert_eq!(site.memory.names(""), before);
+    put(&node, "k", "second");
+    site.flush(&mut node).unwrap();
+    assert_eq!(value_at(&mut site, None).unwrap(), "second");
+}
+
+#[test]
+fn an_older_copy_of_the_writer_is_refused() {
+    let (mut site, mut node, _) = archived(1);
+    let snapshot = node.disk.after_kill();
+    put(&node, "k", "second");
+    site.flush(&mut node).unwrap();
+    let mut older = site.open(snapshot).unwrap();
+    // Its new records take the sequences of those that the archive has.
+    (0..5).for_each(|_| put(&older, "k", "other"));
+    refused(&site, &mut older, "later writes");
+    assert_eq!(value_at(&mut site, None).unwrap(), "second");
+}
+
+#[test]
+fn other_store_deletes_nothing() {
+    let (mut site, node, first) = archived(1);
+    drop(node);
+    let before = site.memory.names("");
+    (site.settings.keep, site.settings.grace) = (Duration::ZERO, Duration::ZERO);
+    let mut other = site.create().unwrap();
+    put(&other, "k", "other");
+    refused(&site, &mut other, "another store");
+    assert_eq!(site.memory.names(""), before);
+    assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
+}
+
+#[test]
+pub fn one_of_two_rivals_wins() {
+    let mut site = Site::new(1, 1);
+    let (mut own, rival) = (site.create().unwrap(), Arc::new(Mutex::new(site.create().unwrap())));
+    // The rival begins its line after the first store has found the archive empty.
+    let racing = Arc::clone(&rival);
+    site.memory.before_puts(move |_| racing.lock().unwrap().work());
+    own.work();
+    site.memory.before_puts(|_| {});
+    assert!(rival.lock().unwrap().status().line.is_some());
+    assert_eq!(own.status().line, None);
+    refused(&site, &mut own, "another store");
+    assert_eq!(site.memory.names("lines/").len(), 1);
+}
+
+#[test]
+fn stalled_writer_after_retention() {
+    let (mut site, mut stalled, _) = archived(1);
+    let stalled_line = stalled.status().line.unwrap();
+    site.settings = slotcask_explore::archives::settings();
+    let mut heir = site.restore(None).unwrap();
+    take_over(&mut site, &mut heir);
+    for round in 0..40 {
+        put(&heir, "k", &round.to_string());
+        site.pass(1000, &mut [&mut heir]);
+    }
+    assert_eq!(
+        site.memory.names("lines/").len(),
+        1,
+        "retention has removed the old line and the take-over"
+    );
+    // Its base and its pass of retention run before it notices the heir.
+    put(&stalled, "k", "stale");
+    stalled.writer.want_base();
+    for _ in 0..20 {
+        stalled.bases.step();
+    }
+    assert!(!site.memory.names(&format!("base/{stalled_line}")).is_empty());
+    refused(&site, &mut stalled, "restored store");
+    assert_eq!(value_at(&mut site, None).unwrap(), "39");
+    site.pass(5000, &mut [&mut heir]);
+    assert_eq!(site.memory.names(&format!("base/{stalled_line}")), [""; 0]);
+    assert!(site.archive().unwrap().verify(&mut |_| true).unwrap().findings.is_empty());
+}
+
+#[test]
+fn a_named_line_has_the_writes_of_a_replaced_writer() {
+    let (mut site, mut node, _) = archived(1);
+    site.settings.idle_interval = super::DAY;
+    node = site.open(node.close().unwrap()).unwrap();
+    site.flush(&mut node).unwrap();
+    let mut heir = site.restore(None).unwrap();
+    take_over(&mut site, &mut heir);
+    put(&node, "k", "stale");
+    let stale = site.flush(&mut node).unwrap();
+    assert!(matches!(refusal(&mut site, Some(stale)), Error::OutOfRange { .. }));
+    let disk = site.disk();
+    site.restore_to(&disk, RestoreOptions::new().line(node.status().line.unwrap())).unwrap();
+    assert_eq!(
+        site.open(disk).unwrap().store.open_cask("t").unwrap().get("k").unwrap().unwrap(),
+        b"stale"
+    );
+}
+
+#[test]
+pub fn epochs_never_repeat() {
+    let token = |store: &Store| {
+        let lock = Lock::new(
+            &store.cask("locks").unwrap(),
+            store.history().last().to_le_bytes(),
+            super::DAY,
+        );
+        lock.try_acquire("holder").unwrap().unwrap().token()
+    };
+    let (mut site, _, first) = archived(1);
+    let mut node = site.restore(None).unwrap();
+    take_over(&mut site, &mut node);
+    // Each opening adds 1 to an epoch that began as the seconds since 1970, so the epochs outrun the clock.
+    for _ in 0..40 {
+        node = site.open(node.close().unwrap()).unwrap();
+        node.store.begin_epoch().unwrap();
+    }
+    let (epoch, last) = (node.store.history().last(), token(&node.store));
+    site.flush(&mut node).unwrap();
+    for lag_ms in [0, 3_600_000] {
+        site.clock.set_wall_ms(site.clock.wall_ms() - lag_ms);
+        let again = site.restore(Some(first)).unwrap().store;
+        assert!(
+            again.history().last() > epoch && token(&again) > last,
+            "with a clock that lags by {lag_ms} ms"
+        );
+    }
+}
