@@ -241,6 +241,7 @@ impl ReplicaWriter {
             .log_size(log_size)
             // Live records are in no order, so no follower could use this log.
             .history_size(if mutants::active("copy_keeps_history") { 1 << 20 } else { 0 })
+            .history_time(std::time::Duration::ZERO)
             .durability(Durability::Buffered);
         let (store, secret) = (leader.store.0, leader.secret.0);
         let (store, shards) = match self.reopen(leader, options.clone())? {

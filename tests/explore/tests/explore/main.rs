@@ -3,6 +3,7 @@
 mod archives;
 mod cuts_are_replays;
 mod failing;
+mod first_copies;
 mod found;
 mod interleaved;
 mod killed_again;
