@@ -54,6 +54,12 @@ impl Bucket {
         self.list("").map(drop)
     }
 
+    /// Returns whether the archive is a directory, and `path` lies inside it.
+    #[must_use]
+    pub fn contains(&self, path: &std::path::Path) -> bool {
+        self.backend.directory().is_some_and(|archive| path.starts_with(archive))
+    }
+
     /// The URL of the archive.
     #[must_use]
     pub fn url(&self) -> &str {

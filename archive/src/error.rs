@@ -14,9 +14,9 @@ pub enum Error {
     /// The URL or an option cannot be used.
     #[error("{reason}; {advice}")]
     Options {
-        /// What is wrong.
+        /// The fault.
         reason: String,
-        /// What to do.
+        /// The remedy.
         advice: &'static str,
     },
     /// A request to the directory or the object store failed. It may succeed later.
@@ -28,7 +28,7 @@ pub enum Error {
         url: String,
         /// The answer of the system or the service.
         reason: String,
-        /// What to do.
+        /// The remedy.
         advice: &'static str,
     },
     /// There is no archive, or its first base is not complete yet.
@@ -106,7 +106,7 @@ pub enum Error {
         node: NodeId,
     },
     /// The directory of a restore, or the URL of a backup, is in use.
-    #[error("{} is not empty, and is never overwritten; name a new one", path.display())]
+    #[error("{} is not empty, and is never overwritten; name a new one. If an interrupted run has left it, remove it", path.display())]
     NotEmpty {
         /// The directory or URL.
         path: PathBuf,
@@ -116,6 +116,11 @@ pub enum Error {
         "the log that follows the end of the archive is gone; a new base follows, and the times until its end cannot be restored"
     )]
     LogGone,
+    /// The store's log grew faster than a base could upload it. The archiver begins another base after a pause.
+    #[error(
+        "a base was given up, because the store could not keep the log that waited for it; raise the backlog, free some space, or use a faster connection"
+    )]
+    BaseTooSlow,
     /// The archive did not catch up in time.
     #[error("the archive lacks the latest writes, because {reason}")]
     Behind {

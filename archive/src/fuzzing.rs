@@ -44,6 +44,7 @@ pub fn samples(superblock: Superblock) -> Vec<Vec<u8>> {
         node,
         epoch: 4,
         time_ms: 5,
+        taken_ms: 3,
         parent: Some(id),
         first: 6,
         history,
@@ -51,7 +52,8 @@ pub fn samples(superblock: Superblock) -> Vec<Vec<u8>> {
     let tables = vec![(1, "table".to_owned())];
     let description =
         Description { superblock, history: History::default(), sequences: ends.clone(), tables };
-    let base = Base { parts: 2, ends: ends.clone(), description: vec![4; 9], ..Base::default() };
+    let base =
+        Base { parts: [2, 1], ends: ends.clone(), description: vec![4; 9], ..Base::default() };
     let mut pieces = Pieces::default();
     pieces.push(&Piece {
         kind: PieceKind::Log,
@@ -60,7 +62,8 @@ pub fn samples(superblock: Superblock) -> Vec<Vec<u8>> {
         last: 9,
         bytes: &b"records ".repeat(9),
     });
-    let chunk = ChunkHead { confirmed: 1, log_bytes: 2, has_base: true, ends }.encode(&pieces);
+    let chunk = ChunkHead { confirmed: 1, log_bytes: 2, fingerprint: 3, has_base: true, ends }
+        .encode(&pieces);
     let (object, floor) =
         (seal("name", &chunk, None, &OsEntropy), Floor { line: id, base: 1, chunk: 2 });
     vec![line.encode(), description.encode(), base.encode(), floor.encode(), chunk, object]

@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | `names`, `objects`, `envelope` | the names of objects, their content, and its checksum, compression and encryption |
 //! | [`backend`], `bucket` | requests for bytes, and for decoded objects |
-//! | `lines`, `survey` | what an archive holds, and which times it can restore |
+//! | `lines`, `survey` | the content of an archive, and its restorable times |
 //! | `plan`, `verify`, `retention` | the objects of a restore; checking all objects; removing old ones |
 //! | [`writer`] | the steps of an archiver |
 

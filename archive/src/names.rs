@@ -13,6 +13,9 @@ pub(crate) const ROOTS: [&str; 4] = [LINES, LOG, BASES, RETIRED];
 /// Name of the object that completes a base.
 pub(crate) const DONE: &str = "done";
 
+/// Prefix of the parts of a base that hold log.
+const LOG_PART: &str = "log-";
+
 /// Chunks in one directory. S3 lists as many names in one request.
 pub(crate) const GROUP: u64 = 1000;
 
@@ -31,7 +34,21 @@ pub struct LineId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId(pub [u8; 16]);
 
-/// What the name of a chunk tells.
+/// The series of a base's parts, in the order of a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Series {
+    Live = 0,
+    Log = 1,
+}
+
+/// Reads the last part of the name of a base's part.
+pub(crate) fn part(text: &str) -> Option<(Series, u64)> {
+    let (series, digits) =
+        text.strip_prefix(LOG_PART).map_or((Series::Live, text), |digits| (Series::Log, digits));
+    Some((series, number(digits)?))
+}
+
+/// The fields in the name of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ChunkName {
     pub line: LineId,
@@ -71,8 +88,13 @@ impl LineId {
         format!("{BASES}/{self}/{}", padded(base))
     }
 
-    pub(crate) fn part(self, base: u64, part: u64) -> String {
-        format!("{}/{}", self.base(base), padded(part))
+    pub(crate) fn part(self, base: u64, (series, part): (Series, u64)) -> String {
+        format!(
+            "{}/{}{}",
+            self.base(base),
+            if series == Series::Log { LOG_PART } else { "" },
+            padded(part)
+        )
     }
 
     pub(crate) fn done(self, base: u64) -> String {

@@ -6,7 +6,7 @@ use slotcask_format::history::History;
 use slotcask_format::superblock::Superblock;
 use slotcask_format::{Reason, StoreId};
 
-/// Who writes a line.
+/// The writer of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
@@ -31,7 +31,9 @@ pub struct Line {
     pub epoch: u64,
     /// When the line began.
     pub time_ms: u64,
-    /// The line whose log this one continues.
+    /// The time of the last take-over, or 0. Earlier promotions give no right to the archive.
+    pub taken_ms: u64,
+    /// The line that this one continues.
     pub parent: Option<LineId>,
     /// Number of the first chunk. Chunks of the parent from this number on do not count.
     pub first: u64,
@@ -46,6 +48,8 @@ pub(crate) struct ChunkHead {
     pub confirmed: u64,
     /// Bytes of pieces in this chunk and all earlier ones.
     pub log_bytes: u64,
+    /// Tells the last record from others with the same position; 0 if the source needs none.
+    pub fingerprint: u64,
     /// The writer knew of a complete base for this log.
     pub has_base: bool,
     /// The last position of each stream after this chunk.
@@ -61,8 +65,8 @@ pub struct Base {
     pub first: u64,
     /// The chunks below this number have all records of the base. A line that continues earlier cannot use the base.
     pub until: u64,
-    /// Number of parts.
-    pub parts: u64,
+    /// Number of parts with live records, and with log.
+    pub parts: [u64; 2],
     /// Bytes of pieces in all parts.
     pub bytes: u64,
     /// Bytes of pieces in the chunks before `first`.
@@ -73,7 +77,7 @@ pub struct Base {
     pub description: Vec<u8>,
 }
 
-/// What a restore must know about the store of a base.
+/// The settings and tables of the store of a base.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
     /// The settings of the store.
@@ -94,7 +98,7 @@ pub(crate) struct Floor {
     pub chunk: u64,
 }
 
-/// What a piece holds.
+/// The content of a piece.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PieceKind {
     /// Live records of a shard, in a base.
@@ -103,12 +107,14 @@ pub enum PieceKind {
     LiveEnd = 2,
     /// Consecutive records of a log, or one Raft entry.
     Log = 3,
+    /// Live records after a pause. Merges may have moved some that the base has already, so these appear again.
+    LiveAgain = 4,
 }
 
 /// Records of one stream, in a chunk or a part of a base.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Piece<'a> {
-    /// What the bytes are.
+    /// The kind of the bytes.
     pub kind: PieceKind,
     /// The shard; 0 for Raft entries.
     pub stream: u8,
@@ -144,6 +150,7 @@ impl<'a> Piece<'a> {
                 1 => PieceKind::Live,
                 2 => PieceKind::LiveEnd,
                 3 => PieceKind::Log,
+                4 => PieceKind::LiveAgain,
                 found => {
                     return Err(Reason::Unknown { what: "kind of piece", found: found.into() });
                 }
@@ -181,7 +188,8 @@ impl Line {
         let (mut out, parent) =
             (Writer::new(), self.parent.map_or((0, 0), |it| (it.number, it.random)));
         out.u8(self.kind as u8).raw(&self.store).raw(&self.node.0).u64(self.epoch);
-        out.u64(self.time_ms).u64(parent.0).u64(parent.1).u64(self.first).bytes(&self.history);
+        out.u64(self.time_ms).u64(self.taken_ms);
+        out.u64(parent.0).u64(parent.1).u64(self.first).bytes(&self.history);
         out.finish()
     }
 
@@ -199,6 +207,7 @@ impl Line {
             node: NodeId(reader.array()?),
             epoch: reader.u64()?,
             time_ms: read_number(&mut reader)?,
+            taken_ms: reader.u64()?,
             parent: Some(read_line_id(&mut reader)?).filter(|parent| parent.number > 0),
             first: read_number(&mut reader)?,
             history: reader.bytes()?.to_vec(),
@@ -211,7 +220,7 @@ impl ChunkHead {
     /// Encodes a chunk.
     pub(crate) fn encode(&self, pieces: &Pieces) -> Vec<u8> {
         let mut out = Writer::new();
-        out.u64(self.confirmed).u64(self.log_bytes).u8(self.has_base.into());
+        out.u64(self.confirmed).u64(self.log_bytes).u64(self.fingerprint).u8(self.has_base.into());
         write_ends(&mut out, &self.ends);
         out.raw(&pieces.0);
         out.finish()
@@ -221,8 +230,14 @@ impl ChunkHead {
     pub(crate) fn decode(bytes: &[u8]) -> Result<(Self, &[u8]), Reason> {
         let reader = &mut Reader::new(bytes);
         let (confirmed, log_bytes) = (read_number(reader)?, read_number(reader)?);
-        let head =
-            Self { confirmed, log_bytes, has_base: reader.u8()? != 0, ends: read_ends(reader)? };
+        let fingerprint = reader.u64()?;
+        let head = Self {
+            confirmed,
+            log_bytes,
+            fingerprint,
+            has_base: reader.u8()? != 0,
+            ends: read_ends(reader)?,
+        };
         Ok((head, reader.raw(reader.remaining())?))
     }
 }
@@ -231,7 +246,7 @@ impl Base {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         out.u64(self.time_ms).u64(self.first).u64(self.until);
-        out.u64(self.parts).u64(self.bytes).u64(self.log_bytes);
+        out.u64(self.parts[0]).u64(self.parts[1]).u64(self.bytes).u64(self.log_bytes);
         write_ends(&mut out, &self.ends);
         out.bytes(&self.description);
         out.finish()
@@ -243,7 +258,7 @@ impl Base {
             time_ms: read_number(&mut reader)?,
             first: read_number(&mut reader)?,
             until: read_number(&mut reader)?,
-            parts: read_number(&mut reader)?,
+            parts: [read_number(&mut reader)?, read_number(&mut reader)?],
             bytes: read_number(&mut reader)?,
             log_bytes: read_number(&mut reader)?,
             ends: read_ends(&mut reader)?,

@@ -3,9 +3,9 @@
 use crate::bucket::Bucket;
 use crate::error::{Error, Result};
 use crate::lines::Chunk;
-use crate::names::{self, GROUP, LineId};
+use crate::names::{self, GROUP, LineId, Series};
 use crate::objects::{Base, ChunkHead, Line, Piece};
-use crate::survey::{Chain, Survey};
+use crate::survey::{Chain, Span, Survey};
 use crate::time::Time;
 use slotcask_format::mutants;
 
@@ -41,13 +41,23 @@ impl Survey {
                 });
             }
             Some(line) => self.chain_of(line).into_iter().collect(),
-            None => self.chains.clone(),
+            None => self.check_unmixed().map(|()| self.chains.clone())?,
         };
         match self.troubles.last() {
             _ if !chains.is_empty() => Ok(chains),
             Some((_, trouble)) => Err(trouble.clone()),
             None => Err(Error::Empty { url: self.bucket.url().to_owned() }),
         }
+    }
+
+    /// Returns the times of each chain, oldest first. Within one, the log has every change.
+    ///
+    /// # Errors
+    /// As [`Survey::plan`].
+    pub fn stretches(&self, line: Option<LineId>) -> Result<Vec<Span>> {
+        let span =
+            |it: &Chain| Span { from: Time::from_ms(it.oldest_ms()), to: Time::from_ms(it.to_ms) };
+        Ok(self.choices(line)?.iter().rev().map(span).collect())
     }
 
     /// Returns the chain that restores `at`, and that time. The default is the newest time.
@@ -137,13 +147,17 @@ impl Survey {
     pub(crate) fn parts_of(&self, line: LineId, number: u64) -> Result<Vec<(String, u64)>> {
         let entries = self.bucket.list(&line.base(number))?;
         let mut found: Vec<_> =
-            entries.iter().filter_map(|it| Some((names::number(&it.name)?, it.size?))).collect();
+            entries.iter().filter_map(|it| Some((names::part(&it.name)?, it.size?))).collect();
         found.sort_unstable();
-        let part = |part: u64| match found.get(part as usize).filter(|(found, _)| *found == part) {
-            Some((_, size)) => Ok((line.part(number, part), *size)),
-            None => Err(self.bucket.missing(&line.part(number, part))),
+        let find = |part| match found.binary_search_by_key(&part, |(found, _)| *found) {
+            Ok(at) => Ok((line.part(number, part), found[at].1)),
+            Err(_) => Err(self.bucket.missing(&line.part(number, part))),
         };
-        (0..self.base(line, number).parts).map(part).collect()
+        let counts = [Series::Live, Series::Log].into_iter().zip(self.base(line, number).parts);
+        counts
+            .flat_map(|(series, count)| (0..count).map(move |part| (series, part)))
+            .map(find)
+            .collect()
     }
 
     /// Lists the chunks after `base`, up to the first one that is complete for `at_ms`.

@@ -1,4 +1,4 @@
-//! Removes what no restore within the kept time needs, in two steps.
+//! Removes the objects that no restore within the kept time needs, in two steps.
 //!
 //! 1. A mark in `retired/` names the oldest base to keep. From then on, no new restore uses anything older.
 //! 2. After a grace period, in which running restores end, a later pass deletes the older objects.
@@ -6,6 +6,7 @@
 //! Each pass plans from a fresh survey, and deletes only below both its own floor and the mark. So a writer that stalls
 //! in a pass, and continues much later, still deletes nothing that is needed.
 
+use crate::bucket::Bucket;
 use crate::error::Result;
 use crate::names::{self, BASES, DONE, GROUP, LOG, LineId, RETIRED};
 use crate::objects::Floor;
@@ -16,10 +17,14 @@ use slotcask_format::mutants;
 const BASES_MIN: usize = 2;
 
 impl Survey {
-    /// Returns the floor that keeps all times from `from_ms` on.
+    /// Returns the floor that keeps all times from `from_ms` on. Without an older base there is none: a base that
+    /// cannot be read now may still serve those times.
     fn floor_for(&self, from_ms: u64) -> Option<Floor> {
         let bases: Vec<_> = self.chains.iter().rev().flat_map(|chain| &chain.bases).collect();
         let old = bases.iter().take_while(|(.., time_ms)| *time_ms <= from_ms).count();
+        if old == 0 {
+            return None;
+        }
         let needed = usize::from(!mutants::active("retention_drops_needed_base"));
         let first = old.saturating_sub(needed).min(bases.len().saturating_sub(BASES_MIN));
         let (line, base, _) = **bases[first..].iter().min()?;
@@ -59,7 +64,7 @@ impl Survey {
                     return Ok(false);
                 }
                 if (line, number) < (floor.line, floor.base) {
-                    self.delete_base(line, number)?;
+                    bucket.delete_base(line, number)?;
                 }
             }
             if line < floor.line {
@@ -87,14 +92,16 @@ impl Survey {
         let lines = bucket.line_ids()?.into_iter().filter(|id| *id < floor.line);
         bucket.delete(&Vec::from_iter(lines.map(LineId::object))).map(|()| true)
     }
+}
 
+impl Bucket {
     /// Deletes `done` first, so that no base lacks parts.
-    fn delete_base(&self, line: LineId, number: u64) -> Result<()> {
-        let (bucket, dir) = (&self.bucket, line.base(number));
-        bucket.delete(&[format!("{dir}/{DONE}")])?;
-        let parts = bucket.list_of(&dir, names::number)?.into_iter();
-        bucket.delete(&Vec::from_iter(parts.map(|part| line.part(number, part))))?;
-        bucket.backend.tidy(&dir);
+    pub(crate) fn delete_base(&self, line: LineId, number: u64) -> Result<()> {
+        let dir = line.base(number);
+        self.delete(&[format!("{dir}/{DONE}")])?;
+        let parts = self.list_of(&dir, names::part)?.into_iter();
+        self.delete(&Vec::from_iter(parts.map(|part| line.part(number, part))))?;
+        self.backend.tidy(&dir);
         Ok(())
     }
 }

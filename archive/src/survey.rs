@@ -52,7 +52,7 @@ pub struct Listing {
     pub spans: Vec<Span>,
     /// All lines, oldest first.
     pub lines: Vec<LineInfo>,
-    /// The objects that the listing could not read.
+    /// The objects that the listing could not read, or that the newest time lacks.
     pub troubles: Vec<Error>,
 }
 
@@ -82,7 +82,7 @@ pub struct LineInfo {
     pub began: Time,
     /// The time of its last chunk or base.
     pub end: Option<Time>,
-    /// The line whose log it continues.
+    /// The line that it continues.
     pub continues: Option<LineId>,
     /// Its complete bases, oldest first.
     pub bases: Vec<BaseInfo>,
@@ -145,6 +145,8 @@ impl Survey {
         // Retention marks objects before it removes them, so read the marks last.
         for time_ms in bucket.list_of(RETIRED, names::number)? {
             match bucket.read(&retired(time_ms), Floor::decode) {
+                // The mark of another archive names a line that this one never had.
+                Ok(floor) if ids.binary_search(&floor.line).is_err() => {}
                 Ok(floor) => survey.floors.push((time_ms, floor)),
                 Err(error @ Error::Unavailable { .. }) => return Err(error),
                 // The next pass of retention makes a new mark.
@@ -254,12 +256,26 @@ impl Survey {
         Some(Chain { links, bases, to_ms })
     }
 
+    /// Returns an error if two stores have written the archive, and no take-over has decided between them.
+    pub(crate) fn check_unmixed(&self) -> Result<()> {
+        let mut lines = self.lines.iter().rev().filter(|(_, found)| !found.is_empty());
+        let Some((own, newest)) = lines.next() else { return Ok(()) };
+        let Line { store, taken_ms, .. } = newest.line;
+        match lines.find(|(_, it)| it.line.store != store && it.line.time_ms > taken_ms) {
+            None => Ok(()),
+            Some((other, _)) => Err(Error::Options {
+                reason: format!("{} has lines of two stores, {other} and {own}", self.bucket.url()),
+                advice: "name the last line of the right store with --line, or remove the objects of the other one",
+            }),
+        }
+    }
+
     pub(crate) fn base(&self, line: LineId, number: u64) -> &Base {
         let found = self.lines[&line].bases.iter().find(|(it, _)| *it == number);
         &found.expect("chains name only bases of the survey").1
     }
 
-    /// Describes the archive.
+    /// Describes the archive. Also lists the objects of the newest time, to see whether one is missing.
     #[must_use]
     pub fn listing(&self) -> Listing {
         let mut spans: Vec<Span> = Vec::new();
@@ -285,7 +301,13 @@ impl Survey {
                     .map(|(_, it)| BaseInfo { time: Time::from_ms(it.time_ms), bytes: it.bytes }),
             ),
         };
-        let troubles = self.troubles.iter().map(|(_, error)| error.clone()).collect();
+        let mut troubles: Vec<Error> =
+            self.troubles.iter().map(|(_, error)| error.clone()).collect();
+        if troubles.is_empty() {
+            troubles.extend(
+                self.plan(None, None, None).err().filter(|it| !matches!(it, Error::Empty { .. })),
+            );
+        }
         Listing { spans, lines: self.lines.iter().map(info).collect(), troubles }
     }
 

@@ -38,7 +38,7 @@ impl ArchiveKeyArgs {
 
 /// Returns whether `path` is a URL. An earlier release may have made a local directory with such a name.
 pub fn is_url(path: &Path) -> bool {
-    url::describe(path).is_some() && !path.exists()
+    (url::describe(path).is_some() || path.starts_with("s3:")) && !path.exists()
 }
 
 /// Returns whether `path` names an archive, as opposed to a backup in a directory.
@@ -78,7 +78,7 @@ impl From<Error> for Failure {
             }
             Error::NotEncrypted { .. } => (
                 Exit::Usage,
-                "to read it, leave out --key-file and --archive-key-file; to archive with a key, use a new URL",
+                "to read it, leave out --key-file and --archive-key-file; `slotcask backup --new-key-file` then encrypts a restored store. To archive with a key, use a new URL",
             ),
             Error::Missing { .. } | Error::Damaged { .. } => (Exit::Corrupt, advice),
             Error::Interrupted => (Exit::Interrupted, advice),

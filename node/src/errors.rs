@@ -232,6 +232,10 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         Error::NotAStore { path, .. } if path.join(UNFINISHED).is_file() => {
             (Exit::Usage, "repeat the backup, import or restore that has made this directory")
         }
+        Error::NotAStore { path, .. } if path.join(slotcask::archive::parts::STAGED).exists() => (
+            Exit::Usage,
+            "a restore was interrupted there: remove the directory, and restore again",
+        ),
         Error::NotAStore { path, .. } if path.is_file() => {
             (Exit::Usage, "name a directory, such as the one that has this file")
         }

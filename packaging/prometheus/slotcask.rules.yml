@@ -125,6 +125,15 @@ groups:
           summary: "{{ $labels.instance }}: the newest restorable time is {{ $value | humanizeDuration }} old"
           description: slotcask status has the error. Raise the threshold if --archive-interval exceeds a few minutes.
 
+      - alert: SlotcaskArchiveHasNoWriter
+        expr: max by (job) (slotcask_archive_leading) == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }}: no server writes the archive"
+          description: There is no leader, or it lacks --archive. The rule needs one job for each cluster, or leader with its followers.
+
       - alert: SlotcaskArchiveFailing
         expr: slotcask_archive_failed == 1
         for: 15m

@@ -31,14 +31,23 @@ pub struct Archiver {
     writer: Arc<Writer>,
     clock: Arc<dyn Clock>,
     signal: Arc<Signal>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    threads: Mutex<Vec<(JoinHandle<()>, Stage)>>,
 }
 
 /// Wakes the threads.
 #[derive(Debug, Default)]
 struct Signal {
-    is_stopped: Mutex<bool>,
+    stage: Mutex<Stage>,
     changed: Condvar,
+}
+
+/// The life of an archiver. The guard runs as long as the store keeps its log, which is until the drop.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    #[default]
+    Running,
+    Stopped,
+    Dropped,
 }
 
 impl Archiver {
@@ -65,12 +74,13 @@ impl Archiver {
         };
         let (mut log, mut bases) =
             (LogWriter::new(writer.clone()), BaseWriter::new(writer.clone()));
-        let started = archiver.spawn("archive-log", move || log.step());
-        let started = started.and_then(|()| archiver.spawn("archive-base", move || bases.step()));
-        if let Err(error) =
-            started.and_then(|()| archiver.spawn("archive-guard", move || writer.guard()))
+        let started = archiver.spawn("archive-log", Stage::Stopped, move || log.step());
+        let started = started
+            .and_then(|()| archiver.spawn("archive-base", Stage::Stopped, move || bases.step()));
+        if let Err(error) = started
+            .and_then(|()| archiver.spawn("archive-guard", Stage::Dropped, move || writer.guard()))
         {
-            archiver.end();
+            archiver.end(Stage::Stopped);
             let reason = format!("a thread of the archiver could not be started: {error}");
             return Err(slotcask_shard::Error::Memory { reason }.into());
         }
@@ -80,16 +90,17 @@ impl Archiver {
     fn spawn(
         &self,
         name: &str,
+        end: Stage,
         mut step: impl FnMut() -> Duration + Send + 'static,
     ) -> std::io::Result<()> {
         let signal = Arc::clone(&self.signal);
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             let mut pause = Duration::ZERO;
-            while signal.pause(pause) {
+            while signal.pause(pause, end) {
                 pause = step();
             }
         })?;
-        self.threads.lock().push(thread);
+        self.threads.lock().push((thread, end));
         Ok(())
     }
 
@@ -132,14 +143,15 @@ impl Archiver {
 
     /// Uploads the rest as [`Archiver::flush`] does, and ends the threads. No-op for a stopped archiver.
     ///
-    /// Close the store before the archiver is dropped. The store then keeps the log that was not uploaded.
+    /// Close the store before the archiver is dropped. The store then keeps the log that was not uploaded, up to the
+    /// backlog.
     ///
     /// # Errors
     /// As [`Archiver::flush`]. The archiver has stopped all the same.
     pub fn stop(&self, within: Duration) -> Result<()> {
-        let has_rest = !*self.signal.is_stopped.lock() && self.writer.leads();
+        let has_rest = *self.signal.stage.lock() == Stage::Running && self.writer.leads();
         let flushed = if has_rest { self.flush(within).map(drop) } else { Ok(()) };
-        self.end();
+        self.end(Stage::Stopped);
         flushed
     }
 
@@ -151,25 +163,28 @@ impl Archiver {
                 Some(error) if error.is_refusal() => return Err(error),
                 _ if is_done(&status) => return Ok(self.status()),
                 _ if status.phase == Phase::Standby => "this store does not lead".to_owned(),
-                _ if *self.signal.is_stopped.lock() => "the archiver has stopped".to_owned(),
+                _ if *self.signal.stage.lock() > Stage::Running => {
+                    "the archiver has stopped".to_owned()
+                }
                 _ if self.clock.monotonic() < until => {
                     std::thread::sleep(LOOK_EVERY);
                     continue;
                 }
                 Some(error) => format!("the archiver is stalled: {error}"),
-                None => format!("the upload takes longer than {within:?}; allow more time"),
+                None => format!("the upload takes longer than {within:?}"),
             };
             return Err(Error::Behind { reason });
         }
     }
 
-    fn end(&self) {
-        *self.signal.is_stopped.lock() = true;
+    fn end(&self, stage: Stage) {
+        *self.signal.stage.lock() = stage;
         self.signal.changed.notify_all();
         self.writer.stop();
-        let threads = std::mem::take(&mut *self.threads.lock());
+        let threads: Vec<_> =
+            self.threads.lock().extract_if(.., |(_, end)| *end <= stage).collect();
         for _ in 0..JOIN_TIME.div_duration_f32(LOOK_EVERY) as u32 {
-            if threads.iter().all(JoinHandle::is_finished) {
+            if threads.iter().all(|(thread, _)| thread.is_finished()) {
                 break;
             }
             std::thread::sleep(LOOK_EVERY);
@@ -178,13 +193,13 @@ impl Archiver {
 }
 
 impl Signal {
-    /// Waits for `time`, or until it is woken. Returns false if the archiver has stopped.
-    fn pause(&self, time: Duration) -> bool {
-        let mut is_stopped = self.is_stopped.lock();
-        if !*is_stopped && !time.is_zero() {
-            self.changed.wait_for(&mut is_stopped, time);
+    /// Waits for `time`, or until it is woken. Returns false once the archiver has reached the stage `end`.
+    fn pause(&self, time: Duration, end: Stage) -> bool {
+        let mut stage = self.stage.lock();
+        if *stage < end && !time.is_zero() {
+            self.changed.wait_for(&mut stage, time);
         }
-        !*is_stopped
+        *stage < end
     }
 }
 
@@ -193,5 +208,6 @@ impl Drop for Archiver {
         if let Err(error) = self.stop(DROP_TIME) {
             tracing::warn!(%error, "the archiver has stopped before its last upload");
         }
+        self.end(Stage::Dropped);
     }
 }

@@ -1,10 +1,10 @@
-//! Reads a base from an open store: the live records of all shards in turns, then their logs up to one moment.
+//! Reads a base from an open store: the live records of all shards in turns, and their logs up to one moment.
 
 use crate::archive::options::ArchiveOptions;
 use crate::archive::reading::{PATIENCE, PROBE_TIME};
 use crate::archive::source::{PIECE, held_bytes, read_log};
 use crate::copy::BackupReport;
-use crate::store::Store;
+use crate::store::{Store, StoreInner};
 use slotcask_archive::writer::{BaseReader, Moment, back_up};
 use slotcask_archive::{Description, Error, Piece, PieceKind, Pieces, Result};
 use slotcask_directory::look;
@@ -25,12 +25,17 @@ pub struct StoreBase {
 #[derive(Debug)]
 struct Part {
     live: Live,
-    /// The epoch of the live records.
+    /// The kind of the next live records.
+    kind: PieceKind,
+    /// The highest sequence of the live records, and their epoch.
+    up_to: u64,
     epoch: u32,
-    /// The last sequence that the live records and the log read so far cover.
+    /// The shard's dead bytes when its image began.
+    dead_bytes: u64,
+    /// The last sequence of the log that was read.
     last: u64,
-    /// The last sequence of the base; 0 until the moment is chosen.
-    end: u64,
+    /// The last sequence of the base, once the moment is chosen.
+    end: Option<u64>,
     kept: Keeping,
     cursor: Option<Cursor>,
 }
@@ -53,56 +58,79 @@ impl StoreBase {
         inner.check_maintained("archive it")?;
         let begin = |(at, shard): (usize, &std::sync::Arc<slotcask_shard::Shard>)| {
             let image = Box::new(inner.image_of(at)?);
-            let (last, epoch) = (image.up_to(), inner.epoch.lock().history.last());
-            let kept = shard.log.keep_from(last + 1);
+            let (up_to, epoch) = (image.up_to(), inner.epoch.lock().history.last());
+            let (kept, dead_bytes) =
+                (shard.log.keep_from(up_to + 1), shard.stats().cask_dead_bytes);
             image.keep_log_from(u64::MAX);
-            Ok(Part { live: Live::Reading(image), epoch, last, end: 0, kept, cursor: None })
+            let (live, kind) = (Live::Reading(image), PieceKind::Live);
+            Ok(Part {
+                live,
+                kind,
+                up_to,
+                epoch,
+                dead_bytes,
+                last: up_to,
+                end: None,
+                kept,
+                cursor: None,
+            })
         };
         let shards = inner.shards.iter().enumerate().map(begin).collect::<Result<_>>()?;
         Ok(Self { store: store.clone(), shards, turn: 0, records: Vec::new() })
     }
 
-    /// Reads the next records of one shard. Returns their kind, or `None` if the shard has none now.
-    fn read_shard(&mut self, at: usize, max: usize) -> Result<Option<PieceKind>> {
-        let (inner, part) = (&self.store.inner, &mut self.shards[at]);
-        if let Live::Paused(place) = part.live {
-            let mut image = Box::new(inner.image_of(at)?);
-            image.go_on(place, part.last, part.epoch);
-            image.keep_log_from(u64::MAX);
-            part.live = Live::Reading(image);
-        }
-        if let Live::Reading(image) = &mut part.live {
-            if image.next(max.min(PIECE), &mut self.records)? {
-                return Ok(Some(PieceKind::Live));
-            }
-            part.live = Live::Complete;
-            return Ok(Some(PieceKind::LiveEnd));
-        }
-        if part.last >= part.end {
-            return Ok(None);
-        }
-        let shard = &inner.shards[at];
-        inner.await_flush(shard, part.end)?;
-        part.last = read_log(shard, (&mut part.cursor, false), part.last, &mut self.records)?.last;
-        part.kept.move_to(part.last + 1);
-        Ok(Some(PieceKind::Log))
-    }
-}
-
-impl BaseReader for StoreBase {
-    fn read(&mut self, max: usize, out: &mut Pieces) -> Result<bool> {
+    /// Lets the shards take turns, until `read` returns the kind and the position of some records.
+    fn read_next(
+        &mut self,
+        out: &mut Pieces,
+        read: impl Fn(&StoreInner, usize, &mut Part, &mut Vec<u8>) -> Result<Option<(PieceKind, u64)>>,
+    ) -> Result<bool> {
         self.store.inner.check_open()?;
         for _ in 0..self.shards.len() {
             let at = self.turn;
             self.turn = (at + 1) % self.shards.len();
             self.records.clear();
-            if let Some(kind) = self.read_shard(at, max)? {
-                let (stream, last) = (at as u8, self.shards[at].last);
-                out.push(&Piece { kind, stream, time_ms: 0, last, bytes: &self.records });
+            if let Some((kind, last)) =
+                read(&self.store.inner, at, &mut self.shards[at], &mut self.records)?
+            {
+                out.push(&Piece { kind, stream: at as u8, time_ms: 0, last, bytes: &self.records });
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+}
+
+impl BaseReader for StoreBase {
+    fn read_live(&mut self, max: usize, out: &mut Pieces) -> Result<bool> {
+        self.read_next(out, |inner, at, part, records| {
+            if let Live::Paused(place) = part.live {
+                let mut image = Box::new(inner.image_of(at)?);
+                image.go_on(place, part.up_to, part.epoch);
+                image.keep_log_from(u64::MAX);
+                (part.live, part.kind) = (Live::Reading(image), PieceKind::LiveAgain);
+                part.dead_bytes = inner.shards[at].stats().cask_dead_bytes;
+            }
+            let Live::Reading(image) = &mut part.live else { return Ok(None) };
+            if !image.next(max.min(PIECE), records)? {
+                (part.live, part.kind) = (Live::Complete, PieceKind::LiveEnd);
+            }
+            Ok(Some((part.kind, part.up_to)))
+        })
+    }
+
+    fn read_log(&mut self, out: &mut Pieces) -> Result<bool> {
+        self.read_next(out, |inner, at, part, records| {
+            let shard = &inner.shards[at];
+            let end = part.end.unwrap_or_else(|| shard.log.durable());
+            if part.last >= end {
+                return Ok(None);
+            }
+            inner.await_flush(shard, end)?;
+            part.last = read_log(shard, (&mut part.cursor, false), part.last, records)?.last;
+            part.kept.move_to(part.last + 1);
+            Ok(Some((PieceKind::Log, part.last)))
+        })
     }
 
     fn choose(&mut self) -> Result<(Moment, Vec<u8>)> {
@@ -122,7 +150,7 @@ impl BaseReader for StoreBase {
             };
             (Vec::from_iter(guards.iter().map(|guard| guard.last_sequence())), time_ms, tables)
         };
-        self.shards.iter_mut().zip(&sequences).for_each(|(part, end)| part.end = *end);
+        self.shards.iter_mut().zip(&sequences).for_each(|(part, end)| part.end = Some(*end));
         let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
         let moment = Moment { time_ms, ends: sequences.clone() };
         let description = Description {
@@ -141,6 +169,19 @@ impl BaseReader for StoreBase {
                 part.live = Live::Paused(place);
             }
         }
+    }
+
+    fn blocks_merges(&self, max: u64) -> bool {
+        let inner = &self.store.inner;
+        let parts = inner.shards.iter().zip(&self.shards);
+        let read: Vec<_> =
+            parts.filter(|(_, part)| matches!(part.live, Live::Reading(_))).collect();
+        let grown = read
+            .iter()
+            .map(|(shard, part)| shard.stats().cask_dead_bytes.saturating_sub(part.dead_bytes));
+        // A merge needs room for the live records of its files.
+        let max = inner.env.disk.free_bytes(&inner.root).map_or(max, |free| free.min(max));
+        grown.sum::<u64>() > max || read.iter().any(|(shard, _)| shard.log.is_refused())
     }
 
     fn held_bytes(&self) -> u64 {
@@ -171,12 +212,10 @@ impl Store {
             &mut StoreBase::begin(self)?,
             progress,
         );
-        let base = base.map_err(|error| match error {
-            Error::LogGone => Error::Behind {
-                reason: "the store had no room to keep its log; free some space".to_owned(),
-            },
-            error => error,
-        })?;
+        let base =
+            base.map_err(
+                |error| if matches!(error, Error::LogGone) { Error::BaseTooSlow } else { error },
+            )?;
         Ok(BackupReport { sequences: base.ends, bytes: base.bytes })
     }
 }

@@ -3,7 +3,7 @@
 use crate::archive::reading::Archive;
 use crate::archive::replay::{after, description_of};
 use crate::copy::is_ddl;
-use slotcask_archive::{Error, LineId, Piece, Plan, Result, Survey, Time};
+use slotcask_archive::{Error, LineId, Piece, Plan, Result, Span, Time};
 use slotcask_format::range_delete::RangeDelete;
 use slotcask_format::record::{FLAG_LZ4, Record, RecordKind, deadline_of, is_evicted, take_apart};
 use slotcask_format::schema::{Ddl, DdlAction};
@@ -18,7 +18,7 @@ pub struct Change<'a> {
     pub time: Time,
     /// The name that the table had before the change.
     pub table: &'a str,
-    /// What happened.
+    /// The kind of the change.
     pub kind: ChangeKind<'a>,
 }
 
@@ -67,16 +67,6 @@ pub enum ChangeKind<'a> {
     },
 }
 
-/// The times whose changes [`Archive::changes`] has read, including both ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ChangesRead {
-    /// The first time. It is later than requested if the archive begins later, or has a gap.
-    pub from: Time,
-    /// The last time. It is earlier than requested if the archive ends earlier.
-    pub to: Time,
-}
-
 type Visit<'a> = &'a mut dyn FnMut(&str, ChangeKind<'_>);
 
 /// Decodes the records of a store.
@@ -94,6 +84,8 @@ impl Archive {
     /// defaults to the newest time. Reads the log from the last base before `from` on. The changes include those of
     /// internal tables, whose names begin with a zero byte.
     ///
+    /// Returns the spans that it has read. Between two of them, the archive begins again with a base, and lacks changes.
+    ///
     /// # Errors
     /// [`Error::OutOfRange`] if the archive has none of these times; errors of objects, of keys and of the back end.
     pub fn changes(
@@ -101,10 +93,36 @@ impl Archive {
         (from, to): (Time, Option<Time>),
         line: Option<LineId>,
         visit: &mut dyn FnMut(&Change<'_>) -> bool,
-    ) -> Result<ChangesRead> {
-        let plan = plan_between(&self.survey()?, from, to, line)?;
+    ) -> Result<Vec<Span>> {
+        let (survey, mut read) = (self.survey()?, Vec::new());
+        for mut span in survey.stretches(line)? {
+            (span.from, span.to) = (span.from.max(from), to.map_or(span.to, |to| to.min(span.to)));
+            if span.from <= span.to {
+                read.push(span);
+                if !self.read_changes(
+                    &survey.plan(Some(span.to), line, Some(span.from))?,
+                    from,
+                    visit,
+                )? {
+                    break;
+                }
+            }
+        }
+        if read.is_empty() {
+            survey.plan(Some(from), line, None)?;
+        }
+        Ok(read)
+    }
+
+    /// Passes on the changes of a plan from the time `from` on. Returns false if `visit` has ended that.
+    fn read_changes(
+        &self,
+        plan: &Plan,
+        from: Time,
+        visit: &mut dyn FnMut(&Change<'_>) -> bool,
+    ) -> Result<bool> {
         let (entries, names) =
-            (self.entries_of(&plan)?, description_of(&plan)?.tables.into_iter().collect());
+            (self.entries_of(plan)?, description_of(plan)?.tables.into_iter().collect());
         let mut records =
             Records { names, change: 0, base_ends: plan.base.ends.clone(), unpacked: Vec::new() };
         let mut goes_on = true;
@@ -125,32 +143,8 @@ impl Archive {
         });
         match read {
             Err(error) if goes_on => Err(error),
-            _ => {
-                Ok(ChangesRead { from: from.max(Time::from_ms(plan.base.time_ms)), to: plan.time })
-            }
+            _ => Ok(goes_on),
         }
-    }
-}
-
-/// Plans the log of the latest times between `from` and `to` that have no gap.
-fn plan_between(
-    survey: &Survey,
-    from: Time,
-    to: Option<Time>,
-    line: Option<LineId>,
-) -> Result<Plan> {
-    let to = match survey.plan(to, line, None) {
-        Err(Error::OutOfRange { before: Some(before), .. }) => before,
-        plan => plan?.time,
-    };
-    if to < from {
-        return Err(Error::OutOfRange { at: from, before: Some(to), after: None });
-    }
-    match survey.plan(Some(to), line, Some(from)) {
-        Err(Error::OutOfRange { after: Some(oldest), .. }) => {
-            survey.plan(Some(to), line, Some(oldest))
-        }
-        plan => plan,
     }
 }
 

@@ -40,7 +40,7 @@ mod source;
 mod standing;
 
 pub use archiver::Archiver;
-pub use changes::{Change, ChangeKind, ChangesRead};
+pub use changes::{Change, ChangeKind};
 pub use options::{ArchiveOptions, RestoreOptions};
 pub use reading::Archive;
 pub use restore::RestoreReport;
@@ -57,7 +57,7 @@ pub use slotcask_archive::{
 pub mod parts {
     pub use super::base::StoreBase;
     pub use super::reading::Entries;
-    pub use super::restore::Replay;
+    pub use super::restore::{Replay, STAGED};
     pub use super::source::writer_of;
     pub use slotcask_archive::*;
 }

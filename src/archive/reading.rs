@@ -26,7 +26,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 /// Each method looks at the archive anew. Once the archive has answered, a failed request is repeated for 5 minutes.
 #[derive(Debug, Clone)]
 pub struct Archive {
-    bucket: Bucket,
+    pub(super) bucket: Bucket,
     pub(super) keys: Option<EncryptionKeys>,
     entries: Option<Arc<dyn Entries>>,
 }
@@ -97,8 +97,8 @@ impl Archive {
         }
     }
 
-    /// Returns the times that the archive restores, and its lines and bases. Reads no records, so it does not notice
-    /// every lost object.
+    /// Returns the times that the archive restores, and its lines and bases. Reads no records, so it notices missing
+    /// objects only if the newest time needs them.
     ///
     /// # Errors
     /// Errors of keys, and of the back end.

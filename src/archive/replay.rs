@@ -10,6 +10,7 @@ use crate::copy::{Sequences, begin_copy, is_ddl};
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_archive::{Description, Error, Kind, Piece, PieceKind, Result};
+use slotcask_directory::mark_unfinished;
 use slotcask_format::history::History;
 use slotcask_format::record::take_apart;
 use slotcask_format::schema::Ddl;
@@ -38,6 +39,8 @@ pub(super) struct Copy<'a> {
 /// Work for one shard.
 enum Task {
     Apply(Vec<u8>, Sequences),
+    /// Live records, some of which the shard may have already.
+    ApplyNew(Vec<u8>),
     /// The live records are complete, and the log continues after this sequence.
     EndLive(u64),
     /// The shard must have reached exactly this sequence.
@@ -79,6 +82,7 @@ impl<'a> Copy<'a> {
         }
         let options = Options { sorts: false, ..replay.options.clone() };
         let store = begin_copy(replay.env, replay.dir, &superblock, history.clone(), options)?;
+        mark_unfinished(replay.env, replay.dir)?;
         Ok(Self { replay, store, history, base_ends })
     }
 
@@ -153,6 +157,7 @@ impl<'a> Copy<'a> {
                     .ok_or_else(|| plan.damaged("a part has more shards"))?;
                 let task = match kind {
                     PieceKind::Live => Task::Apply(bytes.to_vec(), Sequences::Own),
+                    PieceKind::LiveAgain => Task::ApplyNew(bytes.to_vec()),
                     PieceKind::LiveEnd => Task::EndLive(*last),
                     PieceKind::Log => Task::Apply(bytes.to_vec(), Sequences::UpTo(*end)),
                 };
@@ -194,6 +199,9 @@ impl<'a> Copy<'a> {
 fn run(copy: &Store, shard: usize, task: Task, delay_ms: u64) -> slotcask_shard::Result<()> {
     match task {
         Task::Apply(records, sequences) => copy.apply_later(shard, &records, sequences, delay_ms),
+        Task::ApplyNew(records) => {
+            copy.apply_later(shard, &copy.without_known(shard, &records)?, Sequences::Own, delay_ms)
+        }
         Task::EndLive(last) => copy.end_live(shard, last),
         Task::Check(expected) => {
             let found = copy.inner.shards[shard].lock().last_sequence();

@@ -9,7 +9,7 @@ use crate::archive::replay::Copy;
 use crate::driven;
 use crate::options::Options;
 use slotcask_archive::{Error, Plan, Result, Survey, Time};
-use slotcask_directory::make_root;
+use slotcask_directory::{make_root, mark_finished, mark_unfinished};
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_format::history::dated_epoch;
 use slotcask_format::mutants;
@@ -18,7 +18,7 @@ use std::cell::Cell;
 use std::path::Path;
 
 /// The subdirectory in which the store is built.
-const STAGED: &str = "unfinished-restore";
+pub const STAGED: &str = "unfinished-restore";
 
 /// Result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +52,18 @@ pub struct Replay<'a> {
     pub advance: &'a dyn Fn(u64) -> Result<()>,
     /// Options for opening the new store.
     pub options: &'a Options,
+}
+
+impl Replay<'_> {
+    /// Runs `fill`, during which the open store has no superblock. So a killed restore leaves nothing that opens.
+    ///
+    /// # Errors
+    /// Errors of `fill`, and of the disk.
+    pub fn unfinished(&self, fill: impl FnOnce() -> Result<()>) -> Result<()> {
+        mark_unfinished(self.env, self.dir)?;
+        fill()?;
+        Ok(mark_finished(self.env, self.dir)?)
+    }
 }
 
 impl std::fmt::Debug for Replay<'_> {
@@ -89,6 +101,18 @@ impl Archive {
     ) -> Result<RestoreReport> {
         let env = &self.store_options(options).encrypting(env);
         let (root, disk) = (&*env.disk.absolute(path)?, &env.disk);
+        if self.bucket.contains(root) {
+            let reason = format!("{} lies inside the archive", path.display());
+            return Err(Error::Options { reason, advice: "restore to another directory" });
+        }
+        if matches!(disk.stat(&root.join(STAGED)), Ok(Some(_))) {
+            let reason =
+                format!("{} has a restore that is running, or was interrupted", path.display());
+            return Err(Error::Options {
+                reason,
+                advice: "if none is running, remove the directory, and restore again",
+            });
+        }
         let (not_empty, found) = (|| Error::NotEmpty { path: path.to_owned() }, disk.stat(root)?);
         if let Some(found) = found
             && (!found.is_dir || disk.list(root)?.iter().any(|entry| entry.name != "lost+found"))

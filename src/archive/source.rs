@@ -69,6 +69,7 @@ impl StoreInner {
             node: NodeId(superblock.node),
             epoch: history.last().into(),
             time_ms: self.now_ms(),
+            taken_ms: 0,
             parent: None,
             first: 0,
             history: history.encode_file(self.id, self.shard_count as u8),
@@ -137,8 +138,8 @@ impl Source for StoreSource {
         self.store.inner.archive_line()
     }
 
-    fn standing(&self, line: &Line, ends: &[u64]) -> Result<Standing> {
-        let inner = &self.store.inner;
+    fn standing(&self, line: &Line, end: Option<(&[u64], u64)>) -> Result<Standing> {
+        let (inner, ends) = (&self.store.inner, end.map_or(&[][..], |(ends, _)| ends));
         let Ok(theirs) = History::decode_file(&line.history, inner.id, inner.shard_count as u8)
         else {
             return Ok(Standing::Refused("is the archive of a store with other shards"));
@@ -148,7 +149,7 @@ impl Source for StoreSource {
         let is_writer = inner.archive_line()?.node == line.node;
         Ok(standing(
             &Own { history: self.store.history(), kept: kept.collect(), is_writer },
-            &theirs,
+            (&theirs, line.taken_ms),
             ends,
         ))
     }

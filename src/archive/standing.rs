@@ -13,8 +13,9 @@ pub(super) struct Own {
     pub is_writer: bool,
 }
 
-/// Compares a store with the archive's history, and with its last sequences, which may be unknown.
-pub(super) fn standing(own: &Own, theirs: &History, ends: &[u64]) -> Standing {
+/// Compares a store with the archive's history and the time of its last take-over, and with its last sequences, which
+/// may be unknown.
+pub(super) fn standing(own: &Own, (theirs, taken_ms): (&History, u64), ends: &[u64]) -> Standing {
     let is_same = |(a, b): &(&Epoch, &Epoch)| (a.number, a.id) == (b.number, b.id);
     let common = own.history.epochs.iter().zip(&theirs.epochs).take_while(is_same).count();
     let (own_since, theirs_since) = (&own.history.epochs[common..], &theirs.epochs[common..]);
@@ -28,7 +29,7 @@ pub(super) fn standing(own: &Own, theirs: &History, ends: &[u64]) -> Standing {
     if newest(theirs_since, EpochKind::Restored).is_some() {
         return Standing::Refused("belongs to a restored store that has replaced this one");
     }
-    let promoted = newest(own_since, EpochKind::Promoted);
+    let promoted = newest(own_since, EpochKind::Promoted).filter(|time_ms| *time_ms > taken_ms);
     let is_heir = promoted.is_some() && promoted >= newest(theirs_since, EpochKind::Promoted);
     if !is_heir && !own.is_writer {
         return Standing::Refused("belongs to another copy of this store, which has led since");
@@ -73,7 +74,7 @@ mod tests {
         // The archive ends at sequence 50.
         let of = |is_writer, own: &[_], kept, theirs: &[_]| {
             let own = Own { history: history(own), kept: vec![kept], is_writer };
-            match standing(&own, &history(theirs), &[50]) {
+            match standing(&own, (&history(theirs), 0), &[50]) {
                 Standing::Continues => "continues",
                 Standing::NeedsBase => "base",
                 Standing::Refused(_) => "refused",

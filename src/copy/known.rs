@@ -10,7 +10,7 @@ impl Store {
     /// Returns the records whose keys this shard does not have yet. A resumed image may repeat live records, and each
     /// applied record consumes a sequence. Repeats could push the shard past the sequence at which the leader's log
     /// continues.
-    pub(super) fn without_known(&self, shard: usize, records: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn without_known(&self, shard: usize, records: &[u8]) -> Result<Vec<u8>> {
         let seed = self.inner.shards[shard].log.ident().record_seed();
         let (mut rest, mut new) = (records, Vec::with_capacity(records.len()));
         while !rest.is_empty() {
@@ -25,6 +25,7 @@ impl Store {
     }
 
     /// Returns the log records in `records` that follow the shard's last sequence.
+    #[cfg(feature = "replication")]
     pub(super) fn behind_end<'r>(&self, shard: usize, records: &'r [u8]) -> Result<&'r [u8]> {
         let at = &self.inner.shards[shard];
         let (last, seed) = (at.lock().last_sequence(), at.log.ident().record_seed());

@@ -14,7 +14,7 @@ mod extra;
 #[cfg(feature = "replication")]
 mod holds;
 mod image;
-#[cfg(feature = "replication")]
+#[cfg(any(feature = "archive", feature = "replication"))]
 mod known;
 #[cfg(feature = "replication")]
 mod marks;

@@ -3,6 +3,7 @@
 use crate::backend::{Backend, Entry};
 use crate::envelope::OBJECT_SIZE_MAX;
 use crate::error::{Error, Result};
+use crate::names::{BASES, LINES, LOG};
 use slotcask_format::BLOCK_SIZE;
 use slotcask_io::{AlignedBuf, Env, File, IoError, IoErrorKind, OpenMode};
 use std::path::{Path, PathBuf};
@@ -25,9 +26,17 @@ impl Directory {
     /// Uses the directory `root` of `env`, whose disk must not encrypt. The first put creates the directory.
     ///
     /// # Errors
-    /// If the working directory is unknown.
+    /// If `root` is a file, or the working directory is unknown.
     pub fn new(env: Env, root: &Path) -> Result<Self> {
-        Ok(Self { root: env.disk.absolute(root)?, env, url: root.display().to_string() })
+        let root: PathBuf = env.disk.absolute(root)?.components().collect();
+        let url = root.display().to_string();
+        if env.disk.stat(&root).is_ok_and(|found| found.is_some_and(|found| !found.is_dir)) {
+            return Err(Error::Options {
+                reason: format!("{url} is a file"),
+                advice: "name a directory",
+            });
+        }
+        Ok(Self { env, root, url })
     }
 
     fn failed(&self, action: &'static str, error: &IoError) -> Error {
@@ -56,6 +65,10 @@ impl Directory {
     fn write(&self, name: &str, bytes: &[u8]) -> slotcask_io::Result<()> {
         let (disk, path) = (&self.env.disk, self.root.join(name));
         let dir = path.parent().unwrap_or(&self.root);
+        // A disk that is not mounted leaves an empty directory. An object written there would be lost.
+        if let [LOG | BASES, line, ..] = name.split('/').collect::<Vec<_>>()[..] {
+            disk.open(&self.root.join(LINES).join(line), OpenMode::Read)?;
+        }
         self.make_dir(dir)?;
         let mut random = [0; 8];
         self.env.entropy.fill(&mut random);

@@ -77,6 +77,9 @@ pub fn open(url: &Path, settings: &[(String, String)]) -> Result<Arc<dyn Backend
         None if text.is_empty() => {
             return refuse("the URL of the archive is empty".to_owned(), FORMS);
         }
+        None if text.starts_with("s3:") && !url.exists() => {
+            return refuse("a URL has two slashes after s3:".to_owned(), FORMS);
+        }
         None => url,
         Some(("file", path)) if path.starts_with('/') => Path::new(path),
         #[cfg(feature = "s3")]

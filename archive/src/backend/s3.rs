@@ -21,13 +21,12 @@ const CALL_TIME: Duration = Duration::from_secs(15 * 60);
 const ANSWER_LEN_MAX: usize = 600;
 
 /// Variables that give the client a way to credentials, if all of one row are set.
-const CREDENTIALS: [&[&str]; 6] = [
+const CREDENTIALS: [&[&str]; 5] = [
     &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
     &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
     &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
     &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
     &["AWS_METADATA_ENDPOINT"],
-    &["AWS_SKIP_SIGNATURE"],
 ];
 
 pub(super) struct S3 {
@@ -155,7 +154,7 @@ impl S3 {
         let prefix = prefix.ok_or_else(|| {
             refusal(
                 "the URL is not of the form s3://bucket/prefix",
-                "give credentials and the endpoint in AWS_ variables",
+                "leave out empty parts, `.`, `..`, `?` and `#`. Credentials and the endpoint belong in AWS_ variables",
             )
         })?;
         let client = client(bucket, variables(settings))?;
@@ -178,6 +177,8 @@ impl S3 {
             "create the bucket, or correct the URL"
         } else if has(&["AccessDenied", "InvalidAccessKeyId", "Signature", "Token", "Forbidden"]) {
             "check the credentials, and that they may put, get, list and delete objects there"
+        } else if has(&["SlowDown"]) {
+            "the service limits the requests: wait, or raise the interval of the archive"
         } else {
             "check that the service runs, and AWS_ENDPOINT_URL and AWS_REGION"
         };

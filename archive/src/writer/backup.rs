@@ -4,7 +4,7 @@ use crate::bucket::Bucket;
 use crate::error::{Error, Result};
 use crate::objects::{Base, Line};
 use crate::writer::BaseReader;
-use crate::writer::bases::Upload;
+use crate::writer::upload::Upload;
 
 /// Uploads a base to an empty place, in objects of `size` bytes. `progress` gets the bytes of records so far.
 ///
@@ -26,8 +26,8 @@ pub fn back_up(
         let (moment, description) = reader.choose()?;
         Ok(Base { time_ms: moment.time_ms, ends: moment.ends, description, ..Base::default() })
     };
-    while !upload.is_read {
-        upload.read((bucket, size), reader, &choose)?;
+    while !upload.is_read || !upload.pending.is_empty() {
+        upload.read((bucket, size), reader, Some(&choose))?;
         bucket.repeat(|| upload.put_parts(bucket, &mut 0))?;
         progress(upload.base.bytes);
     }

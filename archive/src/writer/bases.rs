@@ -3,18 +3,15 @@
 //! `done` is put last: after all parts, and after the chunks that reach the base's moment. A later line that continues
 //! those chunks therefore has all records of the base in its own history.
 
-use crate::bucket::{Bucket, Sealed};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::names::LineId;
-use crate::objects::{Base, Pieces};
+use crate::objects::Base;
 use crate::survey::Survey;
+use crate::writer::upload::Upload;
 use crate::writer::{BaseReader, LOOK_EVERY, LastBase, Moment, Retry, Run, Writer};
 use slotcask_format::mutants;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Parts to upload at once. The chunks need room on the same connection.
-const PARTS_AT_ONCE: usize = 4;
 
 /// Interval at which a base looks whether the chunks have reached it.
 const CHUNKS_EVERY: Duration = Duration::from_millis(10);
@@ -34,96 +31,18 @@ struct Work {
     number: u64,
     /// When the next pass of retention is due, on the monotonic clock.
     retain_at: Duration,
-}
-
-/// A base that is being uploaded.
-#[derive(Debug)]
-pub(super) struct Upload {
-    line: LineId,
-    number: u64,
-    /// The content of `done`, as far as it is known.
-    pub base: Base,
-    is_chosen: bool,
-    /// All parts are made.
-    pub is_read: bool,
-    /// Parts that are not confirmed.
-    pending: Vec<Sealed>,
-    done: Option<Sealed>,
-}
-
-impl Upload {
-    pub(super) fn new(line: LineId, number: u64) -> Self {
-        Self {
-            line,
-            number,
-            base: Base::default(),
-            is_chosen: false,
-            is_read: false,
-            pending: Vec::new(),
-            done: None,
-        }
-    }
-
-    /// Makes parts of `size` bytes until enough are pending. `choose` chooses the moment, and fills in the base.
-    pub(super) fn read(
-        &mut self,
-        (bucket, size): (&Bucket, usize),
-        reader: &mut dyn BaseReader,
-        choose: &dyn Fn(&mut dyn BaseReader) -> Result<Base>,
-    ) -> Result<()> {
-        while !self.is_read && self.pending.len() < PARTS_AT_ONCE {
-            let mut pieces = Pieces::default();
-            while !self.is_read && pieces.0.len() < size {
-                if reader.read(size - pieces.0.len(), &mut pieces)? {
-                    continue;
-                }
-                self.is_read = std::mem::replace(&mut self.is_chosen, true);
-                if !self.is_read {
-                    self.base =
-                        Base { parts: self.base.parts, bytes: self.base.bytes, ..choose(reader)? };
-                }
-            }
-            self.pending.push(bucket.seal(self.line.part(self.number, self.base.parts), &pieces.0));
-            self.base.parts += 1;
-            self.base.bytes += pieces.0.len() as u64;
-        }
-        Ok(())
-    }
-
-    /// Puts the pending parts, and adds the confirmed bytes to `bytes`.
-    pub(super) fn put_parts(&mut self, bucket: &Bucket, bytes: &mut u64) -> Result<()> {
-        if self.pending.is_empty() {
-            return Ok(());
-        }
-        let mut results = bucket.put_all(&self.pending.iter().collect::<Vec<_>>()).into_iter();
-        let mut first_error = Ok(());
-        self.pending.retain(|part| match results.next() {
-            Some(Err(error)) => {
-                first_error = first_error.clone().and(Err(error));
-                true
-            }
-            _ => {
-                *bytes += part.bytes.len() as u64;
-                false
-            }
-        });
-        first_error
-    }
-
-    /// Puts `done`. `until` counts only in the first call, because a repeated put must have the same content.
-    pub(super) fn put_done(&mut self, bucket: &Bucket, until: u64) -> Result<()> {
-        bucket.put(self.done.get_or_insert_with(|| {
-            self.base.until = until;
-            bucket.seal(self.line.done(self.number), &self.base.encode())
-        }))
-    }
+    /// No base begins before this time on the monotonic clock.
+    base_at: Duration,
+    /// Bases that will never be complete, and whose parts are still to be deleted.
+    abandoned: Vec<(LineId, u64)>,
 }
 
 impl BaseWriter {
     /// Creates the actor.
     #[must_use]
     pub fn new(writer: Arc<Writer>) -> Self {
-        let work = Work { writer, upload: None, number: 0, retain_at: Duration::ZERO };
+        let (retain_at, base_at, abandoned) = Default::default();
+        let work = Work { writer, upload: None, number: 0, retain_at, base_at, abandoned };
         Self { retry: Retry::default(), work }
     }
 
@@ -148,14 +67,24 @@ impl Work {
             self.end_upload();
         }
         let Some(run) = run else { return Ok(LOOK_EVERY) };
-        if self.upload.is_none() && self.is_due(&run, wanted_ms) {
+        if self.upload.is_none()
+            && self.writer.now() >= self.base_at
+            && self.is_due(&run, wanted_ms)
+        {
             let reader = self.writer.source.base()?;
-            *self.writer.base.lock() = Some(reader);
+            let mut base = self.writer.base.lock();
+            if self.writer.state.lock().is_stopped {
+                return Ok(LOOK_EVERY);
+            }
             self.number += 1;
-            self.upload = Some(Upload::new(run.line, self.number));
+            (*base, self.upload) = (Some(reader), Some(Upload::new(run.line, self.number)));
         }
         if self.upload.is_some() {
             return self.advance(run.line);
+        }
+        while let Some((line, number)) = self.abandoned.last() {
+            self.writer.bucket.delete_base(*line, *number)?;
+            self.abandoned.pop();
         }
         if self.writer.now() >= self.retain_at {
             // A failed pass is repeated sooner, but not so often that its requests cost much.
@@ -180,16 +109,18 @@ impl Work {
     }
 
     fn end_upload(&mut self) {
-        (self.upload, *self.writer.base.lock()) = (None, None);
+        let abandoned = self.upload.take().filter(|upload| !upload.may_be_done());
+        self.abandoned.extend(abandoned.map(|upload| (upload.line, upload.number)));
+        *self.writer.base.lock() = None;
         self.writer.state.lock().base_moved = None;
     }
 
-    /// Reads the next parts. Returns false if the guard has ended the base.
-    fn read(&mut self) -> Result<bool> {
+    /// Makes the next parts, unless some are pending.
+    fn read(&mut self) -> Result<()> {
         let writer = &*self.writer;
         let Some(upload) = self.upload.as_mut().filter(|it| !it.is_read && it.pending.is_empty())
         else {
-            return Ok(true);
+            return Ok(());
         };
         let line = upload.line;
         let made =
@@ -209,29 +140,41 @@ impl Work {
             })
         };
         let mut base = writer.base.lock();
-        let Some(reader) = base.as_mut() else { return Ok(false) };
-        upload.read((&writer.bucket, writer.settings.object_size), &mut **reader, &choose)?;
+        writer.guard_base(&mut base);
+        let reader = base.as_mut().ok_or(Error::BaseTooSlow)?;
+        let may_read_live = writer.now() >= writer.state.lock().merges_until;
+        upload.read(
+            (&writer.bucket, writer.settings.object_size),
+            &mut **reader,
+            may_read_live.then_some(&choose),
+        )?;
         if upload.is_read {
             *base = None;
         }
         writer.state.lock().base_moved = (!upload.is_read).then(|| writer.now());
-        Ok(true)
+        Ok(())
     }
 
     fn advance(&mut self, line: LineId) -> Result<Duration> {
-        let read = self.read();
-        if !matches!(read, Ok(true)) {
+        if let Err(error) = self.read() {
             self.end_upload();
+            // Retention runs in the pause.
+            self.base_at = self.writer.now() + self.writer.settings.stall;
+            let error = if matches!(error, Error::LogGone) { Error::BaseTooSlow } else { error };
+            if let Some(run) = self.writer.state.lock().run_of(line) {
+                run.base_failure = Some(error.clone());
+            }
+            return Err(error);
         }
         let (writer, mut bytes) = (&*self.writer, 0);
-        let Some(upload) = &mut self.upload else { return read.map(|_| LOOK_EVERY) };
+        let Some(upload) = &mut self.upload else { return Ok(LOOK_EVERY) };
         let put = upload.put_parts(&writer.bucket, &mut bytes);
         writer.state.lock().uploaded_bytes += bytes;
         if !(upload.is_read && mutants::active("done_before_parts")) {
             put?;
-        }
-        if !upload.is_read {
-            return Ok(Duration::ZERO);
+            if !upload.is_read || !upload.pending.is_empty() {
+                return Ok(if bytes > 0 { Duration::ZERO } else { LOOK_EVERY });
+            }
         }
         let moment = Moment { time_ms: upload.base.time_ms, ends: upload.base.ends.clone() };
         let until = {
@@ -243,12 +186,18 @@ impl Work {
                 .map(|run| run.confirmed.next)
         };
         let Some(until) = until else { return Ok(CHUNKS_EVERY) };
+        // Restores would ignore the base of a replaced writer.
+        if !writer.bucket.is_newest(line)? {
+            writer.state.lock().run.take_if(|run| run.line == line);
+            return Ok(LOOK_EVERY);
+        }
         upload.put_done(&writer.bucket, until)?;
-        let Base { time_ms, bytes, log_bytes, .. } = upload.base;
+        let Base { time_ms, first, bytes, log_bytes, .. } = upload.base;
         tracing::info!(url = writer.bucket.url(), bytes, "the archive has a new base");
         let mut state = writer.state.lock();
         if let Some(run) = state.run_of(line) {
-            run.base = Some(LastBase { time_ms, bytes, log_bytes });
+            (run.base, run.base_failure) =
+                (Some(LastBase { time_ms, first, bytes, log_bytes }), None);
         }
         state.note_restorable();
         self.upload = None;
@@ -262,13 +211,14 @@ impl Work {
         if survey.lines.keys().next_back() != Some(&line) {
             return Ok(());
         }
-        if survey.lines[&line].end.last.is_some() && survey.chain_of(line).is_none() {
-            tracing::error!(
-                url = writer.bucket.url(),
-                "the archive has lost its base, and gets a new one"
-            );
-            writer.state.lock().run_of(line).into_iter().for_each(|run| run.base = None);
-            return Ok(());
+        let has_base = writer.state.lock().run_of(line).is_some_and(|run| run.base.is_some());
+        match survey.plan(None, Some(line), None) {
+            Err(error @ Error::Unavailable { .. }) => return Err(error),
+            Err(loss) if has_base => {
+                writer.note_loss(line, &loss);
+                return Ok(());
+            }
+            _ => {}
         }
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let goes_on = || {

@@ -6,7 +6,7 @@
 use crate::bucket::Bucket;
 use crate::error::{Error, Result};
 use crate::lines::End;
-use crate::names::{LineId, NodeId, ROOTS};
+use crate::names::{BASES, LOG, LineId, NodeId, ROOTS};
 use crate::objects::{Base, Kind, Line};
 use crate::writer::{LastBase, Moment, Run, Standing, Tip, Writer};
 use slotcask_format::mutants;
@@ -20,8 +20,8 @@ const AHEAD_MS_MAX: u64 = 60_000;
 /// The newest lines of an archive that decide who may write.
 #[derive(Debug, Default)]
 struct Newest {
-    /// The node of a take-over that is newer than all data.
-    heir: Option<NodeId>,
+    /// The node and the time of a take-over that is newer than all data.
+    heir: Option<(NodeId, u64)>,
     /// The newest line with data. Without one, the newest line.
     last: Option<(LineId, Line, End)>,
     /// A newer line that has no data yet. Its writer may be about to upload.
@@ -33,7 +33,7 @@ struct Newest {
 /// The result of a claim.
 pub(super) enum Claim {
     /// The line is this archiver's. The flag is set if the line cannot continue the log of an earlier one.
-    Won(Run, bool),
+    Won(Box<Run>, bool),
     /// A rival has put a line at the same time.
     Lost,
 }
@@ -53,7 +53,7 @@ impl Bucket {
                 Err(error) => return Err(error),
             };
             if line.kind == Kind::TakeOver {
-                newest.heir.get_or_insert(line.node);
+                newest.heir.get_or_insert((line.node, line.time_ms));
                 continue;
             }
             let end = self.end_of(*id, line.first)?;
@@ -107,8 +107,16 @@ impl Bucket {
 
     /// Puts a line after `ids`. Returns its id, or `None` if a rival has put one too.
     pub(super) fn put_line(&self, ids: &[LineId], line: &Line) -> Result<Option<LineId>> {
-        let id =
-            LineId { number: ids.last().map_or(0, |last| last.number) + 1, random: self.random() };
+        // Objects of a line may outlast it.
+        let (logs, bases) = (self.lines_in(LOG)?, self.lines_in(BASES)?);
+        let orphans = logs.iter().chain(&bases).filter(|id| ids.binary_search(id).is_err());
+        let lines = self.line_ids()?;
+        // A rival that has begun since `ids` was listed must keep a number that this line does not exceed.
+        let older = ids.iter().chain(orphans.filter(|id| lines.binary_search(id).is_err()));
+        let id = LineId {
+            number: older.map(|id| id.number).max().unwrap_or(0) + 1,
+            random: self.random(),
+        };
         let object = self.seal(id.object(), &line.encode());
         self.repeat(|| self.put(&object))?;
         if mutants::active("claim_without_listing") || self.is_newest(id)? {
@@ -131,6 +139,15 @@ impl Writer {
     pub(super) fn claim(&self, may_continue: bool) -> Result<Claim> {
         let (bucket, ids) = (&self.bucket, self.bucket.line_ids()?);
         if ids.is_empty() {
+            if self.state.lock().had_line {
+                // A new archive below a bare mount point would fill the disk of the server.
+                return Err(Error::Unavailable {
+                    action: "find",
+                    url: bucket.url().to_owned(),
+                    reason: "the archive is gone".to_owned(),
+                    advice: "mount it or put it back, or restart the archiver for a new archive",
+                });
+            }
             bucket.check_root()?;
         }
         let (newest, mut line) = (bucket.newest(&ids)?, self.source.line()?);
@@ -143,6 +160,7 @@ impl Writer {
                         time_ms: last.time_ms,
                         ends: head.ends,
                         log_bytes: head.log_bytes,
+                        fingerprint: head.fingerprint,
                     })
                 }
                 Err(error) if error.is_loss() => {}
@@ -161,15 +179,27 @@ impl Writer {
             Some((_, last, _)) if (last.kind, last.store) != (line.kind, line.store) => {
                 Standing::Refused("is the archive of another store or cluster")
             }
-            Some((_, last, _)) => {
-                self.source.standing(last, tip.as_ref().map_or(&[], |tip| &tip.ends))?
-            }
+            Some((_, last, _)) => self
+                .source
+                .standing(last, tip.as_ref().map(|tip| (&tip.ends[..], tip.fingerprint)))?,
+        };
+        let last = newest.last.as_ref().map(|(_, last, _)| last);
+        line.taken_ms = match newest.heir {
+            // The replaced writers were promoted before their lines began, by their own clocks.
+            Some((_, time_ms)) => last
+                .into_iter()
+                .chain(&newest.claimant)
+                .map(|it| it.time_ms)
+                .fold(time_ms, u64::max),
+            None => last.map_or(0, |last| last.taken_ms),
         };
         let claimant = newest.claimant.filter(|it| (it.kind, it.store) == (line.kind, line.store));
         let to_claimant =
-            claimant.map(|claimant| self.source.standing(&claimant, &[])).transpose()?;
+            claimant.map(|claimant| self.source.standing(&claimant, None)).transpose()?;
         let refusal = match (newest.heir, standing, to_claimant) {
-            (Some(heir), ..) if heir != line.node => Some(format!("was given to the node {heir}")),
+            (Some((heir, _)), ..) if heir != line.node => {
+                Some(format!("was given to the node {heir}"))
+            }
             (None, Standing::Refused(reason), _) | (None, _, Some(Standing::Refused(reason))) => {
                 Some(reason.to_owned())
             }
@@ -191,16 +221,24 @@ impl Writer {
             }
             None => (None, None),
         };
+        // A source that cannot be read must not leave a line at each attempt.
+        self.source.moment()?;
         let Some(id) = bucket.put_line(&ids, &line)? else { return Ok(Claim::Lost) };
-        let from_now = |it: Moment| Tip { time_ms: it.time_ms, ends: it.ends, ..Tip::default() };
+        let from_now = |it: Moment| Tip {
+            time_ms: it.time_ms,
+            fingerprint: self.source.fingerprint(&it.ends),
+            ends: it.ends,
+            ..Tip::default()
+        };
         let tip = tip.map_or_else(|| self.source.moment().map(from_now), Ok)?;
         let base = base.map(|it| LastBase {
             time_ms: it.time_ms,
+            first: it.first,
             bytes: it.bytes,
             log_bytes: it.log_bytes,
         });
-        let run = Run { line: id, made: tip.clone(), confirmed: tip, base };
-        Ok(Claim::Won(run, had_log && line.parent.is_none()))
+        let run = Run { line: id, made: tip.clone(), confirmed: tip, base, base_failure: None };
+        Ok(Claim::Won(Box::new(run), had_log && line.parent.is_none()))
     }
 }
 
@@ -227,6 +265,7 @@ pub fn take_over(bucket: &Bucket, node: NodeId) -> Result<LineId> {
             node,
             epoch: 0,
             time_ms,
+            taken_ms: 0,
             parent: None,
             first: 0,
             history,

@@ -7,9 +7,10 @@
 use crate::bucket::Sealed;
 use crate::error::{Error, Result};
 use crate::lines::WINDOW;
-use crate::names::{ChunkName, LineId};
+use crate::names::{ChunkName, GROUP, LineId};
 use crate::objects::{ChunkHead, Piece, PieceKind, Pieces};
 use crate::writer::claim::Claim;
+use crate::writer::pace::Pace;
 use crate::writer::{LOOK_EVERY, LogReader, Moment, Retry, Tip, Writer};
 use slotcask_format::mutants;
 use std::collections::VecDeque;
@@ -34,6 +35,9 @@ struct Open {
     reader: Box<dyn LogReader>,
     made: Tip,
     round: Option<Round>,
+    pace: Pace,
+    /// A listing has shown the chunks below this number.
+    checked: u64,
     /// Chunks after the confirmed ones, each with its end. The object is `None` once its own put is confirmed.
     pending: VecDeque<(Option<Sealed>, Tip)>,
     /// Times on the monotonic clock: of the last round, the last chunk, and the last look for a newer line.
@@ -75,27 +79,30 @@ impl LogWriter {
             writer.source.stand_by();
             return LOOK_EVERY;
         };
-        self.retry.run(
+        writer.state.lock().step_began = Some(writer.now());
+        let wait = self.retry.run(
             writer,
             |state| &mut state.log_error,
             || {
                 let Some(open) = line else { return claim(writer, tenure, line) };
                 let result = open.step(writer);
                 if matches!(result, Err(Error::LogGone)) {
-                    writer.state.lock().run = None;
+                    writer.state.lock().note_gap();
                 }
                 result
             },
-        )
+        );
+        writer.state.lock().step_began = None;
+        wait
     }
 }
 
 fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Duration> {
-    let (had_overflowed, gaps) = {
+    let (had_gap, gaps) = {
         let state = writer.state.lock();
-        (state.has_overflowed, state.gaps)
+        (state.has_gap, state.gaps)
     };
-    let Claim::Won(run, has_gap) = writer.claim(!had_overflowed)? else {
+    let Claim::Won(run, has_gap) = writer.claim(!had_gap)? else {
         return Ok(Duration::from_millis(writer.bucket.random() % RACE_PAUSE_MS));
     };
     let (url, id, made) = (writer.bucket.url(), run.line, run.made.clone());
@@ -104,7 +111,7 @@ fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Durati
     if state.gaps != gaps {
         return Ok(Duration::ZERO);
     }
-    if has_gap && !had_overflowed {
+    if has_gap && !had_gap {
         state.gaps += 1;
         tracing::warn!(
             url,
@@ -113,7 +120,8 @@ fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Durati
     }
     tracing::info!(url, line = %id, needs_base = run.base.is_none(), "the archiver has begun a line");
     writer.source.hold(&made.ends);
-    (state.run, state.has_overflowed) = (Some(run), false);
+    (state.run, state.has_gap) = (Some(*run), false);
+    state.had_line = true;
     state.note_restorable();
     drop(state);
     let (reader, pending, listed_at) = (writer.source.reader(), VecDeque::new(), writer.now());
@@ -121,8 +129,10 @@ fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Durati
         id,
         tenure,
         reader,
+        checked: made.next,
         made,
         round: None,
+        pace: Pace::default(),
         pending,
         round_at: None,
         chunk_at: None,
@@ -141,6 +151,7 @@ impl Open {
                 writer.state.lock().run = None;
                 return Ok(Duration::ZERO);
             }
+            self.check_chunks(writer)?;
             self.listed_at = now;
         }
         let is_wanted = writer.state.lock().wanted_ms > self.made.time_ms;
@@ -162,11 +173,29 @@ impl Open {
         }
         self.upload(writer).and(read)?;
         let due = self.round_at.unwrap_or(now).saturating_add(settings.interval);
-        Ok(if self.round.is_some() {
+        Ok(if self.round.is_some() || !self.pending.is_empty() {
             Duration::ZERO
         } else {
             due.saturating_sub(writer.now()).min(LOOK_EVERY)
         })
+    }
+
+    /// Asks for a new base if chunks have vanished that were confirmed since the last check.
+    fn check_chunks(&mut self, writer: &Writer) -> Result<()> {
+        let Some(base) = writer.state.lock().run_of(self.id).and_then(|run| run.base) else {
+            return Ok(());
+        };
+        let new = self.checked.max(base.first)..self.made.next - self.pending.len() as u64;
+        let mut found = 0;
+        for group in new.start / GROUP..new.end.div_ceil(GROUP) {
+            let chunks = writer.bucket.chunks_in(self.id, group)?;
+            found += chunks.iter().filter(|(name, _)| new.contains(&name.number)).count() as u64;
+        }
+        self.checked = new.end;
+        if found < new.end.saturating_sub(new.start) {
+            writer.note_loss(self.id, &writer.bucket.missing(&self.id.some_chunk(new.start)));
+        }
+        Ok(())
     }
 
     /// Makes the next chunk of the round. After an error, a new round reads the same records again.
@@ -206,7 +235,12 @@ impl Open {
             spare.clear();
         };
         let (number, log_bytes) = (self.made.next, self.made.log_bytes + pieces.0.len() as u64);
-        self.made = Tip { next: number + 1, time_ms, ends: ends.clone(), log_bytes };
+        let fingerprint = if pieces.0.is_empty() {
+            self.made.fingerprint
+        } else {
+            writer.source.fingerprint(&ends)
+        };
+        self.made = Tip { next: number + 1, time_ms, ends: ends.clone(), log_bytes, fingerprint };
         let mut has_base = false;
         if let Some(run) = writer.state.lock().run_of(self.id) {
             (run.made, has_base) = (self.made.clone(), run.base.is_some());
@@ -214,8 +248,13 @@ impl Open {
                 writer.source.hold(&ends);
             }
         }
-        let head =
-            ChunkHead { confirmed: number - self.pending.len() as u64, log_bytes, has_base, ends };
+        let head = ChunkHead {
+            confirmed: number - self.pending.len() as u64,
+            log_bytes,
+            fingerprint,
+            has_base,
+            ends,
+        };
         let (name, content) =
             (ChunkName { line: self.id, number, time_ms }.object(), head.encode(&pieces));
         drop(pieces);
@@ -223,14 +262,11 @@ impl Open {
         Ok(())
     }
 
-    /// Puts all unconfirmed chunks, and releases the log up to the first one that stays unconfirmed.
+    /// Puts unconfirmed chunks, and releases the log up to the first one that stays unconfirmed.
     fn upload(&mut self, writer: &Writer) -> Result<()> {
-        let objects: Vec<&Sealed> =
-            self.pending.iter().filter_map(|(object, _)| object.as_ref()).collect();
-        if objects.is_empty() {
-            return Ok(());
-        }
-        let (results, mut first_error, mut bytes) = (writer.bucket.put_all(&objects), Ok(()), 0);
+        let objects = self.pending.iter().filter_map(|(object, _)| object.as_ref());
+        let (results, mut first_error, mut bytes) =
+            (self.pace.put(&writer.bucket, objects), Ok(()), 0);
         let objects =
             self.pending.iter_mut().map(|(object, _)| object).filter(|object| object.is_some());
         for (object, result) in objects.zip(results) {

@@ -10,8 +10,10 @@ mod backup;
 mod bases;
 mod claim;
 mod log;
+mod pace;
 mod source;
 mod status;
+mod upload;
 
 pub use backup::back_up;
 pub use bases::BaseWriter;
@@ -55,7 +57,7 @@ pub struct Settings {
     pub base_after: u64,
     /// Time between two passes of retention.
     pub retain_every: Duration,
-    /// Time without progress after which a base lets the store merge again.
+    /// Time without progress after which a base lets the store merge again; also the length of its pauses.
     pub stall: Duration,
     /// Bytes of records in one object.
     pub object_size: usize,
@@ -95,8 +97,10 @@ pub struct Writer {
 struct State {
     /// The line that is being written.
     run: Option<Run>,
-    /// The guard has released the log. The next line needs a base.
-    has_overflowed: bool,
+    /// The log after the archive's end is gone or damaged. The next line needs a base.
+    has_gap: bool,
+    /// This archiver has written to the archive before.
+    had_line: bool,
     /// The source leads, as far as the last step knew.
     leads: bool,
     is_stopped: bool,
@@ -106,6 +110,10 @@ struct State {
     base_wanted_ms: u64,
     /// When the running base last read records, on the monotonic clock; `None` without such a base.
     base_moved: Option<Duration>,
+    /// Until this time on the monotonic clock, the running base reads no live records, so that the store can merge.
+    merges_until: Duration,
+    /// When the running step of the log writer began, on the monotonic clock.
+    step_began: Option<Duration>,
     /// The errors of the last steps of the two writers.
     log_error: Option<Error>,
     base_error: Option<Error>,
@@ -129,6 +137,8 @@ struct Run {
     confirmed: Tip,
     /// The newest base of the chain.
     base: Option<LastBase>,
+    /// Why the last attempt at a base has ended, until one succeeds.
+    base_failure: Option<Error>,
 }
 
 /// The end of some chunks.
@@ -139,6 +149,8 @@ struct Tip {
     time_ms: u64,
     ends: Vec<u64>,
     log_bytes: u64,
+    /// See [`Source::fingerprint`].
+    fingerprint: u64,
 }
 
 impl Tip {
@@ -148,10 +160,12 @@ impl Tip {
     }
 }
 
-/// What decides when the next base is due.
+/// The facts of a base that decide when the next one is due.
 #[derive(Debug, Clone, Copy)]
 struct LastBase {
     time_ms: u64,
+    /// Number of the first chunk after it.
+    first: u64,
     bytes: u64,
     log_bytes: u64,
 }
@@ -160,6 +174,12 @@ impl State {
     /// The run of `line`, unless it has ended.
     fn run_of(&mut self, line: LineId) -> Option<&mut Run> {
         self.run.as_mut().filter(|run| run.line == line)
+    }
+
+    /// Ends the run, because its log cannot be continued.
+    fn note_gap(&mut self) {
+        self.gaps += u64::from(!std::mem::replace(&mut self.has_gap, true));
+        self.run = None;
     }
 
     fn note_restorable(&mut self) {
@@ -185,33 +205,49 @@ impl Writer {
     /// Releases the log beyond the backlog, and the images of a base that stalls. Returns the time until the next call.
     pub fn guard(&self) -> Duration {
         let (held, max) = (self.source.held_bytes(), self.settings.backlog);
-        let moved = {
-            let mut state = self.state.lock();
-            state.backlog_bytes = held;
-            if held > max && state.leads {
-                // Under the lock, so that the log writer cannot renew the hold of the ended run.
-                self.source.release();
-                (state.run, state.has_overflowed) = (None, true);
-                state.gaps += 1;
-                tracing::error!(
-                    url = self.bucket.url(),
-                    bytes = held,
-                    "the log that waits for the archive has exceeded the backlog, and is released: the times until the next base cannot be restored. Restore the connection, or raise the backlog"
-                );
-            }
-            state.base_moved
-        };
+        let mut state = self.state.lock();
+        state.backlog_bytes = if state.leads && held <= max { held } else { 0 };
+        if held > max && !state.leads {
+            self.source.release();
+        }
+        if held > max && state.leads {
+            // Under the lock, so that the log writer cannot renew the hold of the ended run.
+            self.source.release();
+            state.note_gap();
+            tracing::error!(
+                url = self.bucket.url(),
+                "the log that waits for the archive has exceeded the backlog, and is released: the times until the next base cannot be restored. Restore the connection, or raise the backlog; in a cluster, the size of its log"
+            );
+        }
+        drop(state);
         if let Some(mut base) = self.base.try_lock() {
-            if base.take_if(|base| base.held_bytes() > max).is_some() {
-                tracing::error!(
-                    url = self.bucket.url(),
-                    "a base has fallen behind by more than the backlog, and starts again"
-                );
-            } else if moved.is_some_and(|moved| self.now() >= moved + self.settings.stall) {
-                base.iter_mut().for_each(|base| base.pause());
-            }
+            self.guard_base(&mut base);
         }
         5 * LOOK_EVERY
+    }
+
+    /// Gives up the base of a line that has lost an object, so that a new one follows.
+    fn note_loss(&self, line: LineId, loss: &Error) {
+        let mut state = self.state.lock();
+        // A base that is under way may have its moment before the loss.
+        state.base_wanted_ms = self.source.now_ms() + 1;
+        if state.run_of(line).and_then(|run| run.base.take()).is_some() {
+            (state.gaps, state.restorable_ms) = (state.gaps + 1, None);
+            tracing::error!(url = self.bucket.url(), %loss, "the archive has lost objects, and gets a new base");
+        }
+    }
+
+    /// Ends a base whose log exceeds the backlog. Lets the store merge if the base stalls, or its garbage piles up.
+    fn guard_base(&self, base: &mut Option<Box<dyn BaseReader>>) {
+        let Settings { backlog, stall, .. } = self.settings;
+        base.take_if(|base| base.held_bytes() > backlog);
+        let Some(base) = base else { return };
+        if base.blocks_merges(backlog) {
+            base.pause();
+            self.state.lock().merges_until = self.now() + stall;
+        } else if self.state.lock().base_moved.is_some_and(|moved| self.now() >= moved + stall) {
+            base.pause();
+        }
     }
 
     /// Asks for a chunk with all writes so far. Returns the moment for [`Writer::has_reached`].
@@ -306,9 +342,10 @@ impl Retry {
             tracing::error!(url, %error, "the archive falls behind");
         }
         self.pause = match error {
-            Error::Unavailable { .. } | Error::LogGone | Error::Cluster { .. } => {
-                (self.pause * 2).clamp(RETRY_MIN, RETRY_MAX)
-            }
+            Error::Unavailable { .. }
+            | Error::LogGone
+            | Error::BaseTooSlow
+            | Error::Cluster { .. } => (self.pause * 2).clamp(RETRY_MIN, RETRY_MAX),
             _ => Self::REFUSED,
         };
         self.until = now + self.pause;

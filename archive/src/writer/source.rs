@@ -1,4 +1,4 @@
-//! What an archiver needs from a store or a cluster.
+//! The interface between an archiver and its store or cluster.
 
 use crate::error::Result;
 use crate::objects::{Line, Pieces};
@@ -15,12 +15,18 @@ pub trait Source: Send + Sync {
     /// Errors of the store.
     fn line(&self) -> Result<Line>;
 
-    /// Compares this source with the archive's newest line, which has the same kind and store. `ends` has the positions
-    /// at the end of that line, and is empty if they are unknown.
+    /// Compares this source with the archive's newest line, which has the same kind and store. `end` has the positions
+    /// and the fingerprint at the end of that line, if they are known.
     ///
     /// # Errors
     /// Errors of the store.
-    fn standing(&self, line: &Line, ends: &[u64]) -> Result<Standing>;
+    fn standing(&self, line: &Line, end: Option<(&[u64], u64)>) -> Result<Standing>;
+
+    /// A number that tells the records at these positions from those of another history. It is 0 if the records are
+    /// gone, or the history of a line tells that already.
+    fn fingerprint(&self, _ends: &[u64]) -> u64 {
+        0
+    }
 
     /// The time in milliseconds since 1970. It does not go back.
     fn now_ms(&self) -> u64;
@@ -40,7 +46,7 @@ pub trait Source: Send + Sync {
     /// Keeps no records any more.
     fn release(&self);
 
-    /// Bytes of disk that the kept records cost.
+    /// Bytes of disk that the kept records cost; `u64::MAX` if a limit of the source has dropped some.
     fn held_bytes(&self) -> u64;
 
     /// Called several times a second while the source does not lead, so that it can keep its latest records.
@@ -85,14 +91,20 @@ pub trait LogReader: Send {
     fn read(&mut self, stream: usize, after: u64, out: &mut Vec<u8>) -> Result<(u64, u64)>;
 }
 
-/// Reads a base while writers continue: first the live records, then the log up to one moment.
+/// Reads a base while writers continue: the live records, and the log up to a moment after them.
 pub trait BaseReader: Send {
-    /// Appends about `max` bytes. Returns false if all records are read that can be read before the next call of
-    /// [`BaseReader::choose`]; after that call, if the base is complete.
+    /// Appends about `max` bytes of live records. Returns false if all were read.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    fn read_live(&mut self, max: usize, out: &mut Pieces) -> Result<bool>;
+
+    /// Appends records of the log. Returns false if there are none now; after [`BaseReader::choose`], if all up to the
+    /// moment were read.
     ///
     /// # Errors
     /// As [`LogReader::read`].
-    fn read(&mut self, max: usize, out: &mut Pieces) -> Result<bool>;
+    fn read_log(&mut self, out: &mut Pieces) -> Result<bool>;
 
     /// Makes the current state the content of the base. Returns its moment, whose time is that of the call, and the
     /// description of the store.
@@ -101,8 +113,11 @@ pub trait BaseReader: Send {
     /// Errors of the store.
     fn choose(&mut self) -> Result<(Moment, Vec<u8>)>;
 
-    /// Lets the store merge its files until the next read.
+    /// Lets the store merge its files until the next read of live records.
     fn pause(&mut self);
+
+    /// Returns whether the store needs a pause: its disk is nearly full, or its garbage has grown by `max` bytes.
+    fn blocks_merges(&self, max: u64) -> bool;
 
     /// Bytes of disk that the log costs which the base still has to read.
     fn held_bytes(&self) -> u64;

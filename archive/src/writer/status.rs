@@ -6,7 +6,10 @@ use crate::time::Time;
 use crate::writer::Writer;
 use std::time::Duration;
 
-/// What an archiver is doing.
+/// An upload that takes longer counts as a stall, although its request may still succeed.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// The state of an archiver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Phase {
@@ -18,7 +21,7 @@ pub enum Phase {
     FirstBase,
     /// The archive follows the store.
     Archiving,
-    /// Requests or reads fail, and are repeated.
+    /// Requests or reads fail or hang, and are repeated.
     Stalled,
     /// The archiver may not write to this archive. The error says what to do.
     Refused,
@@ -45,7 +48,7 @@ impl Phase {
 pub struct Status {
     /// The archive.
     pub url: String,
-    /// What the archiver is doing.
+    /// The state of the archiver.
     pub phase: Phase,
     /// The line that it writes.
     pub line: Option<LineId>,
@@ -73,8 +76,21 @@ impl Writer {
     pub fn status(&self) -> Status {
         let (now_ms, leads) = (self.source.now_ms(), self.leads());
         let state = self.state.lock();
-        let error =
-            state.log_error.as_ref().or(state.base_error.as_ref()).filter(|_| leads).cloned();
+        let waited = state.step_began.map(|began| self.now().saturating_sub(began));
+        let silence =
+            waited.filter(|waited| *waited > SILENCE_MAX).map(|waited| Error::Unavailable {
+                action: "write to",
+                url: self.bucket.url().to_owned(),
+                reason: format!("there has been no answer for {} s", waited.as_secs()),
+                advice: "check the service or the disk, and the connection to it",
+            });
+        let error = state
+            .log_error
+            .clone()
+            .or(silence)
+            .or_else(|| state.base_error.clone())
+            .or_else(|| state.run.as_ref()?.base_failure.clone())
+            .filter(|_| leads);
         let base = state.run.as_ref().and_then(|run| run.base);
         let phase = match (&error, &state.run) {
             _ if !leads => Phase::Standby,

@@ -81,10 +81,19 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         Place::Server(address) => {
             let remote = &mut Remote::connect(&address, &args.secret)?;
-            if of_server(remote)?.archive.is_some_and(|it| Path::new(&it.url) == args.to) {
-                return new_base(remote, &args.to.to_string_lossy(), output);
+            let url = of_server(remote)?.archive.map(|archive| archive.url);
+            if let Some(url) = url.as_ref().filter(|url| is_same_archive(&args.to, url)) {
+                return new_base(remote, url, output);
             }
-            there(remote, &args.to)?
+            there(remote, &args.to).map_err(|mut failure| {
+                if let Some(url) = url.filter(|_| failure.exit == Exit::Usage) {
+                    failure.help += &format!(
+                        "; for a new base in the server's archive, give {}",
+                        shell_word(&url)
+                    );
+                }
+                failure
+            })?
         }
     };
     let name = to.display().to_string();
@@ -169,6 +178,12 @@ fn made_text(bytes: u64, name: &str, args: &BackupArgs) -> String {
         shell_word(name),
         key.unwrap_or_default()
     )
+}
+
+/// Returns whether `to` names the archive of a server, which reports its URL or its absolute path.
+fn is_same_archive(to: &Path, url: &str) -> bool {
+    let to = to.to_str().and_then(|text| text.strip_prefix("file://")).map_or(to, Path::new);
+    to == Path::new(url) || std::path::absolute(to).is_ok_and(|to| to == Path::new(url))
 }
 
 /// Asks a server for a new base in its archive, and waits while the archiver works on it.

@@ -167,6 +167,9 @@ fn bad_input_is_refused_with_advice() {
         (&["restore", &db, &new, "--at", "1s ago"], "has only one time"),
         (&["restore", "gs://user:password@bucket/db", &new], "gs://.. is no URL of an archive"),
         (&["restore", "s3://user:password@bucket/db", &new], "not of the form s3://bucket/prefix"),
+        (&["restore", &url, &format!("{backup}/new")], "lies inside the archive"),
+        (&["archive", "list", "s3:/bucket/db"], "two slashes"),
+        (&["archive", "list", &format!("{db}/store")], "is a file"),
         (&["archive", "list", &new], "has no archive"),
         (&["archive", "take-over", &url, "7"], "32 hex digits"),
         (&["serve", &db, "--listen", "0", "--archive", &inside], "lies inside the store"),
@@ -195,6 +198,21 @@ fn bad_input_is_refused_with_advice() {
 }
 
 #[test]
+fn nothing_is_written_below_a_lost_mount() {
+    let place = Place::new();
+    let (url, away) = (text(&place, "archive"), place.path("away"));
+    let server = Server::start(&place.db(), &options(&url));
+    uploaded(&server);
+    std::fs::rename(&url, &away).unwrap();
+    assert_eq!(server.client().ask("SET a 1"), "OK");
+    wait_for("a stall", || (status(&server)["state"] == "stalled").then_some(()));
+    std::fs::rename(&away, &url).unwrap();
+    uploaded(&server);
+    run(&["archive", "verify", &url], 0);
+    assert_eq!(json(&["restore", &url, &text(&place, "new")], 0)["rows"], 2);
+}
+
+#[test]
 fn an_unreachable_service_does_not_stop_the_server() {
     let (place, nobody) = (Place::new(), crate::addresses::free_address());
     let mut command = serve(&place.db(), &["--archive", "s3://bucket/db"]);
@@ -205,4 +223,22 @@ fn an_unreachable_service_does_not_stop_the_server() {
         wait_for("an error", || Some(status(&server)).filter(|it| it["state"] == "stalled"));
     let error = stalled["error"].as_str().unwrap();
     assert!(error.contains("AWS_ENDPOINT_URL") && !error.contains("made-up-secret"), "{error}");
+}
+
+/// The first release with archives wrote these two, of an encrypted store with two shards and of a cluster.
+#[test]
+fn archives_of_format_1_restore() {
+    let place = Place::new();
+    let key = place.file("key", &"5e".repeat(32));
+    for (name, options) in [("store", &["--archive-key-file", &key][..]), ("cluster", &[])] {
+        let (url, new) = (
+            format!("{}/tests/serve/archive_v1/{name}", env!("CARGO_MANIFEST_DIR")),
+            text(&place, name),
+        );
+        run(&[&["restore", &url, &new], options].concat(), 0);
+        let server = Server::start(&new, &[]);
+        let answers =
+            ["GET base", "GET log", "HGET user name"].map(|command| server.client().ask(command));
+        assert_eq!(answers, ["nil", "'2'", "'Ann'"], "{name}");
+    }
 }

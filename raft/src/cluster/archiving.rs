@@ -19,6 +19,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::Handle;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Maximum wait for a majority to confirm the lead.
 const CONFIRM_TIME: Duration = Duration::from_secs(3);
@@ -119,24 +120,36 @@ impl Source for Leader {
             node,
             epoch,
             time_ms,
+            taken_ms: 0,
             parent: None,
             first: 0,
             history: Vec::new(),
         })
     }
 
-    fn standing(&self, line: &Line, ends: &[u64]) -> Result<Standing> {
-        let (applied, first) = (self.confirmed_end()?, self.member.node.log().first_index());
-        Ok(match ends {
-            _ if self.tenure().is_some_and(|term| term < line.epoch) => Standing::Refused(
-                "has a later term than this cluster, which runs on older copies of its directories",
-            ),
-            [end] if *end > applied => Standing::Refused(
-                "has later entries than this cluster, which runs on older copies of its directories",
-            ),
-            [end] if *end >= first => Standing::Continues,
-            _ => Standing::NeedsBase,
+    fn standing(&self, line: &Line, end: Option<(&[u64], u64)>) -> Result<Standing> {
+        let older = Standing::Refused(
+            "has entries that this cluster lacks, which runs on older copies of its directories",
+        );
+        let applied = self.confirmed_end()?;
+        if self.tenure().is_some_and(|term| term < line.epoch) {
+            return Ok(older);
+        }
+        let Some((ends @ [end], theirs)) = end else { return Ok(Standing::NeedsBase) };
+        // Such a cluster uses the same terms and indexes again, for other entries.
+        Ok(match self.fingerprint(ends) {
+            _ if *end > applied => older,
+            own if own == 0 || theirs == 0 => Standing::NeedsBase,
+            own if own == theirs => Standing::Continues,
+            _ => older,
         })
+    }
+
+    fn fingerprint(&self, ends: &[u64]) -> u64 {
+        let last = ends
+            .first()
+            .and_then(|end| self.member.node.log().read(end.checked_sub(1)?..*end).ok()?.pop());
+        last.map_or(0, |entry| xxh3_64_with_seed(&entry.payload, entry.id.term).max(1))
     }
 
     fn now_ms(&self) -> u64 {
@@ -153,7 +166,8 @@ impl Source for Leader {
     }
 
     fn hold(&self, after: &[u64]) {
-        let last = after.first().map_or(0, |end| end.saturating_sub(1));
+        // The last archived entry stays too, for its fingerprint.
+        let last = after.first().map_or(0, |end| end.saturating_sub(2));
         self.member.archived.store(last, Ordering::Relaxed);
     }
 
@@ -163,7 +177,10 @@ impl Source for Leader {
 
     /// The Raft log has a limit of its own, at which it drops the entries.
     fn held_bytes(&self) -> u64 {
-        0
+        let archived = self.member.archived.load(Ordering::Relaxed);
+        let is_dropped =
+            archived > 0 && self.member.node.log().first_index() > archived.saturating_add(2);
+        if is_dropped { u64::MAX } else { 0 }
     }
 
     fn base(&self) -> Result<Box<dyn BaseReader>> {
@@ -229,8 +246,12 @@ struct Base {
 }
 
 impl BaseReader for Base {
-    fn read(&mut self, max: usize, out: &mut Pieces) -> Result<bool> {
-        self.store.read(max, out)
+    fn read_live(&mut self, max: usize, out: &mut Pieces) -> Result<bool> {
+        self.store.read_live(max, out)
+    }
+
+    fn read_log(&mut self, out: &mut Pieces) -> Result<bool> {
+        self.store.read_log(out)
     }
 
     fn choose(&mut self) -> Result<(Moment, Vec<u8>)> {
@@ -241,6 +262,10 @@ impl BaseReader for Base {
 
     fn pause(&mut self) {
         self.store.pause();
+    }
+
+    fn blocks_merges(&self, max: u64) -> bool {
+        self.store.blocks_merges(max)
     }
 
     fn held_bytes(&self) -> u64 {

@@ -84,8 +84,9 @@ impl Replayed {
         end_of(&self.0.row.lock().applied)
     }
 
-    pub(crate) fn apply(&self, entry: &Entry) -> Result<()> {
-        driven::writing(|| self.0.apply(entry, false).map(drop))
+    /// Applies an entry. Returns whether it was void.
+    pub(crate) fn apply(&self, entry: &Entry) -> Result<bool> {
+        driven::writing(|| self.0.apply(entry, false).map(|effects| effects.is_void))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::text::{Style, argument, insert_stored, shown};
 use serde_json::{Map, json};
 use slotcask::archive::{Change, ChangeKind, LineId, Time};
 use slotcask_redis::Value as StoredValue;
-use slotcask_redis::offline::{holds_no_keys, type_of_head};
+use slotcask_redis::offline::{holds_no_keys, maps_databases, type_of_head};
 use std::ffi::OsString;
 
 /// Default of the time between `--from` and `--to`, in milliseconds.
@@ -82,6 +82,12 @@ pub fn run(args: &ChangesArgs, output: &mut Output) -> Result<Exit, Failure> {
             Some(kv) => {
                 args.show(ETCD, ChangeKind::Put { key: &kv.key, value: &kv.value, expires: None })
             }
+            None if !args.all && is_swap(change) => Some(Shown {
+                event: "swap",
+                table: change.table.trim_end_matches(".meta"),
+                fields: Vec::new(),
+                kind: None,
+            }),
             None if !args.all && is_internal(change.table) => None,
             None => args.show(change.table, change.kind),
         };
@@ -95,9 +101,25 @@ pub fn run(args: &ChangesArgs, output: &mut Output) -> Result<Exit, Failure> {
         printed.is_ok() && left > 0
     })?;
     printed?;
-    if args.from.is_some_and(|from| read.from > from) {
+    // The notes follow the changes.
+    output.finish()?;
+    for pair in read.windows(2) {
+        let (end, base) = (pair[0].to, pair[1].from);
         complain(
-            &format!("the changes begin at {}: the archive has none just before", read.from),
+            &format!(
+                "the log ends at {end}, and begins again with a base at {base}: changes in between are unknown"
+            ),
+            "",
+        );
+    }
+    if let (Some(first), Some(last), true) =
+        (read.first(), read.last(), left == args.count.unwrap_or(u64::MAX))
+    {
+        complain(
+            &format!(
+                "no such changes from {} to {}; the latest writes take a second to arrive",
+                first.from, last.to
+            ),
             "",
         );
     }
@@ -106,6 +128,11 @@ pub fn run(args: &ChangesArgs, output: &mut Output) -> Result<Exit, Failure> {
 
 fn is_internal(table: &str) -> bool {
     reserved::owner(table).is_some() || holds_no_keys(table)
+}
+
+/// Returns whether `SWAPDB` has made the change. It is always shown, because it gives the tables to other databases.
+fn is_swap(change: &Change<'_>) -> bool {
+    matches!(change.kind, ChangeKind::Put { key, .. } | ChangeKind::Delete { key } if maps_databases(change.table, key))
 }
 
 /// Decodes a change of a key of etcd's API.
@@ -135,7 +162,7 @@ impl ChangesArgs {
             ChangeKind::Put { key, value, .. } => match StoredValue::decode(value) {
                 StoredValue::String(value) => ("put", vec![("key", key), ("value", value)]),
                 _ => {
-                    shown.kind = Some(type_of_head(value).unwrap_or("collection"));
+                    shown.kind = Some(type_of_head(value).unwrap_or("list"));
                     ("put", vec![("key", key)])
                 }
             },

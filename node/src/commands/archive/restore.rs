@@ -3,6 +3,7 @@
 use crate::archive::{ArchiveKeyArgs, now, parse_time};
 use crate::errors::{Exit, Failure};
 use crate::keys;
+use crate::logging::complain;
 use crate::output::Output;
 use crate::progress::Bytes;
 use crate::signals::Interrupt;
@@ -15,6 +16,9 @@ use std::time::Duration;
 
 /// A restore waits for the upload of a time that is younger than this, in milliseconds.
 const UPLOAD_MS: u64 = 3000;
+
+/// Time for an interrupted restore to remove its files.
+const CLEAN_UP_TIME: Duration = Duration::from_secs(3);
 
 /// The options of `restore` that only archives have.
 #[derive(Debug, clap::Args)]
@@ -45,10 +49,10 @@ impl FromArchive {
             RestoreOptions::new().extend_expiry(self.extend_expiry).store(keys::options());
         options = self.at.into_iter().fold(options, RestoreOptions::at);
         options = self.line.into_iter().fold(options, RestoreOptions::line);
-        let shown = OnceLock::new();
+        let (shown, place) = (OnceLock::new(), dir.display().to_string());
         let options = options.progress(move |done, total| {
             let (bar, interrupt) =
-                shown.get_or_init(|| (Bytes::new("restore", total), Interrupt::install()));
+                shown.get_or_init(|| (Bytes::new("restore", total), watch_signals(place.clone())));
             bar.set(done);
             !interrupt.is_requested()
         });
@@ -78,4 +82,23 @@ impl FromArchive {
         output.result(&object, &text)?;
         Ok(Exit::Done)
     }
+}
+
+/// Handles signals. Ends the process if the restore does not react in time, because it waits for a request.
+fn watch_signals(dir: String) -> Interrupt {
+    let interrupt = Interrupt::install();
+    let watched = interrupt.clone();
+    // Without this thread, a second signal ends the process.
+    drop(std::thread::Builder::new().name("restore-signals".to_owned()).spawn(move || {
+        while !watched.is_requested() {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        std::thread::sleep(CLEAN_UP_TIME);
+        complain(
+            &format!("interrupted: remove {}, which has an unfinished restore", printable(&dir)),
+            "",
+        );
+        std::process::exit(Exit::Interrupted.code().into());
+    }));
+    interrupt
 }

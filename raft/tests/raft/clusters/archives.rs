@@ -1,9 +1,11 @@
 //! The archive of a cluster has exactly the committed entries, across changes of the leader.
 
-use super::trio::{PATIENCE, Trio, wait_for};
-use slotcask::archive::{ArchiveOptions, Phase, RestoreOptions, Time};
+use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
+use slotcask::archive::{ArchiveOptions, Error, Phase, RestoreOptions, Time};
 use slotcask::{Store, WriteOptions};
-use slotcask_raft::cluster::open_archive;
+use slotcask_raft::cluster::{Cluster, open_archive};
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 fn archived(trio: &mut Trio) -> ArchiveOptions {
@@ -76,6 +78,40 @@ fn an_entry_without_a_majority_is_not_archived() {
     wait_for("a report", || {
         matches!(archiver.status().phase, Phase::Stalled | Phase::Standby).then_some(())
     });
+}
+
+#[test]
+fn a_cluster_on_older_directories_never_continues_the_archive() {
+    let dir = tempfile::tempdir().unwrap();
+    let (address, [db, old]) = (addresses(1), ["db", "old"].map(|name| dir.path().join(name)));
+    let archive =
+        ArchiveOptions::new(dir.path().join("archive")).interval(Duration::from_millis(20));
+    let write = |rows: std::ops::Range<u64>| {
+        let member =
+            Cluster::open(&db, &options(&address, &address[0]).archive(archive.clone())).unwrap();
+        member.wait_ready(PATIENCE).unwrap();
+        let numbers = member.map::<u64, u64>("numbers").unwrap();
+        rows.for_each(|row| numbers.put(&row, &row).unwrap());
+        member
+    };
+    write(0..1).archiver().unwrap().flush(PATIENCE).unwrap();
+    // The files keep their inodes, as in the snapshot of a volume.
+    let copy = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-rT").arg(from).arg(to).status().unwrap().success());
+    };
+    copy(&db, &old);
+    write(1..4).archiver().unwrap().flush(PATIENCE).unwrap();
+    let newer = Command::new("find")
+        .arg(&db)
+        .args(["-type", "f", "!", "-name", "lock", "-delete"])
+        .status();
+    assert!(newer.unwrap().success());
+    copy(&old, &db);
+
+    // With the same term, it passes the archive's last index. Its archiver then looks again.
+    write(100..120).stop().unwrap();
+    let refusal = write(0..0).archiver().unwrap().flush(PATIENCE).unwrap_err();
+    assert!(matches!(refusal, Error::Taken { .. }), "{refusal}");
 }
 
 /// Changes the planted bug of the whole process, so it must run alone.

@@ -24,6 +24,12 @@ pub fn holds_no_keys(table: &str) -> bool {
     [Slot::PARTS, Slot::META].iter().any(|slot| table.ends_with(&slot.name("")))
 }
 
+/// Returns whether this is the row that gives each database its table.
+#[must_use]
+pub fn maps_databases(table: &str, key: &[u8]) -> bool {
+    table.ends_with(&Slot::META.name("")) && key == MAPPING_KEY
+}
+
 impl Family {
     /// Returns whether the store in `dir` may have a family. Reads only its superblock.
     pub fn may_be_in(env: &Env, dir: &Path) -> bool {

@@ -5,5 +5,5 @@ mod family;
 mod plain;
 
 pub use check::{Fault, Finding, Report};
-pub use family::{Family, holds_no_keys};
+pub use family::{Family, holds_no_keys, maps_databases};
 pub use plain::{Plain, type_of_head};

@@ -82,3 +82,17 @@ impl Follower {
         Ok((ends, site.serve(self.disk, store)?))
     }
 }
+
+impl Site {
+    /// Copies a leader to a new follower, and promotes that. The leader goes on.
+    ///
+    /// # Errors
+    /// Errors of the stores.
+    pub fn promote_follower_of(&mut self, leader: &Node) -> Verdict<Node> {
+        let mut follower = Follower::new(self, &leader.store)?;
+        while follower.copy().is_none() {
+            follower.step(self)?;
+        }
+        Ok(follower.promote(self)?.1)
+    }
+}

@@ -56,7 +56,7 @@ impl Clock for Ticking {
     }
 }
 
-/// What all machines share.
+/// The clock, the object store and the settings that all machines share.
 pub struct Site {
     /// The clock of all machines.
     pub clock: Arc<SimClock>,

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Events of one simulation.
 const STEPS: u64 = 400;
 
-/// What the simulations have covered.
+/// The coverage of the simulations.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Counts {
     /// Restores that equalled the model.
@@ -144,9 +144,9 @@ impl World<'_> {
     fn note_status(&mut self, leader: &Node) -> Verdict {
         let (status, now_ms) = (leader.status(), self.site.now().ms());
         self.era().model.look(&leader.store, false, now_ms)?;
-        if let Some(error) =
-            status.error.filter(|it| !matches!(it, Error::Unavailable { .. } | Error::LogGone))
-        {
+        if let Some(error) = status.error.filter(|it| {
+            !matches!(it, Error::Unavailable { .. } | Error::LogGone | Error::BaseTooSlow)
+        }) {
             return Err(format!("the archiver has failed: {error}").into());
         }
         if let Some(name) = &self.site.memory.state().rewritten {

@@ -67,33 +67,141 @@ fn outage_spares_the_disk() {
     ));
 }
 
+/// A value of 500 bytes.
+fn long(text: &str) -> String {
+    text.repeat(500)
+}
+
 #[test]
 fn a_stalled_base_lets_the_store_merge_and_continues() {
-    let (mut site, mut node, _) = archived(2);
-    let fill = |node: &Node, value: &str, step| {
-        (0..200).step_by(step).for_each(|it| put(node, &it.to_string(), value))
-    };
-    fill(&node, &"a".repeat(500), 1);
+    let (mut site, mut node, _) = archived(1);
+    (0..300).for_each(|number| put(&node, &number.to_string(), &long("a")));
     let wanted = node.writer.want_base();
     site.pass(100, &mut []);
-    for _ in 0..3 {
+    // The base reads most rows.
+    node.bases.step();
+    while site.memory.names("base/").len() < 10 {
         node.bases.step();
     }
     site.memory.state().is_down = true;
-    fill(&node, &"b".repeat(500), 2);
+    (0..300)
+        .filter(|number| number % 3 > 0)
+        .for_each(|number| put(&node, &number.to_string(), &long("b")));
     churn(&node, 1);
     assert!(!node.store.merge().unwrap(), "the images hold the data files");
     site.pass(2000, &mut [&mut node]);
+    // The merge moves rows that the base has read already to where it has yet to read.
     assert!(node.store.merge().unwrap());
 
     site.memory.state().is_down = false;
     site.pass(10_000, &mut [&mut node]);
-    let base = node.status().base.filter(|base| base.ms() >= wanted).unwrap();
-    let table = site.restore(Some(base)).unwrap().store.open_cask("t").unwrap();
-    for number in 0..200 {
-        let expected = if number % 2 == 0 { "b" } else { "a" }.repeat(500);
+    let (disk, base) =
+        (site.disk(), node.status().base.filter(|base| base.ms() >= wanted).unwrap());
+    site.memory.state().objects.retain(|name, _| !name.starts_with("log/"));
+    site.restore_to(&disk, RestoreOptions::new().at(base)).unwrap();
+    let table = site.open(disk).unwrap().store.open_cask("t").unwrap();
+    for number in 0..300 {
+        let expected = long(if number % 3 > 0 { "b" } else { "a" });
         assert_eq!(table.get(number.to_string()).unwrap().unwrap(), expected.as_bytes());
     }
+}
+
+#[test]
+fn a_long_base_needs_neither_its_whole_log_nor_all_garbage_on_the_disk() {
+    let mut site = Site::new(1, 1);
+    site.settings.backlog = 96 << 10;
+    let mut node = site.create().unwrap();
+    (0..3000).for_each(|number| put(&node, &number.to_string(), &long("a")));
+    let (before, mut written) = (disk_bytes(&node), 0);
+    while node.status().base.is_none() {
+        churn(&node, 10);
+        written += 10 << 10;
+        while node.store.poll().unwrap() {}
+        site.clock.advance(Duration::from_millis(300));
+        node.writer.guard();
+        node.log.step();
+        node.bases.step();
+        assert!(
+            disk_bytes(&node) < before + (512 << 10),
+            "{} bytes after {before}",
+            disk_bytes(&node)
+        );
+        assert!(node.status().error.is_none() && written < 4 << 20, "{:?}", node.status());
+    }
+    assert!(written > 3 * site.settings.backlog, "{written}");
+    assert_eq!(site.restore(None).unwrap().store.open_cask("t").unwrap().len(), 3004);
+}
+
+#[test]
+fn damaged_log_is_followed_by_one_new_base() {
+    let (mut site, node, _) = archived(1);
+    put(&node, "k", "MARKER");
+    put(&node, "k", "second");
+    node.store.rotate().and_then(|()| node.store.checkpoint()).unwrap();
+    let disk = node.close().unwrap();
+    let mut node = site.open(disk.clone()).unwrap();
+    for (path, _) in disk.files() {
+        let found = disk.read_all(&path).unwrap().windows(6).position(|bytes| bytes == b"MARKER");
+        found.into_iter().for_each(|at| disk.flip_bit(&path, at as u64 * 8));
+    }
+    site.flush(&mut node).unwrap();
+    assert_eq!((node.status().gaps, site.memory.names("lines/").len()), (1, 3));
+    assert_eq!(value_at(&mut site, None).unwrap(), "second");
+}
+
+#[test]
+fn an_archive_that_vanishes_is_awaited_and_then_mended() {
+    let (mut site, mut node, first) = archived(1);
+    let whole = std::mem::take(&mut site.memory.state().objects);
+    for round in 0..10 {
+        put(&node, "k", &round.to_string());
+        site.pass(1000, &mut [&mut node]);
+    }
+    assert_eq!((node.status().phase, site.memory.names("lines/").len()), (Phase::Stalled, 0));
+    // The chunks that went into the empty place are lost when the archive returns.
+    let orphans = std::mem::replace(&mut site.memory.state().objects, whole);
+    site.flush(&mut node).unwrap();
+    assert_eq!(value_at(&mut site, None).unwrap(), "9");
+    assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
+
+    // After a restart, a new archive outranks such chunks.
+    site.memory.state().objects = orphans;
+    let mut node = site.open(node.close().unwrap()).unwrap();
+    site.flush(&mut node).unwrap();
+    assert_eq!(value_at(&mut site, None).unwrap(), "9");
+}
+
+#[test]
+fn an_archiver_notices_a_lost_chunk() {
+    for restarts in [false, true] {
+        let (mut site, mut node, _) = archived(1);
+        for round in 0..3 {
+            put(&node, "k", &round.to_string());
+            site.flush(&mut node).unwrap();
+        }
+        let chunks = site.memory.names("log/");
+        site.memory.state().objects.remove(&chunks[chunks.len() - 2]);
+        assert!(site.archive().unwrap().list().unwrap().troubles[0].is_loss());
+        if restarts {
+            node = site.open(node.close().unwrap()).unwrap();
+        }
+        site.pass(5000, &mut [&mut node]);
+        assert_eq!((value_at(&mut site, None).unwrap().as_str(), node.status().gaps), ("2", 1));
+    }
+}
+
+#[test]
+fn retention_spares_the_times_of_an_object_that_returns() {
+    let (mut site, mut node, first) = archived(1);
+    // This chunk records that a base has existed.
+    site.flush(&mut node).unwrap();
+    let done = site.memory.names("base/").into_iter().find(|name| name.ends_with("done")).unwrap();
+    let content = site.memory.state().objects.remove(&done).unwrap();
+    let mut node = site.open(node.close().unwrap()).unwrap();
+    site.pass(20_000, &mut [&mut node]);
+    assert!(site.archive().unwrap().verify(&mut |_| true).unwrap().findings[0].is_loss());
+    site.memory.state().objects.insert(done, content);
+    assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
 }
 
 #[test]
@@ -145,9 +253,9 @@ fn idle_requests_are_bounded() {
     site.pass(60_000, &mut [&mut node]);
     let before = site.memory.state().requests;
     site.pass(3_600_000, &mut [&mut node]);
-    // One chunk and one listing in a minute, and one pass of retention.
+    // One chunk and two listings in a minute, and one pass of retention.
     let requests = site.memory.state().requests - before;
-    assert!((118..=135).contains(&requests), "{requests}");
+    assert!((175..=200).contains(&requests), "{requests}");
     assert!(node.status().age <= Some(Duration::from_secs(62)));
 }
 

@@ -53,6 +53,55 @@ fn restored_store_archives_again() {
 }
 
 #[test]
+fn a_replaced_heir_does_not_undo_a_take_over() {
+    let (mut site, mut old, _) = archived(1);
+    let mut heir = site.promote_follower_of(&old).unwrap();
+    put(&heir, "k", "heir");
+    site.flush(&mut heir).unwrap();
+    take_over(&mut site, &mut old);
+    put(&old, "k", "chosen");
+    site.flush(&mut old).unwrap();
+    for _ in 0..2 {
+        refused(&site, &mut heir, "another copy");
+        // Later lines must remember the take-over.
+        old = site.open(old.close().unwrap()).unwrap();
+        site.flush(&mut old).unwrap();
+    }
+    assert_eq!(value_at(&mut site, None).unwrap(), "chosen");
+}
+
+#[test]
+fn changes_cover_the_times_before_a_take_over() {
+    let (mut site, mut node, first) = archived(2);
+    node.store.clear_table("t").unwrap();
+    site.flush(&mut node).unwrap();
+    let mut restored = site.restore(Some(first)).unwrap();
+    take_over(&mut site, &mut restored);
+    restored.store.rename_table("t", "u").unwrap();
+    site.flush(&mut restored).unwrap();
+    let mut found = Vec::new();
+    let spans = site.archive().unwrap().changes((first, None), None, &mut |change| {
+        found.extend((change.table == "t").then(|| format!("{:?}", change.kind)));
+        true
+    });
+    assert_eq!(
+        (spans.unwrap().len(), found.join(", ").as_str()),
+        (2, "Clear, Rename { to: \"u\" }")
+    );
+}
+
+#[test]
+fn the_objects_of_two_stores_restore_nothing_by_default() {
+    let (mut site, _, _) = archived(1);
+    let mut other = Site::new(2, 1);
+    let mut node = other.create().unwrap();
+    other.flush(&mut node).unwrap();
+    let objects = other.memory.state().objects.clone();
+    site.memory.state().objects.extend(objects);
+    assert!(refusal(&mut site, None).to_string().contains("two stores"));
+}
+
+#[test]
 fn trial_restore_is_refused() {
     let (mut site, mut node, _) = archived(1);
     let (mut trial, before) = (site.restore(None).unwrap(), site.memory.names(""));
