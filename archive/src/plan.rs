@@ -50,14 +50,36 @@ impl Survey {
         }
     }
 
-    /// Returns the times of each chain, oldest first. Within one, the log has every change.
+    /// Returns the spans in which no chunk is missing, oldest first. Omits most times before `from`.
     ///
     /// # Errors
     /// As [`Survey::plan`].
-    pub fn stretches(&self, line: Option<LineId>) -> Result<Vec<Span>> {
-        let span =
-            |it: &Chain| Span { from: Time::from_ms(it.oldest_ms()), to: Time::from_ms(it.to_ms) };
-        Ok(self.choices(line)?.iter().rev().map(span).collect())
+    pub fn stretches(&self, line: Option<LineId>, from: Time) -> Result<Vec<Span>> {
+        let chains = self.choices(line)?;
+        Ok(chains
+            .iter()
+            .rev()
+            .map(|chain| self.spans_of(chain, from))
+            .collect::<Result<Vec<_>>>()?
+            .concat())
+    }
+
+    /// Lists the chunks of a chain from the last base before `from` on. A missing one ends a span, and the next base
+    /// begins another.
+    pub(crate) fn spans_of(&self, chain: &Chain, from: Time) -> Result<Vec<Span>> {
+        let first =
+            chain.bases.iter().rposition(|(.., time_ms)| *time_ms <= from.ms()).unwrap_or(0);
+        let mut spans: Vec<Span> = Vec::new();
+        for (line, number, time_ms) in &chain.bases[first..] {
+            if chain.to_ms >= from.ms() && spans.last().is_none_or(|last| last.to.ms() < *time_ms) {
+                let to = match self.chunks_of(chain, self.base(*line, *number), chain.to_ms) {
+                    Err(Error::Missing { before: Some(before), .. }) => before,
+                    chunks => chunks.map(|_| Time::from_ms(chain.to_ms))?,
+                };
+                spans.push(Span { from: Time::from_ms(*time_ms), to });
+            }
+        }
+        Ok(spans)
     }
 
     /// Returns the chain that restores `at`, and that time. The default is the newest time.

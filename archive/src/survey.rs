@@ -275,15 +275,18 @@ impl Survey {
         &found.expect("chains name only bases of the survey").1
     }
 
-    /// Describes the archive. Also lists the objects of the newest time, to see whether one is missing.
-    #[must_use]
-    pub fn listing(&self) -> Listing {
+    /// Describes the archive. Lists all chunks, and the parts that the newest time needs.
+    ///
+    /// # Errors
+    /// Errors of the back end.
+    pub fn listing(&self) -> Result<Listing> {
         let mut spans: Vec<Span> = Vec::new();
         for chain in self.chains.iter().rev() {
-            let (from, to) = (Time::from_ms(chain.oldest_ms()), Time::from_ms(chain.to_ms));
-            match spans.last_mut().filter(|last| last.to.ms() + 1 == from.ms()) {
-                Some(last) => last.to = to,
-                None => spans.push(Span { from, to }),
+            for span in self.spans_of(chain, Time::from_ms(0))? {
+                match spans.last_mut().filter(|last| last.to.ms() + 1 == span.from.ms()) {
+                    Some(last) => last.to = span.to,
+                    None => spans.push(span),
+                }
             }
         }
         let info = |(id, found): (&LineId, &Found)| LineInfo {
@@ -308,7 +311,7 @@ impl Survey {
                 self.plan(None, None, None).err().filter(|it| !matches!(it, Error::Empty { .. })),
             );
         }
-        Listing { spans, lines: self.lines.iter().map(info).collect(), troubles }
+        Ok(Listing { spans, lines: self.lines.iter().map(info).collect(), troubles })
     }
 
     /// The highest epoch or term of all lines, and the latest time.

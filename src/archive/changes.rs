@@ -95,7 +95,7 @@ impl Archive {
         visit: &mut dyn FnMut(&Change<'_>) -> bool,
     ) -> Result<Vec<Span>> {
         let (survey, mut read) = (self.survey()?, Vec::new());
-        for mut span in survey.stretches(line)? {
+        for mut span in survey.stretches(line, from)? {
             (span.from, span.to) = (span.from.max(from), to.map_or(span.to, |to| to.min(span.to)));
             if span.from <= span.to {
                 read.push(span);

@@ -97,13 +97,13 @@ impl Archive {
         }
     }
 
-    /// Returns the times that the archive restores, and its lines and bases. Reads no records, so it notices missing
-    /// objects only if the newest time needs them.
+    /// Returns the times that the archive restores, and its lines and bases. Lists all chunks, with one request for
+    /// each 1,000, but reads no records.
     ///
     /// # Errors
     /// Errors of keys, and of the back end.
     pub fn list(&self) -> Result<Listing> {
-        Ok(self.survey()?.listing())
+        self.survey()?.listing()
     }
 
     /// Reads all objects of those times, and checks their checksums and that none is missing. `progress` gets the bytes

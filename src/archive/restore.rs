@@ -122,6 +122,13 @@ impl Archive {
         let survey = self.survey()?;
         let plan = survey.plan(options.at, options.line, None)?;
         self.entries_of(&plan)?;
+        if options
+            .progress
+            .as_ref()
+            .is_some_and(|progress| !progress(0, plan.base_size() + plan.log_size()))
+        {
+            return Err(Error::Interrupted);
+        }
         make_root(env, root)?;
         let staged = root.join(STAGED);
         match disk.create_dir(&staged) {

@@ -29,7 +29,10 @@ pub(super) fn standing(own: &Own, (theirs, taken_ms): (&History, u64), ends: &[u
     if newest(theirs_since, EpochKind::Restored).is_some() {
         return Standing::Refused("belongs to a restored store that has replaced this one");
     }
-    let promoted = newest(own_since, EpochKind::Promoted).filter(|time_ms| *time_ms > taken_ms);
+    // A take-over has rejected the histories of all earlier promotions, also on their followers.
+    let is_rejected =
+        own_since.iter().any(|it| it.kind == EpochKind::Promoted && it.time_ms <= taken_ms);
+    let promoted = newest(own_since, EpochKind::Promoted).filter(|_| !is_rejected);
     let is_heir = promoted.is_some() && promoted >= newest(theirs_since, EpochKind::Promoted);
     if !is_heir && !own.is_writer {
         return Standing::Refused("belongs to another copy of this store, which has led since");

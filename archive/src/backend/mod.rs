@@ -77,8 +77,8 @@ pub fn open(url: &Path, settings: &[(String, String)]) -> Result<Arc<dyn Backend
         None if text.is_empty() => {
             return refuse("the URL of the archive is empty".to_owned(), FORMS);
         }
-        None if text.starts_with("s3:") && !url.exists() => {
-            return refuse("a URL has two slashes after s3:".to_owned(), FORMS);
+        None if (url.starts_with("s3:") || url.starts_with("file:")) && !url.exists() => {
+            return refuse("a URL has two slashes after its colon".to_owned(), FORMS);
         }
         None => url,
         Some(("file", path)) if path.starts_with('/') => Path::new(path),

@@ -163,7 +163,7 @@ fn verify(archive: &Archive, output: &mut Output) -> Result<Exit, Failure> {
     text.push(match findings.len() as u64 {
         0 => format!("{read}: the archive is whole"),
         lost => format!(
-            "{read}: {}. Restores that need them are refused. For a new base, run `slotcask backup ADDR URL`",
+            "{read}: {}. Restores that need them are refused. `slotcask archive list` shows the remaining times, and `slotcask backup ADDR URL` adds a base",
             count(lost, "finding")
         ),
     });

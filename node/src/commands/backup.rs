@@ -183,7 +183,8 @@ fn made_text(bytes: u64, name: &str, args: &BackupArgs) -> String {
 /// Returns whether `to` names the archive of a server, which reports its URL or its absolute path.
 fn is_same_archive(to: &Path, url: &str) -> bool {
     let to = to.to_str().and_then(|text| text.strip_prefix("file://")).map_or(to, Path::new);
-    to == Path::new(url) || std::path::absolute(to).is_ok_and(|to| to == Path::new(url))
+    let real = |path: &Path| path.canonicalize().ok();
+    to == Path::new(url) || real(to).is_some_and(|to| Some(to) == real(Path::new(url)))
 }
 
 /// Asks a server for a new base in its archive, and waits while the archiver works on it.

@@ -124,7 +124,9 @@ fn verify(backup: &Path, output: &Output) -> Result<(), Failure> {
         let is_damaged = matches!(error, Error::Corrupt { .. });
         let mut failure = Failure::from(error);
         if is_missing {
-            failure.help = "name the directory that `slotcask backup` made".to_owned();
+            failure.help =
+                "name the directory that `slotcask backup` made, or the --archive of a server"
+                    .to_owned();
         } else if is_damaged {
             failure.help = ANOTHER.to_owned();
         }

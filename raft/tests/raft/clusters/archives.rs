@@ -3,6 +3,7 @@
 use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
 use slotcask::archive::{ArchiveOptions, Error, Phase, RestoreOptions, Time};
 use slotcask::{Store, WriteOptions};
+use slotcask_format::file_name::LOCK;
 use slotcask_raft::cluster::{Cluster, open_archive};
 use std::path::Path;
 use std::process::Command;
@@ -95,16 +96,14 @@ fn a_cluster_on_older_directories_never_continues_the_archive() {
         member
     };
     write(0..1).archiver().unwrap().flush(PATIENCE).unwrap();
-    // The files keep their inodes, as in the snapshot of a volume.
+    // The lock files keep their inodes, as in the snapshot of a volume.
     let copy = |from: &Path, to: &Path| {
         assert!(Command::new("cp").arg("-rT").arg(from).arg(to).status().unwrap().success());
     };
     copy(&db, &old);
     write(1..4).archiver().unwrap().flush(PATIENCE).unwrap();
-    let newer = Command::new("find")
-        .arg(&db)
-        .args(["-type", "f", "!", "-name", "lock", "-delete"])
-        .status();
+    let newer =
+        Command::new("find").arg(&db).args(["-type", "f", "!", "-name", LOCK, "-delete"]).status();
     assert!(newer.unwrap().success());
     copy(&old, &db);
 

@@ -187,6 +187,12 @@ fn an_archiver_notices_a_lost_chunk() {
         }
         site.pass(5000, &mut [&mut node]);
         assert_eq!((value_at(&mut site, None).unwrap().as_str(), node.status().gaps), ("2", 1));
+        let archive = site.archive().unwrap();
+        assert_eq!(archive.list().unwrap().spans.len(), 2);
+        assert_eq!(
+            archive.changes((Time::from_ms(0), None), None, &mut |_| true).unwrap().len(),
+            2
+        );
     }
 }
 

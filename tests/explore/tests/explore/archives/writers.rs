@@ -67,7 +67,11 @@ fn a_replaced_heir_does_not_undo_a_take_over() {
         old = site.open(old.close().unwrap()).unwrap();
         site.flush(&mut old).unwrap();
     }
+    let mut later = site.promote_follower_of(&heir).unwrap();
+    refused(&site, &mut later, "another copy");
     assert_eq!(value_at(&mut site, None).unwrap(), "chosen");
+    let mut next = site.promote_follower_of(&old).unwrap();
+    site.flush(&mut next).unwrap();
 }
 
 #[test]
