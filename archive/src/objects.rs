@@ -37,7 +37,7 @@ pub struct Line {
     pub parent: Option<LineId>,
     /// Number of the first chunk. Chunks of the parent from this number on do not count.
     pub first: u64,
-    /// The history of a store; empty for other kinds.
+    /// The history of a store, or a random id of the process of a cluster's leader.
     pub history: Vec<u8>,
 }
 

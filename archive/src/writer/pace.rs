@@ -31,11 +31,10 @@ impl Pace {
             return Vec::new();
         }
         let results = bucket.put_all(&objects);
-        let is_quick = bucket.env.clock.monotonic() < began + QUICK;
-        if is_quick {
-            self.0 = (self.0 * 2).min(WINDOW as usize);
-        } else if results.iter().any(Result::is_err) {
+        if results.iter().any(Result::is_err) {
             self.0 = 1;
+        } else if bucket.env.clock.monotonic() < began + QUICK {
+            self.0 = (self.0 * 2).min(WINDOW as usize);
         }
         results
     }

@@ -50,7 +50,9 @@ pub(super) fn start(
     options: &ClusterOptions,
 ) -> Result<Option<Archiver>> {
     let Some(archive) = &options.archive else { return Ok(None) };
-    let source = Box::new(Leader { member: Arc::clone(member), runtime: runtime.clone() });
+    let mut run = [0; 16];
+    member.env.entropy.fill(&mut run);
+    let source = Box::new(Leader { member: Arc::clone(member), runtime: runtime.clone(), run });
     let writer = archive.writer(source, &member.env, &member.dir, options.keys())?;
     Archiver::run(writer, Arc::clone(&member.env.clock)).map(Some)
 }
@@ -67,6 +69,8 @@ impl Cluster {
 struct Leader {
     member: Arc<Member>,
     runtime: Handle,
+    /// Marks the lines of this process.
+    run: [u8; 16],
 }
 
 impl Leader {
@@ -123,7 +127,7 @@ impl Source for Leader {
             taken_ms: 0,
             parent: None,
             first: 0,
-            history: Vec::new(),
+            history: self.run.to_vec(),
         })
     }
 
@@ -139,6 +143,11 @@ impl Source for Leader {
         // Such a cluster uses the same terms and indexes again, for other entries.
         Ok(match self.fingerprint(ends) {
             _ if *end > applied => older,
+            0 if *end < self.member.node.log().first_index() && line.history != self.run => {
+                Standing::Refused(
+                    "ends before the Raft log of this cluster begins, so it may belong to another copy of the cluster",
+                )
+            }
             own if own == 0 || theirs == 0 => Standing::NeedsBase,
             own if own == theirs => Standing::Continues,
             _ => older,

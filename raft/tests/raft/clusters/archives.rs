@@ -109,8 +109,20 @@ fn a_cluster_on_older_directories_never_continues_the_archive() {
 
     // With the same term, it passes the archive's last index. Its archiver then looks again.
     write(100..120).stop().unwrap();
-    let refusal = write(0..0).archiver().unwrap().flush(PATIENCE).unwrap_err();
-    assert!(matches!(refusal, Error::Taken { .. }), "{refusal}");
+    for purges in [false, true] {
+        let member = write(0..0);
+        let filler = member.map::<u64, Vec<u8>>("filler").unwrap();
+        for _ in 0..if purges { 100 } else { 0 } {
+            wait_for("room in the log", || filler.put(&0, &vec![7; 100 << 10]).ok());
+        }
+        member.stop().unwrap();
+        let refusal = write(0..0).archiver().unwrap().flush(PATIENCE).unwrap_err();
+        let words = if purges { "ends before the Raft log" } else { "older copies" };
+        assert!(
+            matches!(&refusal, Error::Taken { reason, .. } if reason.contains(words)),
+            "{refusal}"
+        );
+    }
 }
 
 /// Changes the planted bug of the whole process, so it must run alone.

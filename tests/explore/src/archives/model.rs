@@ -164,7 +164,10 @@ impl Model {
     pub(super) fn recovered(&self, ends: &[u64]) -> Self {
         let mut next = self.cut(ends);
         for log in &mut next.0 {
-            let last_ms = log.last().map_or(0, |last| last.durable_ms);
+            // A delete of a missing key logs nothing, so it belongs to no flush.
+            let last =
+                log.iter().find(|it| log.last().is_some_and(|last| last.sequence == it.sequence));
+            let last_ms = last.map_or(0, |last| last.durable_ms);
             log.iter_mut()
                 .filter(|it| it.durable_ms >= last_ms)
                 .for_each(|it| it.durable_ms = u64::MAX);

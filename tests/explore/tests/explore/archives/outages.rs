@@ -200,6 +200,7 @@ fn an_archiver_notices_a_lost_chunk() {
 fn retention_spares_the_times_of_an_object_that_returns() {
     let (mut site, mut node, first) = archived(1);
     // This chunk records that a base has existed.
+    put(&node, "k", "second");
     site.flush(&mut node).unwrap();
     let done = site.memory.names("base/").into_iter().find(|name| name.ends_with("done")).unwrap();
     let content = site.memory.state().objects.remove(&done).unwrap();
