@@ -128,6 +128,7 @@ impl<S> ShardLog<S> {
         // Never contended: only the holder of the flush role locks it.
         let mut chain = self.chain.lock();
         chain.time_floor_ms = chain.time_floor_ms.max(self.now_ms());
+        let time_ms = chain.repeated_ms.take().unwrap_or(chain.time_floor_ms);
         let seed = flush_seed(self.ident.store, self.ident.shard, flight.generation);
         // Capped, because [`crate::Guard::skip_to`] marks skipped sequences as durable at once, while an older flush
         // without records may still be queued.
@@ -148,7 +149,7 @@ impl<S> ShardLog<S> {
             durable_sequence: U64::new(watermark),
             manifest_sequence: U64::new(self.manifest_sequence.load(Ordering::Acquire)),
             previous: U64::new(chain.previous),
-            time_floor_ms: U64::new(chain.time_floor_ms),
+            time_floor_ms: U64::new(time_ms),
         };
         let zeros = chain.filled.ahead(flight);
         let len = flight.seal(zeros, |body| {

@@ -127,6 +127,8 @@ pub(crate) struct Writer {
 pub(crate) struct Chain {
     pub previous: u64,
     pub time_floor_ms: u64,
+    /// The time of the flush that the restart repeats. Its records keep that time, because restores choose them by it.
+    pub repeated_ms: Option<u64>,
     pub filled: Filled,
 }
 

@@ -280,6 +280,9 @@ impl Opening {
             _ => None,
         };
         let previous = unproven.map_or(end.previous, |flush| flush.previous.get());
+        // After `forget_time`, the flush's own time must not be recorded again.
+        let repeated = end.pending.last().filter(|_| end.time_floor_ms > 0);
+        let repeated_ms = repeated.map(|flush| flush.header.time_floor_ms.get());
         let mut ends = end.ends.clone();
         if let Some(flush) = unproven
             && !mutants::active("trust_found_end")
@@ -333,6 +336,7 @@ impl Opening {
             chain: Mutex::new(Chain {
                 previous,
                 time_floor_ms: end.time_floor_ms,
+                repeated_ms,
                 filled: Filled::default(),
             }),
             written: Mutex::default(),

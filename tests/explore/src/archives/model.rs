@@ -159,22 +159,6 @@ impl Model {
         self.0.iter_mut().flatten().for_each(|logged| logged.copied_ms = u64::MAX);
     }
 
-    /// The history after a crash, whose recovery has found the sequences up to `ends`. The recovery writes the last
-    /// flush of each shard again, which dates it anew.
-    pub(super) fn recovered(&self, ends: &[u64]) -> Self {
-        let mut next = self.cut(ends);
-        for log in &mut next.0 {
-            // A delete of a missing key logs nothing, so it belongs to no flush.
-            let last =
-                log.iter().find(|it| log.last().is_some_and(|last| last.sequence == it.sequence));
-            let last_ms = last.map_or(0, |last| last.durable_ms);
-            log.iter_mut()
-                .filter(|it| it.durable_ms >= last_ms)
-                .for_each(|it| it.durable_ms = u64::MAX);
-        }
-        next
-    }
-
     /// The history of the promoted follower, which had the sequences up to `ends`. Its opening has completed a change of
     /// the catalogue that only some shards had, which gave the sequences `now`.
     pub(super) fn promoted(&self, ends: &[u64], now: &[u64]) -> Self {
@@ -195,7 +179,8 @@ impl Model {
         next
     }
 
-    fn cut(&self, ends: &[u64]) -> Self {
+    /// The history up to the sequences `ends`, such as those that a recovery has found.
+    pub(super) fn cut(&self, ends: &[u64]) -> Self {
         let cut = |(log, end): (&Vec<Logged>, &u64)| {
             Vec::from_iter(log.iter().filter(|it| it.sequence <= *end).cloned())
         };

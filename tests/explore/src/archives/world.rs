@@ -189,7 +189,7 @@ impl World<'_> {
         let disk = if how == 0 { leader.close()? } else { leader.kill((how > 1).then_some(seed)) };
         self.site.clock.advance(Duration::from_millis(self.random.below(2000)));
         let leader = self.site.open(disk)?;
-        let model = self.era().model.recovered(&sequences(&leader.store)?.0);
+        let model = self.era().model.cut(&sequences(&leader.store)?.0);
         self.era().end_ms = self.site.now().ms();
         self.begin_era(model);
         Ok(leader)

@@ -312,3 +312,24 @@ fn retention_bounds_the_archive_and_keeps_its_window() {
     let oldest = Time::from_ms(site.now().ms() - 9900);
     assert_eq!(value_at(&mut site, Some(oldest)).unwrap(), "110");
 }
+
+#[test]
+fn a_time_during_a_crash_has_the_last_acknowledged_write() {
+    for power in [None, Some(1), Some(2)] {
+        let (mut site, mut node, _) = archived(1);
+        put(&node, "k", "last");
+        // The second crash comes before the archiver has run.
+        let mut down = Vec::new();
+        for _ in 0..2 {
+            let disk = node.kill(power);
+            site.pass(300, &mut []);
+            down.push(site.now());
+            site.pass(300, &mut []);
+            node = site.open(disk).unwrap();
+        }
+        site.flush(&mut node).unwrap();
+        for time in down {
+            assert_eq!(value_at(&mut site, Some(time)).unwrap(), "last", "{power:?}");
+        }
+    }
+}
