@@ -151,6 +151,7 @@ impl Bucket {
                 Fault::KeyNeeded => Error::KeyNeeded { object },
                 Fault::WrongKey => Error::WrongKey { object },
                 Fault::NotEncrypted => Error::NotEncrypted { object },
+                Fault::Memory(error) => error.into(),
             }
         })
     }

@@ -6,7 +6,7 @@
 use slotcask_crypt::EncryptionKeys;
 use slotcask_format::bytes::{Reader, Writer};
 use slotcask_format::{Reason, Seed, StoreId, mutants};
-use slotcask_io::Entropy;
+use slotcask_io::{Entropy, NoMemory};
 
 const MAGIC: u32 = u32::from_le_bytes(*b"SCAR");
 const VERSION: u16 = 1;
@@ -20,6 +20,9 @@ const BODY_AT: usize = 60;
 /// Maximum bytes of an object, stored or unpacked: the largest batch of a store, and a chunk beside it.
 pub(crate) const OBJECT_SIZE_MAX: u64 = (1 << 30) + (64 << 20);
 
+/// Only objects with a large batch exceed this size.
+const USUAL_SIZE_MAX: u64 = 16 << 20;
+
 /// LZ4 cannot expand its input more often.
 const EXPANSION_MAX: usize = 256;
 
@@ -31,11 +34,20 @@ pub(crate) enum Fault {
     KeyNeeded,
     WrongKey,
     NotEncrypted,
+    Memory(NoMemory),
 }
 
 impl From<Reason> for Fault {
     fn from(reason: Reason) -> Self {
         Self::Damaged(reason)
+    }
+}
+
+/// Checks that the process has room for an unusually large object.
+pub(crate) fn check_room(size: u64) -> Result<(), NoMemory> {
+    match size {
+        0..=USUAL_SIZE_MAX => Ok(()),
+        _ => slotcask_io::check_memory("an object of the archive", size),
     }
 }
 
@@ -108,6 +120,7 @@ pub(crate) fn open(
     if len as u64 > max {
         return Err(Reason::Range { what: "length of the content", found: len as u64, max }.into());
     }
+    check_room(len as u64).map_err(Fault::Memory)?;
     let mut content = vec![0; len];
     match lz4_flex::block::decompress_into(body, &mut content) {
         Ok(found) if found == len => Ok(content),

@@ -33,7 +33,7 @@ pub enum Error {
     },
     /// There is no archive, or its first base is not complete yet.
     #[error(
-        "{url} has no archive with a complete base; check the URL, and the status of the server that writes to it"
+        "{url} has no archive with a complete base; check the URL, for S3 also AWS_ENDPOINT_URL, and the status of the server that writes to it"
     )]
     Empty {
         /// The archive.
@@ -191,6 +191,12 @@ impl Error {
 
 impl From<slotcask_io::IoError> for Error {
     fn from(error: slotcask_io::IoError) -> Self {
+        Self::Store(error.into())
+    }
+}
+
+impl From<slotcask_io::NoMemory> for Error {
+    fn from(error: slotcask_io::NoMemory) -> Self {
         Self::Store(error.into())
     }
 }

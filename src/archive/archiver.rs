@@ -115,7 +115,8 @@ impl Archiver {
     /// # Errors
     /// If the archive refuses this store: [`Error::Taken`], errors of keys, [`Error::Options`].
     pub fn wait_started(&self, within: Duration) -> Result<()> {
-        match self.wait(within, |status| status.phase != Phase::Starting) {
+        match self.wait((self.clock.monotonic(), within), |status| status.phase != Phase::Starting)
+        {
             Err(error) if error.is_refusal() => Err(error),
             _ => Ok(()),
         }
@@ -127,11 +128,12 @@ impl Archiver {
     /// # Errors
     /// [`Error::Behind`] after `within`, or if the store does not lead; those of [`Archiver::wait_started`].
     pub fn flush(&self, within: Duration) -> Result<Time> {
+        let began = self.clock.monotonic();
         let moment = self.writer.want_chunk()?;
         // A chunk ends a millisecond before it is made.
         std::thread::sleep(LOOK_EVERY);
         self.signal.changed.notify_all();
-        let status = self.wait(within, |_| self.writer.has_reached(&moment))?;
+        let status = self.wait((began, within), |_| self.writer.has_reached(&moment))?;
         Ok(status.restorable.unwrap_or(Time::from_ms(moment.time_ms)))
     }
 
@@ -155,8 +157,12 @@ impl Archiver {
         flushed
     }
 
-    fn wait(&self, within: Duration, is_done: impl Fn(&Status) -> bool) -> Result<Status> {
-        let until = self.clock.monotonic().saturating_add(within);
+    fn wait(
+        &self,
+        (began, within): (Duration, Duration),
+        is_done: impl Fn(&Status) -> bool,
+    ) -> Result<Status> {
+        let until = began.saturating_add(within);
         loop {
             let status = self.status();
             let reason = match status.error.clone() {

@@ -11,7 +11,6 @@ use slotcask_directory::look;
 use slotcask_format::history::History;
 use slotcask_log::{Cursor, Keeping, LogError, Run};
 use slotcask_shard::Shard;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,10 +19,6 @@ pub(super) const PIECE: usize = 1 << 20;
 
 /// Maximum wait for the flush of accepted records.
 const FLUSH_TIME: Duration = Duration::from_secs(30);
-
-/// A follower keeps its log for this time, so that it can continue the archive after a promotion. The archive of an
-/// idle leader ends earlier, but then no records lie in between.
-const STANDBY_TIME: Duration = Duration::from_secs(60);
 
 /// Creates the archiver of a store, without threads.
 ///
@@ -39,13 +34,7 @@ pub fn writer_of(store: &Store, options: &ArchiveOptions) -> Result<Arc<Writer>>
             advice: "give the archive to ClusterOptions::archive",
         });
     }
-    let standby_time = STANDBY_TIME + options.settings.interval;
-    let source = StoreSource {
-        store: store.clone(),
-        held: Mutex::default(),
-        marks: Mutex::default(),
-        standby_time,
-    };
+    let source = StoreSource { store: store.clone(), held: Mutex::default() };
     options.writer(Box::new(source), &inner.env, &inner.root, inner.options.keys.as_ref())
 }
 
@@ -53,9 +42,6 @@ struct StoreSource {
     store: Store,
     /// For each shard, the last sequence that is not kept, and the guard of the later ones. Empty after a release.
     held: Mutex<Vec<(u64, Keeping)>>,
-    /// In standby: times on the monotonic clock, each with the durable sequences of that time.
-    marks: Mutex<VecDeque<(Duration, Vec<u64>)>>,
-    standby_time: Duration,
 }
 
 impl StoreInner {
@@ -179,6 +165,10 @@ impl Source for StoreSource {
         ))
     }
 
+    fn ends(&self) -> Vec<u64> {
+        self.store.inner.shards.iter().map(|shard| shard.log.durable()).collect()
+    }
+
     fn hold(&self, after: &[u64]) {
         let keep = |(at, shard): (usize, &Arc<Shard>)| {
             let after = after.get(at).copied().unwrap_or(0);
@@ -201,18 +191,6 @@ impl Source for StoreSource {
             .zip(after)
             .map(|(shard, after)| held_bytes(shard, after))
             .sum()
-    }
-
-    fn stand_by(&self) {
-        let (inner, mut marks) = (&self.store.inner, self.marks.lock());
-        let now = inner.env.clock.monotonic();
-        if marks.back().is_none_or(|(at, _)| now >= *at + Duration::from_secs(1)) {
-            marks.push_back((now, inner.shards.iter().map(|shard| shard.log.durable()).collect()));
-        }
-        while let Some((_, ends)) = marks.front().filter(|(at, _)| now >= *at + self.standby_time) {
-            self.hold(ends);
-            marks.pop_front();
-        }
     }
 
     fn base(&self) -> Result<Box<dyn BaseReader>> {

@@ -1,7 +1,7 @@
 //! An archive in a directory. A put writes a temporary file, syncs it, and renames it.
 
 use crate::backend::{Backend, Entry};
-use crate::envelope::OBJECT_SIZE_MAX;
+use crate::envelope::{OBJECT_SIZE_MAX, check_room};
 use crate::error::{Error, Result};
 use crate::names::{BASES, LINES, LOG};
 use slotcask_format::BLOCK_SIZE;
@@ -83,22 +83,30 @@ impl Directory {
         written.and_then(|()| disk.sync_dir(dir))
     }
 
-    fn read(&self, name: &str) -> slotcask_io::Result<Vec<u8>> {
-        let file = self.env.disk.open(&self.root.join(name), OpenMode::Read)?;
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        let failed = |error| self.failed("read", &error);
+        let file = found(self.env.disk.open(&self.root.join(name), OpenMode::Read));
+        let Some(file) = file.map_err(failed)? else { return Ok(None) };
         // The caller finds that a truncated object is damaged.
-        let size = Some(file.size()?).filter(|size| *size <= OBJECT_SIZE_MAX).unwrap_or(0) as usize;
-        let mut buffer =
-            AlignedBuf::zeroed(size.min(STEP).next_multiple_of(BLOCK_SIZE).max(BLOCK_SIZE));
-        let mut bytes = Vec::with_capacity(size);
-        while bytes.len() < size {
-            let len = (size - bytes.len()).min(buffer.len());
-            match file.read_at(bytes.len() as u64, &mut buffer) {
-                Err(error) if error.kind != IoErrorKind::UnexpectedEof => return Err(error),
-                _ => bytes.extend_from_slice(&buffer[..len]),
-            }
-        }
-        Ok(bytes)
+        let size =
+            Some(file.size().map_err(failed)?).filter(|it| *it <= OBJECT_SIZE_MAX).unwrap_or(0);
+        check_room(size)?;
+        content_of(&*file, size as usize).map(Some).map_err(failed)
     }
+}
+
+fn content_of(file: &dyn File, size: usize) -> slotcask_io::Result<Vec<u8>> {
+    let mut buffer =
+        AlignedBuf::zeroed(size.min(STEP).next_multiple_of(BLOCK_SIZE).max(BLOCK_SIZE));
+    let mut bytes = Vec::with_capacity(size);
+    while bytes.len() < size {
+        let len = (size - bytes.len()).min(buffer.len());
+        match file.read_at(bytes.len() as u64, &mut buffer) {
+            Err(error) if error.kind != IoErrorKind::UnexpectedEof => return Err(error),
+            _ => bytes.extend_from_slice(&buffer[..len]),
+        }
+    }
+    Ok(bytes)
 }
 
 fn fill(file: &dyn File, bytes: &[u8]) -> slotcask_io::Result<()> {
@@ -130,8 +138,7 @@ impl Backend for Directory {
     }
 
     fn get(&self, names: &[&str]) -> Vec<Result<Option<Vec<u8>>>> {
-        let get = |name: &&str| found(self.read(name)).map_err(|error| self.failed("read", &error));
-        names.iter().map(get).collect()
+        names.iter().map(|name| self.read(name)).collect()
     }
 
     fn list(&self, dir: &str) -> Result<Vec<Entry>> {

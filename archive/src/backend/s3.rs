@@ -1,7 +1,7 @@
 //! An archive in S3, through `object_store`. Requests run on a runtime of their own, so callers may be inside another.
 
 use crate::backend::{Backend, Entry};
-use crate::envelope::OBJECT_SIZE_MAX;
+use crate::envelope::{OBJECT_SIZE_MAX, check_room};
 use crate::error::{Error, Result};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::mpsc;
 use std::time::Duration;
-use tokio::runtime::Runtime;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 /// Maximum time of a call, with all its requests and their repeats.
 const CALL_TIME: Duration = Duration::from_secs(15 * 60);
@@ -29,12 +30,17 @@ const CREDENTIALS: [&[&str]; 5] = [
     &["AWS_METADATA_ENDPOINT"],
 ];
 
+/// Variables that make the client use a proxy.
+const PROXIES: [&str; 6] =
+    ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy"];
+
 pub(super) struct S3 {
     url: String,
     prefix: Path,
     client: AmazonS3,
-    /// `None` only during the drop.
-    runtime: Option<Runtime>,
+    runtime: Handle,
+    /// Its drop ends the thread of the runtime.
+    _stop: oneshot::Sender<()>,
 }
 
 fn refusal(reason: impl Into<String>, advice: &'static str) -> Error {
@@ -65,22 +71,16 @@ fn client(bucket: &str, mut variables: BTreeMap<String, String>) -> Result<Amazo
             "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_EC2_METADATA_DISABLED=false for the role of an EC2 instance",
         ));
     }
-    let mut is_plain = false;
-    for (name, value) in &variables {
+    let has_keys = has_all(&CREDENTIALS[0]);
+    let (mut has_plain, mut has_tls) = (false, false);
+    for (name, value) in &mut variables {
         // The client panics if it cannot put a value into a request.
         if name.starts_with("AWS_ENDPOINT") {
-            let url = reqwest::Url::parse(value).ok().filter(|url| {
-                let has_more =
-                    !url.username().is_empty() || url.password().is_some() || url.query().is_some();
-                ["http", "https"].contains(&url.scheme())
-                    && !has_more
-                    && value.bytes().all(|it| it.is_ascii_graphic())
-            });
             let advice = "give it as https://HOST or http://HOST:PORT, without a user or password";
-            is_plain |= url
-                .ok_or_else(|| refusal(format!("{name} is no URL of a service"), advice))?
-                .scheme()
-                == "http";
+            *value = endpoint(value)
+                .ok_or_else(|| refusal(format!("{name} is no URL of a service"), advice))?;
+            has_plain |= value.starts_with("http:");
+            has_tls |= value.starts_with("https:");
         } else if name.ends_with("REGION") && !is_name(value) {
             return Err(refusal(
                 format!("{name} is no name of a region"),
@@ -93,7 +93,10 @@ fn client(bucket: &str, mut variables: BTreeMap<String, String>) -> Result<Amazo
             ));
         }
     }
-    variables.entry("AWS_ALLOW_HTTP".to_owned()).or_insert(is_plain.to_string());
+    variables.entry("AWS_ALLOW_HTTP".to_owned()).or_insert(has_plain.to_string());
+    // On a machine without root certificates, the client would otherwise fail even if it needs none.
+    let needs_none = has_keys && has_plain && !has_tls;
+    variables.entry("AWS_DISABLE_SYSTEM_CERTIFICATES".to_owned()).or_insert(needs_none.to_string());
     // Eight objects of 8 MiB share the line, and the client's own limit is 30 s.
     variables.entry("AWS_TIMEOUT".to_owned()).or_insert("120s".to_owned());
     let mut builder = AmazonS3Builder::new();
@@ -113,8 +116,41 @@ fn client(bucket: &str, mut variables: BTreeMap<String, String>) -> Result<Amazo
     let _ = rustls::crypto::ring::default_provider().install_default();
     let built = builder.with_bucket_name(bucket).with_retry(retry).build();
     built.map_err(|error| {
-        refusal(format!("S3 cannot be used: {}", answer(&error)), "check the AWS_ variables")
+        let reason = format!("S3 cannot be used: {}", answer(&error));
+        match reason.contains("No CA certificates") {
+            true => refusal(reason, "install the package ca-certificates, or set SSL_CERT_FILE"),
+            false => refusal(reason, "check the AWS_ variables"),
+        }
     })
+}
+
+/// Returns the URL of a service in its normal form, or `None` if `text` is none.
+fn endpoint(text: &str) -> Option<String> {
+    let url = reqwest::Url::parse(text).ok()?;
+    let has_more =
+        !url.username().is_empty() || url.password().or(url.query()).or(url.fragment()).is_some();
+    let is_valid = ["http", "https"].contains(&url.scheme())
+        && !has_more
+        && url.domain().is_none_or(is_name)
+        && text.bytes().all(|it| it.is_ascii_graphic());
+    is_valid.then(|| url.as_str().trim_end_matches('/').to_owned())
+}
+
+/// Starts a runtime on a thread that ends when the sender is dropped. A runtime with workers of its own would panic if
+/// it got no thread.
+fn start_runtime() -> std::io::Result<(Handle, oneshot::Sender<()>)> {
+    let ((stop, stopped), (sender, started)) = (oneshot::channel(), mpsc::channel());
+    std::thread::Builder::new().name("slotcask-s3".to_owned()).spawn(move || {
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Err(error) => drop(sender.send(Err(error))),
+            Ok(runtime) => {
+                drop(sender.send(Ok(runtime.handle().clone())));
+                let _ = runtime.block_on(stopped);
+                runtime.shutdown_background();
+            }
+        }
+    })?;
+    Ok((started.recv_timeout(CALL_TIME).map_err(std::io::Error::other)??, stop))
 }
 
 fn is_name(text: &str) -> bool {
@@ -158,13 +194,11 @@ impl S3 {
             )
         })?;
         let client = client(bucket, variables(settings))?;
-        let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        let runtime = runtime.worker_threads(1).thread_name("slotcask-s3").enable_all().build();
-        let runtime = runtime.map_err(|error| {
+        let (runtime, _stop) = start_runtime().map_err(|error| {
             refusal(format!("no thread for S3: {error}"), "raise the limit of threads")
         })?;
         let url = format!("s3://{}", rest.trim_end_matches('/'));
-        Ok(Self { url, prefix, client, runtime: Some(runtime) })
+        Ok(Self { url, prefix, client, runtime, _stop })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -179,6 +213,9 @@ impl S3 {
             "check the credentials, and that they may put, get, list and delete objects there"
         } else if has(&["SlowDown"]) {
             "the service limits the requests: wait, or raise the interval of the archive"
+        } else if PROXIES.iter().any(|name| std::env::var_os(name).is_some_and(|it| !it.is_empty()))
+        {
+            "check that the service runs, AWS_ENDPOINT_URL and AWS_REGION, and the proxy in HTTP_PROXY, HTTPS_PROXY or ALL_PROXY"
         } else {
             "check that the service runs, and AWS_ENDPOINT_URL and AWS_REGION"
         };
@@ -192,9 +229,8 @@ impl S3 {
         requests: Vec<F>,
     ) -> Vec<Result<T>> {
         let (count, (sender, results)) = (requests.len(), mpsc::channel());
-        let runtime = self.runtime.as_ref().expect("it exists until the drop");
         // The send fails only after the caller has given up.
-        let task = runtime.spawn(async move { drop(sender.send(join_all(requests).await)) });
+        let task = self.runtime.spawn(async move { drop(sender.send(join_all(requests).await)) });
         let Ok(results) = results.recv_timeout(CALL_TIME) else {
             task.abort();
             return (0..count)
@@ -225,16 +261,21 @@ impl Backend for S3 {
         let get = |name: &&str| {
             let (client, path) = (self.client.clone(), self.path(name));
             async move {
-                match client.get(&path).await {
-                    Err(object_store::Error::NotFound { .. }) => Ok(None),
-                    Err(error) => Err(error),
-                    // The caller finds that an empty object is damaged.
-                    Ok(found) if found.meta.size > OBJECT_SIZE_MAX => Ok(Some(Vec::new())),
-                    Ok(found) => Ok(Some(found.bytes().await?.into())),
+                let found = match client.get(&path).await {
+                    Err(object_store::Error::NotFound { .. }) => return Ok(Ok(None)),
+                    found => found?,
+                };
+                // The caller finds that an empty object is damaged.
+                if found.meta.size > OBJECT_SIZE_MAX {
+                    return Ok(Ok(Some(Vec::new())));
                 }
+                Ok(match check_room(found.meta.size) {
+                    Ok(()) => Ok(Some(found.bytes().await?.into())),
+                    Err(error) => Err(error.into()),
+                })
             }
         };
-        self.run("read", names.iter().map(get).collect())
+        self.run("read", names.iter().map(get).collect()).into_iter().map(|it| it?).collect()
     }
 
     fn list(&self, dir: &str) -> Result<Vec<Entry>> {
@@ -267,16 +308,29 @@ impl Backend for S3 {
     }
 }
 
-impl Drop for S3 {
-    fn drop(&mut self) {
-        // A plain drop would panic inside another runtime.
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
-    }
-}
-
 impl fmt::Debug for S3 {
     /// Omits the client, which holds the credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("S3").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::endpoint;
+
+    #[test]
+    fn endpoints_are_normalised_or_refused() {
+        for (text, normal) in [
+            ("http:127.0.0.1:1", "http://127.0.0.1:1"),
+            ("HTTP:/127.0.0.1:1/", "http://127.0.0.1:1"),
+            ("https://[::1]:1/<a>", "https://[::1]:1/%3Ca%3E"),
+        ] {
+            assert_eq!(endpoint(text).as_deref(), Some(normal));
+        }
+        for text in ["127.0.0.1:1", "http://h/#/browser", "http://u@h", "http://h?q", "http://{h}"]
+        {
+            assert_eq!(endpoint(text), None, "{text}");
+        }
     }
 }

@@ -20,11 +20,17 @@ use std::time::Duration;
 /// The longest pause after a lost race for a line, in milliseconds.
 const RACE_PAUSE_MS: u64 = 1000;
 
+/// A source in standby keeps its log for this time beyond an interval, so that it can continue the archive once it leads.
+/// The archive of an idle leader ends earlier, but then no records lie in between.
+const STANDBY_TIME: Duration = Duration::from_secs(60);
+
 /// The actor that claims a line and uploads its chunks.
 pub struct LogWriter {
     writer: Arc<Writer>,
     retry: Retry,
     line: Option<Open>,
+    /// In standby: times on the monotonic clock, each with the source's positions at that time.
+    marks: VecDeque<(Duration, Vec<u64>)>,
 }
 
 /// A line that is being written.
@@ -56,7 +62,7 @@ impl LogWriter {
     /// Creates the actor.
     #[must_use]
     pub fn new(writer: Arc<Writer>) -> Self {
-        Self { writer, retry: Retry::default(), line: None }
+        Self { writer, retry: Retry::default(), line: None, marks: VecDeque::new() }
     }
 
     /// Does the work that is due. Returns the time until the next step.
@@ -76,9 +82,10 @@ impl LogWriter {
             }
         }
         let Some(tenure) = tenure else {
-            writer.source.stand_by();
+            self.stand_by();
             return LOOK_EVERY;
         };
+        self.marks.clear();
         writer.state.lock().step_began = Some(writer.now());
         let wait = self.retry.run(
             writer,
@@ -94,6 +101,19 @@ impl LogWriter {
         );
         writer.state.lock().step_began = None;
         wait
+    }
+
+    /// Lets the source drop all but its latest records.
+    fn stand_by(&mut self) {
+        let (source, now) = (&self.writer.source, self.writer.now());
+        if self.marks.back().is_none_or(|(at, _)| now >= *at + Duration::from_secs(1)) {
+            self.marks.push_back((now, source.ends()));
+        }
+        let kept = STANDBY_TIME + self.writer.settings.interval;
+        while let Some((_, ends)) = self.marks.front().filter(|(at, _)| now >= *at + kept) {
+            source.hold(ends);
+            self.marks.pop_front();
+        }
     }
 }
 

@@ -22,8 +22,8 @@ pub trait Source: Send + Sync {
     /// Errors of the store.
     fn standing(&self, line: &Line, end: Option<(&[u64], u64)>) -> Result<Standing>;
 
-    /// A number that tells the records at these positions from those of another history. It is 0 if the records are
-    /// gone, or the history of a line tells that already.
+    /// A number that tells the records at these positions from those of another history. It is 0 if the later records
+    /// are gone, or the history of a line tells that already.
     fn fingerprint(&self, _ends: &[u64]) -> u64 {
         0
     }
@@ -40,6 +40,9 @@ pub trait Source: Send + Sync {
     /// Creates a reader of the streams.
     fn reader(&self) -> Box<dyn LogReader>;
 
+    /// The positions up to which records can be read now. Does not wait for other machines.
+    fn ends(&self) -> Vec<u64>;
+
     /// Keeps the records after these positions, instead of those kept so far. Keeps all for an empty list.
     fn hold(&self, after: &[u64]);
 
@@ -48,11 +51,6 @@ pub trait Source: Send + Sync {
 
     /// Bytes of disk that the kept records cost; `u64::MAX` if a limit of the source has dropped some.
     fn held_bytes(&self) -> u64;
-
-    /// Called several times a second while the source does not lead, so that it can keep its latest records.
-    fn stand_by(&self) {
-        self.release();
-    }
 
     /// Begins a base.
     ///

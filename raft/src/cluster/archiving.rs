@@ -8,8 +8,7 @@ use crate::cluster::member::Member;
 use crate::cluster::options::ClusterOptions;
 use crate::error::Error as RaftError;
 use crate::ids::Entry;
-use crate::machine::StateMachine;
-use crate::store::{Payload, Writes};
+use crate::store::{Head, Payload, Writes};
 use slotcask::archive::parts::writer::{BaseReader, LogReader, Moment, Source, Standing};
 use slotcask::archive::parts::{Line, Pieces, StoreBase};
 use slotcask::archive::{Archiver, Error, Kind, NodeId, Result};
@@ -19,7 +18,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Maximum wait for a majority to confirm the lead.
 const CONFIRM_TIME: Duration = Duration::from_secs(3);
@@ -90,14 +88,37 @@ impl Leader {
             .ok()
             .and_then(std::result::Result::ok)
             .ok_or_else(|| Error::Cluster { reason: reason.to_owned() })?;
-        Ok(node
-            .handler()
-            .machine()
-            .applied()
-            .map_err(of_raft)?
-            .last
-            .map_or(0, |last| last.index + 1))
+        Ok(node.handler().machine().last_stamp().0)
     }
+
+    /// Returns the stamp of the last batch before the applied position `end`: 32 bits of its process, and 32 of its
+    /// number. The next batch names that stamp, so the entries before `end` may be purged.
+    fn fingerprint_at(&self, end: u64) -> crate::Result<u64> {
+        let (log, machine) = (self.member.node.log(), self.member.node.handler().machine());
+        let (applied, mut stamp) = machine.last_stamp();
+        for index in end..applied {
+            let Some(entry) = log.read(index..index + 1)?.pop() else { continue };
+            if let Some(head) = head_of(&entry)
+                && !machine.is_void(index)?
+            {
+                stamp = head.after;
+                break;
+            }
+        }
+        Ok((stamp.run | 1) << 32 | u64::from(stamp.number as u32))
+    }
+}
+
+/// Returns whether the batch with the fingerprint `own` is that of `theirs`, or a later one of the same process. A
+/// process proposes to one log only, so the later batch proves the earlier one.
+fn follows(own: u64, theirs: u64) -> bool {
+    own >> 32 == theirs >> 32 && (own as u32).wrapping_sub(theirs as u32).cast_signed() >= 0
+}
+
+/// The head of the batch in an entry, if it has one.
+fn head_of(entry: &Entry) -> Option<Head> {
+    let Ok(Payload::Command(command)) = Payload::decode(&entry.payload) else { return None };
+    Writes::decode(&command).ok().map(|writes| writes.head)
 }
 
 impl Source for Leader {
@@ -139,26 +160,26 @@ impl Source for Leader {
         if self.tenure().is_some_and(|term| term < line.epoch) {
             return Ok(older);
         }
-        let Some((ends @ [end], theirs)) = end else { return Ok(Standing::NeedsBase) };
-        // Such a cluster uses the same terms and indexes again, for other entries.
-        Ok(match self.fingerprint(ends) {
-            _ if *end > applied => older,
-            0 if *end < self.member.node.log().first_index() && line.history != self.run => {
-                Standing::Refused(
-                    "ends before the Raft log of this cluster begins, so it may belong to another copy of the cluster",
-                )
-            }
-            own if own == 0 || theirs == 0 => Standing::NeedsBase,
-            own if own == theirs => Standing::Continues,
-            _ => older,
+        let Some((&[end], theirs)) = end else { return Ok(Standing::NeedsBase) };
+        if end > applied {
+            return Ok(older);
+        }
+        // Such a cluster uses the same terms and indexes again, for other batches.
+        let first = self.member.node.log().first_index();
+        let own = self.fingerprint_at(end.max(first)).map_err(of_raft)?;
+        Ok(match end >= first {
+            true if own == theirs => Standing::Continues,
+            true if theirs == 0 => Standing::NeedsBase,
+            true => older,
+            false if line.history == self.run || follows(own, theirs) => Standing::NeedsBase,
+            false => Standing::Refused(
+                "ends before the Raft log of this cluster begins, so it may belong to another copy of the cluster",
+            ),
         })
     }
 
     fn fingerprint(&self, ends: &[u64]) -> u64 {
-        let last = ends
-            .first()
-            .and_then(|end| self.member.node.log().read(end.checked_sub(1)?..*end).ok()?.pop());
-        last.map_or(0, |entry| xxh3_64_with_seed(&entry.payload, entry.id.term).max(1))
+        ends.first().and_then(|end| self.fingerprint_at(*end).ok()).unwrap_or(0)
     }
 
     fn now_ms(&self) -> u64 {
@@ -174,9 +195,12 @@ impl Source for Leader {
         Box::new(Entries { member: Arc::clone(&self.member), ahead: VecDeque::new(), time_ms: 0 })
     }
 
+    fn ends(&self) -> Vec<u64> {
+        vec![self.member.node.handler().machine().last_stamp().0]
+    }
+
     fn hold(&self, after: &[u64]) {
-        // The last archived entry stays too, for its fingerprint.
-        let last = after.first().map_or(0, |end| end.saturating_sub(2));
+        let last = after.first().map_or(0, |end| end.saturating_sub(1));
         self.member.archived.store(last, Ordering::Relaxed);
     }
 
@@ -188,7 +212,7 @@ impl Source for Leader {
     fn held_bytes(&self) -> u64 {
         let archived = self.member.archived.load(Ordering::Relaxed);
         let is_dropped =
-            archived > 0 && self.member.node.log().first_index() > archived.saturating_add(2);
+            archived > 0 && self.member.node.log().first_index() > archived.saturating_add(1);
         if is_dropped { u64::MAX } else { 0 }
     }
 
@@ -222,12 +246,7 @@ impl LogReader for Entries {
         let machine = node.handler().machine();
         if self.ahead.front().is_none_or(|entry| entry.id.index != index) {
             // Entries that are not applied yet may still be replaced.
-            let end = machine
-                .applied()
-                .map_err(of_raft)?
-                .last
-                .map_or(0, |last| last.index + 1)
-                .max(index + 1);
+            let end = machine.last_stamp().0.max(index + 1);
             self.ahead = match node.log().read_up_to(index..end, READ_LEN) {
                 Ok(entries) => entries.into(),
                 Err(_) if index < node.log().first_index() => VecDeque::new(),
@@ -237,9 +256,8 @@ impl LogReader for Entries {
         let entry =
             self.ahead.pop_front().filter(|entry| entry.id.index == index).ok_or(Error::LogGone)?;
         let is_void = machine.is_void(index).map_err(of_raft)?;
-        if let (false, Ok(Payload::Command(command))) = (is_void, Payload::decode(&entry.payload)) {
-            self.time_ms =
-                self.time_ms.max(Writes::decode(&command).map_or(0, |writes| writes.head.time_ms));
+        if let Some(head) = head_of(&entry).filter(|_| !is_void) {
+            self.time_ms = self.time_ms.max(head.time_ms);
         }
         out.extend(entry.id.term.to_le_bytes());
         out.push(is_void.into());

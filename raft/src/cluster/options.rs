@@ -144,6 +144,13 @@ impl ClusterOptions {
         self
     }
 
+    pub(crate) const fn has_archive(&self) -> bool {
+        #[cfg(feature = "archive")]
+        return self.archive.is_some();
+        #[cfg(not(feature = "archive"))]
+        false
+    }
+
     /// The keys of the member's files, unless only the configuration of its log has them.
     #[cfg(feature = "archive")]
     pub(crate) fn keys(&self) -> Option<&slotcask::EncryptionKeys> {

@@ -176,7 +176,8 @@ pub(crate) fn start(
         pool: Default::default(),
         warnings: Mutex::default(),
         outboxes: Mutex::default(),
-        archived: AtomicU64::new(u64::MAX),
+        // The purger starts before the archiver.
+        archived: AtomicU64::new(if options.has_archive() { 0 } else { u64::MAX }),
         is_stopping: AtomicBool::new(false),
         answering: AtomicUsize::new(0),
         refused_at: Mutex::default(),

@@ -225,6 +225,15 @@ impl TableMachine {
         (end_of(&row.applied), f())
     }
 
+    /// Returns the index of the next entry, and the stamp of the last batch before it.
+    #[cfg(feature = "archive")]
+    pub(crate) fn last_stamp(&self) -> (u64, Stamp) {
+        let live = self.directory.live();
+        let row = live.row.lock();
+        let [run, number, _] = row.numbers;
+        (end_of(&row.applied), Stamp { run, number })
+    }
+
     /// Returns whether the entry at `index` is applied.
     #[cfg(feature = "cluster")]
     pub(crate) fn has_applied(&self, index: u64) -> bool {
