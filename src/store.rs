@@ -343,6 +343,12 @@ impl Store {
         self.inner.shards.iter().try_for_each(|shard| shard.rotate()).map_err(refused)
     }
 
+    /// Ends [`Options::history_time`](crate::Options::history_time) early, once the readers that need the log have
+    /// started. They then keep what they still need.
+    pub fn end_history_time(&self) {
+        self.inner.shards.iter().for_each(|shard| shard.log.end_history_time());
+    }
+
     /// Does one round of background work, for stores without threads (`background(false)`): events for watchers,
     /// flushes, log segments, checkpoints, expired leases. Returns whether there was any work.
     ///

@@ -65,13 +65,17 @@ impl Survey {
     }
 
     /// Lists the chunks of a chain from the last base before `from` on. A missing one ends a span, and the next base
-    /// begins another.
+    /// that has all its parts begins another.
     pub(crate) fn spans_of(&self, chain: &Chain, from: Time) -> Result<Vec<Span>> {
         let first =
             chain.bases.iter().rposition(|(.., time_ms)| *time_ms <= from.ms()).unwrap_or(0);
         let mut spans: Vec<Span> = Vec::new();
         for (line, number, time_ms) in &chain.bases[first..] {
             if chain.to_ms >= from.ms() && spans.last().is_none_or(|last| last.to.ms() < *time_ms) {
+                match self.parts_of(*line, *number) {
+                    Err(error) if error.is_loss() => continue,
+                    parts => parts?,
+                };
                 let to = match self.chunks_of(chain, self.base(*line, *number), chain.to_ms) {
                     Err(Error::Missing { before: Some(before), .. }) => before,
                     chunks => chunks.map(|_| Time::from_ms(chain.to_ms))?,

@@ -66,7 +66,10 @@ impl Check<'_> {
     /// Notes a finding if the chain had a base before its oldest one, which retention has not retired.
     fn start(&mut self, chain: &Chain) -> Result<()> {
         let (survey, (line, number, _)) = (self.survey, chain.bases[0]);
-        if survey.floor().is_some_and(|floor| (floor.line, floor.base) >= (line, number)) {
+        // The earlier base may belong to a line that cannot be read, which is a finding already.
+        if survey.floor().is_some_and(|floor| (floor.line, floor.base) >= (line, number))
+            || survey.troubles.iter().any(|(id, _)| *id <= line)
+        {
             return Ok(());
         }
         let first = survey.base(line, number).first;

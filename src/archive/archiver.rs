@@ -55,7 +55,8 @@ impl Archiver {
     /// [`Archiver::status`] tell whether the archive accepts this store.
     ///
     /// Open the store with [`Options::history_time`](crate::Options::history_time). Otherwise the opening after a crash
-    /// may drop log that was not uploaded, and the archive gets a gap.
+    /// may drop log that was not uploaded, and the archive gets a gap. Unless followers need that time too, call
+    /// [`Store::end_history_time`] after this, because the backlog does not limit it.
     ///
     /// # Errors
     /// [`Error::Options`]; errors of a store that is closed or read-only.
@@ -152,6 +153,7 @@ impl Archiver {
     /// As [`Archiver::flush`]. The archiver has stopped all the same.
     pub fn stop(&self, within: Duration) -> Result<()> {
         let has_rest = *self.signal.stage.lock() == Stage::Running && self.writer.leads();
+        self.writer.finish();
         let flushed = if has_rest { self.flush(within).map(drop) } else { Ok(()) };
         self.end(Stage::Stopped);
         flushed

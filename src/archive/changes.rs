@@ -87,7 +87,7 @@ impl Archive {
     /// Returns the spans that it has read. Between two of them, the archive begins again with a base, and lacks changes.
     ///
     /// # Errors
-    /// [`Error::OutOfRange`] if the archive has none of these times; errors of objects, of keys and of the back end.
+    /// [`Error::OutOfRange`] if the archive has none of these times, or `to` lies in a gap; errors of objects, of keys and of the back end.
     pub fn changes(
         &self,
         (from, to): (Time, Option<Time>),
@@ -104,13 +104,18 @@ impl Archive {
                     from,
                     visit,
                 )? {
-                    break;
+                    return Ok(read);
                 }
             }
         }
         if read.is_empty() {
             survey.plan(Some(from), line, None)?;
         }
+        // The log may have ended early, at a loss or a gap.
+        match survey.plan(to, line, None) {
+            Err(Error::OutOfRange { after: None, .. }) => survey.plan(None, line, None)?,
+            plan => plan?,
+        };
         Ok(read)
     }
 

@@ -15,6 +15,7 @@
 //! let store = Options::new().history_time(minute).open(&path)?;
 //! let options = ArchiveOptions::new(&url); // a directory, or "s3://bucket/prefix"
 //! let archiver = Archiver::start(&store, &options)?;
+//! store.end_history_time(); // the archiver keeps its own log from here on
 //!
 //! store.map::<u64, String>("names")?.put(&1, "Ann")?;
 //! let before = archiver.flush(minute)?;

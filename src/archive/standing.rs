@@ -33,7 +33,8 @@ pub(super) fn standing(own: &Own, (theirs, taken_ms): (&History, u64), ends: &[u
     let is_rejected =
         own_since.iter().any(|it| it.kind == EpochKind::Promoted && it.time_ms <= taken_ms);
     let promoted = newest(own_since, EpochKind::Promoted).filter(|_| !is_rejected);
-    let is_heir = promoted.is_some() && promoted >= newest(theirs_since, EpochKind::Promoted);
+    // Of two promotions that do not know each other, the later one need not be the right one.
+    let is_heir = promoted.is_some() && newest(theirs_since, EpochKind::Promoted).is_none();
     if !is_heir && !own.is_writer {
         return Standing::Refused("belongs to another copy of this store, which has led since");
     }
@@ -89,7 +90,8 @@ mod tests {
         assert_eq!(of(true, &[(Recovered, 2, 60)], 0..=70, &[(Recovered, 1, 40)]), "refused");
         assert_eq!(of(false, &[(Promoted, 1, 50)], 0..=70, &[]), "continues");
         assert_eq!(of(false, &[(Promoted, 1, 49)], 0..=70, &[]), "base");
-        assert_eq!(of(false, &[(Promoted, 2, 60)], 0..=70, &[(Promoted, 1, 40)]), "base");
+        assert_eq!(of(false, &[(Promoted, 2, 60)], 0..=70, &[(Promoted, 1, 40)]), "refused");
+        assert_eq!(of(false, &[(Promoted, 2, 60)], 0..=70, &[(Recovered, 1, 40)]), "base");
         assert_eq!(of(false, &[(Promoted, 1, 60)], 0..=70, &[(Promoted, 2, 40)]), "refused");
         assert_eq!(of(false, &[(Recovered, 2, 60)], 0..=70, &[(Promoted, 1, 40)]), "refused");
         assert_eq!(of(false, &[(Restored, 1, 60), (Promoted, 2, 60)], 0..=70, &[]), "refused");

@@ -179,7 +179,7 @@ impl Work {
         let moment = Moment { time_ms: upload.base.time_ms, ends: upload.base.ends.clone() };
         let until = {
             let mut state = writer.state.lock();
-            state.wanted_ms = state.wanted_ms.max(moment.time_ms);
+            state.want(&moment);
             state
                 .run_of(line)
                 .filter(|run| run.confirmed.covers(&moment))

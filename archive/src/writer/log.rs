@@ -174,7 +174,7 @@ impl Open {
             self.check_chunks(writer)?;
             self.listed_at = now;
         }
-        let is_wanted = writer.state.lock().wanted_ms > self.made.time_ms;
+        let is_wanted = !self.made.covers(&writer.state.lock().wanted);
         let has_passed =
             |at: Option<Duration>, time| at.is_none_or(|at| now >= at.saturating_add(time));
         let is_free = self.round.is_none() && self.pending.is_empty();

@@ -104,8 +104,8 @@ struct State {
     /// The source leads, as far as the last step knew.
     leads: bool,
     is_stopped: bool,
-    /// A caller waits for a chunk with this time.
-    wanted_ms: u64,
+    /// A caller waits for a chunk with this time and these positions.
+    wanted: Moment,
     /// A caller waits for a base with this time.
     base_wanted_ms: u64,
     /// When the running base last read records, on the monotonic clock; `None` without such a base.
@@ -174,6 +174,13 @@ impl State {
     /// The run of `line`, unless it has ended.
     fn run_of(&mut self, line: LineId) -> Option<&mut Run> {
         self.run.as_mut().filter(|run| run.line == line)
+    }
+
+    fn want(&mut self, moment: &Moment) {
+        let Moment { time_ms, ends } = &mut self.wanted;
+        *time_ms = moment.time_ms.max(*time_ms);
+        ends.resize(moment.ends.len(), 0);
+        ends.iter_mut().zip(&moment.ends).for_each(|(own, end)| *own = *end.max(own));
     }
 
     /// Ends the run, because its log cannot be continued.
@@ -256,10 +263,14 @@ impl Writer {
     /// As [`Source::moment`].
     pub fn want_chunk(&self) -> Result<Moment> {
         let ends = self.source.moment()?.ends;
-        let time_ms = self.source.now_ms();
-        let mut state = self.state.lock();
-        state.wanted_ms = state.wanted_ms.max(time_ms);
-        Ok(Moment { time_ms, ends })
+        let moment = Moment { time_ms: self.source.written_ms(), ends };
+        self.state.lock().want(&moment);
+        Ok(moment)
+    }
+
+    /// Announces the last upload before a stop.
+    pub fn finish(&self) {
+        self.source.finish();
     }
 
     /// Returns whether the archive can restore `moment`.
@@ -326,11 +337,11 @@ impl Retry {
         let (now, mut state) = (writer.now(), writer.state.lock());
         *slot(&mut state) = result.as_ref().err().cloned();
         state.failures += u64::from(result.is_err());
-        let is_stopped = state.is_stopped;
+        let (is_stopped, has_run) = (state.is_stopped, state.run.is_some());
         drop(state);
         let error = match result {
             Ok(wait) => {
-                if std::mem::take(self).logged.is_some() {
+                if std::mem::take(self).logged.is_some() && has_run {
                     tracing::info!(url, "the archiver works again");
                 }
                 return wait;

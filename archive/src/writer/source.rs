@@ -31,6 +31,14 @@ pub trait Source: Send + Sync {
     /// The time in milliseconds since 1970. It does not go back.
     fn now_ms(&self) -> u64;
 
+    /// A time that is not before that of any record that can be read, and that later moments reach.
+    fn written_ms(&self) -> u64 {
+        self.now_ms()
+    }
+
+    /// Announces the last upload before a stop.
+    fn finish(&self) {}
+
     /// Waits until all accepted records can be read.
     ///
     /// # Errors
@@ -71,7 +79,7 @@ pub enum Standing {
 }
 
 /// The end of all streams at one time.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Moment {
     /// No record after `ends` is dated this time or earlier.
     pub time_ms: u64,

@@ -127,6 +127,11 @@ impl<S> ShardLog<S> {
         self.keeps.keep(from)
     }
 
+    /// Ends the time after the opening in which the whole log is kept.
+    pub fn end_history_time(&self) {
+        self.keeps.keep_all_for(std::time::Duration::ZERO);
+    }
+
     /// The current limit of the history.
     pub(crate) fn history_limit(&self) -> Limit {
         Limit { segments: self.config.history_segments(), kept: self.keeps.oldest() }

@@ -35,21 +35,18 @@ impl Keeps {
     }
 
     pub(crate) fn keep(self: &Arc<Self>, from: u64) -> Keeping {
-        let number = self.add(from, Duration::MAX);
-        Keeping { keeps: Arc::clone(self), number }
-    }
-
-    /// Keeps the whole log and history for this duration.
-    pub(crate) fn keep_all_for(&self, time: Duration) {
-        self.add(0, self.clock.monotonic().saturating_add(time));
-    }
-
-    fn add(&self, from: u64, until: Duration) -> u64 {
         let mut kept = self.kept.lock();
         kept.next += 1;
         let number = kept.next;
-        kept.from.insert(number, (from, until));
-        number
+        kept.from.insert(number, (from, Duration::MAX));
+        Keeping { keeps: Arc::clone(self), number }
+    }
+
+    /// Keeps the whole log and history for this duration, instead of that of an earlier call.
+    pub(crate) fn keep_all_for(&self, time: Duration) {
+        let until = self.clock.monotonic().saturating_add(time);
+        // The numbers of guards begin at 1.
+        self.kept.lock().from.insert(0, (0, until));
     }
 
     /// First kept sequence; `u64::MAX` if nothing is kept.

@@ -74,7 +74,7 @@ pub fn run(args: &ArchiveArgs, output: &mut Output) -> Result<Exit, Failure> {
         Verb::TakeOver { place, node } => {
             let line = place.open()?.take_over(*node)?;
             let text = format!(
-                "the archive belongs to the node {node} now\nstart it with --archive; the former writer stops within a minute"
+                "the archive belongs to the node {node} now\nit archives as soon as it runs with --archive; the former writer stops within a minute"
             );
             output.result(&json!({ "node": node.to_string(), "line": line.to_string() }), &text)?;
             Ok(Exit::Done)
@@ -133,12 +133,10 @@ fn list(archive: &Archive, output: &mut Output) -> Result<Exit, Failure> {
     lines.iter().for_each(|line| line_text(line, &mut text));
     text.extend(troubles.iter().map(|trouble| printable(&trouble.to_string())));
     text.extend(spans.iter().map(|span| format!("restorable from {} to {}", span.from, span.to)));
-    text.push(
-        newest
-            .map_or("no time can be restored, because no base is complete".to_owned(), |newest| {
-                format!("the newest time is {} old", seconds(age_seconds(newest)))
-            }),
-    );
+    text.push(newest.map_or(
+        "no time can be restored, because no base is complete and readable".to_owned(),
+        |newest| format!("the newest time is {} old", seconds(age_seconds(newest))),
+    ));
     let object = json!({
         "spans": Vec::from_iter(spans.iter().map(|it| json!({ "from": it.from.to_string(), "to": it.to.to_string() }))),
         "age_seconds": newest.map(age_seconds),
@@ -163,7 +161,7 @@ fn verify(archive: &Archive, output: &mut Output) -> Result<Exit, Failure> {
     text.push(match findings.len() as u64 {
         0 => format!("{read}: the archive is whole"),
         lost => format!(
-            "{read}: {}. Restores that need them are refused. `slotcask archive list` shows the remaining times, and `slotcask backup ADDR URL` adds a base",
+            "{read}: {}. Restores that need them are refused. `slotcask archive list` shows the remaining times once the damaged objects are removed, and `slotcask backup ADDR URL` adds a base",
             count(lost, "finding")
         ),
     });

@@ -164,6 +164,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 if let Err(refusal) = archiving.play(&store) {
                     break Err(refusal);
                 }
+                if args.replicate.is_none() {
+                    store.end_history_time();
+                }
                 if let Some(page) = &page {
                     // Update the role, which now includes the listener for the copy's own followers.
                     page.play(&role);

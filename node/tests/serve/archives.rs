@@ -213,6 +213,23 @@ fn nothing_is_written_below_a_lost_mount() {
 }
 
 #[test]
+fn a_new_server_keeps_no_log_that_the_archive_has() {
+    let place = Place::new();
+    let db = place.db();
+    let small = slotcask::Options::new().shards(1).segment_size(1 << 20).log_size(8 << 20);
+    small.open(&db).unwrap().close().unwrap();
+    let server = Server::start(&db, &options(&text(&place, "archive")));
+    let (mut client, set) = (server.client(), format!("SET k {}", "x".repeat(50_000)));
+    for _ in 0..16 {
+        (0..80).for_each(|_| assert_eq!(client.ask(&set), "OK"));
+        uploaded(&server);
+    }
+    let files = std::fs::read_dir(format!("{db}/shard-000")).unwrap();
+    let bytes: u64 = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum();
+    assert!(bytes < 40 << 20, "{bytes} bytes");
+}
+
+#[test]
 fn an_unreachable_service_does_not_stop_the_server() {
     let (place, nobody) = (Place::new(), crate::addresses::free_address());
     let mut command = serve(&place.db(), &["--archive", "s3://bucket/db"]);
@@ -223,6 +240,32 @@ fn an_unreachable_service_does_not_stop_the_server() {
         wait_for("an error", || Some(status(&server)).filter(|it| it["state"] == "stalled"));
     let error = stalled["error"].as_str().unwrap();
     assert!(error.contains("AWS_ENDPOINT_URL") && !error.contains("made-up-secret"), "{error}");
+}
+
+#[test]
+fn only_tls_needs_root_certificates() {
+    let (place, nobody) = (Place::new(), crate::addresses::free_address());
+    for (scheme, words) in [("http", "check that the service runs"), ("https", "ca-certificates")] {
+        let mut command = slotcask(&["archive", "list", "s3://bucket/db"]);
+        command.env("AWS_ENDPOINT_URL", format!("{scheme}://{nobody}"));
+        command.env("AWS_ACCESS_KEY_ID", "made-up").env("AWS_SECRET_ACCESS_KEY", "made-up-secret");
+        command.env("SSL_CERT_FILE", place.file("none", "")).env("SSL_CERT_DIR", place.path(""));
+        let message = String::from_utf8(command.output().unwrap().stderr).unwrap();
+        assert!(message.contains(words), "{message}");
+    }
+}
+
+#[test]
+fn an_object_beyond_the_memory_is_an_error() {
+    let place = Place::new();
+    std::fs::create_dir(place.path("lines")).unwrap();
+    let line = std::fs::File::create(place.path("lines/00000001-0000000000000001")).unwrap();
+    line.set_len(600 << 20).unwrap();
+    let mut limited = Command::new("sh");
+    limited.args(["-c", "ulimit -d 200000 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_slotcask")]);
+    let output = limited.args(["archive", "verify", &text(&place, "")]).output().unwrap();
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert!(message.contains("not enough memory for an object"), "{message}");
 }
 
 /// The first release with archives wrote these two, of an encrypted store with two shards and of a cluster.

@@ -14,13 +14,14 @@ use slotcask::archive::parts::{Line, Pieces, StoreBase};
 use slotcask::archive::{Archiver, Error, Kind, NodeId, Result};
 use slotcask_format::mutants;
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// Maximum wait for a majority to confirm the lead.
-const CONFIRM_TIME: Duration = Duration::from_secs(3);
+/// Maximum waits for a majority to confirm the lead, in steps. A stopping leader waits for one step.
+const CONFIRM_STEPS: usize = 10;
+const CONFIRM_STEP: Duration = Duration::from_millis(300);
 
 /// Bytes of entries to read at once.
 const READ_LEN: usize = 1 << 20;
@@ -50,7 +51,8 @@ pub(super) fn start(
     let Some(archive) = &options.archive else { return Ok(None) };
     let mut run = [0; 16];
     member.env.entropy.fill(&mut run);
-    let source = Box::new(Leader { member: Arc::clone(member), runtime: runtime.clone(), run });
+    let (runtime, is_finishing) = (runtime.clone(), AtomicBool::new(false));
+    let source = Box::new(Leader { member: Arc::clone(member), runtime, run, is_finishing });
     let writer = archive.writer(source, &member.env, &member.dir, options.keys())?;
     Archiver::run(writer, Arc::clone(&member.env.clock)).map(Some)
 }
@@ -69,9 +71,15 @@ struct Leader {
     runtime: Handle,
     /// Marks the lines of this process.
     run: [u8; 16],
+    /// The member stops, and the others may have stopped already.
+    is_finishing: AtomicBool,
 }
 
 impl Leader {
+    fn is_finishing(&self) -> bool {
+        self.is_finishing.load(Ordering::Relaxed)
+    }
+
     /// Returns the number of applied entries, which include all that any leader has answered.
     fn confirmed_end(&self) -> Result<u64> {
         let node = &self.member.node;
@@ -81,11 +89,11 @@ impl Leader {
         let ((sender, answer), asked) = (mpsc::channel(), Arc::clone(node));
         // The send fails only after the wait below has ended.
         let task = self.runtime.spawn(async move { drop(sender.send(asked.confirm().await)) });
-        let confirmed = answer.recv_timeout(CONFIRM_TIME);
+        let mut steps = (0..CONFIRM_STEPS).take_while(|step| *step == 0 || !self.is_finishing());
+        let confirmed = steps.find_map(|_| answer.recv_timeout(CONFIRM_STEP).ok());
         task.abort();
         let reason = "this member cannot confirm that it leads; start a majority of the members";
         confirmed
-            .ok()
             .and_then(std::result::Result::ok)
             .ok_or_else(|| Error::Cluster { reason: reason.to_owned() })?;
         Ok(node.handler().machine().last_stamp().0)
@@ -188,7 +196,24 @@ impl Source for Leader {
 
     fn moment(&self) -> Result<Moment> {
         let time_ms = self.now_ms().saturating_sub(1);
-        Ok(Moment { time_ms, ends: vec![self.confirmed_end()?] })
+        match self.confirmed_end() {
+            // Applied entries are committed, but another leader may have answered later ones.
+            Err(_) if self.is_finishing() => {
+                Ok(Moment { ends: self.ends(), time_ms: self.written_ms() })
+            }
+            end => Ok(Moment { time_ms, ends: vec![end?] }),
+        }
+    }
+
+    fn written_ms(&self) -> u64 {
+        match self.is_finishing() {
+            true => self.member.node.handler().machine().time_ms(),
+            false => self.now_ms(),
+        }
+    }
+
+    fn finish(&self) {
+        self.is_finishing.store(true, Ordering::Relaxed);
     }
 
     fn reader(&self) -> Box<dyn LogReader> {

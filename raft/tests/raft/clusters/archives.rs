@@ -1,11 +1,13 @@
 //! The archive of a cluster has exactly the committed entries, across changes of the leader.
 
+#![expect(clippy::disallowed_methods, reason = "an outage moves the directory of the archive")]
+
 use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
 use slotcask::archive::{ArchiveOptions, Error, Phase, RestoreOptions, Time};
 use slotcask::{Store, WriteOptions};
 use slotcask_format::file_name::LOCK;
 use slotcask_raft::cluster::{Cluster, open_archive};
-use std::path::Path;
+use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
 
@@ -82,47 +84,127 @@ fn an_entry_without_a_majority_is_not_archived() {
 }
 
 #[test]
-fn a_cluster_on_older_directories_never_continues_the_archive() {
-    let dir = tempfile::tempdir().unwrap();
-    let (address, [db, old]) = (addresses(1), ["db", "old"].map(|name| dir.path().join(name)));
-    let archive =
-        ArchiveOptions::new(dir.path().join("archive")).interval(Duration::from_millis(20));
-    let write = |rows: std::ops::Range<u64>| {
-        let member =
-            Cluster::open(&db, &options(&address, &address[0]).archive(archive.clone())).unwrap();
+fn a_leader_that_stops_with_its_members_uploads_the_rest() {
+    let mut trio = Trio::unstarted();
+    trio.archive = Some(archived(&mut trio).interval(Duration::from_secs(3600)));
+    let mut trio = trio.started();
+    let [leader, second, third] = trio.roles();
+    flush(&trio);
+    trio.member(leader).map::<u64, u64>("numbers").unwrap().put(&1, &1).unwrap();
+    [second, third, leader].into_iter().for_each(|at| trio.stop(at));
+    let store = restore(&trio, "new", &RestoreOptions::new());
+    assert_eq!(store.map::<u64, u64>("numbers").unwrap().len(), 1);
+}
+
+/// A cluster of one member.
+struct Single {
+    dir: tempfile::TempDir,
+    address: Vec<String>,
+    archive: ArchiveOptions,
+}
+
+impl Single {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let archive =
+            ArchiveOptions::new(dir.path().join("archive")).interval(Duration::from_millis(20));
+        Self { dir, address: addresses(1), archive }
+    }
+
+    /// Starts the member, and writes some rows.
+    fn write(&self, rows: Range<u64>) -> Cluster {
+        let options = options(&self.address, &self.address[0]).archive(self.archive.clone());
+        let member = Cluster::open(self.dir.path().join("db"), &options).unwrap();
         member.wait_ready(PATIENCE).unwrap();
         let numbers = member.map::<u64, u64>("numbers").unwrap();
         rows.for_each(|row| numbers.put(&row, &row).unwrap());
         member
-    };
-    write(0..1).archiver().unwrap().flush(PATIENCE).unwrap();
-    // The lock files keep their inodes, as in the snapshot of a volume.
-    let copy = |from: &Path, to: &Path| {
-        assert!(Command::new("cp").arg("-rT").arg(from).arg(to).status().unwrap().success());
-    };
-    copy(&db, &old);
-    write(1..4).archiver().unwrap().flush(PATIENCE).unwrap();
-    let newer =
-        Command::new("find").arg(&db).args(["-type", "f", "!", "-name", LOCK, "-delete"]).status();
-    assert!(newer.unwrap().success());
-    copy(&old, &db);
+    }
 
-    // With the same term, it passes the archive's last index. Its archiver then looks again.
-    write(100..120).stop().unwrap();
-    for purges in [false, true] {
-        let member = write(0..0);
-        let filler = member.map::<u64, Vec<u8>>("filler").unwrap();
-        for _ in 0..if purges { 100 } else { 0 } {
-            wait_for("room in the log", || filler.put(&0, &vec![7; 100 << 10]).ok());
-        }
-        member.stop().unwrap();
-        let refusal = write(0..0).archiver().unwrap().flush(PATIENCE).unwrap_err();
-        let words = if purges { "ends before the Raft log" } else { "older copies" };
+    /// As [`Single::write`], then waits for the upload, and stops the member.
+    fn archive(&self, rows: Range<u64>) -> Result<Time, Error> {
+        self.write(rows).archiver().unwrap().flush(PATIENCE)
+    }
+
+    /// Replaces the files of `to`. Its lock files keep their inodes, as in the snapshot of a volume.
+    fn copy(&self, from: &str, to: &str) {
+        let [from, to] = [from, to].map(|name| self.dir.path().join(name));
+        std::fs::create_dir_all(&to).unwrap();
+        let files = ["-type", "f", "!", "-name", LOCK, "-delete"];
+        assert!(Command::new("find").arg(&to).args(files).status().unwrap().success());
+        assert!(Command::new("cp").arg("-rT").arg(from).arg(to).status().unwrap().success());
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, words: &str) {
+        let refusal = self.archive(0..0).unwrap_err();
         assert!(
             matches!(&refusal, Error::Taken { reason, .. } if reason.contains(words)),
             "{refusal}"
         );
     }
+}
+
+/// Writes more than the Raft log holds.
+fn overrun_log(member: &Cluster) {
+    let filler = member.map::<u64, Vec<u8>>("filler").unwrap();
+    for _ in 0..100 {
+        wait_for("room in the log", || filler.put(&0, &vec![7; 100 << 10]).ok());
+    }
+}
+
+#[test]
+fn a_cluster_on_older_directories_never_continues_the_archive() {
+    let single = Single::new();
+    single.archive(0..1).unwrap();
+    single.copy("db", "old");
+    single.archive(1..4).unwrap();
+    single.copy("old", "db");
+
+    // With the same term, it passes the archive's last index.
+    drop(single.write(100..120));
+    single.assert_refused("older copies");
+    overrun_log(&single.write(0..0));
+    single.assert_refused("ends before the Raft log");
+}
+
+#[test]
+fn equal_elections_do_not_hide_different_writes() {
+    let single = Single::new();
+    single.archive(0..1).unwrap();
+    single.copy("db", "old");
+    single.archive(1..2).unwrap();
+    // The archive now ends with the empty entry of an election.
+    single.archive(0..0).unwrap();
+    single.copy("old", "db");
+    drop(single.write(2..3));
+    single.assert_refused("older copies");
+}
+
+#[test]
+fn restarts_cause_no_gap() {
+    let single = Single::new();
+    // Each start takes a segment of the Raft log, so purges become due.
+    for row in 0..16 {
+        single.archive(row..row + 1).unwrap();
+    }
+    let listing = open_archive(&single.archive).unwrap().list().unwrap();
+    assert_eq!(listing.lines.iter().map(|line| line.bases.len()).sum::<usize>(), 1);
+}
+
+#[test]
+fn a_restart_after_an_outage_that_overran_the_log_needs_no_take_over() {
+    let single = Single::new();
+    let member = single.write(0..1);
+    member.archiver().unwrap().flush(PATIENCE).unwrap();
+    let [here, away] = ["archive", "away"].map(|name| single.dir.path().join(name));
+    std::fs::rename(&here, &away).unwrap();
+    overrun_log(&member);
+    drop(member.archiver().unwrap().stop(Duration::ZERO));
+    drop(member);
+    std::fs::rename(&away, &here).unwrap();
+    single.archive(1..2).unwrap();
+    assert_eq!(open_archive(&single.archive).unwrap().list().unwrap().spans.len(), 2);
 }
 
 /// Changes the planted bug of the whole process, so it must run alone.

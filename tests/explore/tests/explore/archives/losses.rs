@@ -76,6 +76,38 @@ fn no_lost_object_lets_an_older_state_pass_for_the_newest() {
 }
 
 #[test]
+fn changes_that_end_at_a_lost_chunk_are_an_error() {
+    let (mut site, mut node, first) = archived(1);
+    let times = count_up(&site, &mut node, 6);
+    let lost = site.memory.names("log/").into_iter().nth_back(2).unwrap();
+    site.memory.state().objects.remove(&lost);
+    let archive = site.archive().unwrap();
+    let future = Time::from_ms(site.now().ms() + 1000);
+    for (to, is_whole) in
+        [(Some(times[2]), true), (Some(times[4]), false), (Some(future), false), (None, false)]
+    {
+        let mut count = 0;
+        let read = archive.changes((first, to), None, &mut |_| {
+            count += 1;
+            true
+        });
+        assert_eq!((count, read.is_ok()), (3, is_whole), "{to:?}");
+    }
+}
+
+#[test]
+fn a_listing_omits_the_times_of_a_lost_base() {
+    let (mut site, mut node, first) = archived(1);
+    let part = site.memory.names("base/").remove(0);
+    let wanted = node.writer.want_base();
+    site.pass(1000, &mut [&mut node]);
+    site.memory.state().objects.remove(&part);
+    assert!(refusal(&mut site, Some(first)).is_loss());
+    let spans = site.archive().unwrap().list().unwrap().spans;
+    assert!(spans.len() == 1 && spans[0].from.ms() >= wanted, "{spans:?}");
+}
+
+#[test]
 fn base_restores_alone() {
     let (mut site, mut node, _) = archived(3);
     count_up(&site, &mut node, 2);

@@ -75,6 +75,20 @@ fn a_replaced_heir_does_not_undo_a_take_over() {
 }
 
 #[test]
+fn a_follower_of_the_former_leader_does_not_replace_the_heir() {
+    let (mut site, old, _) = archived(1);
+    let mut heir = site.promote_follower_of(&old).unwrap();
+    put(&heir, "k", "heir");
+    site.flush(&mut heir).unwrap();
+    put(&old, "k", "stale");
+    let mut late = site.promote_follower_of(&old).unwrap();
+    refused(&site, &mut late, "another copy");
+    assert_eq!(value_at(&mut site, None).unwrap(), "heir");
+    take_over(&mut site, &mut late);
+    assert_eq!(value_at(&mut site, None).unwrap(), "stale");
+}
+
+#[test]
 fn changes_cover_the_times_before_a_take_over() {
     let (mut site, mut node, first) = archived(2);
     node.store.clear_table("t").unwrap();
