@@ -25,6 +25,8 @@ pub struct StoreBase {
 #[derive(Debug)]
 struct Part {
     live: Live,
+    /// The records of the catalogue, until they are passed on. An image can pause only after them.
+    catalogue: Vec<u8>,
     /// The kind of the next live records.
     kind: PieceKind,
     /// The highest sequence of the live records, and their epoch.
@@ -57,7 +59,10 @@ impl StoreBase {
         let inner = &store.inner;
         inner.check_maintained("archive it")?;
         let begin = |(at, shard): (usize, &std::sync::Arc<slotcask_shard::Shard>)| {
-            let image = Box::new(inner.image_of(at)?);
+            let (mut image, mut catalogue) = (Box::new(inner.image_of(at)?), Vec::new());
+            if image.place().is_none() {
+                image.next(PIECE, &mut catalogue)?;
+            }
             let (up_to, epoch) = (image.up_to(), inner.epoch.lock().history.last());
             let (kept, dead_bytes) =
                 (shard.log.keep_from(up_to + 1), shard.stats().cask_dead_bytes);
@@ -65,6 +70,7 @@ impl StoreBase {
             let (live, kind) = (Live::Reading(image), PieceKind::Live);
             Ok(Part {
                 live,
+                catalogue,
                 kind,
                 up_to,
                 epoch,
@@ -104,6 +110,10 @@ impl StoreBase {
 impl BaseReader for StoreBase {
     fn read_live(&mut self, max: usize, out: &mut Pieces) -> Result<bool> {
         self.read_next(out, |inner, at, part, records| {
+            if !part.catalogue.is_empty() {
+                records.extend(std::mem::take(&mut part.catalogue));
+                return Ok(Some((PieceKind::Live, part.up_to)));
+            }
             if let Live::Paused(place) = part.live {
                 let mut image = Box::new(inner.image_of(at)?);
                 image.go_on(place, part.up_to, part.epoch);

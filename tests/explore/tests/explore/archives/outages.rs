@@ -1,7 +1,8 @@
 //! Outages of the back end, stops of the store, and the cost of waiting.
 
 use super::{archived, churn, put, refusal, value_at};
-use slotcask::archive::parts::writer::Settings;
+use slotcask::archive::parts::StoreBase;
+use slotcask::archive::parts::writer::{BaseReader, Settings};
 use slotcask::archive::{Error, Phase, RestoreOptions, Time};
 use slotcask_explore::archives::{Node, Site};
 use std::sync::Mutex;
@@ -104,6 +105,19 @@ fn a_stalled_base_lets_the_store_merge_and_continues() {
         let expected = long(if number % 3 > 0 { "b" } else { "a" });
         assert_eq!(table.get(number.to_string()).unwrap().unwrap(), expected.as_bytes());
     }
+}
+
+/// A base that begins during a pause for merges reads no live records at first.
+#[test]
+fn a_base_can_pause_before_its_first_read() {
+    let (_site, node, _) = archived(1);
+    (0..300).for_each(|number| put(&node, &number.to_string(), &long("a")));
+    let mut base = StoreBase::begin(&node.store).unwrap();
+    (0..300).for_each(|number| put(&node, &number.to_string(), &long("b")));
+    churn(&node, 1);
+    assert!(!node.store.merge().unwrap(), "the images hold the data files");
+    base.pause();
+    assert!(node.store.merge().unwrap());
 }
 
 #[test]
