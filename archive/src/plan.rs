@@ -171,6 +171,9 @@ impl Survey {
 
     /// Lists the parts of a base, with their sizes.
     pub(crate) fn parts_of(&self, line: LineId, number: u64) -> Result<Vec<(String, u64)>> {
+        if !self.needs_parts {
+            return Ok(Vec::new());
+        }
         let entries = self.bucket.list(&line.base(number))?;
         let mut found: Vec<_> =
             entries.iter().filter_map(|it| Some((names::part(&it.name)?, it.size?))).collect();

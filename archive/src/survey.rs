@@ -23,6 +23,8 @@ pub struct Survey {
     pub(crate) floors: Vec<(u64, Floor)>,
     /// The objects that cannot be read, each with its line.
     pub(crate) troubles: Vec<(LineId, Error)>,
+    /// Plans and spans need the parts of their bases.
+    pub(crate) needs_parts: bool,
 }
 
 /// A line with its objects.
@@ -52,7 +54,7 @@ pub struct Listing {
     pub spans: Vec<Span>,
     /// All lines, oldest first.
     pub lines: Vec<LineInfo>,
-    /// The objects that the listing could not read, or that the newest time lacks.
+    /// The objects that the listing could not read, or that a base or the newest time lacks.
     pub troubles: Vec<Error>,
 }
 
@@ -125,7 +127,8 @@ impl Survey {
     /// If the back end fails, or the keys do not fit the newest line.
     pub fn of(bucket: &Bucket) -> Result<Self> {
         let (lines, chains, floors, troubles) = Default::default();
-        let mut survey = Self { bucket: bucket.clone(), lines, chains, floors, troubles };
+        let mut survey =
+            Self { bucket: bucket.clone(), lines, chains, floors, troubles, needs_parts: true };
         // A line is put before its chunks, so this order finds the line of each chunk.
         let logged = bucket.lines_in(LOG)?;
         let ids = bucket.line_ids()?;
@@ -169,6 +172,12 @@ impl Survey {
         survey.find_chains()?;
         survey.troubles.sort_by_key(|(id, _)| *id);
         Ok(survey)
+    }
+
+    /// Makes the plans leave out the parts of their bases, for a reader of the log alone.
+    #[must_use]
+    pub fn without_parts(self) -> Self {
+        Self { needs_parts: false, ..self }
     }
 
     /// The oldest base and chunk that retention has not given up.
@@ -275,7 +284,7 @@ impl Survey {
         &found.expect("chains name only bases of the survey").1
     }
 
-    /// Describes the archive. Lists all chunks, and the parts that the newest time needs.
+    /// Describes the archive. Lists all chunks and parts.
     ///
     /// # Errors
     /// Errors of the back end.
@@ -306,6 +315,12 @@ impl Survey {
         };
         let mut troubles: Vec<Error> =
             self.troubles.iter().map(|(_, error)| error.clone()).collect();
+        for (line, number, _) in self.chains.iter().rev().flat_map(|chain| &chain.bases) {
+            match self.parts_of(*line, *number) {
+                Err(error) if error.is_loss() => troubles.push(error),
+                parts => drop(parts?),
+            }
+        }
         if troubles.is_empty() {
             troubles.extend(
                 self.plan(None, None, None).err().filter(|it| !matches!(it, Error::Empty { .. })),

@@ -94,7 +94,7 @@ impl Archive {
         line: Option<LineId>,
         visit: &mut dyn FnMut(&Change<'_>) -> bool,
     ) -> Result<Vec<Span>> {
-        let (survey, mut read) = (self.survey()?, Vec::new());
+        let (survey, mut read) = (self.survey()?.without_parts(), Vec::new());
         for mut span in survey.stretches(line, from)? {
             (span.from, span.to) = (span.from.max(from), to.map_or(span.to, |to| to.min(span.to)));
             if span.from <= span.to {

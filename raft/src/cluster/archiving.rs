@@ -8,7 +8,7 @@ use crate::cluster::member::Member;
 use crate::cluster::options::ClusterOptions;
 use crate::error::Error as RaftError;
 use crate::ids::Entry;
-use crate::store::{Head, Payload, Writes};
+use crate::store::{Head, Payload, Stamp, Writes};
 use slotcask::archive::parts::writer::{BaseReader, LogReader, Moment, Source, Standing};
 use slotcask::archive::parts::{Line, Pieces, StoreBase};
 use slotcask::archive::{Archiver, Error, Kind, NodeId, Result};
@@ -99,8 +99,8 @@ impl Leader {
         Ok(node.handler().machine().last_stamp().0)
     }
 
-    /// Returns the stamp of the last batch before the applied position `end`: 32 bits of its process, and 32 of its
-    /// number. The next batch names that stamp, so the entries before `end` may be purged.
+    /// Returns the fingerprint of the last batch before the applied position `end`. The next batch names that one, so
+    /// the entries before `end` may be purged.
     fn fingerprint_at(&self, end: u64) -> crate::Result<u64> {
         let (log, machine) = (self.member.node.log(), self.member.node.handler().machine());
         let (applied, mut stamp) = machine.last_stamp();
@@ -113,8 +113,13 @@ impl Leader {
                 break;
             }
         }
-        Ok((stamp.run | 1) << 32 | u64::from(stamp.number as u32))
+        Ok(fingerprint_of(stamp))
     }
+}
+
+/// Packs 32 bits of a stamp's process, and 32 of its number. The result is not 0.
+fn fingerprint_of(stamp: Stamp) -> u64 {
+    (stamp.run | 1) << 32 | u64::from(stamp.number as u32)
 }
 
 /// Returns whether the batch with the fingerprint `own` is that of `theirs`, or a later one of the same process. A
@@ -175,11 +180,14 @@ impl Source for Leader {
         // Such a cluster uses the same terms and indexes again, for other batches.
         let first = self.member.node.log().first_index();
         let own = self.fingerprint_at(end.max(first)).map_err(of_raft)?;
+        let ended = self.member.node.handler().machine().ended_stamps();
+        let mut known = ended.into_iter().map(fingerprint_of).chain([own]);
+        let has_theirs = known.any(|own| follows(own, theirs));
         Ok(match end >= first {
             true if own == theirs => Standing::Continues,
             true if theirs == 0 => Standing::NeedsBase,
             true => older,
-            false if line.history == self.run || follows(own, theirs) => Standing::NeedsBase,
+            false if line.history == self.run || has_theirs => Standing::NeedsBase,
             false => Standing::Refused(
                 "ends before the Raft log of this cluster begins, so it may belong to another copy of the cluster",
             ),

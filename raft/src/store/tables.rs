@@ -18,7 +18,7 @@ use slotcask::watch::Previous;
 use slotcask::{CaskOptions, CaskTable, Options, Snapshot, Store, TableKind};
 use slotcask_format::guards::GUARDS_TABLE;
 use slotcask_io::Env;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -66,7 +66,12 @@ pub struct Tables {
     frozen: Mutex<Vec<(u64, u64, Frozen)>>,
     /// Milliseconds to add to expiry times. Only a restore from an archive sets it.
     delay_ms: u64,
+    /// The last stamps of the latest processes that another one has followed since the opening.
+    ended: Mutex<VecDeque<Stamp>>,
 }
+
+/// The most stamps in [`Tables::ended`].
+const ENDED_MAX: usize = 256;
 
 /// A store to which a restore applies entries.
 #[cfg(feature = "archive")]
@@ -234,6 +239,12 @@ impl TableMachine {
         (end_of(&row.applied), Stamp { run, number })
     }
 
+    /// Returns the last stamps of the processes whose successors' batches this store has applied since its opening.
+    #[cfg(feature = "archive")]
+    pub(crate) fn ended_stamps(&self) -> Vec<Stamp> {
+        self.directory.live().ended.lock().iter().copied().collect()
+    }
+
     /// Returns whether the entry at `index` is applied.
     #[cfg(feature = "cluster")]
     pub(crate) fn has_applied(&self, index: u64) -> bool {
@@ -335,6 +346,7 @@ impl LiveStore for Tables {
             time_ms,
             frozen: Mutex::default(),
             delay_ms: 0,
+            ended: Mutex::default(),
         })
     }
 
@@ -392,6 +404,11 @@ impl Tables {
                 if effects.is_void {
                     batch.push(self.state.write(&index, &[]));
                 } else {
+                    if head.stamp.run != run {
+                        let mut ended = self.ended.lock();
+                        ended.truncate(ENDED_MAX - 1);
+                        ended.push_front(head.after);
+                    }
                     row.numbers = [head.stamp.run, head.stamp.number, time_ms.max(head.time_ms)];
                     batch = self.stage(&writes, keeps_previous.then_some(&mut effects.previous))?;
                     let is_expiry = |write: &&Write<'_>| matches!(write, Write::Expire { .. });

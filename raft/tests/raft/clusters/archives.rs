@@ -1,6 +1,6 @@
 //! The archive of a cluster has exactly the committed entries, across changes of the leader.
 
-#![expect(clippy::disallowed_methods, reason = "an outage moves the directory of the archive")]
+#![expect(clippy::disallowed_methods, reason = "an outage replaces the directory of the archive")]
 
 use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
 use slotcask::archive::{ArchiveOptions, Error, Phase, RestoreOptions, Time};
@@ -193,18 +193,34 @@ fn restarts_cause_no_gap() {
 }
 
 #[test]
-fn a_restart_after_an_outage_that_overran_the_log_needs_no_take_over() {
-    let single = Single::new();
-    let member = single.write(0..1);
-    member.archiver().unwrap().flush(PATIENCE).unwrap();
-    let [here, away] = ["archive", "away"].map(|name| single.dir.path().join(name));
-    std::fs::rename(&here, &away).unwrap();
-    overrun_log(&member);
-    drop(member.archiver().unwrap().stop(Duration::ZERO));
-    drop(member);
-    std::fs::rename(&away, &here).unwrap();
-    single.archive(1..2).unwrap();
-    assert_eq!(open_archive(&single.archive).unwrap().list().unwrap().spans.len(), 2);
+fn a_restart_and_an_overrun_log_during_an_outage_need_no_take_over() {
+    for restarts_first in [false, true] {
+        let single = Single::new();
+        let path = |name: &str| single.dir.path().join(name);
+        let mount = |name: &str| {
+            std::fs::create_dir_all(path(name)).unwrap();
+            std::os::unix::fs::symlink(name, path("next")).unwrap();
+            std::fs::rename(path("next"), path("archive")).unwrap();
+        };
+        mount("whole");
+        let mut member = single.write(0..1);
+        member.archiver().unwrap().flush(PATIENCE).unwrap();
+        mount("broken");
+        // A new process would begin a new archive in an empty place.
+        std::fs::write(path("broken/lines"), "").unwrap();
+        for restarts in [restarts_first, !restarts_first] {
+            if restarts {
+                drop(member.archiver().unwrap().stop(Duration::ZERO));
+                drop(member);
+                member = single.write(1..2);
+            } else {
+                overrun_log(&member);
+            }
+        }
+        mount("whole");
+        wait_for("a new base", || member.archiver()?.flush(PATIENCE).ok());
+        assert_eq!(open_archive(&single.archive).unwrap().list().unwrap().spans.len(), 2);
+    }
 }
 
 /// Changes the planted bug of the whole process, so it must run alone.

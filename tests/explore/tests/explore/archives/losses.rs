@@ -1,7 +1,7 @@
 //! Lost, damaged and foreign objects, wrong keys, and restores that cannot finish.
 
 use super::{archived, put, refusal, value_at};
-use slotcask::archive::{Error, Phase, RestoreOptions, Time};
+use slotcask::archive::{Error, Listing, Phase, RestoreOptions, Time};
 use slotcask::{EncryptionKeys, WriteOptions};
 use slotcask_explore::archives::{Node, Site};
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind};
@@ -96,15 +96,24 @@ fn changes_that_end_at_a_lost_chunk_are_an_error() {
 }
 
 #[test]
-fn a_listing_omits_the_times_of_a_lost_base() {
+fn a_lost_base_costs_its_times_but_not_their_changes() {
     let (mut site, mut node, first) = archived(1);
+    count_up(&site, &mut node, 1);
     let part = site.memory.names("base/").remove(0);
     let wanted = node.writer.want_base();
     site.pass(1000, &mut [&mut node]);
     site.memory.state().objects.remove(&part);
     assert!(refusal(&mut site, Some(first)).is_loss());
-    let spans = site.archive().unwrap().list().unwrap().spans;
+    let archive = site.archive().unwrap();
+    let Listing { spans, troubles, .. } = archive.list().unwrap();
     assert!(spans.len() == 1 && spans[0].from.ms() >= wanted, "{spans:?}");
+    assert!(troubles.len() == 1 && troubles[0].to_string().contains(&part), "{troubles:?}");
+    let mut count = 0;
+    let read = archive.changes((first, None), None, &mut |_| {
+        count += 1;
+        true
+    });
+    assert_eq!((count, read.unwrap().len()), (1, 1));
 }
 
 #[test]
