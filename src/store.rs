@@ -344,7 +344,7 @@ impl Store {
     }
 
     /// Ends [`Options::history_time`](crate::Options::history_time) early, once the readers that need the log have
-    /// started. They then keep what they still need.
+    /// started. Each reader then keeps its own records.
     pub fn end_history_time(&self) {
         self.inner.shards.iter().for_each(|shard| shard.log.end_history_time());
     }

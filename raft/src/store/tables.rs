@@ -66,7 +66,7 @@ pub struct Tables {
     frozen: Mutex<Vec<(u64, u64, Frozen)>>,
     /// Milliseconds to add to expiry times. Only a restore from an archive sets it.
     delay_ms: u64,
-    /// The last stamps of the latest processes that another one has followed since the opening.
+    /// The last stamp before each change of the proposing process, newest first. It is not stored.
     ended: Mutex<VecDeque<Stamp>>,
 }
 
@@ -239,7 +239,7 @@ impl TableMachine {
         (end_of(&row.applied), Stamp { run, number })
     }
 
-    /// Returns the last stamps of the processes whose successors' batches this store has applied since its opening.
+    /// Returns the last stamp of each former leader's process, for the changes of the leader since the opening.
     #[cfg(feature = "archive")]
     pub(crate) fn ended_stamps(&self) -> Vec<Stamp> {
         self.directory.live().ended.lock().iter().copied().collect()
