@@ -55,6 +55,33 @@ fn restores_equal_the_model() {
     );
 }
 
+/// In the log of a base, one shard can be many changes of the catalogue ahead of another.
+#[test]
+fn a_shard_that_lags_in_a_base_brings_no_dropped_table_back() {
+    let (mut site, mut node, _) = archived(2);
+    let store = node.store.clone();
+    let fill = |name: &str, shard: u32, count: usize| {
+        let keys = (0_u32..).map(u32::to_le_bytes).filter(|key| store.shard_of(key) == shard);
+        let table = store.cask(name).unwrap();
+        keys.take(count).for_each(|key| table.put(key, [7; 1000]).unwrap());
+        store.sync().unwrap();
+    };
+    // The first step reads nearly all live records, so the log of the base has the later writes.
+    fill("t", 0, 40);
+    node.writer.want_base();
+    site.pass(100, &mut []);
+    node.bases.step();
+    // The shards take turns after each MiB.
+    fill("t", 1, 3300);
+    fill("x", 1, 1200);
+    store.drop_table("x").unwrap();
+    fill("x", 0, 3500);
+    let written = site.now();
+    site.pass(5000, &mut [&mut node]);
+    assert!(node.status().base > Some(written));
+    assert_eq!(site.restore(None).unwrap().store.open_cask("x").unwrap().len(), 3500);
+}
+
 #[cfg(slotcask_mutants)]
 #[test]
 fn planted_bugs_of_archives_are_caught() {
@@ -62,6 +89,7 @@ fn planted_bugs_of_archives_are_caught() {
     let simulation = || assert_eq!(archives::run(200, 1).1, None);
     for (name, _) in ARCHIVE.iter().filter(|(name, _)| *name != "archive_uncommitted_entry") {
         let test: fn() = match *name {
+            "restore_without_barriers" => a_shard_that_lags_in_a_base_brings_no_dropped_table_back,
             "hole_is_the_end" => losses::hole_is_refused,
             "archive_in_plain" => losses::an_encrypted_store_has_an_encrypted_archive,
             "claim_without_listing" => writers::one_of_two_rivals_wins,
