@@ -62,7 +62,9 @@ impl Time {
             let span = span_ms(&span.to_ascii_lowercase()).ok_or(InvalidTime::Malformed)?;
             return now.0.checked_sub(span).map(Self).ok_or(InvalidTime::TooEarly);
         }
-        let text = text.replace("UTC", "Z").replacen(' ', "T", 1);
+        let text = text.replace("UTC", "Z");
+        // A space may stand in place of the T, and before the zone.
+        let text = if text.contains('T') { text } else { text.replacen(' ', "T", 1) };
         for format in ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%dT%H:%M"] {
             if let Ok(time) = DateTime::parse_from_str(&text, &format!("{format} %#z")) {
                 let ms = u64::try_from(time.timestamp_millis());
@@ -117,6 +119,9 @@ mod tests {
         assert_eq!(NOW.to_string(), "2026-12-19T14:01:00.000Z");
         let same = ["2026-12-19T14:01:00Z", "2026-12-19t15:01+01:00", "2026-12-19 14:01:00 UTC"];
         for text in same.into_iter().chain(["2026-12-19 09:01:00 -0500", "now", "0s ago"]) {
+            assert_eq!(Time::parse(text, NOW), Ok(NOW), "{text}");
+        }
+        for text in ["2026-12-19T14:01 UTC", "2026-12-19T15:01:00 +01:00", "2026-12-19 14:01Z"] {
             assert_eq!(Time::parse(text, NOW), Ok(NOW), "{text}");
         }
         let before = |text| NOW.0 - Time::parse(text, NOW).unwrap().0;
