@@ -29,6 +29,8 @@ pub struct LogWriter {
     writer: Arc<Writer>,
     retry: Retry,
     line: Option<Open>,
+    /// The source's epoch or term at the last step, if it was the leader.
+    tenure: Option<u64>,
     /// In standby: times on the monotonic clock, each with the source's positions at that time.
     marks: VecDeque<(Duration, Vec<u64>)>,
 }
@@ -62,13 +64,20 @@ impl LogWriter {
     /// Creates the actor.
     #[must_use]
     pub fn new(writer: Arc<Writer>) -> Self {
-        Self { writer, retry: Retry::default(), line: None, marks: VecDeque::new() }
+        let tenure = writer.source.tenure();
+        Self { writer, retry: Retry::default(), line: None, tenure, marks: VecDeque::new() }
     }
 
     /// Does the work that is due. Returns the time until the next step.
     pub fn step(&mut self) -> Duration {
         let (writer, line) = (&*self.writer, &mut self.line);
         let tenure = writer.source.tenure();
+        // Another leader may end the gap, and this source may then continue that leader's line.
+        if std::mem::replace(&mut self.tenure, tenure) != tenure
+            && std::mem::take(&mut writer.state.lock().has_gap)
+        {
+            writer.source.hold(&writer.source.ends());
+        }
         {
             let mut state = writer.state.lock();
             let has_ended =

@@ -8,6 +8,7 @@ use slotcask::{Store, WriteOptions};
 use slotcask_format::file_name::LOCK;
 use slotcask_raft::cluster::{Cluster, open_archive};
 use std::ops::Range;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -145,6 +146,24 @@ impl Single {
     }
 }
 
+#[derive(Debug)]
+enum Mount {
+    Whole,
+    Broken,
+}
+
+/// Makes `archive` in `dir` a link to the real archive, or to a place in which all requests fail.
+fn mount(dir: &Path, mount: Mount) {
+    let place = dir.join(format!("{mount:?}"));
+    std::fs::create_dir_all(&place).unwrap();
+    if matches!(mount, Mount::Broken) {
+        // A new process would begin a new archive in an empty place.
+        std::fs::write(place.join("lines"), "").unwrap();
+    }
+    std::os::unix::fs::symlink(place, dir.join("next")).unwrap();
+    std::fs::rename(dir.join("next"), dir.join("archive")).unwrap();
+}
+
 /// Writes more than the Raft log holds.
 fn overrun_log(member: &Cluster) {
     let filler = member.map::<u64, Vec<u8>>("filler").unwrap();
@@ -196,18 +215,10 @@ fn restarts_cause_no_gap() {
 fn a_restart_and_an_overrun_log_during_an_outage_need_no_take_over() {
     for restarts_first in [false, true] {
         let single = Single::new();
-        let path = |name: &str| single.dir.path().join(name);
-        let mount = |name: &str| {
-            std::fs::create_dir_all(path(name)).unwrap();
-            std::os::unix::fs::symlink(name, path("next")).unwrap();
-            std::fs::rename(path("next"), path("archive")).unwrap();
-        };
-        mount("whole");
+        mount(single.dir.path(), Mount::Whole);
         let mut member = single.write(0..1);
         member.archiver().unwrap().flush(PATIENCE).unwrap();
-        mount("broken");
-        // A new process would begin a new archive in an empty place.
-        std::fs::write(path("broken/lines"), "").unwrap();
+        mount(single.dir.path(), Mount::Broken);
         for restarts in [restarts_first, !restarts_first] {
             if restarts {
                 drop(member.archiver().unwrap().stop(Duration::ZERO));
@@ -217,10 +228,30 @@ fn a_restart_and_an_overrun_log_during_an_outage_need_no_take_over() {
                 overrun_log(&member);
             }
         }
-        mount("whole");
+        mount(single.dir.path(), Mount::Whole);
         wait_for("a new base", || member.archiver()?.flush(PATIENCE).ok());
         assert_eq!(open_archive(&single.archive).unwrap().list().unwrap().spans.len(), 2);
     }
+}
+
+#[test]
+fn a_member_that_once_had_a_gap_continues_the_archive_of_its_successor() {
+    let mut trio = Trio::unstarted();
+    mount(trio.dir.path(), Mount::Whole);
+    let archive = open_archive(&archived(&mut trio)).unwrap();
+    let trio = trio.started();
+    flush(&trio);
+    let [first, second, _] = trio.roles();
+    mount(trio.dir.path(), Mount::Broken);
+    overrun_log(trio.member(first));
+    wait_for("the gap", || (trio.member(first).archiver()?.status().gaps > 0).then_some(()));
+    trio.lead(second);
+    mount(trio.dir.path(), Mount::Whole);
+    flush(&trio);
+    let spans = archive.list().unwrap().spans.len();
+    trio.lead(first);
+    flush(&trio);
+    assert_eq!(archive.list().unwrap().spans.len(), spans);
 }
 
 /// Changes the planted bug of the whole process, so it must run alone.
