@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | `names`, `objects`, `envelope` | the names of objects, their content, and its checksum, compression and encryption |
 //! | [`backend`], `bucket` | requests for bytes, and for decoded objects |
-//! | `lines`, `survey` | the content of an archive, and its restorable times |
+//! | `lines`, `survey`, `losses` | the content of an archive, its restorable times, and its lost bases |
 //! | `plan`, `verify`, `retention` | the objects of a restore; checking all objects; removing old ones |
 //! | [`writer`] | the steps of an archiver |
 
@@ -20,6 +20,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod lines;
+mod losses;
 mod names;
 mod objects;
 mod plan;

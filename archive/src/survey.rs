@@ -232,8 +232,7 @@ impl Survey {
         let Some(last) = self.lines[&head].end.last.filter(|_| is_newest) else { return Ok(()) };
         match self.bucket.head_of(last) {
             Ok(chunk) if chunk.has_base => {
-                let name = format!("{}/*/{}", self.links_of(head)[0].0.bases(), names::DONE);
-                self.troubles.push((head, self.bucket.missing(&name)));
+                self.troubles.push((head, self.missing_base(self.links_of(head)[0].0)));
             }
             Ok(_) => {}
             Err(error) if error.is_loss() => self.troubles.push((head, error)),
@@ -242,7 +241,7 @@ impl Survey {
         Ok(())
     }
 
-    fn links_of(&self, head: LineId) -> Vec<(LineId, u64)> {
+    pub(crate) fn links_of(&self, head: LineId) -> Vec<(LineId, u64)> {
         let (mut links, mut next) = (Vec::new(), Some((head, self.lines[&head].end.next)));
         while let Some((found, link)) = next.and_then(|link| Some((self.lines.get(&link.0)?, link)))
         {
@@ -313,8 +312,7 @@ impl Survey {
                     .map(|(_, it)| BaseInfo { time: Time::from_ms(it.time_ms), bytes: it.bytes }),
             ),
         };
-        let mut troubles: Vec<Error> =
-            self.troubles.iter().map(|(_, error)| error.clone()).collect();
+        let mut troubles = self.losses()?;
         for (line, number, _) in self.chains.iter().rev().flat_map(|chain| &chain.bases) {
             match self.parts_of(*line, *number) {
                 Err(error) if error.is_loss() => troubles.push(error),

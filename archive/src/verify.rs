@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::lines::Chunk;
-use crate::names::{DONE, GROUP, LineId};
+use crate::names::{GROUP, LineId};
 use crate::objects::{ChunkHead, Piece};
 use crate::survey::{Chain, Survey};
 
@@ -39,10 +39,9 @@ impl Survey {
             return Err(Error::Empty { url: self.bucket.url().to_owned() });
         }
         let mut check = Check { survey: self, report: Verification::default(), progress };
-        self.troubles.iter().for_each(|(_, trouble)| check.note(trouble.clone()));
+        self.losses()?.into_iter().for_each(|loss| check.note(loss));
         self.check_unmixed().unwrap_or_else(|mixed| check.note(mixed));
         for chain in self.chains.iter().rev() {
-            check.start(chain)?;
             chain.bases.iter().try_for_each(|(line, number, _)| check.base(*line, *number))?;
             check.log(chain)?;
         }
@@ -61,32 +60,6 @@ impl Check<'_> {
         self.report.objects += 1;
         self.report.bytes += size;
         if (self.progress)(self.report.bytes) { Ok(()) } else { Err(Error::Interrupted) }
-    }
-
-    /// Notes a finding if the chain had a base before its oldest one, which retention has not retired.
-    fn start(&mut self, chain: &Chain) -> Result<()> {
-        let (survey, (line, number, _)) = (self.survey, chain.bases[0]);
-        // The earlier base may belong to a line that cannot be read, which is a finding already.
-        if survey.floor().is_some_and(|floor| (floor.line, floor.base) >= (line, number))
-            || survey.troubles.iter().any(|(id, _)| *id <= line)
-        {
-            return Ok(());
-        }
-        let first = survey.base(line, number).first;
-        for (owner, until) in chain.links.iter().filter(|(owner, _)| *owner <= line) {
-            let Some(last) = first.min(*until).checked_sub(1) else { continue };
-            let chunks = survey.bucket.chunks_in(*owner, last / GROUP)?;
-            let found = chunks.iter().find(|(name, _)| name.number == last);
-            match found.map(|(name, _)| survey.bucket.head_of(*name)) {
-                Some(Err(error @ Error::Unavailable { .. })) => return Err(error),
-                Some(Ok(head)) if head.has_base => {
-                    self.note(survey.bucket.missing(&format!("{}/*/{DONE}", owner.bases())));
-                    break;
-                }
-                _ => {}
-            }
-        }
-        Ok(())
     }
 
     fn base(&mut self, line: LineId, number: u64) -> Result<()> {

@@ -84,7 +84,7 @@ impl Archive {
     /// defaults to the newest time. Reads the log from the last base before `from` on. The changes include those of
     /// internal tables, whose names begin with a zero byte.
     ///
-    /// Returns the spans that it has read. Between two of them, the archive begins again with a base, and lacks changes.
+    /// Returns the spans that it has read. Each begins with a base, or at `from`. Changes outside them are unknown.
     ///
     /// # Errors
     /// [`Error::OutOfRange`] if the archive has none of these times, or `to` lies in a gap; errors of objects, of keys and of the back end.

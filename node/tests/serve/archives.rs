@@ -92,6 +92,15 @@ fn keys_return_after_flushall_and_the_restored_store_takes_over() {
     assert_eq!(run(&["get", &text(&place, "last"), "keys", "name"], 0).trim(), "Bob");
     assert_eq!(json(&["archive", "list", &url], 0)["spans"].as_array().unwrap().len(), 2);
     run(&["archive", "verify", &url], 0);
+
+    // The changes before the take-over need the base of their line.
+    let listed = json(&["archive", "list", &url], 0);
+    let first_line = listed["lines"][0]["line"].as_str().unwrap();
+    std::fs::remove_file(format!("{url}/base/{first_line}/00000001/done")).unwrap();
+    let begin = listed["spans"][1]["from"].as_str().unwrap();
+    let notes = refusal(&mut slotcask(&["archive", "changes", &url]), 0);
+    assert!(notes.contains(&format!("{begin}: earlier changes are unknown")), "{notes}");
+    run(&["archive", "verify", &url], 1);
 }
 
 #[test]

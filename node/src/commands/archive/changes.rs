@@ -103,6 +103,12 @@ pub fn run(args: &ChangesArgs, output: &mut Output) -> Result<Exit, Failure> {
     printed?;
     // The notes follow the changes.
     output.finish()?;
+    if let Some(first) = read.first().filter(|first| first.from > from) {
+        complain(
+            &format!("the log begins with a base at {}: earlier changes are unknown", first.from),
+            "",
+        );
+    }
     for pair in read.windows(2) {
         let (end, base) = (pair[0].to, pair[1].from);
         complain(

@@ -1,6 +1,6 @@
 //! Who may write to an archive.
 
-use super::{archived, put, refusal, value_at};
+use super::{DAY, archived, put, refusal, value_at};
 use slotcask::archive::{Error, NodeId, Phase, RestoreOptions};
 use slotcask::{Lock, Store};
 use slotcask_explore::archives::{Node, Site};
@@ -106,6 +106,34 @@ fn changes_cover_the_times_before_a_take_over() {
         (spans.unwrap().len(), found.join(", ").as_str()),
         (2, "Clear, Rename { to: \"u\" }")
     );
+}
+
+#[test]
+fn a_lost_base_from_before_a_take_over_is_reported() {
+    // With a short time to keep, a mark of retention names the base.
+    for keep in [DAY, Duration::from_secs(1)] {
+        let (mut site, node, first) = archived(1);
+        let mut node = site.open(node.close().unwrap()).unwrap();
+        put(&node, "k", "second");
+        site.flush(&mut node).unwrap();
+        (site.settings.keep, site.settings.retain_every) = (keep, Duration::from_secs(1));
+        let mut restored = site.restore(Some(first)).unwrap();
+        take_over(&mut site, &mut restored);
+        site.pass(5000, &mut [&mut restored]);
+        assert_eq!(site.memory.names("retired/").is_empty(), keep == DAY);
+        let archive = site.archive().unwrap();
+        let findings = || archive.verify(&mut |_| true).unwrap().findings;
+        assert!(findings().is_empty());
+        let done = site.memory.names("base/").into_iter().find(|name| name.ends_with("/done"));
+        site.memory.state().objects.remove(&done.unwrap());
+        for found in [findings(), archive.list().unwrap().troubles] {
+            assert!(
+                matches!(&found[..], [Error::Missing { object, .. }] if object.ends_with("/done")),
+                "{found:?}"
+            );
+        }
+        assert_eq!(value_at(&mut site, None).unwrap(), "first");
+    }
 }
 
 #[test]
