@@ -1,6 +1,7 @@
 //! TLS: files with certificates and keys, their verification, and the settings of a server.
 
 mod advice;
+mod asn1;
 mod curves;
 mod pem;
 mod server;

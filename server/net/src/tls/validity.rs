@@ -1,5 +1,6 @@
 //! The validity period of a certificate.
 
+use super::asn1;
 use rustls::pki_types::CertificateDer;
 use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, BERReaderSeq, Tag};
@@ -15,7 +16,7 @@ pub struct Moment {
 
 /// Returns the start and end of a certificate's validity period; `None` if the certificate is malformed.
 pub fn validity(certificate: &CertificateDer<'_>) -> Option<[Moment; 2]> {
-    let moments = yasna::parse_der(certificate, |reader| {
+    let moments = asn1::parse_der(certificate, |reader| {
         reader.read_sequence(|parts| {
             let moments = parts.next().read_sequence(|fields| {
                 fields.read_optional(|version| {

@@ -1,5 +1,6 @@
 //! The fields of certificates and revocation lists that the library webpki does not expose or accept.
 
+use super::asn1;
 use rustls::pki_types::CertificateDer;
 use std::sync::Arc;
 use yasna::Tag;
@@ -29,9 +30,9 @@ impl Name {
         let mut attributes = Vec::new();
         for set in items(der)? {
             // Earlier releases of Go do not sort the set as DER requires.
-            for pair in yasna::parse_ber(&set, |it| it.collect_set_of(|it| it.read_der())).ok()? {
+            for pair in asn1::parse_ber(&set, |it| it.collect_set_of(|it| it.read_der())).ok()? {
                 let [id, value] = items(&pair)?.try_into().ok()?;
-                let value = yasna::parse_der(&value, |it| it.read_tagged_der()).ok()?;
+                let value = asn1::parse_der(&value, |it| it.read_tagged_der()).ok()?;
                 let text = value.value().iter().filter(|byte| byte.is_ascii_alphanumeric());
                 attributes.push((id, text.map(u8::to_ascii_lowercase).collect()));
             }
@@ -48,7 +49,7 @@ impl Name {
 
 /// Splits a sequence into its items, which stay encoded.
 fn items(der: &[u8]) -> Option<Vec<Vec<u8>>> {
-    yasna::parse_der(der, |reader| reader.collect_sequence_of(|item| item.read_der())).ok()
+    asn1::parse_der(der, |reader| reader.collect_sequence_of(|item| item.read_der())).ok()
 }
 
 fn sequence(items: &[Vec<u8>]) -> Vec<u8> {
@@ -77,10 +78,10 @@ pub fn serial(certificate: &[u8]) -> Option<Serial> {
 pub fn common_name(certificate: &[u8]) -> Option<String> {
     let mut name = None;
     for set in items(fields(certificate, VERSION)?.get(4)?)? {
-        for pair in yasna::parse_ber(&set, |it| it.collect_set_of(|it| it.read_der())).ok()? {
+        for pair in asn1::parse_ber(&set, |it| it.collect_set_of(|it| it.read_der())).ok()? {
             let [id, value] = items(&pair)?.try_into().ok()?;
             if id == COMMON_NAME {
-                name = Some(yasna::parse_der(&value, |it| it.read_tagged_der()).ok()?);
+                name = Some(asn1::parse_der(&value, |it| it.read_tagged_der()).ok()?);
             }
         }
     }
@@ -109,7 +110,7 @@ pub fn revoked(list: &[u8]) -> Option<Vec<Serial>> {
 fn marks_authority(extension: &[u8]) -> bool {
     let look = || {
         let parts = items(extension).filter(|parts| parts.len() > 1)?;
-        let value = yasna::parse_der(parts.last()?, |reader| reader.read_bytes()).ok()?;
+        let value = asn1::parse_der(parts.last()?, |reader| reader.read_bytes()).ok()?;
         Some(parts[0] == BASIC_CONSTRAINTS && items(&value)?.first()?[..] == IS_AUTHORITY)
     };
     look().unwrap_or(false)
@@ -144,7 +145,7 @@ impl<'a> Leaf<'a> {
         } else {
             let field = fields.pop().filter(|field| field[0] == EXTENSIONS)?;
             let tag = Tag::context(3);
-            let list = yasna::parse_der(&field, |it| it.read_tagged(tag, |it| it.read_der()));
+            let list = asn1::parse_der(&field, |it| it.read_tagged(tag, |it| it.read_der()));
             let mut extensions = items(&list.ok()?)?;
             extensions.remove(extensions.iter().position(|it| marks_authority(it))?);
             fields.extend((!extensions.is_empty()).then(|| {
