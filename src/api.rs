@@ -1,8 +1,9 @@
-//! Methods that fixed tables and cask tables share.
+//! Methods that the kinds of tables share.
 
 use crate::cask::CaskTable;
 use crate::conditional::{self, Swapped};
 use crate::expiry::Expiry;
+use crate::large::LargeTable;
 use crate::options::WriteOptions;
 use crate::store::StoreInner;
 use crate::table::Table;
@@ -11,7 +12,7 @@ use crate::watch::{Pairs, Watch, Watcher};
 use crate::write::{self, WriteTable};
 #[cfg(doc)]
 use slotcask_shard::Error;
-use slotcask_shard::{CaskShared, Result, TableInfo, TableShared, WaitPolicy};
+use slotcask_shard::{CaskShared, LargeShared, Result, TableInfo, TableShared, WaitPolicy};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,19 +38,6 @@ macro_rules! table {
             #[must_use]
             pub fn info(&self) -> TableInfo {
                 self.shared.info()
-            }
-
-            /// Number of keys, including expired ones that are not reclaimed yet. Exact while there are no concurrent
-            /// writes.
-            #[must_use]
-            pub fn len(&self) -> u64 {
-                self.shared.key_count()
-            }
-
-            /// Returns true if the table has no keys. Expired keys do not count.
-            #[must_use]
-            pub fn is_empty(&self) -> bool {
-                self.len() == 0 || !self.has_live()
             }
 
             /// Builds a watch of the table, which reports durable changes in order. It covers all keys, unless
@@ -437,3 +425,26 @@ macro_rules! table {
 
 table!(Table, TableShared);
 table!(CaskTable, CaskShared);
+table!(LargeTable, LargeShared);
+
+macro_rules! counted {
+    ($table:ty) => {
+        impl $table {
+            /// Number of keys, including expired ones that are not reclaimed yet. Exact while there are no concurrent
+            /// writes.
+            #[must_use]
+            pub fn len(&self) -> u64 {
+                self.shared.key_count()
+            }
+
+            /// Returns true if the table has no keys. Expired keys do not count.
+            #[must_use]
+            pub fn is_empty(&self) -> bool {
+                self.len() == 0 || !self.has_live()
+            }
+        }
+    };
+}
+
+counted!(Table);
+counted!(CaskTable);

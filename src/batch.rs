@@ -7,7 +7,8 @@ mod search;
 pub use ledger::Savepoint;
 
 use crate::cask::CaskTable;
-use crate::either::{MapTable, either};
+use crate::either::{AnyTable, any};
+use crate::large::LargeTable;
 use crate::options::WriteOptions;
 use crate::store::{Store, StoreInner};
 use crate::table::Table;
@@ -51,7 +52,7 @@ pub struct Batch {
 /// A put, or a delete if there is no value.
 #[derive(Debug)]
 struct Operation {
-    table: MapTable,
+    table: AnyTable,
     key: Vec<u8>,
     value: Option<Vec<u8>>,
     /// The compressed value, if that is shorter.
@@ -66,9 +67,10 @@ mod sealed {
     pub trait Sealed {}
     impl Sealed for crate::table::Table {}
     impl Sealed for crate::cask::CaskTable {}
+    impl Sealed for crate::large::LargeTable {}
 }
 
-/// A table that batches can write to: [`Table`] or [`CaskTable`].
+/// A table that batches can write to: [`Table`], [`CaskTable`] or [`LargeTable`].
 pub trait BatchTable: sealed::Sealed {
     #[doc(hidden)]
     fn stage(
@@ -106,8 +108,9 @@ macro_rules! batched {
     };
 }
 
-batched!(Table, MapTable::Fixed);
-batched!(CaskTable, MapTable::Cask);
+batched!(Table, AnyTable::Fixed);
+batched!(CaskTable, AnyTable::Cask);
+batched!(LargeTable, AnyTable::Large);
 
 impl Store {
     /// Returns an empty batch.
@@ -202,17 +205,17 @@ impl Batch {
 
     fn stage(
         &mut self,
-        table: MapTable,
+        table: AnyTable,
         (key, value): (&[u8], Option<&[u8]>),
         options: Option<&WriteOptions>,
     ) -> Result<()> {
         if let Some(options) = options {
             options.check_for_one_put()?;
-            either!(&table, table => table.expires_ms(options))?;
+            any!(&table, table => table.expires_ms(options))?;
         }
-        either!(&table, table => self.join(&table.store, table.locate(key).0))?;
+        any!(&table, table => self.join(&table.store, table.locate(key).0))?;
         self.store.check_unguarded("write")?;
-        let packed = value.and_then(|value| either!(&table, table => table.pack(value)));
+        let packed = value.and_then(|value| any!(&table, table => table.pack(value)));
         let (key, value) = (key.to_vec(), value.map(<[u8]>::to_vec));
         let common = self.ledger.as_ref().map(|ledger| ledger.common);
         let keeping = options.copied().or(common).filter(|it| it.keeps_ttl && value.is_some());

@@ -1,8 +1,12 @@
-//! A table of either kind, for maps, batches and copies.
+//! A table of several kinds, for maps, batches and copies.
 
 use crate::cask::CaskTable;
+use crate::large::LargeTable;
+use crate::store::{NamedTable, StoreInner, other_kind};
 use crate::table::Table;
-use slotcask_shard::{TableHead, TableInfo};
+use slotcask_format::schema::TableKind;
+use slotcask_shard::{Result, TableHead, TableInfo};
+use std::sync::Arc;
 
 /// The underlying table of a [`Map`](crate::Map). Its rows are the encoded keys and values.
 #[derive(Debug, Clone)]
@@ -47,5 +51,80 @@ impl MapTable {
 
     pub(crate) fn id(&self) -> u32 {
         either!(self, table => table.shared.id)
+    }
+}
+
+/// A table of any kind.
+#[derive(Debug, Clone)]
+pub(crate) enum AnyTable {
+    Fixed(Table),
+    Cask(CaskTable),
+    Large(LargeTable),
+}
+
+/// Runs the same code for all kinds of tables.
+macro_rules! any {
+    ($self:expr, $table:ident => $call:expr) => {
+        match $self {
+            AnyTable::Fixed($table) => $call,
+            AnyTable::Cask($table) => $call,
+            AnyTable::Large($table) => $call,
+        }
+    };
+}
+pub(crate) use any;
+
+impl From<MapTable> for AnyTable {
+    fn from(table: MapTable) -> Self {
+        match table {
+            MapTable::Fixed(table) => Self::Fixed(table),
+            MapTable::Cask(table) => Self::Cask(table),
+        }
+    }
+}
+
+impl From<LargeTable> for AnyTable {
+    fn from(table: LargeTable) -> Self {
+        Self::Large(table)
+    }
+}
+
+impl AnyTable {
+    pub(crate) fn new(store: &Arc<StoreInner>, table: NamedTable) -> Self {
+        let store = Arc::clone(store);
+        match table {
+            NamedTable::Fixed(shared) => Self::Fixed(Table::new(store, shared)),
+            NamedTable::Cask(shared) => Self::Cask(CaskTable::new(store, shared)),
+            NamedTable::Large(shared) => Self::Large(LargeTable::new(store, shared)),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn head(&self) -> &TableHead {
+        any!(self, table => &table.shared)
+    }
+
+    #[inline]
+    pub(crate) fn id(&self) -> u32 {
+        self.head().id
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.head().schema.name
+    }
+
+    pub(crate) fn into_map(self) -> Result<MapTable> {
+        match self {
+            Self::Fixed(table) => Ok(MapTable::Fixed(table)),
+            Self::Cask(table) => Ok(MapTable::Cask(table)),
+            Self::Large(table) => Err(other_kind(&table.shared, TableKind::Cask)),
+        }
+    }
+
+    pub(crate) fn into_large(self) -> Result<LargeTable> {
+        match self {
+            Self::Large(table) => Ok(table),
+            other => Err(other_kind(other.head(), TableKind::Large)),
+        }
     }
 }

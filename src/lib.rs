@@ -18,6 +18,7 @@
 //! | rows of Rust types, in order | [`Store::map`] |
 //! | bytes of one length, in memory | [`Store::table_or_create`] |
 //! | bytes of any length | [`Store::cask`] |
+//! | more rows than memory can list | [`Store::large_map`], [`Store::large`], [`Store::load_map`] |
 //! | atomic writes to several keys | [`Store::transact`], [`Store::batch`] |
 //! | to find rows by their fields | [`Store::indexed_map`] |
 //! | jobs for workers | [`Store::queue`] |
@@ -35,7 +36,7 @@
 //
 // 1. Settings and checks: `options`, `expiry`, `stats`, `error_fuse`, `reentry`, `guard`, `pool`.
 // 2. The open store: `store`, `ticket`, `snapshot`, and the writes of all tables, `write` and `conditional`.
-// 3. Tables of bytes: `table`, `cask`, `either`, `view`, `ordered`, `live`, `watch`, and their common methods, `api`.
+// 3. Tables of bytes: `table`, `cask`, `large`, `either`, `view`, `ordered`, `live`, `watch`, and their common methods, `api`.
 // 4. Atomic writes: `reads`, `batch`, `transact`.
 // 5. Typed tables and coordination: `map`, `fixed_map`, `lease`, `lock`.
 // 6. Shared with clusters: `backing`, and on it `index`, `queue`, `migrate`.
@@ -65,6 +66,7 @@ mod fixed_map;
 mod follower;
 mod guard;
 mod index;
+mod large;
 #[cfg(feature = "replication")]
 mod leader;
 mod lease;
@@ -101,6 +103,9 @@ pub use follower::{
     LeaderAnswer, PromotionLoss, aside,
 };
 pub use index::{AnyIndex, By, Found, Index, IndexedMap, IndexedTable};
+pub use large::{
+    LargeChanges, LargeMap, LargeMapView, LargeOptions, LargeRange, LargeTable, LargeView, Loader,
+};
 #[cfg(feature = "replication")]
 pub use leader::{
     FollowerId, FollowerProgress, ImageProgress, Leader, LeaderOptions, Replicated, Secret,
@@ -199,6 +204,8 @@ const _: () = {
     assert_send_sync::<Store>();
     assert_send_sync::<Table>();
     assert_send_sync::<CaskTable>();
+    assert_send_sync::<LargeTable>();
+    assert_send_sync::<LargeRange>();
     assert_send_sync::<FixedMap<u64, u64>>();
     assert_send_sync::<Map<u64, String>>();
     assert_send_sync::<Snapshot>();

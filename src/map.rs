@@ -17,10 +17,12 @@ pub use changes::{Changes, MapWatcher};
 use scan::Scan;
 pub use view::{MapTableView, MapView};
 
-use crate::cask::{CaskOptions, CaskTable};
+use crate::cask::CaskOptions;
+use crate::cask::check_compression;
+use crate::either::AnyTable;
 use crate::either::MapTable;
 use crate::options::{Durability, TableOptions, WriteOptions};
-use crate::store::{NamedTable, Store};
+use crate::store::Store;
 use crate::table::Table;
 use slotcask_format::schema::{Placement, TableSchema};
 use slotcask_shard::{Bar, Error, Result};
@@ -61,15 +63,15 @@ type Types = (u32, String, String);
 const FIXED_ROW_MAX: usize = 64;
 
 /// The key in [`TYPES`] for a table that may have been renamed. It is longer than any name.
-fn key_by_id(table: &MapTable) -> String {
-    format!("{:\0>256}", table.id())
+fn key_by_id(table: u32) -> String {
+    format!("{table:\0>256}")
 }
 
 /// The recorded types of a table.
-fn recorded(types: &Map<String, Types>, table: &MapTable) -> Result<Option<Types>> {
+fn recorded(types: &Map<String, Types>, table: &AnyTable) -> Result<Option<Types>> {
     // An earlier table of this name had another id.
     match types.get(table.name())?.filter(|known| known.0 == table.id()) {
-        None if table.store().has_guards() => types.get(&key_by_id(table)),
+        None if types.table().store().has_guards() => types.get(&key_by_id(table.id())),
         known => Ok(known),
     }
 }
@@ -80,8 +82,8 @@ fn lens_of(table: &Table) -> (usize, usize) {
 }
 
 /// Returns an error if `wanted` names a shard and the table is not pinned to that shard.
-fn check_placement(table: &MapTable, wanted: Placement) -> Result<()> {
-    let found = table.info().placement;
+fn check_placement(table: &AnyTable, wanted: Placement) -> Result<()> {
+    let found = table.head().schema.placement;
     if wanted == Placement::Hashed || wanted == found {
         return Ok(());
     }
@@ -168,10 +170,10 @@ impl Store {
     /// # Errors
     /// As [`Store::open_table`].
     pub fn map_types(&self, name: &str) -> Result<Option<(String, String)>> {
-        self.types_of(&self.map_table(name)?)
+        self.types_of(&self.any_table(name)?)
     }
 
-    fn types_of(&self, table: &MapTable) -> Result<Option<(String, String)>> {
+    fn types_of(&self, table: &AnyTable) -> Result<Option<(String, String)>> {
         let Ok(types) = self.open_cask(TYPES) else { return Ok(None) };
         let known = recorded(&Map::new(MapTable::Cask(types)), table)?;
         Ok(known.map(|(_, key, value)| (key, value)))
@@ -179,20 +181,24 @@ impl Store {
 
     /// Prepares a rename: durably records the types of a map under the id of its table. Returns that id.
     pub(crate) fn keep_types_by_id(&self, name: &str) -> Result<u32> {
-        let table = self.map_table(name)?;
-        if let Some((key, value)) = self.types_of(&table)? {
-            let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
-            let options = WriteOptions::new().durability(Durability::Sync);
-            types.put_with(&key_by_id(&table), &(table.id(), key, value), &options)?;
-        }
+        let table = self.any_table(name)?;
+        self.types_of(&table)?
+            .map_or(Ok(()), |types| self.record_types_by_id(table.id(), types))?;
         Ok(table.id())
+    }
+
+    /// Durably records the types of a map that will get another name.
+    pub(crate) fn record_types_by_id(&self, id: u32, (key, value): (String, String)) -> Result<()> {
+        let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
+        let options = WriteOptions::new().durability(Durability::Sync);
+        types.put_with(&key_by_id(id), &(id, key, value), &options)
     }
 
     /// Copies the recorded types of another store's maps. This store must already have all tables of `source`.
     pub(crate) fn take_types_of(&self, source: &Self) -> Result<()> {
         for table in source.tables()? {
             if let Some((key, value)) = source.map_types(&table.name)? {
-                let id = self.map_table(&table.name)?.id();
+                let id = self.any_table(&table.name)?.id();
                 let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
                 types.put(&table.name, &(id, key, value))?;
             }
@@ -206,22 +212,33 @@ impl Store {
         placement: Placement,
         schema: impl FnOnce() -> Result<TableSchema>,
     ) -> Result<Map<K, V>> {
+        let open = || self.any_table(name)?.into_map().map(AnyTable::from);
+        self.open_typed::<K, V>(open, placement, schema)?.into_map().map(Map::new)
+    }
+
+    /// Opens the table of a map with `open`, or creates it, and checks its types.
+    pub(crate) fn open_typed<K: Key, V: Value>(
+        &self,
+        open: impl Fn() -> Result<AnyTable>,
+        placement: Placement,
+        schema: impl FnOnce() -> Result<TableSchema>,
+    ) -> Result<AnyTable> {
         let types = || (K::type_name(), V::value_name());
-        let table = match self.map_table(name) {
+        let table = match open() {
             Err(Error::NoSuchTable { .. }) => match self.create_map(schema, types()) {
                 // Another thread created it first.
-                Err(Error::TableExists { .. }) => self.map_table(name),
+                Err(Error::TableExists { .. }) => open(),
                 result => result,
             },
             result => result,
         }?;
-        if !table.info().ordered {
-            return Err(Error::NotOrdered { table: name.to_owned() });
+        if !table.head().schema.ordered {
+            return Err(Error::NotOrdered { table: table.name().to_owned() });
         }
         // Check this first, so that no types are recorded for a refused map.
         check_placement(&table, self.inner.placement(placement))?;
         self.check_types(&table, K::LEN.zip(V::VALUE_LEN), types())?;
-        Ok(Map::new(table))
+        Ok(table)
     }
 
     /// Creates the table of a map, and records its types. Both become durable together, and before any row.
@@ -229,7 +246,7 @@ impl Store {
         &self,
         schema: impl FnOnce() -> Result<TableSchema>,
         (key, value): (String, String),
-    ) -> Result<MapTable> {
+    ) -> Result<AnyTable> {
         self.inner.check_writable("create a table")?;
         let schema = schema()?;
         let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
@@ -240,22 +257,18 @@ impl Store {
         });
         let created = created.map_err(|error| error.refusing("a new table"))?;
         recorded?;
-        Ok(match created {
-            NamedTable::Fixed(shared) => MapTable::Fixed(Table::new(self.inner.clone(), shared)),
-            NamedTable::Cask(shared) => MapTable::Cask(CaskTable::new(self.inner.clone(), shared)),
-        })
+        Ok(AnyTable::new(&self.inner, created))
     }
 
-    fn map_table(&self, name: &str) -> Result<MapTable> {
-        match self.open_cask(name) {
-            Err(Error::TableKind { .. }) => self.open_table(name).map(MapTable::Fixed),
-            result => result.map(MapTable::Cask),
-        }
+    fn any_table(&self, name: &str) -> Result<AnyTable> {
+        let table = self.named(name)?;
+        check_compression(&table.schema)?;
+        Ok(AnyTable::new(&self.inner, table))
     }
 
     fn check_types(
         &self,
-        table: &MapTable,
+        table: &AnyTable,
         lens: Option<(usize, usize)>,
         (key, value): (String, String),
     ) -> Result<()> {
@@ -272,7 +285,7 @@ impl Store {
         };
         // A fixed table that was not created as a map may sort its keys differently.
         let unrecorded = || match table {
-            MapTable::Fixed(fixed) if !fixed.is_empty() || lens != Some(lens_of(fixed)) => {
+            AnyTable::Fixed(fixed) if !fixed.is_empty() || lens != Some(lens_of(fixed)) => {
                 mismatch("bytes to bytes (a fixed table)".to_owned())
             }
             _ => Ok(()),
@@ -305,7 +318,7 @@ impl Store {
     /// Returns an error if the table was created as a map. For callers that interpret rows by their memory layout,
     /// which differs from a map's encoding.
     pub(crate) fn check_no_map(&self, table: &MapTable) -> Result<()> {
-        match self.types_of(table)? {
+        match self.types_of(&table.clone().into())? {
             None => Ok(()),
             Some((key, value)) => Err(Error::SchemaMismatch {
                 table: table.name().to_owned(),

@@ -54,6 +54,7 @@ pub struct Options {
     pub(crate) checkpoint_batch: usize,
     pub(crate) flush_size: Option<usize>,
     pub(crate) value_cache: u64,
+    pub(crate) large_memory: Option<u64>,
     pub(crate) snapshot_size: u64,
     pub(crate) merge_rate: Option<u64>,
     pub(crate) map_data: bool,
@@ -113,6 +114,7 @@ impl Default for Options {
             checkpoint_batch: 1 << 20,
             flush_size: None,
             value_cache: VALUE_CACHE_DEFAULT,
+            large_memory: None,
             snapshot_size: SNAPSHOT_SIZE_DEFAULT,
             merge_rate: None,
             map_data: false,
@@ -332,6 +334,15 @@ impl Options {
     #[must_use]
     pub fn value_cache(mut self, bytes: u64) -> Self {
         self.value_cache = bytes;
+        self
+    }
+
+    /// Bytes of indexes and filters of large tables to keep in memory, over all shards. They are loaded at
+    /// their first use. With less than they need, gets read more blocks. Large tables also cache blocks, up to
+    /// [`Options::value_cache`] bytes. Default: half of the machine's memory, or of its control group's limit.
+    #[must_use]
+    pub const fn large_memory(mut self, bytes: u64) -> Self {
+        self.large_memory = Some(bytes);
         self
     }
 

@@ -1,6 +1,7 @@
 //! Reads that a commit compares with the current rows. The comparison needs no disk access.
 
 use crate::cask::{CaskRoute, CaskTable};
+use crate::large::LargeRead;
 use crate::table::Table;
 use crate::view::TableView;
 use slotcask_cask::{CacheKey, Location};
@@ -21,6 +22,8 @@ enum What {
     Record { table: CaskTable, route: CaskRoute, at: Option<Location>, deadline_ms: Option<u64> },
     /// The keys of a range.
     Keys(Scanned),
+    /// Keys and ranges of a large table.
+    Large(Box<LargeRead>),
     /// A key that has changed since the snapshot at which it was read.
     Past,
 }
@@ -28,6 +31,12 @@ enum What {
 impl From<Scanned> for Read {
     fn from(scanned: Scanned) -> Self {
         Self(What::Keys(scanned))
+    }
+}
+
+impl From<LargeRead> for Read {
+    fn from(read: LargeRead) -> Self {
+        Self(What::Large(Box::new(read)))
     }
 }
 
@@ -60,6 +69,7 @@ impl Read {
                 now == *at && !is_over || presence_will_do && now.is_some() == at.is_some()
             }
             What::Keys(scanned) => scanned.holds() || mutants::active("transact_forgets_ranges"),
+            What::Large(read) => read.holds(),
             What::Past => false,
         }
     }
@@ -70,6 +80,7 @@ impl Read {
             What::Keys(scanned) => {
                 1 + scanned.parts.iter().map(|(_, keys)| keys.len()).sum::<usize>()
             }
+            What::Large(read) => read.rows.max(1),
             _ => 1,
         }
     }
@@ -83,6 +94,7 @@ impl Read {
             What::Keys(Scanned { table, parts, .. }) => {
                 parts.iter().for_each(|(span, _)| set.add_span(*table, span.clone()));
             }
+            What::Large(read) => read.add_to(set),
             What::Past => {}
         }
     }

@@ -4,6 +4,7 @@ use crate::reentry::refuse_in_update;
 use crate::store::{Store, StoreInner};
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
+use slotcask_large::View;
 use slotcask_shard::scan::{PastOrder, Source};
 use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard};
 use std::fmt;
@@ -26,6 +27,8 @@ struct SnapshotInner {
     /// File generation and offset of the end of the log, by shard.
     ends: Vec<(u64, u64)>,
     now_ms: u64,
+    /// The large tables, ascending by shard and id.
+    large: Vec<((usize, u32), View)>,
     /// [`StoreInner::names_taken`] at that moment.
     names_taken: u64,
 }
@@ -66,6 +69,7 @@ impl Snapshot {
         refuse_in_update()?;
         store.check_open()?;
         let names_taken = store.names_taken.load(Ordering::Acquire);
+        let mut large = Vec::new();
         let (now_ms, (last, ends), open) = match store.shards.first() {
             None => (store.now_ms(), (Vec::new(), Vec::new()), None),
             Some(first) => {
@@ -73,13 +77,21 @@ impl Snapshot {
                 let mut guards: Vec<_> = store.shards.iter().map(|shard| shard.lock()).collect();
                 let now_ms = store.now_ms();
                 let open = first.snapshots.open(now_ms, store.env.clock.monotonic(), reads);
+                for (shard, guard) in guards.iter().enumerate().filter(|_| reads == Reads::All) {
+                    let parts = &guard.state_ref().large.parts;
+                    if !parts.is_empty() {
+                        large.extend(parts.iter().map(|(id, part)| ((shard, *id), part.view())));
+                    }
+                }
                 let views =
                     guards.iter_mut().map(|guard| (guard.open_view(&open), guard.end_place()));
                 (now_ms, views.unzip(), Some(open))
             }
         };
         let store = Arc::clone(store);
-        Ok(Self { inner: Arc::new(SnapshotInner { store, open, last, ends, now_ms, names_taken }) })
+        Ok(Self {
+            inner: Arc::new(SnapshotInner { store, open, last, ends, now_ms, large, names_taken }),
+        })
     }
 
     /// Returns an error if a table was dropped or renamed since the snapshot. For readers that find tables by name after
@@ -102,6 +114,12 @@ impl Snapshot {
             return Err(Error::Options { option: "snapshot", reason });
         }
         self.inner.open.as_ref().map_or(Ok(()), |open| open.check(table))
+    }
+
+    /// The part of a large table on a shard; `None` if the table is newer than the snapshot.
+    pub(crate) fn large(&self, shard: usize, table: u32) -> Option<&View> {
+        let large = &self.inner.large;
+        large.binary_search_by_key(&(shard, table), |(place, _)| *place).ok().map(|at| &large[at].1)
     }
 
     /// Returns a shard together with the snapshot's shared state; `None` in read-only stores.
@@ -177,7 +195,16 @@ impl Snapshot {
     pub(crate) fn released(&self) -> Self {
         let SnapshotInner { store, last, ends, .. } = &*self.inner;
         let (store, last, ends) = (Arc::clone(store), last.clone(), ends.clone());
-        Self { inner: Arc::new(SnapshotInner { store, open: None, last, ends, ..*self.inner }) }
+        Self {
+            inner: Arc::new(SnapshotInner {
+                store,
+                open: None,
+                last,
+                ends,
+                large: Vec::new(),
+                ..*self.inner
+            }),
+        }
     }
 
     /// Returns true if the location of a record shows that the record is newer than the snapshot. A merged file may mix

@@ -17,12 +17,12 @@ use crate::pool::Pool;
 use crate::reentry::{CLOSURE, Closure, refuse_in_update};
 use crate::stats::Stats;
 use catalogue::Catalogue;
-pub(crate) use catalogue::{finds_tables_by_name, is_hidden};
+pub(crate) use catalogue::{finds_tables_by_name, is_hidden, is_left_over};
 #[cfg(feature = "replication")]
 pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
-pub(crate) use names::NamedTable;
 use names::Names;
+pub(crate) use names::{NamedTable, other_kind};
 use parking_lot::{Mutex, RwLock};
 use role::Role;
 use slotcask_format::StoreId;
@@ -293,6 +293,8 @@ impl Store {
     /// does this itself, once enough dead records have accumulated or while it is idle. Returns whether any file was
     /// merged.
     ///
+    /// Also merges the layers of each large table into one, which reads and writes all of it.
+    ///
     /// The newest records are still in the log. To include them, call [`Store::rotate`] and [`Store::checkpoint`] first.
     ///
     /// # Errors
@@ -309,9 +311,11 @@ impl Store {
         // Merge all shards, even after an error.
         let (mut done, mut first) = (false, Ok(()));
         for shard in &self.inner.shards {
-            match shard.merge_all() {
-                Ok(merged) => done |= merged,
-                Err(error) => first = first.and(Err(error.refusing("a merge"))),
+            for merged in [shard.merge_all(), shard.merge_large()] {
+                match merged {
+                    Ok(merged) => done |= merged,
+                    Err(error) => first = first.and(Err(error.refusing("a merge"))),
+                }
             }
         }
         first.map(|()| done)
@@ -492,6 +496,13 @@ impl StoreInner {
     #[inline]
     pub(crate) fn now_ms(&self) -> u64 {
         self.timer.now_ms(&self.env)
+    }
+
+    /// A random number.
+    pub(crate) fn random(&self) -> u64 {
+        let mut bytes = [0; 8];
+        self.env.entropy.fill(&mut bytes);
+        u64::from_le_bytes(bytes)
     }
 
     /// Returns the time at which a call with these options times out, by the monotonic clock; `None` without a timeout.

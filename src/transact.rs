@@ -8,6 +8,8 @@ mod ranges;
 mod reads;
 mod server;
 
+pub(crate) use ranges::KeyWalk;
+
 use crate::batch::{Batch, Savepoint};
 use crate::expiry::Expiry;
 use crate::options::{Durability, WriteOptions};

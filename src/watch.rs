@@ -1,6 +1,7 @@
 //! Watches report the changes of a table, in order and without gaps. `docs/library/COORDINATION.md` has the guarantees.
 
 use crate::cask::CaskTable;
+use crate::large::LargeTable;
 use crate::reentry::refuse_in_update;
 use crate::store::Store;
 use crate::table::Table;
@@ -70,3 +71,25 @@ macro_rules! watched {
 
 watched!(Table);
 watched!(CaskTable);
+
+impl WatchedTable for LargeTable {
+    fn watches(&self) -> &Watches {
+        &self.store.watches
+    }
+
+    fn check(&self) -> Result<()> {
+        refuse_in_update()?;
+        self.check_readable()
+    }
+
+    fn shard_of(&self, key: &[u8]) -> Result<usize> {
+        self.check_key(key).map(|()| Self::shard_of(self, key))
+    }
+
+    fn pairs(&self, scope: &Scope) -> Result<Pairs> {
+        match scope {
+            Scope::Key(key) => self.range::<&[u8]>(&key[..]..=&key[..])?.collect(),
+            Scope::Range(range) => self.range::<&[u8]>(range.bounds())?.collect(),
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! Puts, for both kinds of tables.
+//! Puts, for all kinds of tables.
 //!
 //! A put checks the pair, changes the table under the shard lock ([`ShardGuard::write`]), and then waits for the
 //! requested durability.
@@ -6,7 +6,9 @@
 use crate::options::WriteOptions;
 use crate::store::StoreInner;
 use slotcask_format::record::RecordKind;
+use slotcask_format::record::record_size;
 use slotcask_format::schema::{TableKind, TableSchema};
+use slotcask_shard::EXTENSION_ROOM;
 use slotcask_shard::{
     Change, Error, HashedKey, Result, Row, ShardGuard, TableHead, WaitPolicy, WriteBlocked,
 };
@@ -59,7 +61,7 @@ impl<T> Decided<T> {
 /// written. `Err` means that the write cannot proceed yet.
 pub(crate) type Decision<T> = std::result::Result<(T, Option<u64>), WriteBlocked>;
 
-/// Either kind of table, for writes.
+/// Any kind of table, for writes.
 pub(crate) trait WriteTable {
     fn store(&self) -> &Arc<StoreInner>;
     fn head(&self) -> &TableHead;
@@ -130,6 +132,31 @@ pub(crate) trait WriteTable {
     #[inline]
     fn expires_ms(&self, options: &WriteOptions) -> Result<Option<u64>> {
         self.expires_at(options, || self.store().now_ms())
+    }
+}
+
+/// Checks that a pair of any length fits its table and a log segment.
+#[inline(always)]
+pub(crate) fn check_record(
+    store: &StoreInner,
+    table: &TableHead,
+    key: &[u8],
+    value: &[u8],
+) -> Result<()> {
+    let max = table.schema.value_len as usize;
+    let size = record_size(EXTENSION_ROOM, key.len(), value.len());
+    if value.len() <= max && size <= store.batch_len_max {
+        return Ok(());
+    }
+    // Record sizes are multiples of 8 bytes.
+    let log_max = store.batch_len_max / 8 * 8;
+    let table = table.schema.name.clone();
+    match log_max.checked_sub(record_size(EXTENSION_ROOM, 0, 0) + key.len()) {
+        Some(room) => Err(Error::ValueTooLong { table, max: max.min(room), found: value.len() }),
+        None => {
+            let max = log_max - record_size(EXTENSION_ROOM, 0, 0);
+            Err(Error::KeyTooLong { table, max, found: key.len() })
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use crate::transact::{Transaction, TransactionBackend};
 use slotcask_cask::CacheLimits;
 use slotcask_format::guards::GuardKind;
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX};
+use slotcask_shard::TableHead;
 use slotcask_shard::{Bar, Error, Reads, Result};
 use slotcask_typed::{BackendTable, RowsAt};
 use std::borrow::Cow;
@@ -45,19 +46,67 @@ impl MapTable {
     }
 
     fn indexes<'a>(&self, known: Option<&'a Self>) -> Result<Option<Cow<'a, Self>>> {
-        self.check_readable()?;
-        if let Some(known) = known.filter(|known| known.check_readable().is_ok()) {
+        let known = known.filter(|known| known.check_readable().is_ok());
+        self.inner()
+            .indexes_of(self.head(), known, |store, name| store.open_cask(name).map(Self::Cask))
+    }
+}
+
+impl StoreInner {
+    /// Returns the guard with the indexes of a table, if it has one. `known` is that guard, if it is still there.
+    pub(crate) fn indexes_of<'a, T: Clone>(
+        self: &Arc<Self>,
+        table: &TableHead,
+        known: Option<&'a T>,
+        open: impl FnOnce(&Store, &str) -> Result<T>,
+    ) -> Result<Option<Cow<'a, T>>> {
+        self.check_readable(table)?;
+        if let Some(known) = known {
             return Ok(Some(Cow::Borrowed(known)));
         }
-        if self.head().bar() == Bar::None && !self.inner().role.follows() {
+        if table.bar() == Bar::None && !self.role.follows() {
             return Ok(None);
         }
-        let guard = match self.store().open_cask(&GuardKind::Indexes.name_for(self.name())) {
+        let guard = match open(
+            &Store { inner: Arc::clone(self) },
+            &GuardKind::Indexes.name_for(&table.schema.name),
+        ) {
             Err(Error::NoSuchTable { .. }) => None,
-            guard => Some(Cow::Owned(Self::Cask(guard?))),
+            guard => Some(Cow::Owned(guard?)),
         };
         // After a rename, the name leads to the guard of another table.
-        self.check_readable().map(|()| guard)
+        self.check_readable(table).map(|()| guard)
+    }
+
+    /// See [`Backing::check_guardable`].
+    pub(crate) fn check_guardable(
+        &self,
+        table: &TableHead,
+        kind: GuardKind,
+        is_cache: bool,
+    ) -> Result<()> {
+        let is_spread = table.schema.placement == Placement::Hashed;
+        let reason = if is_cache && kind == GuardKind::Indexes {
+            "has a size limit, and evictions would leave entries in its indexes; use a map without limits"
+        } else if is_spread && self.shard_count > 1 {
+            "lies on several shards; copy the store to one shard (`slotcask reshard DIR TO --shards 1`), or use a pinned map"
+        } else if kind.name_for(&table.schema.name).len() > TABLE_NAME_LEN_MAX {
+            "has a name that leaves no room for the prefix of its guard; use a name of at most 237 bytes"
+        } else {
+            return Ok(());
+        };
+        let option = if kind == GuardKind::Indexes { "indexes" } else { "migration" };
+        Err(Error::Options { option, reason: format!("map {:?} {reason}", table.schema.name) })
+    }
+}
+
+impl Store {
+    /// See [`Backing::drop_guard`].
+    pub(crate) fn drop_guard(&self, guard: &TableHead) -> Result<()> {
+        match self.drop_if(&guard.schema.name, Some(guard.id)) {
+            Err(Error::TableDropped { .. }) => Ok(()),
+            dropped => dropped,
+        }
     }
 }
 
@@ -79,9 +128,7 @@ impl Backing for MapTable {
     }
 
     fn random(&self) -> u64 {
-        let mut bytes = [0; 8];
-        self.inner().env.entropy.fill(&mut bytes);
-        u64::from_le_bytes(bytes)
+        self.inner().random()
     }
 
     fn transact<T>(
@@ -118,18 +165,7 @@ impl Backing for MapTable {
 
     fn check_guardable(&self, kind: GuardKind) -> Result<()> {
         let is_cache = matches!(self, Self::Cask(table) if table.limits() != CacheLimits::new());
-        let is_spread = self.head().schema.placement == Placement::Hashed;
-        let reason = if is_cache && kind == GuardKind::Indexes {
-            "has a size limit, and evictions would leave entries in its indexes; use a map without limits"
-        } else if is_spread && self.inner().shard_count > 1 {
-            "lies on several shards; copy the store to one shard (`slotcask reshard DIR TO --shards 1`), or use a pinned map"
-        } else if kind.name_for(self.name()).len() > TABLE_NAME_LEN_MAX {
-            "has a name that leaves no room for the prefix of its guard; use a name of at most 237 bytes"
-        } else {
-            return Ok(());
-        };
-        let option = if kind == GuardKind::Indexes { "indexes" } else { "migration" };
-        Err(Error::Options { option, reason: format!("map {:?} {reason}", self.name()) })
+        self.inner().check_guardable(self.head(), kind, is_cache)
     }
 
     fn add_guard(&self, kind: GuardKind, _: Option<&str>) -> Result<Self> {
@@ -141,10 +177,7 @@ impl Backing for MapTable {
     }
 
     fn drop_guard(&self) -> Result<()> {
-        match self.store().drop_if(self.name(), Some(self.id())) {
-            Err(Error::TableDropped { .. }) => Ok(()),
-            dropped => dropped,
-        }
+        self.store().drop_guard(self.head())
     }
 
     fn indexes_at<'a>(
@@ -164,11 +197,11 @@ impl Backing for MapTable {
     }
 
     fn pass(&self, backend: &mut TransactionBackend, guard: Option<&Self>) -> Result<()> {
-        backend.pass(self, guard.map_or(Bar::None, |guard| Bar::Indexed(guard.id())))
+        backend.pass((self, self.head()), guard.map_or(Bar::None, |guard| Bar::Indexed(guard.id())))
     }
 
     fn pass_as_guard(&self, backend: &mut TransactionBackend) -> Result<()> {
-        backend.pass(self, Bar::Guard)
+        backend.pass((self, self.head()), Bar::Guard)
     }
 
     fn stage_passing(

@@ -1,7 +1,7 @@
 //! Commits of batches: computes the expiry time of each value, and applies all operations under the shard lock.
 
 use super::{Batch, Operation};
-use crate::either::{MapTable, either};
+use crate::either::{AnyTable, any};
 use crate::options::{Expiration, WriteOptions};
 use crate::reads::Read;
 use crate::write::WriteTable;
@@ -34,7 +34,7 @@ impl Operation {
         let expires_ms = match self.options.and_then(|own| own.vanish) {
             // The expiry time was still in the future when the put was added, so it is not checked again.
             Some(Expiration::At(deadline_ms)) => Some(time_as_deadline(deadline_ms)),
-            _ => either!(&self.table, table => table.expires_at(options, now_ms))?,
+            _ => any!(&self.table, table => table.expires_at(options, now_ms))?,
         };
         let kept = if options.keeps_ttl { before()? } else { None };
         Ok(Some(kept.unwrap_or(expires_ms)))
@@ -46,7 +46,7 @@ impl Operation {
             // In a cask table, tombstones are logged even for missing keys, because a batch does not read the disk.
             None => Change::remove(&self.key, RecordKind::Delete),
         };
-        (Some(either!(&self.table, table => table.locate(&self.key).1)), change)
+        (Some(any!(&self.table, table => table.locate(&self.key).1)), change)
     }
 }
 
@@ -156,7 +156,7 @@ impl Batch {
         let writes = self.each(&common, &mut expiries, |write, expires_ms| (write, expires_ms))?;
         for (write, expires_ms) in writes {
             let value = write.value.as_deref().map(|value| (value, expires_ms));
-            f(either!(&write.table, table => table.name()), &write.key, value);
+            f(any!(&write.table, table => table.name()), &write.key, value);
         }
         Ok(())
     }
@@ -184,7 +184,7 @@ impl Batch {
             let left = operation.left(common, now_ms, || match left_by.get(&name) {
                 Some(left) => Ok(*left),
                 None => {
-                    let see = || either!(table, table => table.see(key, |_| ()));
+                    let see = || any!(table, table => table.see(key, |_| ()));
                     let seen = at_one_time(&mut { self.now_ms }, see)?;
                     expiries.kept.push(seen.read);
                     Ok(seen.value.map(|_| seen.expires_ms))

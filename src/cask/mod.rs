@@ -18,4 +18,5 @@ pub use options::{CaskOptions, Compression};
 pub use shared::CaskTable;
 
 pub(crate) use iter::{NEAR_MAX, is_near};
+pub(crate) use options::check_compression;
 pub(crate) use shared::CaskRoute;

@@ -187,7 +187,7 @@ impl CaskOptions {
 }
 
 /// Returns an error if this build does not support the table's compression.
-fn check_compression(schema: &TableSchema) -> Result<()> {
+pub(crate) fn check_compression(schema: &TableSchema) -> Result<()> {
     match (&schema.compression, Compression::built_in(schema.compression.as_deref())) {
         (Some(name), None) => {
             Err(Error::Compression { table: schema.name.clone(), name: name.clone() })

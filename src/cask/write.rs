@@ -3,10 +3,10 @@
 
 use crate::cask::shared::CaskTable;
 use crate::store::StoreInner;
+use crate::write::check_record;
 use crate::write::{Decided, Decision, Seen, WriteTable};
 use slotcask_cask::CacheKey;
-use slotcask_format::record::record_size;
-use slotcask_shard::{EXTENSION_ROOM, Error, HashedKey, Result, ShardGuard, TableHead, WaitPolicy};
+use slotcask_shard::{HashedKey, Result, ShardGuard, TableHead, WaitPolicy};
 use std::sync::Arc;
 
 impl WriteTable for CaskTable {
@@ -45,23 +45,7 @@ impl WriteTable for CaskTable {
     #[inline]
     fn check_lengths(&self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         self.check_key(key)?;
-        let (max, value) = (self.shared.schema.value_len as usize, value.unwrap_or_default());
-        let size = record_size(EXTENSION_ROOM, key.len(), value.len());
-        if value.len() <= max && size <= self.store.batch_len_max {
-            return Ok(());
-        }
-        // Record sizes are multiples of 8 bytes.
-        let log_max = self.store.batch_len_max / 8 * 8;
-        let table = self.name().to_owned();
-        match log_max.checked_sub(record_size(EXTENSION_ROOM, 0, 0) + key.len()) {
-            Some(room) => {
-                Err(Error::ValueTooLong { table, max: max.min(room), found: value.len() })
-            }
-            None => {
-                let max = log_max - record_size(EXTENSION_ROOM, 0, 0);
-                Err(Error::KeyTooLong { table, max, found: key.len() })
-            }
-        }
+        check_record(&self.store, &self.shared, key, value.unwrap_or_default())
     }
 
     fn pack_current(&self, key: &[u8]) -> Result<Option<(u64, Option<Vec<u8>>)>> {

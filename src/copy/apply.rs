@@ -1,16 +1,16 @@
 //! Applies records from another store's log, in order.
 
-use crate::cask::CaskTable;
-use crate::either::{MapTable, either};
+use crate::either::{AnyTable, any};
 use crate::expiry::delayed;
-use crate::store::{NamedTable, Store, StoreInner, finds_tables_by_name};
-use crate::table::Table;
+use crate::large::LargeTable;
+use crate::store::{Store, StoreInner, finds_tables_by_name};
 use crate::write::WriteTable;
 use slotcask_format::record::{
     FLAG_BATCH, FLAG_BATCH_LAST, FLAG_LZ4, Record, RecordKind, deadline_of, decode, is_evicted,
 };
 use slotcask_format::{Reason, mutants};
 use slotcask_shard::{Absent, Change, Error, Result, Step, TableRef, WaitPolicy};
+use slotcask_shard::{row_of, span_of};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) enum Sequences {
 }
 
 /// Tables of a shard by id; `None` for records without effect.
-type Tables = BTreeMap<u32, Option<MapTable>>;
+type Tables = BTreeMap<u32, Option<AnyTable>>;
 
 impl Store {
     /// Applies whole batches to a shard of a copy. They are durable after the next sync of the shard's log.
@@ -82,7 +82,14 @@ impl Store {
                             entry.insert(inner.table_of(shard, record, sequences)?);
                         }
                     }
-                    self.apply_batch(shard, &batch, &tables, delay_ms)?;
+                    match (tables.get(&record.table), sequences) {
+                        (Some(Some(AnyTable::Large(table))), Sequences::Own)
+                            if record.kind == RecordKind::Put && record.flags == 0 =>
+                        {
+                            self.apply_unlogged((shard, table), &record, delay_ms)?
+                        }
+                        _ => self.apply_batch(shard, &batch, &tables, delay_ms)?,
+                    }
                 }
             }
             batch.clear();
@@ -91,6 +98,24 @@ impl Store {
             let (what, found) = ("records of an unfinished batch", batch.len() as u64);
             return Err(corrupt(Reason::Mismatch { what, expected: 0, found }));
         }
+        Ok(())
+    }
+
+    /// Adds a live row to a large table. It goes to a layer without passing the log, and uses no sequence.
+    fn apply_unlogged(
+        &self,
+        (shard, table): (usize, &LargeTable),
+        record: &Record<'_>,
+        delay_ms: u64,
+    ) -> Result<()> {
+        let mut row = row_of(record).map_err(|reason| self.inner.bad_record(shard, reason))?;
+        if row.expires_ms != 0 {
+            row.expires_ms = delayed(row.expires_ms, delay_ms);
+        }
+        let last = self.inner.accept(shard, WaitPolicy::Until(None), |guard| {
+            guard.put_unlogged(&table.shared, &row).map(|()| guard.last_sequence())
+        })?;
+        self.inner.shards[shard].log.bar_readers_through(last);
         Ok(())
     }
 
@@ -106,7 +131,17 @@ impl Store {
         let table_of = |record: &Record<'_>| {
             tables.get(&record.table).filter(|_| has_table(record)).and_then(Option::as_ref)
         };
-        let tables: Vec<Option<&MapTable>> = batch.iter().map(table_of).collect();
+        let tables: Vec<Option<&AnyTable>> = batch.iter().map(table_of).collect();
+        for (record, _) in
+            batch.iter().zip(&tables).filter(|(_, it)| matches!(it, Some(AnyTable::Large(_))))
+        {
+            if record.kind == RecordKind::RangeDelete {
+                span_of(record).map(drop)
+            } else {
+                row_of(record).map(drop)
+            }
+            .map_err(damaged)?;
+        }
         // Decompress before taking the lock, so that a batch cannot fail half-way.
         let mut unpacked = Vec::with_capacity(batch.len());
         for record in batch {
@@ -118,7 +153,7 @@ impl Store {
             unpacked.push(is_packed.then_some(value));
         }
         let steps = batch.iter().zip(&tables).zip(&unpacked).map(|((record, table), unpacked)| {
-            let key = table.map(|table| either!(table, table => table.locate(record.key).1));
+            let key = table.map(|table| any!(table, table => table.locate(record.key).1));
             (key, change_of(record, unpacked.as_deref(), delay_ms))
         });
         let steps: Vec<Step<'_>> = steps.collect();
@@ -129,10 +164,16 @@ impl Store {
             }
             match (batch, &tables[..]) {
                 ([record], [table]) if record.kind == RecordKind::RangeDelete => {
-                    let table = table.map(|table| match table {
-                        MapTable::Fixed(table) => TableRef::Fixed(&table.shared),
-                        MapTable::Cask(table) => TableRef::Cask(&table.shared),
-                    });
+                    let table = match table {
+                        Some(AnyTable::Fixed(table)) => Some(TableRef::Fixed(&table.shared)),
+                        Some(AnyTable::Cask(table)) => Some(TableRef::Cask(&table.shared)),
+                        Some(AnyTable::Large(table)) => {
+                            return guard
+                                .clear_range(&table.shared, &span_of(record).map_err(damaged)?)
+                                .map(drop);
+                        }
+                        None => None,
+                    };
                     guard.repeat_range_delete(table, record)
                 }
                 _ => guard.write_batch(&steps, Absent::Skipped).map(drop),
@@ -149,10 +190,9 @@ impl StoreInner {
         shard: usize,
         record: &Record<'_>,
         sequences: Sequences,
-    ) -> Result<Option<MapTable>> {
+    ) -> Result<Option<AnyTable>> {
         Ok(Some(match self.table_on(shard, record.table) {
-            Some(NamedTable::Fixed(shared)) => MapTable::Fixed(Table::new(self.clone(), shared)),
-            Some(NamedTable::Cask(shared)) => MapTable::Cask(CaskTable::new(self.clone(), shared)),
+            Some(table) => AnyTable::new(self, table),
             None if sequences == Sequences::Aside => return Ok(None),
             None if finds_tables_by_name() => return Ok(None),
             None => {

@@ -57,7 +57,8 @@ impl Store {
                 let table = CaskTable::new(inner.clone(), shared);
                 table.keydir(shard).get(table.route(record.key).hash).is_some()
             }
-            None => false,
+            // A second put of a row uses no sequence there.
+            Some(NamedTable::Large(_)) | None => false,
         }
     }
 }

@@ -7,6 +7,7 @@ use slotcask_shard::Place;
 /// Kind of a position, stored in the lowest byte of its first number.
 const SLOT: u32 = 1;
 const RECORD: u32 = 2;
+const LARGE: u32 = 3;
 
 /// A position in the live records of a shard, and the end of its log at that time.
 ///
@@ -39,6 +40,7 @@ impl Reached {
     pub(super) fn encode(&self) -> ImagePlace {
         let [kind, first, second] = match self.place {
             Place::Slot { table, slot } => [SLOT, table, slot],
+            Place::Large { table, key } => [LARGE, table, u32::from_le_bytes(key)],
             // Both values fit in 32 bits, as they do in the keydir. `u32::MAX` encodes the position after all files.
             Place::Record { generation, offset } => {
                 [RECORD, generation.min(u32::MAX.into()) as u32, offset as u32]
@@ -61,6 +63,7 @@ impl Reached {
             [0, 1, 2, 3, 4, 5].map(|at| u32::from_le_bytes(numbers[at]));
         let place = match kind & 0xff {
             SLOT => Place::Slot { table: first, slot: second },
+            LARGE => Place::Large { table: first, key: second.to_le_bytes() },
             RECORD => {
                 let generation = if first == u32::MAX { u64::MAX } else { first.into() };
                 Place::Record { generation, offset: second.into() }

@@ -123,6 +123,7 @@ impl ReplicaWriter {
         let at = &store.inner.shards[shard];
         let last = at.lock().last_sequence();
         at.wait_durable(last, None)?;
+        at.save_unlogged()?;
         let last_live = self.state.lock().shards[shard].last_live;
         let saved = Saved { mark, last_live, nonce: Some(self.follower.nonce) };
         marks::write(&self.env, &self.root, shard, &saved)?;

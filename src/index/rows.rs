@@ -4,6 +4,7 @@ use super::table::IndexedTable;
 use crate::backing::{Backing, InTransactions, Outcome, Running};
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
+use slotcask_typed::EstimateRows;
 use slotcask_typed::{
     AsyncRows, BackendTable, BulkRows, Keep, Malformed, ReadRows, Rows, RowsAt, Span,
     TransactionBackend, Update, WatchRows, Watched, Work, Writes,
@@ -22,9 +23,9 @@ impl<R: Backing> InTransactions<R> for IndexedTable<R> {
 impl<R: Backing> ReadRows for IndexedTable<R> {
     type Error = R::Error;
     type Scan = R::Scan;
-    type Count = u64;
+    type Count = R::Count;
 
-    fn len(&self) -> u64 {
+    fn len(&self) -> R::Count {
         self.rows().len()
     }
 
@@ -75,8 +76,9 @@ impl<R: Backing> Rows for IndexedTable<R> {
     type Batch = Infallible;
     type Expiry = Expiry;
     type Ticket = ();
+    type Empty = R::Empty;
 
-    fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> R::Empty {
         self.rows().is_empty()
     }
 
@@ -149,6 +151,12 @@ impl<R: Backing> Rows for IndexedTable<R> {
 
     fn expire(&self, key: &[u8], ttl: Option<Duration>) -> Outcome<Option<Expiry>, R> {
         self.via_transactions().expire(key, ttl)
+    }
+}
+
+impl<R: EstimateRows> EstimateRows for IndexedTable<R> {
+    fn estimated_len(&self) -> u64 {
+        self.rows().estimated_len()
     }
 }
 

@@ -78,7 +78,10 @@ impl Counted {
         let fixed = stats.tables.iter().filter(|table| table.kind == TableKind::Fixed);
         let sizes = fixed
             .map(|table| table.len * (table.key_len as u64 + table.value_len as u64 + RECORD_HEAD));
-        let casks = stats.shards.get(usize::from(shard)).map_or(0, |shard| shard.cask_live_bytes);
+        let casks = stats
+            .shards
+            .get(usize::from(shard))
+            .map_or(0, |shard| shard.cask_live_bytes + shard.large_bytes);
         casks + sizes.sum::<u64>() / stats.shards.len().max(1) as u64
     }
 }

@@ -113,6 +113,7 @@ impl Rows for MapTable {
     type Batch = Batch;
     type Expiry = Expiry;
     type Ticket = Ticket;
+    type Empty = bool;
 
     fn is_empty(&self) -> bool {
         either!(self, table => table.is_empty())

@@ -1,7 +1,8 @@
 //! The watches behind the typed watches of maps.
 
 use crate::either::{MapTable, either};
-use slotcask_shard::{Error, Result};
+use crate::store::StoreInner;
+use slotcask_shard::{Error, Result, TableHead, Watch};
 use slotcask_typed::{RowChange, RowWatcher, WatchRows, Watched};
 use slotcask_watch::{CancelReason, Event, EventKind, Position, Watcher};
 use std::task::{Context, Poll, ready};
@@ -22,19 +23,33 @@ impl WatchRows for MapTable {
     type Watcher = MapWatcher;
 
     fn watch(&self, keys: Watched, from: Option<Position>) -> Result<MapWatcher> {
-        let watch = match (either!(self, table => table.watch()), keys) {
+        MapWatcher::start(
+            (self.inner(), self.head()),
+            either!(self, table => table.watch()),
+            keys,
+            from,
+        )
+    }
+}
+
+impl MapWatcher {
+    pub(crate) fn start(
+        (store, table): (&StoreInner, &TableHead),
+        watch: Watch,
+        keys: Watched,
+        from: Option<Position>,
+    ) -> Result<Self> {
+        let watch = match (watch, keys) {
             (watch, Watched::Key(key)) => watch.key(key),
             (watch, Watched::Prefix(prefix)) => watch.prefix(prefix),
         };
         let watcher = from.into_iter().fold(watch, |watch, from| watch.from(from)).start()?;
         // A drop that is logged but not complete would escape the watch, so wait for its end.
-        drop(self.inner().catalogue.lock());
-        self.check_readable()?;
-        Ok(MapWatcher { watcher, table: self.name().to_owned() })
+        drop(store.catalogue.lock());
+        store.check_readable(table)?;
+        Ok(Self { watcher, table: table.schema.name.clone() })
     }
-}
 
-impl MapWatcher {
     /// Returns `None` for an event that is neither a change nor the end.
     fn change_of(&self, event: Event) -> Option<Result<RowChange>> {
         Some(match event.kind {

@@ -98,7 +98,7 @@ fn remove_stamped(
             }
             _ => keydir.get(hash).map(Stamp::Place),
         },
-        Row::Nowhere => None,
+        Row::Large(..) | Row::Nowhere => None,
     };
     if now.is_none() || now != stamp {
         return Ok(None);

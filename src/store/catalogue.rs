@@ -8,17 +8,20 @@ mod guards;
 mod rename;
 
 pub(crate) use copy::finds_tables_by_name;
+pub(crate) use rename::is_left_over;
 
 use crate::store::StoreInner;
 use crate::store::names::{NamedTable, TableParts};
 use parking_lot::MutexGuard;
 use slotcask_cask::Keydir;
 use slotcask_fixed::{FixedOptions, FixedTable, GrowthOptions, ShardIdent, SlotBudget};
+use slotcask_format::guards::LOADING;
 use slotcask_format::guards::{GUARDS_TABLE, GuardKind, is_discarded};
 use slotcask_format::lease::is_reserved;
 use slotcask_format::mutants;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema};
+use slotcask_format::superblock::FEATURE_LARGE_TABLES;
 use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
 use slotcask_format::superblock::{FEATURE_REDIS_USERS, REDIS_USERS_TABLE};
 use slotcask_shard::{
@@ -43,6 +46,7 @@ pub(crate) struct Catalogue {
 pub(crate) fn is_hidden(name: &str) -> bool {
     is_reserved(name)
         || is_discarded(name)
+        || name.starts_with(LOADING)
         || [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE].contains(&name)
 }
 
@@ -61,6 +65,7 @@ impl StoreInner {
             REDIS_TYPES_TABLE => FEATURE_REDIS_TYPES,
             GUARDS_TABLE => FEATURE_GUARDS,
             REDIS_USERS_TABLE => FEATURE_REDIS_USERS,
+            _ if schema.kind == TableKind::Large => FEATURE_LARGE_TABLES,
             _ => return Ok(()),
         };
         if self.role.has(feature) {
@@ -175,8 +180,8 @@ impl StoreInner {
         if self.names.read().contains_key(name) {
             return Err(Error::TableExists { table: name.clone() });
         }
-        // Cask tables check the size of each record when it is written.
-        if schema.kind != TableKind::Cask {
+        // Other tables check the size of each record when it is written.
+        if schema.kind == TableKind::Fixed {
             let extension = if schema.deadlines { EXTENSION_ROOM } else { 0 };
             let size = record_size(extension, schema.key_len as usize, schema.value_len as usize);
             if size > self.batch_len_max {
@@ -262,6 +267,9 @@ impl StoreInner {
     ) -> Result<NewTable> {
         if !is_on_shard(schema, shard.number) {
             return Ok(NewTable::Nothing);
+        }
+        if schema.kind == TableKind::Large {
+            return Ok(NewTable::Large(shard.large.new_part(schema)));
         }
         if schema.kind == TableKind::Cask {
             let ordered = schema.ordered.then_some((self.hash_seed, &shard.shelf.cache));
@@ -379,7 +387,7 @@ impl StoreInner {
             }
             let budget = match &*table {
                 NamedTable::Fixed(shared) => shared.budget.clone(),
-                NamedTable::Cask(shared) => SlotBudget::new(&shared.schema),
+                other => SlotBudget::new(&other.schema),
             };
             *table = parts.finish(table.id, table.schema.clone(), budget);
         }

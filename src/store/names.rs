@@ -5,7 +5,9 @@ use crate::store::{Store, visible};
 use slotcask_cask::Keydir;
 use slotcask_fixed::{FixedTable, SlotBudget, SlotReader};
 use slotcask_format::schema::{TableKind, TableSchema};
+use slotcask_large::Part;
 use slotcask_ordered::Order;
+use slotcask_shard::LargeShared;
 use slotcask_shard::{
     CaskShared, Error, NewTable, Result, ShardState, TableHead, TableInfo, TableShared,
 };
@@ -16,11 +18,12 @@ use std::sync::Arc;
 /// The tables of a store, by name.
 pub(crate) type Names = BTreeMap<String, NamedTable>;
 
-/// A table of either kind.
+/// A table of any kind.
 #[derive(Debug, Clone)]
 pub(crate) enum NamedTable {
     Fixed(Arc<TableShared>),
     Cask(Arc<CaskShared>),
+    Large(Arc<LargeShared>),
 }
 
 impl Deref for NamedTable {
@@ -30,6 +33,7 @@ impl Deref for NamedTable {
         match self {
             Self::Fixed(shared) => shared,
             Self::Cask(shared) => shared,
+            Self::Large(shared) => shared,
         }
     }
 }
@@ -39,6 +43,7 @@ impl NamedTable {
         match self {
             Self::Fixed(shared) => shared.info(),
             Self::Cask(shared) => shared.info(),
+            Self::Large(shared) => shared.info(),
         }
     }
 
@@ -56,27 +61,39 @@ impl NamedTable {
                 new.set_limits(old.limits());
                 Self::Cask(Arc::new(new))
             }
+            Self::Large(old) => {
+                Self::Large(Arc::new(LargeShared::new(old.id, schema, old.parts.clone())))
+            }
         }
     }
 
-    /// Returns the shared part of a fixed table, or an error for a cask table.
+    /// Returns the shared part of a fixed table, or an error for another kind.
     pub(crate) fn into_fixed(self) -> Result<Arc<TableShared>> {
         match self {
             Self::Fixed(shared) => Ok(shared),
-            Self::Cask(shared) => Err(other_kind(&shared, "fixed", "cask")),
+            other => Err(other_kind(&other, TableKind::Fixed)),
         }
     }
 
-    /// Returns the shared part of a cask table, or an error for a fixed table.
+    /// Returns the shared part of a cask table, or an error for another kind.
     pub(crate) fn into_cask(self) -> Result<Arc<CaskShared>> {
         match self {
             Self::Cask(shared) => Ok(shared),
-            Self::Fixed(shared) => Err(other_kind(&shared, "cask", "fixed")),
+            other => Err(other_kind(&other, TableKind::Cask)),
+        }
+    }
+
+    /// Returns the shared part of a large table, or an error for another kind.
+    pub(crate) fn into_large(self) -> Result<Arc<LargeShared>> {
+        match self {
+            Self::Large(shared) => Ok(shared),
+            other => Err(other_kind(&other, TableKind::Large)),
         }
     }
 }
 
-fn other_kind(head: &TableHead, expected: &'static str, found: &'static str) -> Error {
+pub(crate) fn other_kind(head: &TableHead, expected: TableKind) -> Error {
+    let (expected, found) = (expected.name(), head.schema.kind.name());
     Error::TableKind { table: head.schema.name.clone(), expected, found }
 }
 
@@ -97,6 +114,7 @@ pub(crate) struct TableParts {
     readers: Vec<Option<Arc<SlotReader>>>,
     orders: Vec<Option<Arc<Order>>>,
     keydirs: Vec<Option<Arc<Keydir>>>,
+    large: Vec<Option<Arc<Part>>>,
 }
 
 impl TableParts {
@@ -105,29 +123,36 @@ impl TableParts {
         &mut self,
         slots: Option<(Arc<SlotReader>, Option<Arc<Order>>)>,
         keydir: Option<Arc<Keydir>>,
+        large: Option<Arc<Part>>,
     ) {
         let (reader, order) = slots.unzip();
         self.readers.push(reader);
         self.orders.push(order.flatten());
         self.keydirs.push(keydir);
+        self.large.push(large);
     }
 
     pub(crate) fn add_new(&mut self, new: &NewTable) {
         match new {
-            NewTable::Fixed(table) => self.add(Some(slots_of(table)), None),
-            NewTable::Cask(keydir) => self.add(None, Some(keydir.clone())),
-            NewTable::Nothing => self.add(None, None),
+            NewTable::Fixed(table) => self.add(Some(slots_of(table)), None, None),
+            NewTable::Cask(keydir) => self.add(None, Some(keydir.clone()), None),
+            NewTable::Large(part) => self.add(None, None, Some(part.clone())),
+            NewTable::Nothing => self.add(None, None, None),
         }
     }
 
     pub(crate) fn add_of(&mut self, state: &ShardState, table: u32) {
-        self.add(state.table_ref(table).map(slots_of), state.casks.get(&table).cloned());
+        let (keydir, part) = (state.casks.get(&table), state.large.parts.get(&table));
+        self.add(state.table_ref(table).map(slots_of), keydir.cloned(), part.cloned());
     }
 
     /// Creates the table from its parts.
     pub(crate) fn finish(self, id: u32, schema: TableSchema, budget: SlotBudget) -> NamedTable {
         if schema.kind == TableKind::Cask {
             return NamedTable::Cask(Arc::new(CaskShared::new(id, schema, self.keydirs)));
+        }
+        if schema.kind == TableKind::Large {
+            return NamedTable::Large(Arc::new(LargeShared::new(id, schema, self.large)));
         }
         let Self { readers, orders, .. } = self;
         NamedTable::Fixed(Arc::new(TableShared::new(id, schema, budget, readers, orders)))

@@ -328,6 +328,8 @@ fn context(
         checkpoint_batch: options.checkpoint_batch,
         map_data: options.map_data,
         value_cache: options.value_cache / shards,
+        large_memory: options.large_memory,
+        large_threads: options.background,
         snapshots: Arc::new(Snapshots::new(options.snapshot_size)),
         read_only: options.read_only,
         is_time_driven: options.is_time_driven,
@@ -355,7 +357,7 @@ fn assemble(
         for shard in &opened {
             let slots = shard.readers.get(&id).cloned();
             let slots = slots.map(|reader| (reader, shard.orders.get(&id).cloned()));
-            parts.add(slots, shard.keydirs.get(&id).cloned());
+            parts.add(slots, shard.keydirs.get(&id).cloned(), shard.parts.get(&id).cloned());
         }
         let (name, budget) = (schema.name.clone(), context.budgets.of(id, &schema));
         names.insert(name, parts.finish(id, schema, budget));

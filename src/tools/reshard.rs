@@ -1,14 +1,16 @@
 //! Copies a store to another number of shards.
 
 use crate::cask::CaskTable;
+use crate::large::LargeTable;
 use crate::map::TYPES;
 use crate::options::{Options, slot_count_default};
+use crate::store::is_left_over;
 use crate::store::{NamedTable, Store, is_hidden};
 use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_directory::{Found, look, place_superblock};
 use slotcask_format::LeaseId;
-use slotcask_format::guards::{GUARDS_TABLE, GuardKind, is_discarded};
+use slotcask_format::guards::{GUARDS_TABLE, GuardKind};
 use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotKind;
 use slotcask_format::superblock::REDIS_USERS_TABLE;
@@ -126,7 +128,7 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
     let mut tables: Vec<NamedTable> = source.inner.names.read().values().cloned().collect();
     // The types of maps refer to tables by id, and tables have other ids in the copy.
     tables.retain(|table| !table.schema.has_leases() && table.schema.name != TYPES);
-    tables.retain(|table| !is_discarded(&table.schema.name));
+    tables.retain(|table| !is_left_over(table));
     // The table that stands for the feature `guards` precedes all guards.
     tables.sort_unstable_by_key(|table| (table.schema.name != GUARDS_TABLE, table.id));
     // A guarded table must lie on the shard of its guard.
@@ -153,6 +155,10 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
                 &Table::new(source.inner.clone(), from),
                 &Table::new(copy.inner.clone(), to),
             )?,
+            (NamedTable::Large(from), NamedTable::Large(to)) => {
+                LargeTable::new(copy.inner.clone(), to)
+                    .fill_from(&LargeTable::new(source.inner.clone(), from))?
+            }
             (from, to) => writer.copy_records(
                 &CaskTable::new(source.inner.clone(), from.into_cask()?),
                 &CaskTable::new(copy.inner.clone(), to.into_cask()?),

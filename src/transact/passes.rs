@@ -2,7 +2,7 @@
 //! The commit compares the bars under the shard lock.
 
 use super::TransactionBackend;
-use crate::either::MapTable;
+use crate::either::AnyTable;
 use crate::options::WriteOptions;
 use crate::reads::Read;
 use slotcask_shard::{Bar, Error, Result, TableHead, at_one_time, unguarded};
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The part of a transaction that only indexes, queues and migrations use.
 #[derive(Debug, Default)]
 pub(super) struct Passes {
-    tables: Vec<(MapTable, Bar)>,
+    tables: Vec<(AnyTable, Bar)>,
     /// The transaction holds only a part of a write, which has failed with this error.
     pub spoiled: Option<Error>,
 }
@@ -21,15 +21,19 @@ impl Passes {
     /// Refuses a write that would use the pass of another handle.
     #[cold]
     pub(super) fn refuse(&self, table: &TableHead) -> Result<()> {
-        let is_passed = |(it, bar): &(MapTable, Bar)| it.id() == table.id && *bar != Bar::None;
+        let is_passed = |(it, bar): &(AnyTable, Bar)| it.id() == table.id && *bar != Bar::None;
         if self.tables.iter().any(is_passed) { Err(table.refusal()) } else { Ok(()) }
     }
 }
 
 impl TransactionBackend {
     /// Lets the transaction write to a table, as long as that has the bar `expected`.
-    pub(crate) fn pass(&mut self, table: &MapTable, expected: Bar) -> Result<()> {
-        let (head, passes) = (table.head(), self.passes.get_or_insert_default());
+    pub(crate) fn pass(
+        &mut self,
+        (table, head): (&(impl Into<AnyTable> + Clone), &TableHead),
+        expected: Bar,
+    ) -> Result<()> {
+        let passes = self.passes.get_or_insert_default();
         let known = passes.tables.iter().find(|(it, _)| std::ptr::eq(it.head(), head));
         match known {
             Some((_, bar)) if *bar == expected => return Ok(()),
@@ -44,7 +48,7 @@ impl TransactionBackend {
         if has_plain_writes || matches!(head.bar(), Bar::Migrated | Bar::Gone) {
             return Err(head.refusal());
         }
-        passes.tables.push((table.clone(), expected));
+        passes.tables.push((table.clone().into(), expected));
         Ok(())
     }
 

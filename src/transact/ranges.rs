@@ -5,10 +5,12 @@
 
 use super::TransactionBackend;
 use crate::reads::{Read, Scanned};
-use slotcask_shard::scan::Source;
+use crate::store::StoreInner;
+use slotcask_shard::scan::{Cursor, Source};
 use slotcask_shard::{KeySpan, Result};
 use slotcask_typed::Span;
 use std::ops::Bound::{self, Excluded, Included};
+use std::sync::Arc;
 
 /// Narrows `part` to the keys between two bounds, which are given in the direction of the scan. `None` leaves an end as
 /// it is.
@@ -17,17 +19,64 @@ fn between(part: &KeySpan, [first, last]: [Option<Bound<&[u8]>>; 2], descending:
     KeySpan::of(from.unwrap_or(part.bounds().0), to.unwrap_or(part.bounds().1))
 }
 
+/// The parts of a range that were read, each with all its keys in ascending order.
+type Parts = Vec<(KeySpan, Vec<Vec<u8>>)>;
+
+/// The keys of a table in order.
+pub(crate) trait KeyWalk {
+    /// Goes before the first key of a range.
+    fn begin(&mut self, span: &KeySpan, descending: bool);
+
+    /// Returns the next key.
+    fn next(&mut self, backend: &mut TransactionBackend) -> Result<Option<&[u8]>>;
+}
+
+impl KeyWalk for (&Scanned, Option<Cursor>) {
+    fn begin(&mut self, span: &KeySpan, descending: bool) {
+        let cursor = self.1.insert(self.0.cursor(span));
+        if descending {
+            cursor.turn();
+        }
+    }
+
+    #[inline]
+    fn next(&mut self, _: &mut TransactionBackend) -> Result<Option<&[u8]>> {
+        Ok(self.1.as_mut().and_then(|cursor| cursor.advance().then(|| cursor.key())))
+    }
+}
+
 impl TransactionBackend {
-    /// Calls `f` with the keys of a range until `f` returns false. Leaves out the keys that the transaction has deleted,
-    /// and those that an earlier range found expired.
-    pub(super) fn scan(
+    /// As [`TransactionBackend::scan`], for a table that has its keys in memory.
+    pub(super) fn scan_sources(
         &mut self,
         (table, sources): (u32, Vec<(usize, Source)>),
+        (span, descending): (&Span, bool),
+        f: &mut dyn FnMut(&mut Self, &[u8]) -> Result<bool>,
+    ) -> Result<Read> {
+        let scanned = Scanned { table, sources, parts: Vec::new() };
+        let parts = self.scan((table, &mut (&scanned, None)), span, descending, f)?;
+        Ok(Scanned { parts, ..scanned }.into())
+    }
+
+    /// Adds the shards of a table to the transaction. Keys on several shards are refused, as in a batch.
+    pub(crate) fn join_all(
+        &mut self,
+        store: &Arc<StoreInner>,
+        mut shards: impl Iterator<Item = usize>,
+    ) -> Result<()> {
+        self.enter(|batch| shards.try_for_each(|shard| batch.join(store, shard)))
+    }
+
+    /// Calls `f` with the keys of a range until `f` returns false. Leaves out the keys that the transaction has deleted,
+    /// and those that an earlier range found expired.
+    pub(crate) fn scan(
+        &mut self,
+        (table, walk): (u32, &mut impl KeyWalk),
         (from, to): &Span,
         descending: bool,
         f: &mut dyn FnMut(&mut Self, &[u8]) -> Result<bool>,
-    ) -> Result<Read> {
-        let mut scanned = Scanned { table, sources, parts: Vec::new() };
+    ) -> Result<Parts> {
+        let mut parts = Parts::new();
         let mut rest =
             KeySpan::of(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
         let (mut runs, mut goes_on) = (Vec::new(), true);
@@ -35,10 +84,7 @@ impl TransactionBackend {
             && let Some(mut part) =
                 self.skipped.entry(table).or_default().next_outside(&mut rest, descending)
         {
-            let mut cursor = scanned.cursor(&part);
-            if descending {
-                cursor.turn();
-            }
+            walk.begin(&part, descending);
             // `live` counts the keys up to and including the last one that has a value.
             let (mut keys, mut live) = (Vec::<Vec<u8>>::new(), 0_usize);
             let mut end_run = |keys: &[Vec<u8>], live: usize, next: Option<&[u8]>| {
@@ -47,8 +93,7 @@ impl TransactionBackend {
                     runs.push(between(&part, [before, next.map(Excluded)], descending));
                 }
             };
-            while goes_on && cursor.advance() {
-                let key = cursor.key();
+            while goes_on && let Some(key) = walk.next(self)? {
                 self.found_nothing = self.batch.has_deleted(table, key);
                 if !self.found_nothing {
                     goes_on = f(self, key)?;
@@ -68,11 +113,11 @@ impl TransactionBackend {
             if descending {
                 keys.reverse();
             }
-            scanned.parts.push((part, keys));
+            parts.push((part, keys));
         }
         // Later ranges may skip the runs only now, when the returned read covers them.
         let skipped = self.skipped.entry(table).or_default();
         runs.into_iter().for_each(|run| skipped.insert(run));
-        Ok(scanned.into())
+        Ok(parts)
     }
 }

@@ -1,15 +1,17 @@
-//! Reads and writes of fixed tables and cask tables in transactions.
+//! Reads and writes of tables in transactions.
 
 use super::TransactionBackend;
 use crate::backing::{Living, Running};
 use crate::batch::BatchTable;
 use crate::cask::CaskTable;
 use crate::expiry::Expiry;
+use crate::large::{Current, LargeTable};
 use crate::options::WriteOptions;
 use crate::ordered::sources;
 use crate::reads::{Read, Seen};
 use crate::snapshot::Snapshot;
 use crate::table::Table;
+use crate::write::WriteTable;
 use slotcask_cask::KeyHash;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, Writes};
@@ -23,6 +25,8 @@ pub(super) struct Reading {
     pub is_cached_only: bool,
     /// The last such read: its table, its key's hash, and the expiry time of its value if there is one.
     last: Option<(u32, KeyHash, Option<Option<u64>>)>,
+    /// Allocated by the first range of a large table.
+    current: Option<Box<Current>>,
 }
 
 impl Table {
@@ -94,6 +98,34 @@ impl CaskTable {
     }
 }
 
+impl LargeTable {
+    /// Reads a key for a transaction, without the transaction's writes.
+    fn see_in<T>(
+        &self,
+        reading: &mut Reading,
+        key: &[u8],
+        f: impl FnMut(&[u8]) -> T,
+    ) -> Result<Seen<T>> {
+        self.see_at(reading.current.as_deref(), key, f)
+    }
+
+    /// The commit looks up the expiry times of large tables.
+    const fn kept_in(
+        &self,
+        _: &TransactionBackend,
+        _: &[u8],
+        _: &WriteOptions,
+    ) -> Result<Option<WriteOptions>> {
+        Ok(None)
+    }
+}
+
+impl TransactionBackend {
+    pub(crate) fn current(&mut self) -> &mut Current {
+        self.reading.current.get_or_insert_default()
+    }
+}
+
 macro_rules! transacted {
     ($table:ty) => {
         impl $table {
@@ -105,7 +137,7 @@ macro_rules! transacted {
                 key: &[u8],
             ) -> Result<Seen<Vec<u8>>> {
                 self.check_key(key)?;
-                backend.enter(|batch| batch.join(&self.store, self.route(key).shard))?;
+                backend.enter(|batch| batch.join(&self.store, self.locate(key).0))?;
                 let seen = backend.at_own_time(|backend| {
                     self.see_in(&mut backend.reading, key, <[u8]>::to_vec)
                 })?;
@@ -181,7 +213,7 @@ macro_rules! transacted {
                 key: &[u8],
             ) -> Result<(Option<Expiry>, Option<Read>)> {
                 self.check_key(key)?;
-                backend.enter(|batch| batch.join(&self.store, self.route(key).shard))?;
+                backend.enter(|batch| batch.join(&self.store, self.locate(key).0))?;
                 let (id, mut read) = (self.shared.id, None);
                 let expiry = backend.at_own_time(|backend| {
                     let left = backend.batch.left((id, key), &backend.options, || {
@@ -207,12 +239,7 @@ macro_rules! transacted {
                 descending: bool,
                 f: &mut dyn FnMut(&mut TransactionBackend, &[u8]) -> Result<bool>,
             ) -> Result<Read> {
-                let sources = sources(self)?;
-                // Keys on several shards are refused, as in a batch.
-                let mut shards = sources.iter().map(|(shard, _)| *shard);
-                backend
-                    .enter(|batch| shards.try_for_each(|shard| batch.join(&self.store, shard)))?;
-                backend.scan((self.shared.id, sources), span, descending, f)
+                self.keys_in(backend, (span, descending), f)
             }
 
             fn stage(
@@ -239,3 +266,24 @@ macro_rules! transacted {
 
 transacted!(Table);
 transacted!(CaskTable);
+transacted!(LargeTable);
+
+macro_rules! keys_in_memory {
+    ($table:ty) => {
+        impl $table {
+            fn keys_in(
+                &self,
+                backend: &mut TransactionBackend,
+                range: (&Span, bool),
+                f: &mut dyn FnMut(&mut TransactionBackend, &[u8]) -> Result<bool>,
+            ) -> Result<Read> {
+                let sources = sources(self)?;
+                backend.join_all(&self.store, sources.iter().map(|(shard, _)| *shard))?;
+                backend.scan_sources((self.shared.id, sources), range, f)
+            }
+        }
+    };
+}
+
+keys_in_memory!(Table);
+keys_in_memory!(CaskTable);

@@ -15,6 +15,8 @@ pub const TEMPORARY: &str = ".tmp";
 
 /// Reserves space for the output of a merge on a full disk. Older builds remove it like other unfinished files.
 pub const MERGE_RESERVE: &str = "merge-reserve.tmp";
+/// Reserves space for the spills and merges of large tables on a full disk.
+pub const LARGE_RESERVE: &str = "large-reserve.tmp";
 
 /// Empty file whose name records that the store's time was `time_ms` when the machine's clock showed `wall_ms`.
 #[must_use]
@@ -60,6 +62,8 @@ pub enum ShardFile {
     Data(u64),
     /// Hint of the data file with this generation.
     Hint(u64),
+    /// File of a large table with this generation.
+    Layer(u64),
     /// Double-write area.
     DoubleWrite,
     /// A file that was not completely written.
@@ -84,6 +88,7 @@ impl ShardFile {
             Self::Map(table) => format!("table-{table:08}.map"),
             Self::Data(generation) => format!("data-{generation:016}.cask"),
             Self::Hint(generation) => format!("data-{generation:016}.hint"),
+            Self::Layer(generation) => format!("layer-{generation:016}.rows"),
             Self::DoubleWrite => DOUBLE_WRITE.to_owned(),
             Self::Temporary => TEMPORARY.to_owned(),
         }
@@ -114,6 +119,8 @@ impl ShardFile {
             } else {
                 Self::Hint(number(rest.strip_suffix(".hint")?, 16)?)
             }
+        } else if let Some(rest) = name.strip_prefix("layer-") {
+            Self::Layer(number(rest.strip_suffix(".rows")?, 16)?)
         } else if let Some(digits) = name.strip_prefix("manifest-") {
             Self::Manifest(number(digits, 16)?)
         } else {

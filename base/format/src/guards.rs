@@ -8,6 +8,8 @@
 pub const GUARDS_TABLE: &str = "\0guards";
 /// Prefix of the hidden name of a table that a rename has replaced, until its drop is logged.
 const DISCARDED: &str = "\0discarded-";
+/// Prefix of the hidden name of a table while a bulk load fills it. An opening drops such tables.
+pub const LOADING: &str = "\0loading-";
 
 /// The reason why a table is guarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

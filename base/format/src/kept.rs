@@ -5,7 +5,8 @@
 //! data must therefore be announced by a required feature in the superblock.
 
 use crate::bytes::{Reader, Writer};
-use crate::manifest::TableState;
+use crate::layer;
+use crate::manifest::{ManifestState, TableState};
 use crate::reason::Reason;
 use crate::schema::TableKind;
 use crate::slot::SlotLayout;
@@ -15,6 +16,8 @@ use std::sync::Arc;
 const TAG_HISTORY: u16 = 1;
 /// Tag of the slots of small tables; see [`crate::superblock::FEATURE_SMALL_TABLES`].
 const TAG_SLOTS: u16 = 2;
+/// Tag of the layers of large tables; see [`crate::superblock::FEATURE_LARGE_TABLES`].
+const TAG_LARGE: u16 = 3;
 
 /// A segment that has left the log and is kept for readers of its history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +29,8 @@ pub struct KeptSegment {
 }
 
 /// Appends the optional fields that are not empty.
-pub(crate) fn encode(history: &[KeptSegment], tables: &[TableState], out: &mut Writer) {
+pub(crate) fn encode(state: &ManifestState, out: &mut Writer) {
+    let ManifestState { history, tables, large, .. } = state;
     let mut field = Writer::new();
     for segment in history {
         field.u64(segment.generation).u64(segment.first_sequence);
@@ -37,6 +41,9 @@ pub(crate) fn encode(history: &[KeptSegment], tables: &[TableState], out: &mut W
         field.u32(state.table).bytes(slots);
     }
     push(TAG_SLOTS, field, out);
+    let mut field = Writer::new();
+    layer::state::encode(large, &mut field);
+    push(TAG_LARGE, field, out);
 }
 
 fn push(tag: u16, field: Writer, out: &mut Writer) {
@@ -46,16 +53,11 @@ fn push(tag: u16, field: Writer, out: &mut Writer) {
     }
 }
 
-/// Decodes all optional fields, and returns the kept history. The slots of small tables are stored
-/// in `tables`.
+/// Decodes all optional fields into `state`.
 ///
 /// # Errors
 /// Fails if a field is truncated, duplicated or out of order, or if a known field is invalid.
-pub(crate) fn decode(
-    reader: &mut Reader<'_>,
-    tables: &mut [TableState],
-) -> Result<Vec<KeptSegment>, Reason> {
-    let mut history = Vec::new();
+pub(crate) fn decode(reader: &mut Reader<'_>, state: &mut ManifestState) -> Result<(), Reason> {
     let mut before = 0;
     while reader.remaining() > 0 {
         let tag = reader.u16()?;
@@ -68,13 +70,15 @@ pub(crate) fn decode(
         if tag == TAG_HISTORY {
             while field.remaining() > 0 {
                 let (generation, first_sequence) = (field.u64()?, field.u64()?);
-                history.push(KeptSegment { generation, first_sequence });
+                state.history.push(KeptSegment { generation, first_sequence });
             }
         } else if tag == TAG_SLOTS {
-            decode_slots(&mut field, tables)?;
+            decode_slots(&mut field, &mut state.tables)?;
+        } else if tag == TAG_LARGE {
+            state.large = layer::state::decode(&mut field, state.generation_last)?.into();
         }
     }
-    Ok(history)
+    Ok(())
 }
 
 fn decode_slots(field: &mut Reader<'_>, tables: &mut [TableState]) -> Result<(), Reason> {

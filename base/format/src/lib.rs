@@ -23,6 +23,7 @@ pub mod hint;
 pub mod history;
 pub mod kept;
 pub mod key_header;
+pub mod layer;
 pub mod layout;
 pub mod lease;
 pub mod manifest;
@@ -36,6 +37,7 @@ pub mod segment;
 pub mod slot;
 pub mod slot_file;
 pub mod sorted;
+pub mod span;
 pub mod superblock;
 
 pub use block::{BLOCK_SIZE, round_up};

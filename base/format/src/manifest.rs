@@ -9,6 +9,7 @@ use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::{Reader, Writer};
 use crate::checksum::{Seed, StoreId};
 use crate::kept::{self, KeptSegment};
+use crate::layer::state::LargeState;
 use crate::layout::layout;
 use crate::reason::Reason;
 use crate::schema::{Ddl, TableSchema};
@@ -204,6 +205,8 @@ pub struct ManifestState {
     /// Segments that have left the log and can still be read, oldest first; some of them may be data files as well. No
     /// sequence is missing between the oldest kept segment and the log.
     pub history: Vec<KeptSegment>,
+    /// The layers of large tables, by id. They may include tables that only the log creates.
+    pub large: Arc<[LargeState]>,
 }
 
 impl ManifestState {
@@ -242,7 +245,7 @@ impl ManifestState {
         for file in &self.data {
             file.encode(&mut out);
         }
-        kept::encode(&self.history, &self.tables, &mut out);
+        kept::encode(self, &mut out);
         out.finish()
     }
 
@@ -321,7 +324,7 @@ impl ManifestState {
             }
             state.data.push(file);
         }
-        state.history = kept::decode(&mut reader, &mut state.tables)?;
+        kept::decode(&mut reader, &mut state)?;
         let (last, floor) = (state.generation_last, state.floor_sequence);
         match kept::invalid(&state.history, &state.segments, last, floor) {
             Some(reason) => Err(reason),
@@ -363,12 +366,14 @@ impl ManifestState {
                 }
             }
         }
+        let spilled = self.large.iter().map(|table| table.spilled).max().unwrap_or(0);
         // Sequences begin at 1. The log must begin at or before the redo point, and all records
         // before its floor must be durable.
         for (what, expected, found) in [
             ("first sequence of the log", 1, self.floor_sequence),
             ("redo point", self.floor_sequence, self.redo_sequence),
             ("durable sequence", self.floor_sequence.saturating_sub(1), self.durable_sequence),
+            ("durable sequence", spilled, self.durable_sequence),
         ] {
             if found < expected {
                 return Some(Reason::Mismatch { what, expected, found });

@@ -2,6 +2,26 @@
 //! planted bugs, and a test activates one by name at run time. In every other build, [`active`] is `false` at compile
 //! time.
 
+/// Planted bugs of large tables, each with its effect.
+pub const LARGE: &[(&str, &str)] = &[
+    ("block_seed_without_offset", "a block of a layer is accepted at any offset"),
+    ("damage_falls_through", "a get that meets a damaged block goes on in older layers"),
+    ("listed_before_log", "a spill is committed before the log of its rows is durable"),
+    ("listed_before_sync", "a layer file is listed before it is synced"),
+    ("checkpoint_skips_spill", "a checkpoint leaves the rows before its redo point in memtables"),
+    ("merge_forgets_bound", "the inputs of a merge still count below its bound"),
+    ("drops_delete_early", "a merge drops a delete although older layers remain"),
+    ("drops_expired_early", "a merge drops an expired row although older layers remain"),
+    ("spill_keeps_covered", "a spill writes rows that a later range mark of their memtable hides"),
+    ("snapshot_forgets_replaced", "a memtable forgets the versions that it replaces"),
+    ("snapshot_stops_at_newer", "a snapshot takes a newer row of a memtable for a delete"),
+    ("check_trusts_spilled", "a commit trusts a read that is older than the memtables"),
+    ("check_forgets_marks", "a commit overlooks range marks"),
+    ("copy_served_early", "a copy of a large table is complete without the log of its scan"),
+    ("follower_passes_load", "readers of the log pass the bulk load of a large table"),
+    ("check_skips_layers", "`check` does not read layer files"),
+];
+
 /// Planted bugs of the durable core, the fixed tables and the order of keys, each with its effect.
 pub const CORE: &[(&str, &str)] = &[
     ("ack_before_sync", "a flush is acknowledged before its sync"),
@@ -501,7 +521,8 @@ pub fn active(name: &str) -> bool {
             COLLECTIONS,
             LAYERS,
             ENCRYPTION,
-            ARCHIVE
+            ARCHIVE,
+            LARGE
         ]
         .concat()
         .iter()

@@ -18,7 +18,7 @@ layout! {
         count: U32 = "keys removed",
         end_len: U16 = "bytes of the end of the range, which is not part of it",
         flags: u8 = "1 the range has no end",
-        kind: u8 = "what follows the end: 1 slots of 4 bytes, 2 hashes of keys",
+        kind: u8 = "what follows the end: 1 slots of 4 bytes, 2 hashes of keys, 3 nothing",
     }
 }
 
@@ -45,19 +45,22 @@ pub enum Removed<'a> {
     Slots(&'a [U32]),
     /// Keys of a cask table, ascending.
     Keys(&'a [KeyMark]),
+    /// All rows of a large table in the range that are older than the record. They are not listed.
+    Older,
 }
 
 impl Removed<'_> {
-    /// Returns the number of removed keys.
+    /// Returns the number of listed keys.
     #[must_use]
     pub const fn len(&self) -> usize {
         match self {
             Self::Slots(slots) => slots.len(),
             Self::Keys(keys) => keys.len(),
+            Self::Older => 0,
         }
     }
 
-    /// Returns whether no key was removed.
+    /// Returns whether no key is listed.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
@@ -67,6 +70,7 @@ impl Removed<'_> {
         match self {
             Self::Slots(_) => 1,
             Self::Keys(_) => 2,
+            Self::Older => 3,
         }
     }
 }
@@ -116,12 +120,13 @@ impl<'a> RangeDelete<'a> {
             flags: if self.end.is_none() { RANGE_UNBOUNDED } else { 0 },
             kind: self.removed.kind(),
         };
-        assert!(self.is_sorted() && !self.removed.is_empty());
+        assert!(self.is_sorted() && (self.removed == Removed::Older || !self.removed.is_empty()));
         let mut out = header.as_bytes().to_vec();
         out.extend_from_slice(end);
         match self.removed {
             Removed::Slots(slots) => out.extend_from_slice(slots.as_bytes()),
             Removed::Keys(keys) => out.extend_from_slice(keys.as_bytes()),
+            Removed::Older => {}
         }
         out
     }
@@ -130,6 +135,7 @@ impl<'a> RangeDelete<'a> {
         match self.removed {
             Removed::Slots(slots) => slots.is_sorted_by(|a, b| a.get() < b.get()),
             Removed::Keys(keys) => keys.is_sorted_by(|a, b| a.rank() < b.rank()),
+            Removed::Older => true,
         }
     }
 
@@ -166,17 +172,18 @@ impl<'a> RangeDelete<'a> {
         let removed = match header.kind {
             1 => Removed::Slots(<[U32]>::ref_from_bytes(rest).map_err(|_| uneven())?),
             2 => Removed::Keys(<[KeyMark]>::ref_from_bytes(rest).map_err(|_| uneven())?),
+            3 if rest.is_empty() => Removed::Older,
             kind => {
                 let found = u64::from(kind);
                 return Err(Reason::Unknown { what: "range delete kind", found });
             }
         };
         let (expected, found) = (u64::from(header.count.get()), removed.len() as u64);
-        if expected != found || found == 0 {
+        if expected != found || found == 0 && removed != Removed::Older {
             return Err(Reason::Mismatch { what: "range delete count", expected, found });
         }
         let fits = match removed {
-            Removed::Slots(_) => true,
+            Removed::Slots(_) | Removed::Older => true,
             Removed::Keys(keys) => {
                 keys.iter().all(|key| key.stripe.get() < crate::hint::HINT_STRIPES)
             }

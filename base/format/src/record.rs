@@ -24,6 +24,8 @@ pub const VALUE_LEN_MAX: usize = 16 << 20;
 pub const EXTENSION_LEN_MAX: usize = 1024;
 /// The `slot` of a record that does not belong to a slot.
 pub const SLOT_NONE: u32 = u32::MAX;
+/// The slot in the puts and deletes of a large table. It marks them as no records of a cask table.
+pub const LARGE_SLOT: u32 = 0;
 
 /// Flag of the first record of an atomic batch.
 pub const FLAG_BATCH_FIRST: u8 = 1;

@@ -2,6 +2,7 @@
 //! items; unknown optional items are skipped.
 
 use crate::bytes::{Reader, Writer};
+use crate::layer::LARGE_KEY_LEN_MAX;
 use crate::reason::Reason;
 use crate::record::{KEY_LEN_MAX, RecordKind, VALUE_LEN_MAX};
 use crate::superblock::SHARD_COUNT_MAX;
@@ -28,15 +29,28 @@ pub enum TableKind {
     Fixed = 1,
     /// Keys and values of any length, in the log and in data files.
     Cask = 2,
+    /// Sorted keys and values of any length, in layers of files. No key needs memory.
+    Large = 3,
 }
 
 impl TableKind {
+    /// The name of the kind: `fixed`, `cask` or `large`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Fixed => "fixed",
+            Self::Cask => "cask",
+            Self::Large => "large",
+        }
+    }
+
     /// The kind with this number.
     #[must_use]
     pub const fn from_u8(kind: u8) -> Option<Self> {
         match kind {
             1 => Some(Self::Fixed),
             2 => Some(Self::Cask),
+            3 => Some(Self::Large),
             _ => None,
         }
     }
@@ -56,7 +70,7 @@ pub enum Placement {
 pub struct TableSchema {
     /// The table's name, unique within the store.
     pub name: String,
-    /// Whether this is a fixed table or a cask table.
+    /// The kind of the table.
     pub kind: TableKind,
     /// The shards that hold the table's keys.
     pub placement: Placement,
@@ -216,7 +230,7 @@ impl TableSchema {
             if len == 0 || len > max {
                 return range("length of the name of a compression", len, max);
             }
-            if self.kind != TableKind::Cask {
+            if self.kind == TableKind::Fixed {
                 return range("compressions of a fixed table", 1, 0);
             }
         }
@@ -228,10 +242,14 @@ impl TableSchema {
                 return range("limit of a cache", max, u64::MAX);
             }
         }
-        if self.kind == TableKind::Cask {
+        if self.kind != TableKind::Fixed {
             let (key, value) = (u64::from(self.key_len), u64::from(self.value_len));
-            return if key == 0 || key > KEY_LEN_MAX as u64 {
-                range("key length", key, KEY_LEN_MAX as u64)
+            let is_large = self.kind == TableKind::Large;
+            let key_max = if is_large { LARGE_KEY_LEN_MAX } else { KEY_LEN_MAX } as u64;
+            return if key == 0 || key > key_max {
+                range("key length", key, key_max)
+            } else if is_large && !self.ordered {
+                range("large tables without order", 1, 0)
             } else if value > VALUE_LEN_MAX as u64 {
                 range("value length", value, VALUE_LEN_MAX as u64)
             } else if self.slot_count_max != CASK_SLOT_COUNT || self.deadlines {

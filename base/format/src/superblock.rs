@@ -16,7 +16,8 @@ pub const FEATURES_REQUIRED: u64 = FEATURE_TORN_PAGE_PROTECTION
     | FEATURES_NEW
     | FEATURE_REDIS_TYPES
     | FEATURE_GUARDS
-    | FEATURE_REDIS_USERS;
+    | FEATURE_REDIS_USERS
+    | FEATURE_LARGE_TABLES;
 /// Required features that are set when a store is created, or when an older store is opened for
 /// writing.
 pub const FEATURES_NEW: u64 = FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES | FEATURE_SORTED_FILES;
@@ -42,6 +43,8 @@ pub const FEATURE_REDIS_USERS: u64 = 128;
 /// Name of the hidden cask table with these users. It stands for [`FEATURE_REDIS_USERS`], as
 /// [`REDIS_TYPES_TABLE`] does for its feature.
 pub const REDIS_USERS_TABLE: &str = "\0redis-users";
+/// Required feature: the store has, or has had, a large table.
+pub const FEATURE_LARGE_TABLES: u64 = 256;
 /// Optional feature: the store was restored from a backup or a copy, and has begun no epoch since.
 pub const OPTIONAL_RESTORED: u64 = 1;
 /// Maximum number of shards in a store.

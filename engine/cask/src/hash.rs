@@ -39,7 +39,7 @@ impl KeyHash {
     ) -> Result<Option<impl ExactSizeIterator<Item = Self> + use<'a>>, Reason> {
         Ok(match RangeDelete::decode(record.value)?.removed {
             Removed::Keys(marks) => Some(marks.iter().map(|mark| Self::of_mark(*mark))),
-            Removed::Slots(_) => None,
+            Removed::Slots(_) | Removed::Older => None,
         })
     }
 

@@ -40,7 +40,7 @@ pub(crate) trait Tables {
     /// Clears a table. `sequence` is the sequence of the clear record.
     fn clear(&mut self, table: u32, sequence: u64);
     /// Removes a table.
-    fn drop(&mut self, table: u32);
+    fn drop(&mut self, table: u32, sequence: u64);
     /// Notes that a table has a new name.
     fn rename(&mut self, _table: u32) {}
 }
@@ -78,7 +78,7 @@ impl Catalogue {
             }
             DdlAction::Drop => {
                 self.tables.remove(&ddl.table);
-                tables.drop(ddl.table);
+                tables.drop(ddl.table, sequence);
             }
             DdlAction::Clear => {
                 if let Some(entry) = self.tables.get_mut(&ddl.table) {

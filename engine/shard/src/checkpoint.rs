@@ -1,7 +1,7 @@
 //! Checkpoints: write changed slots to their files, so that older log segments can be reused.
 //!
 //! A checkpoint has four steps:
-//!  1. A manifest record marks its beginning.
+//! 1. Large tables spill their memtables. A manifest record marks the beginning.
 //!  2. Changed pages are copied under the shard lock, two at a time. They are written once the log
 //!     is durable through their highest sequence.
 //!  3. The slot file is synced. Then the page map is written to its other copy and synced.
@@ -37,6 +37,8 @@ impl Shard {
             return Err(self.poisoned(&cause));
         }
         self.limit_small()?;
+        // A failing spill must not leave ever more frozen memtables.
+        self.spill_for_checkpoint(between)?;
         let mut small = SmallTables::new();
         let result = self.checkpoint_with(upkeep, between, &mut small);
         if !small.is_empty() {
@@ -100,6 +102,7 @@ impl Shard {
             let mut guard = self.lock();
             let redo = guard.next_sequence();
             let position = guard.position();
+            guard.state_ref().large.parts.values().for_each(|part| part.freeze());
             if upkeep.freeing.is_merging {
                 self.drop_free_slots(guard.state());
             }
@@ -113,6 +116,10 @@ impl Shard {
                 .collect();
             (redo, position, begun)
         };
+        if let Err(error) = self.spill_for_checkpoint(between) {
+            self.lock().state().each_table(checkpoints, FixedTable::checkpoint_failed);
+            return Err(error);
+        }
         if !checkpoints.is_empty() {
             // From here on, pages can be newer than the page map. The manifest records this for recovery.
             if let Err(error) = self.log.commit_state(|state| state.checkpoint_begun = number) {

@@ -12,6 +12,7 @@ use slotcask_format::history::History;
 use slotcask_format::schema::TableSchema;
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, Superblock};
 use slotcask_io::{Env, FreeMemory};
+use slotcask_large::{Home, Settings, Sizes};
 use slotcask_log::recovery::ScanReport;
 use slotcask_log::{LogConfig, LogIdent};
 use std::collections::HashMap;
@@ -61,6 +62,12 @@ pub struct ShardContext {
     pub map_data: bool,
     /// Size of the value cache per shard in bytes.
     pub value_cache: u64,
+    /// Bytes of indexes and filters of large tables in the whole store; `None` for the default.
+    pub large_memory: Option<u64>,
+    /// Number of shards.
+    pub shard_count: u32,
+    /// Long reads and writes of large tables may use a thread of their own.
+    pub large_threads: bool,
     /// Open the store read-only.
     pub read_only: bool,
     /// The owner of the store sets its time, and removes its expired records.
@@ -109,6 +116,9 @@ impl ShardContext {
             checkpoint_batch: 1 << 20,
             map_data: false,
             value_cache: 0,
+            large_memory: None,
+            shard_count: superblock.shard_count.get(),
+            large_threads: false,
             read_only: true,
             reset_time: false,
             clock_mark: None,
@@ -182,6 +192,22 @@ impl ShardContext {
     /// epoch number. This needs its own check: the scan does not pass empty flushes to its visitor.
     pub fn known_log(&self, shard: u8, scan: &ScanReport) -> Result<()> {
         self.known_epoch(scan.epoch, || format!("the log of shard {shard}"))
+    }
+
+    /// Creates what the large tables of a shard share.
+    #[must_use]
+    pub fn large_home(&self, shard: u8) -> Arc<Home> {
+        Home::new(Settings {
+            env: self.env.clone(),
+            dir: self.ident(shard).dir,
+            store: self.store,
+            shard,
+            sizes: Sizes::for_log(self.log.segment_size, self.log.capacity()),
+            memory: self.large_memory,
+            shards: self.shard_count.max(1).into(),
+            cache: self.value_cache,
+            threads: self.large_threads && !self.small,
+        })
     }
 
     /// The identity of a shard's log.

@@ -6,9 +6,13 @@ use slotcask_format::LeaseId;
 use slotcask_format::guards::GuardKind;
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};
+use slotcask_large::LargeError;
 use slotcask_log::LogError;
 use slotcask_watch::Position;
 use std::path::{Path, PathBuf};
+
+/// Why a snapshot has ended on a full disk.
+pub(crate) const DISK_FULL: &str = "The disk was full or nearly full, and the store needed the files that snapshots kept: free some space, or close snapshots sooner";
 
 /// Result of an operation on a store.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -106,7 +110,7 @@ pub enum Error {
         /// Id of the lease.
         id: LeaseId,
     },
-    /// The table was opened as the wrong kind (fixed or cask).
+    /// The table was opened as the wrong kind (fixed, cask or large).
     #[error(
         "table {table:?} is a {found} table, not a {expected} table; open it as a {found} table"
     )]
@@ -117,6 +121,16 @@ pub enum Error {
         expected: &'static str,
         /// The kind of the table.
         found: &'static str,
+    },
+    /// The rows of a bulk load are not in ascending order of their keys.
+    #[error("row {row} of the bulk load of table {table:?} has {} the row before it; sort the rows by their keys, and give each key once", if *is_repeated { "the key of" } else { "a lower key than" })]
+    Unsorted {
+        /// Name of the table.
+        table: String,
+        /// Number of the row, from 1.
+        row: u64,
+        /// The key equals the previous one.
+        is_repeated: bool,
     },
     /// A limit of the format is reached.
     #[error("{reason}; copy the tables to a new store")]
@@ -660,6 +674,19 @@ impl Error {
         }
     }
 
+    #[doc(hidden)]
+    pub fn of_large(error: LargeError, shard: u32) -> Self {
+        match error {
+            LargeError::Io(error) => Self::of_io(error, shard),
+            LargeError::Memory(error) => error.into(),
+            LargeError::Corrupt { path, offset, reason } => {
+                Self::Corrupt { path, at: offset, reason }
+            }
+            LargeError::Revoked => Self::SnapshotOver { reason: DISK_FULL.to_owned() },
+            LargeError::Cancelled => Self::Closed,
+        }
+    }
+
     /// The error for a write to a table with this kind of guard.
     #[doc(hidden)]
     pub fn guarded(kind: GuardKind, table: &str) -> Self {
@@ -714,6 +741,12 @@ const fn advice_for_len(found: usize) -> &'static str {
         "split it: no table takes more than 16 MiB"
     } else {
         "split it, or create the store with larger log segments"
+    }
+}
+
+impl From<LargeError> for Error {
+    fn from(error: LargeError) -> Self {
+        Self::of_large(error, 0)
     }
 }
 

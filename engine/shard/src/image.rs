@@ -7,6 +7,7 @@
 //! kept while the image exists.
 
 use crate::error::{Error, Result};
+use crate::large::LargeImage;
 use crate::record_reader::RecordReader;
 use crate::shard::{Shard, Upkeep};
 use parking_lot::MutexGuard;
@@ -42,6 +43,8 @@ pub struct Image {
     /// first.
     slots: Vec<(u32, TableSchema, Arc<SlotReader>, u32)>,
     keydirs: BTreeMap<u32, Arc<Keydir>>,
+    /// Large tables that remain to be read. They follow the fixed tables.
+    large: LargeImage,
     records: Arc<RecordReader>,
     /// Data files that remain to be read. The last element is read first.
     files: Vec<(DataFileState, Arc<dyn File>)>,
@@ -72,6 +75,13 @@ pub enum Place {
         table: u32,
         /// Number of the slot.
         slot: u32,
+    },
+    /// The next rows of a large table.
+    Large {
+        /// Id of the table.
+        table: u32,
+        /// A short form of a key at or before the next one.
+        key: [u8; 4],
     },
     /// The next record of a data file.
     Record {
@@ -180,7 +190,7 @@ impl Shard {
         let mut slots: Vec<_> = slots.collect();
         // The last table is read first.
         slots.sort_unstable_by_key(|(table, ..)| std::cmp::Reverse(*table));
-        let keydirs = state.casks.clone();
+        let (keydirs, large) = (state.casks.clone(), LargeImage::of(&state.large));
         drop(guard);
         let files = self.log.files();
         let open = |file: &DataFileState| match files.get(file.generation) {
@@ -201,6 +211,7 @@ impl Shard {
             ddls,
             slots,
             keydirs,
+            large,
             records: Arc::clone(&self.shelf),
             files: manifest.data.iter().rev().map(open).collect::<Result<_>>()?,
             reading: None,
@@ -238,6 +249,9 @@ impl Image {
         if let Some((table, _, _, slot)) = self.slots.last() {
             return Some(Place::Slot { table: *table, slot: *slot });
         }
+        if let Some((table, key)) = self.large.place() {
+            return Some(Place::Large { table, key });
+        }
         let generation = self.files.last().map_or(u64::MAX, |(file, _)| file.generation);
         Some(Place::Record { generation, offset: self.offset })
     }
@@ -254,8 +268,13 @@ impl Image {
                     last.3 = slot;
                 }
             }
+            Place::Large { table, key } => {
+                self.slots.clear();
+                self.large.go_on(Some((table, key)));
+            }
             Place::Record { generation, offset } => {
                 self.slots.clear();
+                self.large.go_on(None);
                 self.files.retain(|(file, _)| file.generation >= generation);
                 if self.files.last().is_some_and(|(file, _)| file.generation == generation) {
                     self.offset = offset;
@@ -280,11 +299,28 @@ impl Image {
         while out.len() - before < max {
             if !self.slots.is_empty() {
                 self.read_slots(out);
-            } else if !self.read_file(out)? {
+            } else if !self.read_large(before + max, out)? && !self.read_file(out)? {
                 return Ok(out.len() > before);
             }
         }
         Ok(true)
+    }
+
+    /// Appends rows of a large table until `out` has `len` bytes. Returns false after the last table.
+    fn read_large(&mut self, len: usize, out: &mut Vec<u8>) -> Result<bool> {
+        let (seed, sequence, epoch) = (self.seed, self.up_to.max(1), self.epoch);
+        self.large.read(self.ident.shard.into(), |table, row| {
+            let deadline = (row.expires_ms != 0).then(|| deadline_extension(row.expires_ms));
+            let extension = deadline.as_ref().map_or(&[][..], |bytes| &bytes[..]);
+            let (slot, kind, key, value) =
+                (SLOT_NONE, RecordKind::Put, row.key, row.value.unwrap_or_default());
+            push(
+                seed,
+                &Record { sequence, epoch, table, slot, kind, flags: 0, extension, key, value },
+                out,
+            );
+            out.len() < len
+        })
     }
 
     fn read_slots(&mut self, out: &mut Vec<u8>) {

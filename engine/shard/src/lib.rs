@@ -10,7 +10,7 @@
 //
 // 1. Parts that know no shard: `error`, `timer`, `catalogue`, `deadlines`, `file_usage`, `versions`, `context`, `record_reader`.
 // 2. `state`: the parts that the shard lock protects.
-// 3. `shard`, the handle, with `apply` (writes), `scan`, `expiry` and `merge`. The handle holds their private state.
+// 3. `shard`, the handle, with `apply` (writes), `scan`, `expiry`, `merge` and `large`. The handle holds their private state.
 // 4. Other work on a running shard: `snapshot`, `checkpoint`, `evict`, `image`, `watches`, `upkeep`, `worker`.
 // 5. `recover` and `opening`, which create shards.
 
@@ -35,6 +35,7 @@ mod file_usage;
 mod flushing;
 mod helper;
 mod image;
+mod large;
 mod leases;
 mod log_memory;
 mod merge;
@@ -71,6 +72,7 @@ pub use deadlines::SlotPlace;
 pub use error::{Error, Result};
 pub use expiry::LeasedKey;
 pub use image::{Image, Place};
+pub use large::{Lack, LargeLoad, LargeState, LargeWork, row_of, span_of};
 pub use leases::Leases;
 pub use one_time::at_one_time;
 pub use opening::{latest, open_shards, serve_shard, settle_log, time_ahead, time_of};
@@ -80,7 +82,7 @@ pub use report::{RecoveryReport, ShardRecovery};
 pub use scan_lengths::ScanLength;
 pub use scrub::ScrubReport;
 pub use shard::{Shard, ShardOptions, Upkeep};
-pub use shared::{CaskShared, EXTENSION_ROOM, TableHead, TableInfo, TableShared};
+pub use shared::{CaskShared, EXTENSION_ROOM, LargeShared, TableHead, TableInfo, TableShared};
 pub use snapshot::{OpenFiles, PastRow};
 pub use state::{NewTable, ShardState};
 pub use stats::ShardStats;

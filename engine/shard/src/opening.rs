@@ -13,6 +13,7 @@
 use crate::batch_mark::BatchMark;
 use crate::context::{ShardContext, threads_within_limits};
 use crate::error::Result;
+use crate::large::LargeWork;
 use crate::log_memory::EvictToCache;
 use crate::recover::{OpenedShard, complete_ddl_in_memory, read_shard, start_shard};
 use crate::shard::{Shard, ShardOptions, Upkeep};
@@ -99,6 +100,8 @@ pub fn serve_shard(
     let log = shard.log?;
     let (clock, time) = (context.env.clone(), timer.clone());
     log.set_time(move || time.now_ms(&clock));
+    let (home, listed) = shard.layer_files;
+    let large = LargeWork::new(home, listed, &log.lock().state_ref().large);
     let status = log.status();
     let found_bytes = status.used_bytes.saturating_sub(status.position);
     let shard = Arc::new(Shard {
@@ -120,6 +123,7 @@ pub fn serve_shard(
         flush_handed: AtomicBool::new(false),
         copier: Default::default(),
         desk: Arc::default(),
+        large,
         posts: Default::default(),
         flush_asked: AtomicBool::new(false),
         served_us: AtomicU64::new(0),

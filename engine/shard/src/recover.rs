@@ -25,6 +25,7 @@ use crate::context::ShardContext;
 use crate::damage::Damage;
 use crate::deadlines::Deadlines;
 use crate::error::{Error, Result};
+use crate::large::LargeRedo;
 use crate::record_reader::RecordReader;
 use crate::report::ShardRecovery;
 use crate::state::ShardState;
@@ -38,7 +39,9 @@ use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, TableState};
 use slotcask_format::record::Record;
 use slotcask_format::schema::{Ddl, TableKind, TableSchema};
+use slotcask_io::DirEntry;
 use slotcask_io::File;
+use slotcask_large::{Home, LayerFile, Part};
 use slotcask_log::recovery::{Opening, ScanReport};
 use slotcask_log::{Files, ShardLog};
 use slotcask_ordered::Order;
@@ -58,6 +61,10 @@ pub struct OpenedShard {
     pub orders: HashMap<u32, Arc<Order>>,
     /// Keydirs of the cask tables with keys on the shard, by id.
     pub keydirs: BTreeMap<u32, Arc<Keydir>>,
+    /// The large tables with keys on the shard, by id.
+    pub parts: BTreeMap<u32, Arc<Part>>,
+    /// What they share, and the layer files in the manifest.
+    pub(crate) layer_files: (Arc<Home>, BTreeMap<u64, Arc<LayerFile>>),
     /// Reads the records of cask tables.
     pub shelf: Arc<RecordReader>,
     /// Latest time that the shard has recorded, milliseconds since 1970.
@@ -118,6 +125,7 @@ pub struct ReadShard {
     cache: Cache,
     /// Sequence of the last load record in the log, or 0.
     last_load: u64,
+    large: LargeRedo,
 }
 
 /// Reads a shard, and decides whether it is valid.
@@ -159,7 +167,7 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
     let rebuilt = std::mem::take(&mut redo.cask.rebuilt);
     let cache = std::mem::take(&mut redo.cask.cache);
     report.hints_rebuilt = rebuilt.len() as u64;
-    let state = redo.finish(&scan, &mut report)?;
+    let (state, large) = redo.finish(&scan, &mut report)?;
     if context.reset_time {
         opening.forget_time();
     }
@@ -175,6 +183,7 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
         rebuilt,
         cache,
         last_load,
+        large,
     })
 }
 
@@ -195,7 +204,7 @@ fn list_deadlines(state: &mut ShardState, now_ms: u64) -> Result<()> {
 /// store.
 pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Result<OpenedShard> {
     let ReadShard { number, opening, mut state, clean, mut report, .. } = read;
-    let ReadShard { time_floor_ms, data, rebuilt, cache, last_load, .. } = read;
+    let ReadShard { time_floor_ms, data, rebuilt, cache, last_load, large, .. } = read;
     let of_log = |error| Error::of_log(error, u32::from(number));
     if !context.read_only {
         list_deadlines(&mut state, now_ms)?;
@@ -220,7 +229,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
     let schemas =
         state.catalogue.tables.iter().map(|(id, entry)| (*id, entry.schema.clone())).collect();
     let (ddl, table_last) = (state.catalogue.ddl.clone(), state.catalogue.table_last);
-    let keydirs = state.casks.clone();
+    let (keydirs, parts) = (state.casks.clone(), state.large.parts.clone());
     let ident = context.ident(number);
     let mut files = Arc::new(Files::default());
     let witness = context.read_only.then(|| ManifestWitness::of(context, number, &opening));
@@ -244,7 +253,9 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
             })
             .map_err(of_log)?;
         log.bar_readers_through(last_load);
-        sweep_tables(context, &log, &keep)?;
+        let entries = context.env.disk.list(&ident.dir)?;
+        large.sweep(&entries)?;
+        sweep_tables(context, &log, (&entries, &keep))?;
         files = log.files().clone();
         let cask_ident = context.cask_ident(number);
         for (state, hint) in &rebuilt {
@@ -281,6 +292,8 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
         readers,
         orders,
         keydirs,
+        parts,
+        layer_files: (large.home, large.listed),
         shelf,
         time_floor_ms,
         schemas,
@@ -300,6 +313,8 @@ fn figures_of(
     report: &ShardRecovery,
 ) -> ShardStats {
     let cask = state.usage.bytes(&opening.state().data);
+    let mut large = ShardStats::default();
+    state.large.add_figures(&mut large);
     ShardStats {
         shard: report.shard,
         last_sequence: report.last_sequence,
@@ -313,7 +328,7 @@ fn figures_of(
         cask_live_bytes: cask.live,
         cask_dead_bytes: cask.dead,
         cask_pinned_bytes: cask.pinned,
-        ..ShardStats::default()
+        ..large
     }
 }
 
@@ -335,11 +350,11 @@ fn fill_report(report: &mut ShardRecovery, scan: &ScanReport) {
 fn sweep_tables(
     context: &ShardContext,
     log: &ShardLog<ShardState>,
-    keep: &BTreeSet<u32>,
+    (entries, keep): (&[DirEntry], &BTreeSet<u32>),
 ) -> Result<()> {
     let dir = &log.ident().dir;
     let mut gone = BTreeSet::new();
-    for entry in context.env.disk.list(dir)? {
+    for entry in entries {
         if let Some(ShardFile::Slots(table) | ShardFile::Map(table)) = ShardFile::parse(&entry.name)
             && !keep.contains(&table)
         {

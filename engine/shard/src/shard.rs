@@ -5,6 +5,7 @@ use crate::batch_mark::BatchMark;
 use crate::error::{Error, Result};
 use crate::expiry::{Freeing, Passes};
 use crate::helper::Helper;
+use crate::large::LargeWork;
 use crate::merge::job::MergeJob;
 use crate::merge::loan::Desk;
 use crate::record_reader::RecordReader;
@@ -60,7 +61,7 @@ pub struct Shard {
     pub figures: Mutex<UpkeepStats>,
     /// Merged files that could not be deleted yet.
     pub removals: Mutex<Removals>,
-    /// Held for reading while a bulk load writes or removes a file. Closing waits for it.
+    /// Held for reading while a bulk load, or a merge of a large table, writes or removes a file. Closing waits for it.
     pub(crate) loading: RwLock<()>,
     /// Wakes the shard's thread. Shared, because a reference from the log to its shard would be a cycle.
     pub bell: Arc<Wakeup>,
@@ -71,6 +72,8 @@ pub struct Shard {
     /// The thread that copies the records of merges, and the merge that it has.
     pub(crate) copier: Helper,
     pub(crate) desk: Arc<Desk>,
+    /// The spills and merges of large tables.
+    pub large: LargeWork,
     /// The puts that wait for the holder of the shard lock.
     pub(crate) posts: Posts,
     /// Changes with each batch of several records.

@@ -7,6 +7,7 @@ use slotcask_cask::{CacheLimits, Keydir};
 use slotcask_fixed::{SlotBudget, SlotReader};
 use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotLayout;
+use slotcask_large::Part;
 use slotcask_ordered::Order;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU32};
@@ -20,7 +21,7 @@ pub struct TableInfo {
     pub id: u32,
     /// Name of the table.
     pub name: String,
-    /// Whether this is a fixed table or a cask table.
+    /// The kind of the table.
     pub kind: TableKind,
     /// How the table's keys are distributed over the shards.
     pub placement: Placement,
@@ -36,8 +37,10 @@ pub struct TableInfo {
     pub slot_count_max: u32,
     /// Size of a slot in bytes.
     pub slot_size: usize,
-    /// Number of keys.
+    /// Number of keys; see [`TableInfo::is_len_estimated`].
     pub len: u64,
+    /// `len` is only an estimate, as for all large tables.
+    pub is_len_estimated: bool,
     /// Memory of slots, index and sorted keys in bytes.
     pub memory_bytes: u64,
     /// Name of the compression of the values of a cask table, if there is one.
@@ -94,11 +97,12 @@ impl TableHead {
             placement: schema.placement,
             key_len: schema.key_len as usize,
             value_len: schema.value_len as usize,
-            deadlines: schema.deadlines || schema.kind == TableKind::Cask,
+            deadlines: schema.deadlines || schema.kind != TableKind::Fixed,
             ordered: schema.ordered,
             slot_count_max: schema.slot_count_max,
             slot_size: 0,
             len,
+            is_len_estimated: schema.kind == TableKind::Large,
             memory_bytes,
             compression: schema.compression.clone(),
         }
@@ -213,5 +217,40 @@ impl CaskShared {
     pub fn info(&self) -> TableInfo {
         let memory = self.keydirs.iter().flatten().map(|keydir| keydir.memory_bytes()).sum();
         self.head.info(self.key_count(), memory)
+    }
+}
+
+/// Data shared by all handles of a large table.
+#[derive(Debug)]
+pub struct LargeShared {
+    head: TableHead,
+    /// The parts by shard; `None` if the table has no keys on a shard.
+    pub parts: Vec<Option<Arc<Part>>>,
+}
+
+impl Deref for LargeShared {
+    type Target = TableHead;
+
+    #[inline]
+    fn deref(&self) -> &TableHead {
+        &self.head
+    }
+}
+
+impl LargeShared {
+    /// Creates the shared data of a large table.
+    pub fn new(id: u32, schema: TableSchema, parts: Vec<Option<Arc<Part>>>) -> Self {
+        Self { head: TableHead::new(id, schema), parts }
+    }
+
+    /// The sum of [`Part::estimated_len`] over all shards.
+    pub fn estimated_len(&self) -> u64 {
+        self.parts.iter().flatten().map(|part| part.estimated_len()).sum()
+    }
+
+    /// Properties and current size of the table.
+    pub fn info(&self) -> TableInfo {
+        let memory = self.parts.iter().flatten().map(|part| part.memory_bytes()).sum();
+        self.head.info(self.estimated_len(), memory)
     }
 }

@@ -4,6 +4,7 @@ use crate::catalogue::{Catalogue, Tables};
 use crate::deadlines::{Deadlines, RecordDeadlines, SlotPlace};
 use crate::error::Result;
 use crate::file_usage::FileUsage;
+use crate::large::LargeState;
 use crate::versions::{Past, ReadSet, ReadSetId};
 use slotcask_cask::Keydir;
 use slotcask_fixed::FixedTable;
@@ -12,6 +13,7 @@ use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
 use slotcask_format::schema::{Ddl, TableSchema};
 use slotcask_io::NoMemory;
+use slotcask_large::Part;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,6 +43,8 @@ pub struct ShardState {
     pub memory: MemoryState,
     /// Keydirs of the cask tables with keys on this shard, by id.
     pub casks: BTreeMap<u32, Arc<Keydir>>,
+    /// The large tables.
+    pub large: LargeState,
     /// Live and dead records in each file.
     pub usage: FileUsage,
     /// Sorted files that only the log names, with the sequences of their load records.
@@ -167,6 +171,8 @@ pub enum NewTable {
     Fixed(Box<FixedTable>),
     /// The keydir of a cask table.
     Cask(Arc<Keydir>),
+    /// The memtable and the layers of a large table.
+    Large(Arc<Part>),
 }
 
 /// The tables of a shard during a change of the catalogue.
@@ -183,12 +189,17 @@ impl Tables for Changing<'_> {
             }
             NewTable::Fixed(slots) => self.state.set_table(table, Some(*slots)),
             NewTable::Cask(keydir) => drop(self.state.casks.insert(table, keydir)),
+            NewTable::Large(part) => {
+                self.state.large.parts.insert(table, part);
+                self.state.large.room = 0;
+            }
         }
         Ok(())
     }
 
     fn clear(&mut self, table: u32, sequence: u64) {
         self.state.past.iter_mut().for_each(|past| past.forget_table(table));
+        self.state.large.clear(table, sequence);
         if let Some(table) = self.state.table(table) {
             table.clear(sequence);
         }
@@ -203,7 +214,8 @@ impl Tables for Changing<'_> {
         self.state.past.iter_mut().for_each(|past| past.forget_table(table));
     }
 
-    fn drop(&mut self, table: u32) {
+    fn drop(&mut self, table: u32, sequence: u64) {
+        self.state.large.remove(table, sequence);
         self.state.past.iter_mut().for_each(|past| past.forget_table(table));
         self.state.set_table(table, None);
         if mutants::active("merge_copies_dropped") {

@@ -85,6 +85,24 @@ pub struct ShardStats {
     pub merge_refused: bool,
     /// Number of deletes and expiries that merges have dropped as unneeded.
     pub tombstones_dropped: u64,
+    /// Number of files of large tables.
+    pub large_files: u64,
+    /// Bytes of these files.
+    pub large_bytes: u64,
+    /// The highest number of layers that a large table has. Writers pause above 16.
+    pub large_layers: u64,
+    /// Bytes of memtables, indexes, filters and blocks of large tables in memory.
+    pub large_memory_bytes: u64,
+    /// Number of reads from the files of large tables, with those of merges.
+    pub large_reads: u64,
+    /// Bytes written to the files of large tables.
+    pub large_bytes_written: u64,
+    /// Number of spills of memtables.
+    pub large_spills: u64,
+    /// Number of merges of layers.
+    pub large_merges: u64,
+    /// A merge of layers has failed, and is tried again. The log has the cause.
+    pub large_merge_failed: bool,
     /// The error that poisoned the shard, if it accepts no more writes.
     pub poisoned: Option<String>,
     /// The error of the last attempt to create a log segment, if it failed.
@@ -102,12 +120,15 @@ impl Shard {
         let log = self.log.status();
         let upkeep = self.upkeep_stats();
         let files = self.log.data_files();
+        let mut large = ShardStats::default();
         let (counters, data, cask_deadlines, expiry_bytes) = {
             let mut guard = self.lock();
             let state = guard.state();
+            state.large.add_figures(&mut large);
             let deadlines = state.expiry.memory_bytes() + state.slot_expiry.memory_bytes();
             (state.counters, state.usage.bytes(&files), state.expiry.len() as u64, deadlines)
         };
+        self.large.add_figures(&mut large);
         ShardStats {
             shard: self.id(),
             last_sequence: log.last_sequence,
@@ -126,7 +147,7 @@ impl Shard {
             page_bytes_written: upkeep.page_bytes_written,
             scrub_pages: upkeep.scrub_pages,
             scrub_damaged: upkeep.scrub_damaged,
-            damaged_records: self.shelf.damage.count(),
+            damaged_records: self.shelf.damage.count() + large.damaged_records,
             scrub_passes: upkeep.scrub_passes,
             puts: counters.puts,
             deletes: counters.deletes,
@@ -148,6 +169,7 @@ impl Shard {
             tombstones_dropped: upkeep.tombstones_dropped,
             poisoned: log.poisoned.map(|cause| cause.to_string()),
             refused: log.refused.map(|error| error.to_string()),
+            ..large
         }
     }
 }

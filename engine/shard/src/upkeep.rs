@@ -274,6 +274,12 @@ impl Shard {
         if self.checkpoint_is_due(upkeep) && self.may_checkpoint(upkeep) {
             done |= self.checkpoint_beside_merge(upkeep, &mut between)?;
         }
+        match self.tend_large(idle) {
+            Ok(tended) => done |= tended,
+            // Writers that need the spill receive this error.
+            Err(error) if error.is_out_of_resources() => {}
+            Err(error) => first = first.and(Err(error)),
+        }
         let mut expired = Ok(false);
         if self.expire_more.swap(false, Ordering::Relaxed) || idle {
             expired = self.expire_due(upkeep);
@@ -462,9 +468,16 @@ impl Shard {
         let awaits_leader = self.awaits_leader.load(Ordering::Acquire);
         let has_dirty =
             || self.lock().state().tables.iter().flatten().any(|table| table.has_dirty());
-        if !awaits_leader && (epoch_open || has_dirty()) {
+        let has_unspilled = || {
+            let guard = self.lock();
+            let large = &guard.state_ref().large;
+            large.unspilled_bytes() > 0 || large.unlisted.is_some()
+        };
+        if !awaits_leader && (epoch_open || has_dirty() || has_unspilled()) {
+            self.close_large();
             self.checkpoint(upkeep, &mut || {})?;
         }
+        self.leave_large();
         self.keep_opening_spare(upkeep)?;
         self.log.close().map_err(|error| Error::of_log(error, self.id()))
     }

@@ -27,7 +27,8 @@ pub(crate) use previous::{Known, Old, OldValue};
 pub use read_sets::{ReadSet, ReadSetId};
 pub(crate) use registry::Cause;
 pub use registry::{OpenSnapshot, Reads, SnapshotStats, Snapshots};
-pub use spans::{KeySpan, KeySpans};
+pub use slotcask_format::span::KeySpan;
+pub use spans::KeySpans;
 
 use crate::deadlines::SlotPlace;
 use slotcask_cask::{KeyHash, Location};

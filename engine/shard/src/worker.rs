@@ -1,7 +1,8 @@
 //! The threads of a shard.
 //!
-//! The shard's thread runs the upkeep that is due. Two [helpers](crate::helper) join it under load: one writes the
-//! flushes of a stream, and one copies the records of merges. In stores opened with `background(false)`, `Store::poll`
+//! The shard's thread runs the upkeep that is due. Three [helpers](crate::helper) join it under load: one writes the
+//! flushes of a stream, one copies the records of merges, and one merges the layers of large tables.
+//! In stores opened with `background(false)`, `Store::poll`
 //! and the writers do all of this work. The threads use the kernel's batch scheduling policy, so that their wake-ups do
 //! not preempt writers.
 
@@ -25,6 +26,12 @@ impl Worker {
     pub fn start(shard: &Arc<Shard>, batch: bool) -> Result<Self> {
         allow(shard, |shard| &shard.flusher, ("flush", batch), Shard::flush_stream);
         allow(shard, |shard| &shard.copier, ("merge", batch), Shard::copy_lent);
+        allow(
+            shard,
+            |shard| &shard.large.merger,
+            ("layers", batch),
+            |shard| _ = shard.run_large_merges(),
+        );
         let name = format!("slotcask-{}", shard.number);
         let thread = spawn(Arc::clone(shard), name, batch, run).map_err(|error| {
             Error::NoThread { what: "the thread of a shard", cause: error.to_string() }
@@ -40,6 +47,7 @@ impl Worker {
         self.shard.bell.stop();
         self.shard.flusher.stop();
         self.shard.copier.stop();
+        self.shard.large.merger.stop();
     }
 
     /// Ends the threads. Waits for each, unless this is called on the same thread.
@@ -48,7 +56,7 @@ impl Worker {
         self.shard.bell.stop();
         // The shard's thread ends first, because it hands work to the others.
         join(thread);
-        [&self.shard.flusher, &self.shard.copier]
+        [&self.shard.flusher, &self.shard.copier, &self.shard.large.merger]
             .into_iter()
             .filter_map(Helper::stop)
             .for_each(join);

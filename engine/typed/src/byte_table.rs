@@ -86,7 +86,7 @@ pub trait RowsAt<S> {
 
 /// A table of bytes that a [`Map`](crate::Map) can read and write. A store implements this for its tables; programs use
 /// `Map` instead.
-pub trait Rows: ReadRows<Count = u64> {
+pub trait Rows: ReadRows {
     /// Write options.
     type Options: Default;
     /// Atomic batch of writes.
@@ -95,11 +95,11 @@ pub trait Rows: ReadRows<Count = u64> {
     type Expiry;
     /// Resolves when a write is durable.
     type Ticket;
+    /// Result of `is_empty`: a `bool`, or a `Result` if finding out can fail.
+    type Empty;
 
     /// True if the table is empty.
-    fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+    fn is_empty(&self) -> Self::Empty;
 
     /// Converts an encoding error into the table's error type.
     fn unstorable(&self, error: Malformed) -> Self::Error {
@@ -226,4 +226,19 @@ pub trait BulkRows: Rows {
     /// # Errors
     /// Errors of the underlying table and of `keep`.
     fn retain(&self, keep: Keep<'_, Self::Error>) -> Result<u64, Self::Error>;
+}
+
+/// A table of bytes that must read its rows to count them.
+pub trait EstimateRows {
+    /// Estimates the number of rows without reading any.
+    fn estimated_len(&self) -> u64;
+}
+
+/// A table of bytes that can remove a range without reading it.
+pub trait ClearRows: Rows {
+    /// Removes the rows of a range.
+    ///
+    /// # Errors
+    /// Errors of the underlying table.
+    fn clear_range(&self, span: Span) -> Result<(), Self::Error>;
 }

@@ -27,7 +27,7 @@ mod tuple;
 mod value;
 
 pub use bounds::{KeyPrefix, KeyRange, Span, span_of_prefix};
-pub use byte_table::{BulkRows, Keep, ReadRows, Rows, RowsAt, Update};
+pub use byte_table::{BulkRows, ClearRows, EstimateRows, Keep, ReadRows, Rows, RowsAt, Update};
 pub use changes::{
     Changes, MapChange, MapWatch, Removed, RowChange, RowWatcher, WatchRows, Watched,
 };

@@ -2,6 +2,7 @@
 
 use crate::bounds::{KeyPrefix, KeyRange, prefix_span};
 use crate::byte_table::{BulkRows, ReadRows, Rows, RowsAt};
+use crate::byte_table::{ClearRows, EstimateRows};
 use crate::key::{AsKey, Key, Malformed};
 use crate::pairs::{Keys, Pairs};
 use crate::value::{AsValue, Value};
@@ -61,9 +62,19 @@ impl<K: Key, V: Value, R, Error, Count> Map<K, V, R>
 where
     R: ReadRows<Error = Error, Count = Count> + Clone,
 {
-    /// Number of keys, including expired keys that are not reclaimed yet.
+    /// Number of keys, including expired keys that are not reclaimed yet. A large map reads all its rows,
+    /// and counts only those that have not expired.
     pub fn len(&self) -> Count {
         self.table.len()
+    }
+
+    /// Estimates the number of keys of a large map without reading any. Rows that were overwritten, have
+    /// expired or lie in a deleted range count until a merge drops them.
+    pub fn estimated_len(&self) -> u64
+    where
+        R: EstimateRows,
+    {
+        self.table.estimated_len()
     }
 
     pub(crate) fn typed<T>(&self, value: Result<T, Malformed>) -> Result<T, Error> {
@@ -135,7 +146,7 @@ where
     }
 
     /// True if the map has no keys. Expired keys do not count.
-    pub fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> R::Empty {
         self.table.is_empty()
     }
 
@@ -143,7 +154,7 @@ where
     /// Stores `value` under `key` without an expiry time. To keep the expiry time of the previous value, use
     /// [`Map::update`].
     ///
-    /// A key may have up to 65,535 bytes, and a value up to 16 MiB.
+    /// A key may have up to 65,535 bytes, in a large map 1,024, and a value up to 16 MiB.
     pub fn put<Q, W>(&self, key: &Q, value: &W) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
@@ -323,6 +334,14 @@ where
     /// an error or a crash, repeat the call.
     pub fn delete_range(&self, range: impl KeyRange<K>) -> Result<u64, Error> {
         self.table.delete_range(range.span())
+    }
+
+    /// As [`Map::delete_range`] of a large map, which reads the removed rows to count them. This reads nothing.
+    pub fn clear_range(&self, range: impl KeyRange<K>) -> Result<(), Error>
+    where
+        R: ClearRows,
+    {
+        self.table.clear_range(range.span())
     }
 
     /// As [`Map::delete_range`], for the keys that [`Map::prefix`] finds.

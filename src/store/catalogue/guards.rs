@@ -3,10 +3,12 @@
 //! The tables of a follower have no bars, because only its leader's records change them. A promotion opens it again.
 
 use crate::cask::CaskOptions;
+use crate::large::LargeOptions;
 use crate::store::StoreInner;
 use crate::store::catalogue::Catalogue;
 use crate::store::names::{NamedTable, Names};
 use slotcask_format::guards::{GUARDS_TABLE, GuardKind};
+use slotcask_format::schema::TableKind;
 use slotcask_format::schema::{Placement, TableSchema};
 use slotcask_format::superblock::FEATURE_GUARDS;
 use slotcask_shard::{Bar, Result, TableHead};
@@ -24,7 +26,11 @@ impl StoreInner {
             Placement::Hashed => Placement::Pinned(0),
             pinned => pinned,
         };
-        let schema = TableSchema { placement, ..CaskOptions::new().ordered(true).schema(&name)? };
+        let schema = match table.schema.kind {
+            TableKind::Large => LargeOptions::new().schema(&name)?,
+            _ => CaskOptions::new().ordered(true).schema(&name)?,
+        };
+        let schema = TableSchema { placement, ..schema };
         self.require_guards(catalogue)?;
         self.create_in(catalogue, schema, true, &mut |_| {})
     }

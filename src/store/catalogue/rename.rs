@@ -9,6 +9,7 @@ use crate::migrate::MIGRATIONS;
 use crate::store::StoreInner;
 use crate::store::catalogue::{Catalogue, is_hidden};
 use crate::store::names::NamedTable;
+use slotcask_format::guards::LOADING;
 use slotcask_format::guards::{GuardKind, discarded_name, is_discarded};
 use slotcask_format::schema::{Ddl, DdlAction, TABLE_NAME_LEN_MAX};
 use slotcask_shard::{Bar, Error, Result};
@@ -19,18 +20,25 @@ fn family(name: &str) -> impl Iterator<Item = String> {
     [name.to_owned()].into_iter().chain(GuardKind::ALL.map(|kind| kind.name_for(name)))
 }
 
+/// Returns whether a table of a closed store is left from a rename or a bulk load.
+pub(crate) fn is_left_over(table: &NamedTable) -> bool {
+    let name = &table.schema.name;
+    is_discarded(name) || name.starts_with(LOADING) && matches!(table, NamedTable::Large(_))
+}
+
+/// Returns whether a name belongs to slotcask.
+fn is_own(name: &str) -> bool {
+    is_hidden(name) || GuardKind::of_name(name).is_some() || [TYPES, MIGRATIONS].contains(&name)
+}
+
 impl StoreInner {
     /// Refuses a rename that no store could make.
     pub(crate) fn check_rename(&self, from: &str, to: &str) -> Result<()> {
         self.id_of(from)?;
         let names = self.names.read();
         let mut moved = family(from).zip(family(to)).filter(|(old, _)| names.contains_key(old));
-        let is_own = |name: &&str| {
-            is_hidden(name)
-                || GuardKind::of_name(name).is_some()
-                || [TYPES, MIGRATIONS].contains(name)
-        };
-        let reason = if let Some(name) = [from, to].into_iter().find(is_own) {
+
+        let reason = if let Some(name) = [from, to].into_iter().find(|name| is_own(name)) {
             format!("a rename cannot use the name {name:?}, which belongs to slotcask")
         } else if to.is_empty() || moved.any(|(_, new)| new.len() > TABLE_NAME_LEN_MAX) {
             format!("a name has 1 to {TABLE_NAME_LEN_MAX} bytes, with the prefix of its guard")
@@ -48,14 +56,47 @@ impl StoreInner {
         if from == to {
             return Ok(());
         }
-        // Recovery completes a rename that one shard has logged, so the rows on the others must be durable first.
+        self.sync_for_rename()?;
+        let mut moves = self.found(family(from).zip(family(to)));
+        moves.extend(self.discards(to));
+        self.move_all(catalogue, moves)
+    }
+
+    /// Recovery completes a rename that one shard has logged, so the rows on the others must be durable first.
+    fn sync_for_rename(&self) -> Result<()> {
         for shard in self.shards.iter().filter(|_| self.shards.len() > 1) {
             let last = shard.lock().last_sequence();
             shard.wait_durable(last, None)?;
         }
-        let mut moves = self.found(family(from).zip(family(to)));
-        moves.extend(self.discards(to));
-        self.move_all(catalogue, moves)
+        Ok(())
+    }
+
+    /// Refuses a name that a bulk load cannot give to its table.
+    pub(crate) fn check_free(&self, name: &str) -> Result<()> {
+        if is_own(name) {
+            return Err(Error::Schema {
+                table: name.to_owned(),
+                reason: "its name belongs to slotcask".to_owned(),
+            });
+        }
+        match self.names.read().contains_key(name) {
+            true => Err(Error::TableExists { table: name.to_owned() }),
+            false => Ok(()),
+        }
+    }
+
+    /// Gives the hidden table of a bulk load its name, unless another table has that.
+    pub(crate) fn name_loaded(&self, hidden: &str, name: &str) -> Result<NamedTable> {
+        let catalogue = &mut *self.lock_catalogue()?;
+        self.check_free(name)?;
+        self.id_of(hidden)?;
+        self.sync_for_rename()?;
+        self.move_all(catalogue, self.found([(hidden.to_owned(), name.to_owned())].into_iter()))?;
+        self.names
+            .read()
+            .get(name)
+            .cloned()
+            .ok_or_else(|| Error::NoSuchTable { table: name.to_owned() })
     }
 
     /// Drops a table and its guards at once.
@@ -98,18 +139,24 @@ impl StoreInner {
         names.extend(moves.iter().map(|(table, new)| (new.clone(), table.renamed(new))));
         moves.iter().for_each(|(_, new)| self.set_bars(&names, new));
         drop(names);
-        self.drop_discarded_in(catalogue);
+        self.drop_all(catalogue, |table| is_discarded(&table.schema.name));
         Ok(())
     }
 
-    /// Drops the tables that a rename had replaced before the last opening ended.
+    /// Drops the tables that a rename had replaced before the last opening ended, and those of unfinished
+    /// bulk loads.
     pub(crate) fn drop_discarded(&self) {
-        self.drop_discarded_in(&mut self.catalogue.lock());
+        self.drop_all(&mut self.catalogue.lock(), is_left_over);
     }
 
-    fn drop_discarded_in(&self, catalogue: &mut Catalogue) {
-        let names: Vec<String> =
-            self.names.read().keys().filter(|name| is_discarded(name)).cloned().collect();
+    fn drop_all(&self, catalogue: &mut Catalogue, which: fn(&NamedTable) -> bool) {
+        let names: Vec<String> = self
+            .names
+            .read()
+            .values()
+            .filter(|it| which(it))
+            .map(|it| it.schema.name.clone())
+            .collect();
         if let Err(error) = names.iter().try_for_each(|name| self.drop_in(catalogue, name)) {
             tracing::warn!(%error, "could not drop a replaced table; the next opening does");
         }

@@ -166,7 +166,13 @@ impl Opening {
                 }
                 Some(ShardFile::Data(generation)) => data.push(generation),
                 Some(ShardFile::Hint(generation)) => hints.push(generation),
-                Some(ShardFile::Slots(_) | ShardFile::Map(_) | ShardFile::DoubleWrite) | None => {}
+                Some(
+                    ShardFile::Slots(_)
+                    | ShardFile::Map(_)
+                    | ShardFile::Layer(_)
+                    | ShardFile::DoubleWrite,
+                )
+                | None => {}
             }
         }
         generations.sort_unstable();

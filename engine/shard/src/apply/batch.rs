@@ -54,6 +54,11 @@ impl ShardGuard<'_> {
         if steps.iter().any(|(key, _)| matches!(key, Some(HashedKey::Cask(..)))) {
             self.next_location(0)?;
         }
+        if !self.state_ref().large.parts.is_empty()
+            && steps.iter().any(|(key, _)| matches!(key, Some(HashedKey::Large(..))))
+        {
+            self.admit_large(has_puts)?;
+        }
         let mut planned = Vec::with_capacity(steps.len());
         if let Err(blocked) = self.plan(steps, absent, &mut planned) {
             // Release the slots in reverse order, which restores the free list.

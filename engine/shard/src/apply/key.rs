@@ -4,6 +4,7 @@ use crate::apply::guard::Written;
 use crate::apply::{Change, ShardGuard, WriteBlocked, follow_key};
 use crate::deadlines::SlotPlace;
 use crate::error::Error;
+use crate::shared::LargeShared;
 use crate::shared::{CaskShared, TableShared};
 use crate::versions::RowId;
 use slotcask_cask::{KeyHash, KeyPlace, Keydir, Listed, Location};
@@ -11,6 +12,7 @@ use slotcask_fixed::{FixedError, SlotMeta};
 use slotcask_format::mutants;
 use slotcask_format::record::{EVICTED, RecordKind, SLOT_NONE, deadline_extension};
 use slotcask_format::slot::SlotKind;
+use slotcask_large::Part;
 use slotcask_log::Append;
 
 /// Number of inserts after which a fixed table checks whether it must grow.
@@ -25,6 +27,8 @@ pub enum HashedKey<'a> {
     Fixed(&'a TableShared, u64, &'a [u8]),
     /// A key of a cask table: the table and the hash.
     Cask(&'a CaskShared, KeyHash),
+    /// A key of a large table, which needs no hash.
+    Large(&'a LargeShared),
 }
 
 /// The result of looking up a key under the shard lock.
@@ -35,6 +39,8 @@ pub enum Row<'a> {
     Fixed(SlotPlace, u64, Option<SlotMeta>),
     /// Id and keydir of a cask table, and the hash of the key.
     Cask(u32, &'a Keydir, KeyHash),
+    /// Id and part of a large table.
+    Large(u32, &'a Part),
     /// No table. The record is a no-op that keeps the follower's sequence numbers equal to the
     /// leader's.
     Nowhere,
@@ -46,6 +52,7 @@ impl Row<'_> {
         match self {
             Self::Fixed(.., before) => before.is_none(),
             Self::Cask(_, keydir, hash) => keydir.get(hash).is_none(),
+            Self::Large(..) => true,
             Self::Nowhere => false,
         }
     }
@@ -81,6 +88,7 @@ impl ShardGuard<'_> {
                 }
                 _ => Err(WriteBlocked::Error(table.gone())),
             },
+            HashedKey::Large(table) => Ok(Row::Large(table.id, self.find_large(table)?)),
         }
     }
 
@@ -116,6 +124,7 @@ impl ShardGuard<'_> {
         match &mut row {
             Row::Fixed(at, _, None) => at.slot = self.reserve_slot(at.table)?,
             Row::Cask(..) => _ = self.next_location(change.size)?,
+            Row::Large(..) => self.admit_large(change.kind == RecordKind::Put)?,
             _ => {}
         }
         Ok(self.apply(row, change, 0))
@@ -176,6 +185,7 @@ impl ShardGuard<'_> {
                     self.over = Some(table);
                 }
             }
+            Row::Large(table, part) => self.apply_large((table, part), change, flags),
             Row::Nowhere => return self.skip(flags),
         }
         sequence
@@ -183,7 +193,12 @@ impl ShardGuard<'_> {
 
     /// Appends and counts the record of a change. Returns its sequence.
     #[inline(always)]
-    fn log_change(&mut self, (table, slot): (u32, u32), change: &Change<'_>, flags: u8) -> u64 {
+    pub(super) fn log_change(
+        &mut self,
+        (table, slot): (u32, u32),
+        change: &Change<'_>,
+        flags: u8,
+    ) -> u64 {
         let Change { kind, key, stored: value, .. } = *change;
         let deadline = change.expires_ms.map(deadline_extension);
         let extension = match &deadline {

@@ -17,6 +17,7 @@ mod change;
 mod guard;
 mod key;
 mod keydir;
+mod large;
 mod load;
 mod memory;
 mod posted;

@@ -21,6 +21,7 @@
 
 use crate::apply::{Change, HashedKey, Row, ShardGuard};
 use crate::shard::Shard;
+use crate::shared::TableHead;
 use parking_lot::Mutex;
 use slotcask_cask::KeyHash;
 use slotcask_format::mutants;
@@ -128,13 +129,10 @@ impl Posts {
 }
 
 impl Post {
-    fn fill(&self, key: HashedKey<'_>, change: &Change<'_>, recalls: u32) {
+    fn fill(&self, (table, hash): (u32, Hash), change: &Change<'_>, recalls: u32) {
         let put = &mut *self.put.lock();
         put.recalls = recalls;
-        (put.table, put.hash) = match key {
-            HashedKey::Fixed(table, hash, _) => (table.id, Hash::Fixed(hash)),
-            HashedKey::Cask(table, hash) => (table.id, Hash::Cask(hash)),
-        };
+        (put.table, put.hash) = (table, hash);
         let (key_len, len) = (change.key.len(), change.key.len() + change.value.len());
         put.bytes[..key_len].copy_from_slice(change.key);
         put.bytes[key_len..len].copy_from_slice(change.value);
@@ -173,14 +171,16 @@ impl Shard {
         }
         let fits = change.key.len() + change.value.len() <= BYTES_MAX && !change.is_packed();
         let recalls = self.posts.recalls.load(Acquire);
-        let is_barred = match key {
-            HashedKey::Fixed(table, ..) => table.is_barred(),
-            HashedKey::Cask(table, _) => table.is_barred(),
-        } && !mutants::active("post_ignores_clear");
+        let (table, hash): (&TableHead, _) = match key {
+            HashedKey::Fixed(table, hash, _) => (table, Hash::Fixed(hash)),
+            HashedKey::Cask(table, hash) => (table, Hash::Cask(hash)),
+            HashedKey::Large(_) => return Turn::Locked(self.lock()),
+        };
+        let is_barred = table.is_barred() && !mutants::active("post_ignores_clear");
         let Some(post) = (fits && !is_barred).then(|| self.posts.claim()).flatten() else {
             return Turn::Locked(self.lock());
         };
-        post.fill(key, change, recalls);
+        post.fill((table.id, hash), change, recalls);
         post.state.store(POSTED, Release);
         let is_answered = || {
             std::hint::spin_loop();

@@ -23,6 +23,9 @@ impl ShardGuard<'_> {
         key: &[u8],
         sequence: u64,
     ) {
+        if let Row::Large(table, part) = row {
+            return self.note_large((table, part), key, sequence);
+        }
         let (Row::Fixed(SlotPlace { table, .. }, ..) | Row::Cask(table, ..)) = row else { return };
         self.keep_for_readers(row, Some(key), kind == RecordKind::Put);
         // An expiry event reports the expired value as its previous value.
@@ -38,7 +41,7 @@ impl ShardGuard<'_> {
         let value = match row {
             Row::Fixed(at, ..) => state.value_in(at),
             Row::Cask(_, keydir, hash) => keydir.get(hash).map(OldValue::At),
-            Row::Nowhere => None,
+            Row::Large(..) | Row::Nowhere => None,
         };
         if let (Some(past), Some(value)) = (&mut state.past, value) {
             past.watched.add(sequence, Old { value, now_ms });
@@ -95,7 +98,7 @@ impl ShardGuard<'_> {
                 }
                 (id, since)
             }
-            Row::Nowhere => return,
+            Row::Large(..) | Row::Nowhere => return,
         };
         if let Some(key) = key.filter(|_| !is_put) {
             past.note_removed(id, key, since, &shard.snapshots);

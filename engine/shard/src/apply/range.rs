@@ -362,7 +362,7 @@ impl ShardGuard<'_> {
     }
 
     /// Appends a range delete record, and returns its sequence and location.
-    fn append_removal(
+    pub(super) fn append_removal(
         &mut self,
         table: u32,
         key: &[u8],
@@ -401,7 +401,7 @@ impl ShardGuard<'_> {
                 let to = range.end.map(<[u8]>::to_vec);
                 self.delete_range(fixed, &KeyRange { from: record.key.to_vec(), to })?;
             }
-            (Some(TableRef::Cask(_)), Removed::Slots(_)) => {
+            (Some(TableRef::Cask(_)), Removed::Slots(_) | Removed::Older) => {
                 let what = "range delete of a cask table";
                 return Err(damaged(Reason::Unknown { what, found: 1 }));
             }

@@ -12,6 +12,7 @@
 //! little to the disk.
 
 use crate::error::{Error, Result};
+use crate::large::Lack;
 use crate::shard::{Shard, Upkeep};
 use parking_lot::MutexGuard;
 use slotcask_log::{PACE_FROM_PERMILLE, Preparation, Refusal};
@@ -38,6 +39,8 @@ pub enum WriteBlocked {
     /// The write succeeded, but the writer must pause because checkpoints or merges are behind. The
     /// flag is true after a put to a cask table.
     Behind(bool),
+    /// A large table needs a spill, disk space or a pause.
+    Large(Lack),
     /// The write is refused.
     Error(Error),
 }
@@ -100,6 +103,7 @@ impl Shard {
                     _ => Ok(()),
                 }
             }
+            WriteBlocked::Large(lack) => self.wait_for_large(lack, policy),
             // The slot file of a fixed table is full.
             WriteBlocked::Slots(table, pages) => self.grow(table, pages, deadline),
             // Checkpoints or merges fall behind: pause before the log or the disk is full.
@@ -185,7 +189,7 @@ impl Shard {
         }
         let mut prepared = self.log.prepare();
         while matches!(&prepared, Err(error) if error.is_out_of_resources())
-            && self.give_up_held_files()
+            && (self.give_up_retired() || self.give_up_held_files())
         {
             prepared = self.log.prepare();
         }
@@ -227,7 +231,7 @@ impl Shard {
     /// # Errors
     /// [`Error::TimedOut`] at the deadline. [`Error::Closed`] if the store was closed: its
     /// directory may then belong to another process.
-    fn upkeep_unless(
+    pub(crate) fn upkeep_unless(
         &self,
         is_done: impl Fn() -> bool,
         deadline: Option<Duration>,

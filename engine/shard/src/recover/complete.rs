@@ -8,6 +8,7 @@ use crate::state::NewTable;
 use slotcask_cask::Keydir;
 use slotcask_fixed::FixedTable;
 use slotcask_format::schema::{DdlAction, TableKind, TableSchema};
+use slotcask_large::{Layers, Part};
 use std::sync::Arc;
 
 /// Applies the newest catalogue change in memory to the shards that lack it, and counts it in their
@@ -44,6 +45,13 @@ fn new_table(
     table: u32,
     schema: &TableSchema,
 ) -> Result<NewTable> {
+    if schema.kind == TableKind::Large {
+        return Ok(NewTable::Large(Part::new(
+            &shard.large.home,
+            schema.compression.is_some(),
+            Layers::default(),
+        )));
+    }
     if schema.kind == TableKind::Cask {
         let ordered = schema.ordered.then_some((context.hash_seed, &shard.cache));
         return Ok(NewTable::Cask(Arc::new(Keydir::new(ordered, context.huge_pages))));

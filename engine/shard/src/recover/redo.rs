@@ -3,6 +3,7 @@
 use crate::catalogue::{Catalogue, CatalogueEntry, Tables, is_on_shard};
 use crate::context::{ShardContext, index_hash};
 use crate::error::{Error, Result};
+use crate::large::LargeRedo;
 use crate::recover::cask::CaskRedo;
 use crate::report::ShardRecovery;
 use crate::state::ShardState;
@@ -40,9 +41,10 @@ pub struct Redo<'a> {
     ident: LogIdent,
     /// First sequence that may be missing in slots.
     pub redo_sequence: u64,
-    /// First sequence to read. Cask tables need the whole log.
+    /// First sequence to read. Cask tables need the whole log, and large tables its load records.
     pub scan_from: u64,
     pub(super) cask: CaskRedo,
+    pub(super) large: LargeRedo,
     loadings: BTreeMap<u32, Loading>,
     catalogue: Catalogue,
     pub(super) void_records: u64,
@@ -71,14 +73,16 @@ impl<'a> Redo<'a> {
             .cloned()
             .collect();
         let cask = CaskRedo::load(context, number, manifest)?;
+        let large = LargeRedo::load(context, number, manifest)?;
         let mut redo = Self {
             context,
-            scan_from: if cask.keydirs.is_empty() {
+            scan_from: if cask.keydirs.is_empty() && large.state.parts.is_empty() {
                 manifest.redo_sequence
             } else {
                 manifest.floor_sequence.min(manifest.redo_sequence)
             },
             cask,
+            large,
             redo_sequence: manifest.redo_sequence,
             loadings: BTreeMap::new(),
             catalogue: Catalogue {
@@ -143,14 +147,15 @@ impl<'a> Redo<'a> {
     }
 
     pub(super) fn finish(
-        self,
+        mut self,
         scan: &ScanReport,
         report: &mut ShardRecovery,
-    ) -> Result<ShardState> {
+    ) -> Result<(ShardState, LargeRedo)> {
         let shard = self.ident.shard;
         let mut state = ShardState {
             catalogue: self.catalogue,
             casks: self.cask.keydirs,
+            large: self.large.finish(),
             usage: self.cask.usage,
             loaded: self.cask.loaded,
             expiry: self.cask.deadlines.unwrap_or_default(),
@@ -173,12 +178,17 @@ impl<'a> Redo<'a> {
             state.expired_found += u64::from(table.schema().deadlines) * table.room().free_slots;
             state.set_table(id, Some(table));
         }
-        Ok(state)
+        Ok((state, self.large))
     }
 
     /// Number of keys in cask tables.
     pub fn cask_keys(&self) -> u64 {
         self.cask.keydirs.values().map(|keydir| keydir.len()).sum()
+    }
+
+    /// The large tables, by id.
+    pub const fn large_tables(&self) -> &BTreeMap<u32, Arc<slotcask_large::Part>> {
+        &self.large.state.parts
     }
 
     /// The open data files of cask tables.
@@ -194,6 +204,10 @@ impl<'a> Redo<'a> {
 
 impl Tables for Redo<'_> {
     fn create(&mut self, table: u32, schema: &TableSchema) -> Result<()> {
+        if schema.kind == TableKind::Large {
+            self.large.create(table, schema);
+            return Ok(());
+        }
         if schema.kind == TableKind::Cask {
             let ordered = schema.ordered.then_some((self.context.hash_seed, &self.cask.cache));
             let keydir = Keydir::new(ordered, self.context.huge_pages);
@@ -207,6 +221,7 @@ impl Tables for Redo<'_> {
     }
 
     fn clear(&mut self, table: u32, sequence: u64) {
+        self.large.clear(table, sequence);
         if !mutants::active("clear_keeps_keys") {
             self.cask.clear(table);
         }
@@ -217,7 +232,8 @@ impl Tables for Redo<'_> {
         }
     }
 
-    fn drop(&mut self, table: u32) {
+    fn drop(&mut self, table: u32, sequence: u64) {
+        self.large.state.remove(table, sequence);
         self.loadings.remove(&table);
         self.cask.clear(table);
         self.cask.keydirs.remove(&table);
@@ -283,6 +299,7 @@ impl LogVisitor for Redo<'_> {
                     Some(loading) => {
                         loading.apply(record).map_err(|error| Error::of_fixed(error, shard, ""))
                     }
+                    None if self.large.apply(record)? => Ok(()),
                     // The table was dropped later, according to the manifest, or has no keys on this shard.
                     None if record.table <= self.catalogue.table_last
                         && !self.catalogue.tables.contains_key(&record.table) =>

@@ -1,8 +1,10 @@
 //! The values that recent changes have replaced, for watchers that request previous values.
 
 use slotcask_cask::Location;
+use slotcask_large::Layers;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::Weak;
 
 /// Maximum memory per shard for previous values and their locations, in bytes.
 const SIZE_MAX: usize = 1 << 20;
@@ -32,6 +34,8 @@ pub(crate) enum OldValue {
     Copied(Arc<[u8]>, u64),
     /// Location of the record in the log or in a data file. The file may have been deleted since.
     At(Location),
+    /// The layers of a large table have the answer, unless a spill or a merge has replaced them since.
+    Below(Weak<Layers>),
 }
 
 /// The result of looking up the previous value of a change.
@@ -68,7 +72,7 @@ impl PreviousValues {
 fn size_of(old: &Old) -> usize {
     let copied = match &old.value {
         OldValue::Copied(value, _) => value.len(),
-        OldValue::At(_) => 0,
+        OldValue::At(_) | OldValue::Below(_) => 0,
     };
     copied + std::mem::size_of::<(u64, Old)>()
 }

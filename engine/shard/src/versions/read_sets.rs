@@ -53,8 +53,9 @@ impl ReadSets {
         self.open.is_empty()
     }
 
-    /// Outdates the sets with reads of a table that is being cleared or dropped.
-    pub(super) fn forget_table(&mut self, table: u32) {
+    /// Outdates the sets with reads of a table that is being cleared or dropped, or loses a range without
+    /// listing its keys.
+    pub(crate) fn forget_table(&mut self, table: u32) {
         for set in self.open.values_mut() {
             set.is_outdated |= set.tables.contains_key(&table);
         }

@@ -294,9 +294,7 @@ impl OpenSnapshot {
             Some(Cause::Limit(size_max)) => format!(
                 "Writers replaced more rows than snapshots may keep, {size_max} bytes: close snapshots sooner, or raise the limit (snapshot_size)"
             ),
-            Some(Cause::DiskFull) => {
-                "The disk was full or nearly full, and the store needed the files that snapshots kept: free some space, or close snapshots sooner".to_owned()
-            }
+            Some(Cause::DiskFull) => crate::error::DISK_FULL.to_owned(),
             None if lost.tables.contains(&table) => {
                 "The table was cleared, renamed or dropped since".to_owned()
             }

@@ -1,59 +1,11 @@
 //! Ranges of keys, and sets of such ranges.
 
+use slotcask_format::span::{KeySpan, rank};
 use std::collections::BTreeMap;
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
+use std::ops::Bound::{self, Included, Unbounded};
 
 /// Estimated bytes of a span in a set, without its two keys.
 const SPAN_SIZE: usize = 96;
-
-/// A half-open range of keys.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct KeySpan {
-    /// First key of the range.
-    pub start: Vec<u8>,
-    /// First key after the range; `None` if the range has no end.
-    pub end: Option<Vec<u8>>,
-}
-
-impl KeySpan {
-    /// Converts bounds of any kind.
-    #[must_use]
-    pub fn of(from: Bound<&[u8]>, to: Bound<&[u8]>) -> Self {
-        let start = match from {
-            Unbounded => Vec::new(),
-            Included(key) => key.to_vec(),
-            Excluded(key) => successor(key),
-        };
-        let end = match to {
-            Unbounded => None,
-            Included(key) => Some(successor(key)),
-            Excluded(key) => Some(key.to_vec()),
-        };
-        Self { start, end }
-    }
-
-    /// The bounds of the range.
-    #[must_use]
-    pub fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
-        (Included(&self.start), self.end.as_deref().map_or(Unbounded, Excluded))
-    }
-
-    /// Returns whether the range has no keys.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.end.as_ref().is_some_and(|end| *end <= self.start)
-    }
-}
-
-/// The next key in byte order.
-fn successor(key: &[u8]) -> Vec<u8> {
-    [key, &[0]].concat()
-}
-
-/// Orders the ends of ranges: a missing end is the highest.
-fn rank(end: Option<&[u8]>) -> (bool, Option<&[u8]>) {
-    (end.is_none(), end)
-}
 
 /// A set of keys, stored as ranges that neither overlap nor touch.
 #[derive(Debug, Default)]

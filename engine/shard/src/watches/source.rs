@@ -65,6 +65,16 @@ impl Shards {
         match old.value {
             OldValue::Copied(_, deadline_ms) if has_passed(deadline_ms) => Previous::Absent,
             OldValue::Copied(value, _) => Previous::Value(value),
+            OldValue::Below(layers) => {
+                let previous = |row: slotcask_large::Row<'_>| {
+                    row.live(old.now_ms)
+                        .map_or(Previous::Absent, |value| Previous::Value(value.into()))
+                };
+                layers
+                    .upgrade()
+                    .and_then(|layers| layers.get(key, previous).ok())
+                    .unwrap_or(Previous::Unavailable)
+            }
             OldValue::At(at) => {
                 let shard = self.shard(shard);
                 // A merge may have replaced the file. Then the previous value is unknown.

@@ -135,6 +135,11 @@ impl Rows for ClusterTable {
     type Batch = Batch;
     type Expiry = Expiry;
     type Ticket = ();
+    type Empty = bool;
+
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
         self.via_transactions().put(key, value, options)

@@ -47,6 +47,7 @@ impl Finder for First<'_> {
                         Salvage::note(&mut found.slots, (table, slot.get()), gone);
                     }
                 }
+                Ok(RangeDelete { removed: Removed::Older, .. }) => {}
                 Ok(RangeDelete { removed: Removed::Keys(marks), .. }) => {
                     for mark in marks {
                         let hash = KeyHash::of_mark(*mark);

@@ -1,0 +1,183 @@
+//! Reads memtables and layers together in key order. Of the rows with one key, the newest counts.
+
+mod batch;
+mod blocks;
+mod source;
+
+pub(crate) use batch::Batch;
+pub(crate) use source::{Origin, Source};
+
+use crate::error::Result;
+use slotcask_format::layer::rows::Row;
+use slotcask_format::span::KeySpan;
+use std::cmp::Ordering;
+
+/// A range of keys in which the same sources are hidden by a range mark.
+struct Stretch {
+    span: KeySpan,
+    /// The newest source with a mark on these keys, and the range of that mark.
+    mark: Option<(usize, KeySpan)>,
+}
+
+/// The newest row of each key in a range, which may be a delete. Rows under range marks are left
+/// out.
+pub struct Cursor {
+    /// Newest first.
+    sources: Vec<Source>,
+    /// The sources that have a row, in the order of these rows. Among equal keys, the newest is
+    /// first.
+    order: Vec<usize>,
+    descending: bool,
+    has_marks: bool,
+    stretch: Option<Stretch>,
+    is_started: bool,
+}
+
+impl std::fmt::Debug for Cursor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cursor").field("descending", &self.descending).finish_non_exhaustive()
+    }
+}
+
+impl Cursor {
+    /// A cursor before the first row. `origins` begin with the newest.
+    pub(crate) fn new(
+        origins: impl Iterator<Item = Origin>,
+        span: &KeySpan,
+        descending: bool,
+    ) -> Self {
+        let sources: Vec<Source> =
+            origins.map(|origin| Source::new(origin, span.clone(), descending)).collect();
+        let has_marks = sources.iter().any(|source| source.origin.has_marks());
+        Self { sources, order: Vec::new(), descending, has_marks, stretch: None, is_started: false }
+    }
+
+    /// Makes the first reads large, for a caller that will read on for long.
+    #[must_use]
+    pub fn reading_far(mut self) -> Self {
+        self.sources.iter_mut().for_each(Source::read_far);
+        self
+    }
+
+    /// The current row.
+    ///
+    /// # Panics
+    /// Panics unless the last call of [`Cursor::advance`] has returned true.
+    #[inline(always)]
+    #[must_use]
+    pub fn row(&self) -> Row<'_> {
+        self.sources[self.order[0]].row()
+    }
+
+    /// Returns whether the current row has a value at `now_ms`. Panics like [`Cursor::row`].
+    #[inline(always)]
+    #[must_use]
+    pub fn is_live(&self, now_ms: u64) -> bool {
+        self.sources[self.order[0]].is_live(now_ms)
+    }
+
+    #[inline(always)]
+    fn compare(&self, one: usize, other: usize) -> Ordering {
+        let order = self.sources[one].compare(&self.sources[other]);
+        if self.descending { order.reverse() } else { order }
+    }
+
+    /// Moves the source at `at` of `order` back to its place, or removes it if it has ended.
+    #[inline(always)]
+    fn settle(&mut self, mut at: usize, has_row: bool) {
+        let source = self.order[at];
+        if !has_row {
+            self.order.remove(at);
+            return;
+        }
+        while let Some(&next) = self.order.get(at + 1)
+            && self.compare(next, source).then(next.cmp(&source)).is_lt()
+        {
+            self.order[at] = next;
+            at += 1;
+        }
+        self.order[at] = source;
+    }
+
+    #[inline(always)]
+    fn step(&mut self, at: usize) -> Result<()> {
+        let has_row = self.sources[self.order[at]].advance()?;
+        self.settle(at, has_row);
+        Ok(())
+    }
+
+    #[cold]
+    fn start(&mut self) -> Result<()> {
+        self.is_started = true;
+        for source in 0..self.sources.len() {
+            self.order.insert(0, source);
+            self.step(0)?;
+        }
+        Ok(())
+    }
+
+    /// Goes to the next key. Returns false at the end.
+    ///
+    /// # Errors
+    /// Fails if a block cannot be read. The cursor must not be used any more.
+    #[inline]
+    pub fn advance(&mut self) -> Result<bool> {
+        if !self.is_started {
+            self.start()?;
+        } else if let Some(&first) = self.order.first() {
+            while self.order.get(1).is_some_and(|older| self.compare(first, *older).is_eq()) {
+                self.step(1)?;
+            }
+            self.step(0)?;
+        }
+        if self.has_marks {
+            self.skip_hidden()?;
+        }
+        Ok(!self.order.is_empty())
+    }
+
+    /// Lets sources jump over the range marks of newer ones, until the first row is visible.
+    #[inline(never)]
+    fn skip_hidden(&mut self) -> Result<()> {
+        while let Some(&first) = self.order.first() {
+            let key = self.sources[first].row().key;
+            if self.stretch.as_ref().is_none_or(|stretch| !stretch.span.contains(key)) {
+                self.stretch = Some(self.stretch_at(key)?);
+            }
+            let mark = self.stretch.as_ref().and_then(|stretch| stretch.mark.as_ref());
+            let Some((_, mark)) = mark.filter(|(owner, _)| *owner < first) else { break };
+            let has_row = self.sources[first].skip(mark)?;
+            self.settle(0, has_row);
+        }
+        Ok(())
+    }
+
+    fn stretch_at(&self, key: &[u8]) -> Result<Stretch> {
+        let mut span = KeySpan::default();
+        for (number, source) in
+            self.sources.iter().enumerate().filter(|(_, it)| it.origin.has_marks())
+        {
+            let (is_covered, around) = source.origin.probe(key)?;
+            span.clip(&around);
+            if is_covered {
+                return Ok(Stretch { span, mark: Some((number, around)) });
+            }
+        }
+        Ok(Stretch { span, mark: None })
+    }
+
+    /// The union of all range marks within `span`, ascending.
+    pub(crate) fn marks_in(&self, span: &KeySpan) -> Result<Vec<KeySpan>> {
+        let mut marks = Vec::new();
+        self.sources.iter().try_for_each(|source| source.origin.marks_in(span, &mut marks))?;
+        marks.sort_unstable_by(|one, other| one.start.cmp(&other.start));
+        marks.dedup_by(|next, kept| {
+            let touches = kept.end.as_ref().is_none_or(|end| *end >= next.start);
+            if touches {
+                kept.widen(next);
+            }
+            touches
+        });
+        Ok(marks)
+    }
+}

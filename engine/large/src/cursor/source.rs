@@ -1,0 +1,187 @@
+//! The rows of one memtable or layer in key order.
+
+use super::batch::Batch;
+use super::blocks::{BlockReader, pass};
+use crate::error::Result;
+use crate::layers::Layer;
+use crate::memtable::{Marks, Memtable};
+use slotcask_format::layer::rows::Row;
+use slotcask_format::span::KeySpan;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// Number of keys that the first and the longest look into a memtable visits. Writers wait
+/// meanwhile.
+const VISITS: (usize, usize) = (4, 512);
+/// A look into a memtable ends once it has copied this many bytes.
+const COPIED_MAX: usize = 64 << 10;
+
+/// Where rows come from.
+#[derive(Debug, Clone)]
+pub(crate) enum Origin {
+    /// A memtable at a sequence, with its range marks of that moment.
+    Memtable(Arc<Memtable>, u64, Arc<Marks>),
+    Layer(Arc<Layer>),
+}
+
+impl Origin {
+    /// A memtable that takes no more writes.
+    pub(crate) fn frozen(memtable: &Arc<Memtable>) -> Self {
+        Self::Memtable(Arc::clone(memtable), u64::MAX, Arc::clone(&memtable.rows.read().marks))
+    }
+
+    pub(super) fn has_marks(&self) -> bool {
+        match self {
+            Self::Memtable(_, _, marks) => !marks.is_empty(),
+            Self::Layer(layer) => layer.has_marks,
+        }
+    }
+
+    pub(super) fn probe(&self, key: &[u8]) -> Result<(bool, KeySpan)> {
+        match self {
+            Self::Memtable(_, _, marks) => Ok(marks.probe(key)),
+            Self::Layer(layer) => layer.probe(key),
+        }
+    }
+
+    pub(super) fn marks_in(&self, span: &KeySpan, out: &mut Vec<KeySpan>) -> Result<()> {
+        match self {
+            Self::Memtable(_, _, marks) => marks.marks_in(span, out),
+            Self::Layer(layer) => layer.marks_in(span, out)?,
+        }
+        Ok(())
+    }
+}
+
+pub(crate) struct Source {
+    /// The head of the current key.
+    head: u128,
+    /// The current rows in the direction of the scan, and the position among them.
+    batch: Batch,
+    at: usize,
+    /// The values of a memtable's rows, or the body of a block that was compressed.
+    copied: Vec<u8>,
+    is_copied: bool,
+    pub origin: Origin,
+    descending: bool,
+    /// The keys that remain, and perhaps those of the current file.
+    rest: KeySpan,
+    visits: usize,
+    blocks: BlockReader,
+}
+
+impl Source {
+    /// A source before its first row.
+    pub(super) fn new(origin: Origin, rest: KeySpan, descending: bool) -> Self {
+        let (batch, copied, blocks) = (Batch::default(), Vec::new(), BlockReader::new(descending));
+        Self {
+            head: 0,
+            batch,
+            at: 0,
+            copied,
+            is_copied: true,
+            origin,
+            descending,
+            rest,
+            visits: VISITS.0,
+            blocks,
+        }
+    }
+
+    pub(super) const fn read_far(&mut self) {
+        self.blocks.read_far();
+    }
+
+    #[inline(always)]
+    pub(super) fn row(&self) -> Row<'_> {
+        let values = if self.is_copied { &self.copied } else { self.blocks.bytes() };
+        self.batch.row(&self.batch.entries[self.at], values)
+    }
+
+    #[inline(always)]
+    pub(super) fn is_live(&self, now_ms: u64) -> bool {
+        self.batch.entries[self.at].is_live(now_ms)
+    }
+
+    #[inline(always)]
+    pub(super) fn compare(&self, other: &Self) -> Ordering {
+        let key = |source: &'_ Self| source.batch.entries[source.at];
+        self.head
+            .cmp(&other.head)
+            .then_with(|| self.batch.key(&key(self)).cmp(other.batch.key(&key(other))))
+    }
+
+    /// Goes to the next row. Returns false at the end.
+    #[inline(always)]
+    pub(super) fn advance(&mut self) -> Result<bool> {
+        self.go_to(self.at + 1)
+    }
+
+    #[inline(always)]
+    fn go_to(&mut self, at: usize) -> Result<bool> {
+        let Some(entry) = self.batch.entries.get(at) else { return self.refill() };
+        (self.at, self.head) = (at, entry.head);
+        Ok(true)
+    }
+
+    /// Goes to the first row beyond `mark`, which covers the current one.
+    pub(super) fn skip(&mut self, mark: &KeySpan) -> Result<bool> {
+        let at = self.batch.count_while(|key| match self.descending {
+            true => key >= mark.start.as_slice(),
+            false => mark.ends_after(key),
+        });
+        if at == self.batch.entries.len() {
+            pass(&mut self.rest, mark, self.descending);
+            self.blocks.note_jump(if self.descending {
+                Some(&mark.start)
+            } else {
+                mark.end.as_deref()
+            });
+            self.blocks.restart();
+        }
+        self.go_to(at)
+    }
+
+    #[inline(never)]
+    fn refill(&mut self) -> Result<bool> {
+        self.batch.clear();
+        while self.batch.entries.is_empty() {
+            match &self.origin {
+                Origin::Layer(layer) => {
+                    let next = self.blocks.next(
+                        (layer, &mut self.rest),
+                        &mut self.batch,
+                        &mut self.copied,
+                    )?;
+                    let Some(is_copied) = next else { return Ok(false) };
+                    self.is_copied = is_copied;
+                    if self.descending {
+                        self.batch.entries.reverse();
+                    }
+                }
+                Origin::Memtable(..) if self.rest.is_empty() => return Ok(false),
+                Origin::Memtable(memtable, sequence, marks) => {
+                    let (mut left, mut done) = (self.visits, KeySpan::default());
+                    self.copied.clear();
+                    memtable.rows.read().walk(
+                        (&self.rest, self.descending),
+                        (*sequence, marks),
+                        |row| {
+                            row.into_iter().for_each(|row| self.batch.push(row, &mut self.copied));
+                            left -= 1;
+                            let goes_on = left > 0 && self.copied.len() < COPIED_MAX;
+                            if !goes_on {
+                                done = KeySpan::of_key(row.map_or_else(|key| key, |row| row.key));
+                            }
+                            goes_on
+                        },
+                    );
+                    pass(&mut self.rest, &done, self.descending);
+                    self.visits = (4 * self.visits).min(VISITS.1);
+                }
+            }
+        }
+        (self.at, self.head) = (0, self.batch.entries[0].head);
+        Ok(true)
+    }
+}

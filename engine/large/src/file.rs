@@ -1,0 +1,297 @@
+//! Reads one layer file. Its descriptor, index and filter are loaded at their first use.
+
+use crate::error::{LargeError, Result};
+use crate::home::Home;
+use crate::memory::{Charged, Kept};
+use parking_lot::RwLock;
+use slotcask_format::layer::filter::Filter;
+use slotcask_format::layer::index::Index;
+use slotcask_format::layer::state::FileState;
+use slotcask_format::layer::{BlockKind, decode_block, layer_seed};
+use slotcask_format::{BLOCK_SIZE, Reason, Seed};
+use slotcask_io::{AlignedBuf, File, IoError, IoErrorKind, OpenMode, check_memory};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+/// A file of the oldest layer loads its filter after this many gets have found nothing in it.
+const MISSES_BEFORE_FILTER: u32 = 8;
+/// Reads of this size ask first whether the process may allocate them.
+const CHECKED_FROM: usize = 2 << 20;
+
+#[derive(Debug)]
+enum Handle {
+    Closed,
+    Open(Arc<dyn File>),
+    Removed,
+}
+
+/// Whole blocks of the disk from a file.
+#[derive(Debug)]
+pub(crate) struct Window {
+    start: u64,
+    pub buf: AlignedBuf,
+}
+
+impl Window {
+    /// Where bytes of the file lie in the buffer.
+    #[inline]
+    pub(crate) const fn place(&self, extent: &Range<u64>) -> Range<usize> {
+        (extent.start - self.start) as usize..(extent.end - self.start) as usize
+    }
+
+    pub(crate) fn bytes(&self, extent: &Range<u64>) -> &[u8] {
+        &self.buf[self.place(extent)]
+    }
+}
+
+/// A layer file that is complete.
+#[derive(Debug)]
+pub struct LayerFile {
+    /// Generation of the file.
+    pub generation: u64,
+    /// Size in bytes.
+    pub size: u64,
+    pub(crate) home: Arc<Home>,
+    pub(crate) seed: Seed,
+    index_at: Range<u64>,
+    handle: RwLock<Handle>,
+    index: RwLock<Option<Arc<Charged<Index>>>>,
+    filter: RwLock<Option<Arc<Charged<Filter>>>>,
+    misses: AtomicU32,
+}
+
+impl LayerFile {
+    /// Touches no file.
+    #[must_use]
+    pub fn new(home: &Arc<Home>, state: &FileState) -> Arc<Self> {
+        Arc::new(Self {
+            generation: state.generation,
+            size: state.size.into(),
+            home: Arc::clone(home),
+            seed: layer_seed(home.settings.store, home.settings.shard, state.generation),
+            index_at: state.index_offset.into()..state.filter_offset.into(),
+            handle: RwLock::new(Handle::Closed),
+            index: RwLock::default(),
+            filter: RwLock::default(),
+            misses: AtomicU32::new(0),
+        })
+    }
+
+    /// Deletes the file. Readers that still need it get [`LargeError::Revoked`].
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn remove(&self) -> Result<()> {
+        *self.handle.write() = Handle::Removed;
+        match self.home.settings.env.disk.remove(&self.home.path(self.generation)) {
+            Err(error) if error.kind != IoErrorKind::NotFound => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes a file that no manifest lists, or leaves that to the next opening.
+    pub fn discard(&self) {
+        if let Err(error) = self.remove() {
+            tracing::warn!(%error, "could not remove a layer file; the next opening removes it");
+        }
+    }
+
+    #[cold]
+    pub(crate) fn corrupt(&self, offset: u64, reason: impl ToString) -> LargeError {
+        self.home.counters.damaged.fetch_add(1, Relaxed);
+        LargeError::Corrupt {
+            path: self.home.path(self.generation),
+            offset,
+            reason: reason.to_string(),
+        }
+    }
+
+    #[cold]
+    fn failed(&self, offset: u64, error: IoError) -> LargeError {
+        match error.kind {
+            _ if matches!(*self.handle.read(), Handle::Removed) => LargeError::Revoked,
+            IoErrorKind::NotFound => {
+                self.corrupt(0, "the manifest lists this file, but it is missing")
+            }
+            IoErrorKind::UnexpectedEof => self.corrupt(offset, "the file has lost its end"),
+            _ => error.into(),
+        }
+    }
+
+    fn open(&self) -> Result<Arc<dyn File>> {
+        match &*self.handle.read() {
+            Handle::Open(file) => return Ok(Arc::clone(file)),
+            Handle::Removed => return Err(LargeError::Revoked),
+            Handle::Closed => {}
+        }
+        let opened =
+            self.home.settings.env.disk.open(&self.home.path(self.generation), OpenMode::Pooled);
+        let file = opened.map_err(|error| self.failed(0, error))?;
+        let mut handle = self.handle.write();
+        if matches!(*handle, Handle::Closed) {
+            *handle = Handle::Open(Arc::clone(&file));
+        }
+        Ok(file)
+    }
+
+    /// Reads the blocks of the disk that hold `extent`. Uses `spare` if it is large enough.
+    pub(crate) fn read(&self, extent: Range<u64>, spare: Option<AlignedBuf>) -> Result<Window> {
+        let start = extent.start - extent.start % BLOCK_SIZE as u64;
+        let len = ((extent.end - start) as usize).next_multiple_of(BLOCK_SIZE);
+        let mut buf = match spare.filter(|spare| spare.capacity() >= len) {
+            Some(spare) => spare,
+            None => {
+                if len >= CHECKED_FROM {
+                    check_memory("a block of a large table", 2 * len as u64)?;
+                }
+                // The next window of a scan may be a little longer.
+                AlignedBuf::with_capacity(len + len / 16 / BLOCK_SIZE * BLOCK_SIZE)
+            }
+        };
+        buf.set_len(len);
+        self.home.counters.reads.fetch_add(1, Relaxed);
+        let read = self.open()?.read_part(start, &mut buf, extent);
+        read.map_err(|error| self.failed(start, error))?;
+        Ok(Window { start, buf })
+    }
+
+    /// Verifies a block of rows. Returns its body, or `None` after it has expanded the body into
+    /// `unpacked`.
+    #[inline]
+    pub(crate) fn rows<'a>(
+        &self,
+        offset: u64,
+        bytes: &'a [u8],
+        unpacked: &mut Vec<u8>,
+    ) -> Result<Option<&'a [u8]>> {
+        let body = decode_block((self.seed, offset), bytes).and_then(|block| match block.kind {
+            _ if block.size != bytes.len() => {
+                let (expected, found) = (bytes.len() as u64, block.size as u64);
+                Err(Reason::Mismatch { what: "bytes of a block", expected, found })
+            }
+            BlockKind::Rows => Ok(Some(block.body)),
+            BlockKind::PackedRows => {
+                unpacked.clear();
+                slotcask_cask::decompress(block.body, unpacked).map(|()| None)
+            }
+            kind => Err(Reason::Unknown { what: "kind of a block of rows", found: kind as u64 }),
+        });
+        body.map_err(|reason| self.corrupt(offset, reason))
+    }
+
+    fn section<T>(
+        &self,
+        (extent, kind): (Range<u64>, BlockKind),
+        decode: impl FnOnce(&[u8]) -> std::result::Result<T, Reason>,
+    ) -> Result<T> {
+        let window = self.read(extent.clone(), None)?;
+        let block = decode_block((self.seed, extent.start), window.bytes(&extent));
+        let section = block.and_then(|block| match block.kind {
+            found if found == kind => decode(block.body),
+            found => Err(Reason::Mismatch {
+                what: "kind of block",
+                expected: kind as u64,
+                found: found as u64,
+            }),
+        });
+        section.map_err(|reason| self.corrupt(extent.start, reason))
+    }
+
+    pub(crate) fn read_index(&self) -> Result<Index> {
+        let at = self.index_at.clone();
+        self.section((at, BlockKind::Index), |body| Index::decode(body, self.index_at.start))
+    }
+
+    pub(crate) fn read_filter(&self) -> Result<Filter> {
+        self.section((self.index_at.end..self.size, BlockKind::Filter), Filter::decode)
+    }
+
+    pub(crate) fn index(self: &Arc<Self>) -> Result<Arc<Charged<Index>>> {
+        let loaded = self.index.read().clone();
+        loaded.map_or_else(|| Ok(self.keep_index(self.read_index()?)), Ok)
+    }
+
+    pub(crate) fn keep_index(self: &Arc<Self>, mut index: Index) -> Arc<Charged<Index>> {
+        let (memory, bytes) = (&self.home.memory, index.shrink() as u64);
+        memory.make_room(Kept::Index, bytes);
+        let index = memory.charge((self, Kept::Index), index, bytes);
+        Arc::clone(self.index.write().get_or_insert(index))
+    }
+
+    /// Keeps the filter that `load` returns, if there is room for it.
+    pub(crate) fn keep_filter(
+        self: &Arc<Self>,
+        kind: Kept,
+        load: impl FnOnce() -> Result<Filter>,
+    ) -> Result<()> {
+        let (memory, bytes) = (&self.home.memory, self.size - self.index_at.end);
+        if memory.make_room(kind, bytes) && check_memory("a filter", 4 * bytes).is_ok() {
+            let filter = load()?;
+            let bytes = filter.body().len() as u64;
+            let filter = memory.charge((self, kind), filter, bytes);
+            self.filter.write().get_or_insert(filter);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn unload(&self, kind: Kept) {
+        match kind {
+            Kept::Index => drop(self.index.write().take()),
+            Kept::Filter | Kept::LastFilter => drop(self.filter.write().take()),
+        }
+    }
+
+    /// Bytes of the index and the filter in memory.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let index = self.index.read().as_ref().map_or(0, |it| it.bytes);
+        index + self.filter.read().as_ref().map_or(0, |it| it.bytes)
+    }
+
+    /// Returns false if the filter is in memory, and lacks the key with this hash.
+    #[inline]
+    pub(crate) fn may_have(&self, hash: u64) -> bool {
+        self.filter.read().as_ref().is_none_or(|filter| filter.value.may_have(hash))
+    }
+
+    /// Notes that a get has read a block in vain, and loads the filter if that is due. Gets do not
+    /// need the filter, so they go on without one that cannot be read.
+    pub(crate) fn note_miss(self: &Arc<Self>, is_oldest: bool) {
+        if self.filter.read().is_some() {
+            return;
+        }
+        let misses = self.misses.fetch_add(1, Relaxed);
+        let (kind, first) =
+            if is_oldest { (Kept::LastFilter, MISSES_BEFORE_FILTER) } else { (Kept::Filter, 0) };
+        // The pause keeps a damaged or displaced filter from being read by every get.
+        if misses % 256 == first
+            && let Err(error) = self.keep_filter(kind, || self.read_filter())
+            && misses == first
+        {
+            tracing::warn!(%error, "could not load a filter; gets read more blocks");
+        }
+    }
+
+    /// The body of the block that can have `key`, and its offset; `None` in a file without rows. If
+    /// the cache lacks it and `may_read` is false, returns `Err(None)`.
+    pub(crate) fn block(
+        self: &Arc<Self>,
+        key: &[u8],
+        may_read: bool,
+    ) -> std::result::Result<Option<(Arc<[u8]>, u64)>, Option<LargeError>> {
+        let index = if may_read { self.index()? } else { self.index.read().clone().ok_or(None)? };
+        let Some(number) = index.value.block_of(key) else { return Ok(None) };
+        let (place, extent) = ((self.generation, number), index.value.extent(number));
+        if let Some(body) = self.home.blocks.get(place) {
+            return Ok(Some((body, extent.start)));
+        }
+        if !may_read {
+            return Err(None);
+        }
+        let (window, mut unpacked) = (self.read(extent.clone(), None)?, Vec::new());
+        let body = self.rows(extent.start, window.bytes(&extent), &mut unpacked)?;
+        let body = Arc::from(body.unwrap_or(&unpacked));
+        self.home.blocks.insert(place, &body);
+        Ok(Some((body, extent.start)))
+    }
+}

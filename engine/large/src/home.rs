@@ -1,0 +1,112 @@
+//! What the large tables of one shard share: their directory, sizes, memory and counters.
+
+use crate::blocks::Blocks;
+use crate::memory::Memory;
+use slotcask_format::file_name::ShardFile;
+use slotcask_format::{BLOCK_SIZE, StoreId};
+use slotcask_io::{Env, FreeMemory};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+/// Under a memory limit, a thread starts only if this many bytes are free. The allocator may
+/// reserve 128 MiB for it.
+const FREE_PER_THREAD: u64 = 512 << 20;
+
+/// Sizes in bytes. None of them is part of the format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Sizes {
+    /// A memtable is spilled at this size.
+    pub memtable: u64,
+    /// A file ends after this many bytes of rows.
+    pub file: u64,
+    /// A block of rows.
+    pub block: usize,
+}
+
+impl Sizes {
+    /// The sizes for a log. The tiny segments of tests get tiny files, so that a few rows need
+    /// spills and merges.
+    #[must_use]
+    pub fn for_log(segment_size: u64, capacity: u64) -> Self {
+        if segment_size < 1 << 20 {
+            let block = (segment_size as usize / 128).min(BLOCK_SIZE);
+            return Self { memtable: segment_size / 8, file: segment_size / 16, block };
+        }
+        let affordable = FreeMemory::now().map_or(u64::MAX, |free| (free.bytes / 16).max(1 << 20));
+        let memtable = (capacity / 2).min(128 << 20).min(affordable);
+        Self { memtable, file: 64 << 20, block: BLOCK_SIZE }
+    }
+}
+
+/// The settings of a [`Home`].
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// Disk and clock.
+    pub env: Env,
+    /// Directory of the shard.
+    pub dir: PathBuf,
+    /// Id of the store.
+    pub store: StoreId,
+    /// Number of the shard.
+    pub shard: u8,
+    /// Sizes of memtables, files and blocks.
+    pub sizes: Sizes,
+    /// Bytes of indexes and filters that all shards together keep in memory; `None` for half of what the
+    /// process may have.
+    pub memory: Option<u64>,
+    /// Number of shards.
+    pub shards: u64,
+    /// Bytes of blocks to keep in memory.
+    pub cache: u64,
+    /// Long reads and writes may use a thread of their own.
+    pub threads: bool,
+}
+
+/// Counters since the opening.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// Reads from layer files.
+    pub reads: AtomicU64,
+    /// Bytes written to layer files.
+    pub bytes_written: AtomicU64,
+    /// Reads that met damage.
+    pub damaged: AtomicU64,
+}
+
+/// What the large tables of one shard share.
+#[derive(Debug)]
+pub struct Home {
+    /// The settings.
+    pub settings: Settings,
+    /// Counters since the opening.
+    pub counters: Counters,
+    pub(crate) memory: Memory,
+    pub(crate) blocks: Blocks,
+}
+
+impl Home {
+    /// Touches no file.
+    #[must_use]
+    pub fn new(settings: Settings) -> Arc<Self> {
+        let (memory, blocks) =
+            (Memory::new(settings.memory, settings.shards), Blocks::new(settings.cache));
+        Arc::new(Self { settings, counters: Counters::default(), memory, blocks })
+    }
+
+    /// Path of a layer file.
+    #[must_use]
+    pub fn path(&self, generation: u64) -> PathBuf {
+        self.settings.dir.join(ShardFile::Layer(generation).name())
+    }
+
+    /// Bytes of indexes, filters and blocks in memory.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.memory.used() + self.blocks.bytes()
+    }
+
+    pub(crate) fn may_start_thread(&self) -> bool {
+        self.settings.threads && FreeMemory::now().is_none_or(|free| free.bytes >= FREE_PER_THREAD)
+    }
+}

@@ -1,0 +1,248 @@
+//! The order of a memtable's keys: a B+tree that never removes a key. Nodes hold the first 16 bytes
+//! of each key, and look into the arena only if these are equal.
+
+use super::arena::Arena;
+use slotcask_format::span::KeySpan;
+
+const FANOUT: usize = 64;
+/// A walk prefetches the row that lies this many keys ahead.
+const AHEAD: usize = 6;
+const NONE: u32 = u32::MAX;
+
+/// The first 16 bytes of a key, filled up with zeros. Keys whose heads differ have their order.
+#[inline(always)]
+#[expect(clippy::big_endian_bytes, reason = "this order of bytes is that of keys")]
+pub(crate) fn head_of(key: &[u8]) -> u128 {
+    if let Some(head) = key.first_chunk() {
+        return u128::from_be_bytes(*head);
+    }
+    let (high, rest) =
+        key.split_first_chunk().map_or((None, key), |(high, rest)| (Some(high), rest));
+    let low =
+        rest.iter().zip((0..8).rev()).fold(0, |low, (byte, at)| low | u64::from(*byte) << (8 * at));
+    match high {
+        Some(high) => u128::from(u64::from_be_bytes(*high)) << 64 | u128::from(low),
+        None => u128::from(low) << 64,
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Entry {
+    high: u64,
+    low: u64,
+    /// Address of a row with the key. In a leaf, it is the newest one.
+    row: u32,
+    /// In an inner node, the node with the keys from this one on.
+    child: u32,
+}
+
+#[derive(Debug)]
+#[repr(C)]
+struct Node {
+    len: usize,
+    /// The neighbours of a leaf.
+    before: u32,
+    after: u32,
+    /// The key of the first entry of an inner node is never compared.
+    entries: [Entry; FANOUT],
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tree {
+    #[expect(clippy::vec_box, reason = "a writer must not wait while all nodes are copied")]
+    nodes: Vec<Box<Node>>,
+    root: u32,
+    /// Number of levels above the leaves.
+    height: usize,
+}
+
+/// A key to search for.
+#[derive(Clone, Copy)]
+struct Wanted<'a> {
+    arena: &'a Arena,
+    head: u128,
+    key: &'a [u8],
+}
+
+impl<'a> Wanted<'a> {
+    #[inline(always)]
+    fn new(arena: &'a Arena, key: &'a [u8]) -> Self {
+        Self { arena, head: head_of(key), key }
+    }
+
+    /// Returns the position of the key among `entries`, or where it belongs.
+    #[inline(always)]
+    fn search(self, entries: &[Entry]) -> Result<usize, usize> {
+        let head = |entry: &Entry| u128::from(entry.high) << 64 | u128::from(entry.low);
+        let first = entries.partition_point(|entry| head(entry) < self.head);
+        if entries.get(first).is_none_or(|entry| head(entry) != self.head) {
+            return Err(first);
+        }
+        let alike = &entries[first..];
+        let alike = &alike[..alike.partition_point(|entry| head(entry) == self.head)];
+        let found = alike.binary_search_by(|entry| self.arena.key(entry.row).cmp(self.key));
+        found.map(|at| first + at).map_err(|at| first + at)
+    }
+}
+
+impl Node {
+    #[inline(always)]
+    fn entries(&self) -> &[Entry] {
+        &self.entries[..self.len]
+    }
+
+    #[inline(always)]
+    fn insert(&mut self, at: usize, entry: Entry) {
+        self.entries.copy_within(at..self.len, at + 1);
+        self.entries[at] = entry;
+        self.len += 1;
+    }
+}
+
+impl Tree {
+    fn add_node(&mut self, entries: &[Entry]) -> u32 {
+        let mut node = Box::new(Node {
+            len: entries.len(),
+            before: NONE,
+            after: NONE,
+            entries: [Entry::default(); FANOUT],
+        });
+        node.entries[..entries.len()].copy_from_slice(entries);
+        self.nodes.push(node);
+        self.nodes.len() as u32 - 1
+    }
+
+    /// Returns the leaf for a key. Calls `passed` with each inner node and the entry taken in it.
+    #[inline(always)]
+    fn descend(&self, wanted: Wanted<'_>, mut passed: impl FnMut(u32, usize)) -> u32 {
+        let mut number = self.root;
+        for _ in 0..self.height {
+            let entries = self.nodes[number as usize].entries();
+            let at = wanted.search(&entries[1..]).map_or_else(|at| at, |at| at + 1);
+            passed(number, at);
+            number = entries[at].child;
+        }
+        // The lines of a leaf arrive together, instead of one for each step of the search.
+        self.nodes[number as usize].entries.iter().step_by(2).for_each(slotcask_io::prefetch);
+        number
+    }
+
+    pub(super) fn get(&self, arena: &Arena, key: &[u8]) -> Option<u32> {
+        self.nodes.first()?;
+        let wanted = Wanted::new(arena, key);
+        let entries = self.nodes[self.descend(wanted, |_, _| {}) as usize].entries();
+        wanted.search(entries).ok().map(|at| entries[at].row)
+    }
+
+    /// Points `key` to `row`, and returns its previous row.
+    #[inline]
+    pub(super) fn insert(&mut self, arena: &Arena, key: &[u8], row: u32) -> Option<u32> {
+        if self.nodes.is_empty() {
+            self.add_node(&[]);
+        }
+        let (wanted, mut path, mut depth) = (Wanted::new(arena, key), [(0, 0); 8], 0);
+        let mut number = self.descend(wanted, |node, at| {
+            path[depth] = (node, at);
+            depth += 1;
+        });
+        let leaf = &mut self.nodes[number as usize];
+        let mut at = match wanted.search(leaf.entries()) {
+            Ok(at) => return Some(std::mem::replace(&mut leaf.entries[at].row, row)),
+            Err(at) => at,
+        };
+        let mut entry =
+            Entry { high: (wanted.head >> 64) as u64, low: wanted.head as u64, row, child: NONE };
+        while self.nodes[number as usize].len == FANOUT {
+            entry = self.split(number, at, entry);
+            let Some(above) = depth.checked_sub(1) else {
+                self.root = self.add_node(&[Entry { child: number, ..entry }, entry]);
+                self.height += 1;
+                return None;
+            };
+            (depth, number, at) = (above, path[above].0, path[above].1 + 1);
+        }
+        self.nodes[number as usize].insert(at, entry);
+        None
+    }
+
+    /// Splits a full node, and inserts `entry`. Returns the entry for the new node.
+    #[cold]
+    fn split(&mut self, number: u32, at: usize, entry: Entry) -> Entry {
+        let Node { entries, after, .. } = *self.nodes[number as usize];
+        // Ascending keys leave full nodes behind.
+        let kept = if at == FANOUT && after == NONE { FANOUT } else { FANOUT / 2 };
+        let new = self.add_node(&entries[kept..]);
+        let old = &mut self.nodes[number as usize];
+        (old.len, old.after) = (kept, new);
+        if at < kept {
+            old.insert(at, entry);
+        }
+        if after != NONE {
+            self.nodes[after as usize].before = new;
+        }
+        let node = &mut self.nodes[new as usize];
+        (node.before, node.after) = (number, after);
+        if at >= kept {
+            node.insert(at - kept, entry);
+        }
+        Entry { child: new, ..node.entries[0] }
+    }
+
+    /// The row of one in `step` keys.
+    pub(super) fn sample(&self, step: usize) -> impl Iterator<Item = u32> {
+        // The first node stays the first leaf.
+        let leaves =
+            std::iter::successors(self.nodes.first(), |leaf| self.nodes.get(leaf.after as usize));
+        leaves.flat_map(|leaf| leaf.entries()).skip(step / 2).step_by(step).map(|entry| entry.row)
+    }
+
+    /// The leaf and the position of the first key from `key` on. The position may be the leaf's end.
+    fn seek(&self, arena: &Arena, key: Option<&[u8]>) -> (u32, usize) {
+        let Some(key) = key else {
+            let last = |number: u32, _| {
+                self.nodes[number as usize].entries().last().map_or(NONE, |it| it.child)
+            };
+            let leaf = (0..self.height).fold(self.root, last);
+            return (leaf, self.nodes[leaf as usize].len);
+        };
+        let wanted = Wanted::new(arena, key);
+        let leaf = self.descend(wanted, |_, _| {});
+        (leaf, wanted.search(self.nodes[leaf as usize].entries()).unwrap_or_else(|at| at))
+    }
+
+    /// Calls `each` with the rows of a range until it returns false. Returns whether it never did.
+    #[inline]
+    pub(super) fn walk(
+        &self,
+        arena: &Arena,
+        (span, descending): (&KeySpan, bool),
+        mut each: impl FnMut(u32) -> bool,
+    ) -> bool {
+        if self.nodes.is_empty() || span.is_empty() {
+            return true;
+        }
+        let (first, last) =
+            (self.seek(arena, Some(&span.start)), self.seek(arena, span.end.as_deref()));
+        let (mut number, end) = if descending { (last.0, first.0) } else { (first.0, last.0) };
+        loop {
+            let leaf = &self.nodes[number as usize];
+            let from = if number == first.0 { first.1 } else { 0 };
+            let entries = &leaf.entries[from..if number == last.0 { last.1 } else { leaf.len }];
+            let row =
+                |step: usize| entries[if descending { entries.len() - 1 - step } else { step }].row;
+            (0..AHEAD.min(entries.len())).for_each(|step| arena.prefetch(row(step)));
+            for step in 0..entries.len() {
+                if step + AHEAD < entries.len() {
+                    arena.prefetch(row(step + AHEAD));
+                }
+                if !each(row(step)) {
+                    return false;
+                }
+            }
+            if number == end {
+                return true;
+            }
+            number = if descending { leaf.before } else { leaf.after };
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Writes the files of a new layer: from the frozen memtables of a table, or from sorted rows.
+
+use crate::cursor::{Cursor, Origin};
+use crate::error::{LargeError, Result};
+use crate::home::Home;
+use crate::layers::{Layer, Layers, Piece, containing};
+use crate::memtable::Memtable;
+use crate::part::Part;
+use crate::writer::{FileWriter, Host, Style};
+use slotcask_format::layer::rows::Row;
+use slotcask_format::mutants;
+use slotcask_format::span::KeySpan;
+use std::sync::Arc;
+
+/// Number of rows between two calls of [`Host::goes_on`].
+const ROWS_PER_CALL: usize = 4096;
+/// A file ends after this many rows were read for it, however few it has taken.
+const VISITS_MAX: usize = 8 << 20;
+/// Number of keys of a memtable that a spill looks up in the layers.
+const SAMPLE: usize = 16;
+
+/// Writes the first rows of `span`, which the cursor reads, and their range marks to one file.
+/// Returns the file unless it would be empty, and the first key that it has left.
+pub(crate) fn write_file(
+    (home, style): (&Arc<Home>, Style),
+    (mut cursor, span): (Cursor, &KeySpan),
+    now_ms: u64,
+    host: &mut dyn Host,
+) -> Result<(Option<Piece>, Option<Vec<u8>>)> {
+    let (mut writer, mut done, mut visits) = (None::<FileWriter>, span.clone(), 0);
+    while cursor.advance()? {
+        let mut row = cursor.row();
+        if visits == VISITS_MAX || writer.as_ref().is_some_and(FileWriter::is_full) {
+            done.end = Some(row.key.to_vec());
+            break;
+        }
+        visits += 1;
+        if visits % ROWS_PER_CALL == 0 && !host.goes_on() {
+            return Err(LargeError::Cancelled);
+        }
+        // An expired row must go on hiding the older rows of its key.
+        if row.live(now_ms).is_none() {
+            let bug =
+                if row.value.is_some() { "drops_expired_early" } else { "drops_delete_early" };
+            if style.is_oldest || mutants::active(bug) {
+                continue;
+            }
+            row = Row::delete(row.key);
+        }
+        match &mut writer {
+            Some(writer) => writer.push(&row, host)?,
+            None => writer.insert(FileWriter::create(home, style, host)?).push(&row, host)?,
+        }
+    }
+    let marks = if style.is_oldest { Vec::new() } else { cursor.marks_in(&done)? };
+    if writer.is_none() && !marks.is_empty() {
+        writer = Some(FileWriter::create(home, style, host)?);
+    }
+    Ok((writer.map(|writer| writer.finish(marks, host)).transpose()?, done.end))
+}
+
+/// Synced files for the newest layer of a table.
+#[derive(Debug)]
+pub struct Spill {
+    /// The files. Whoever does not commit them must discard them.
+    pub pieces: Vec<Piece>,
+    /// Number of frozen memtables whose rows the files have.
+    pub memtables: usize,
+    /// Sequence of the last record in them.
+    pub last: u64,
+    /// See [`Layers::era`].
+    pub era: u64,
+    marks: Vec<KeySpan>,
+    hides: u64,
+}
+
+impl Spill {
+    /// Writes the frozen memtables of a table; `None` if it has none. Rows that have expired at
+    /// `now_ms` lose their values.
+    ///
+    /// # Errors
+    /// Errors of the disk. No file is left.
+    pub fn write(part: &Part, now_ms: u64, host: &mut dyn Host) -> Result<Option<Self>> {
+        let version = part.version();
+        let Some(newest) = version.frozen.first() else { return Ok(None) };
+        let (layers, last) = (&version.layers, newest.rows.read().last);
+        let style = Style { compresses: part.compresses, is_oldest: layers.bytes() == 0 };
+        let cursor =
+            |span: &KeySpan| Cursor::new(version.frozen.iter().map(Origin::frozen), span, false);
+        let (mut pieces, mut start) = (Vec::new(), Some(Vec::new()));
+        let marks = cursor(&KeySpan::default()).marks_in(&KeySpan::default())?;
+        while let Some(span) = start.map(|start| KeySpan { start, end: None }) {
+            let written = write_file((&part.home, style), (cursor(&span), &span), now_ms, host);
+            let (piece, bound) = written.inspect_err(|_| discard(&pieces))?;
+            pieces.extend(piece);
+            start = bound;
+        }
+        let hidden = |memtable: &Arc<Memtable>| overwritten_bytes(layers, memtable);
+        let hides = version.frozen.iter().map(hidden).sum::<u64>() + marked_bytes(layers, &marks);
+        Ok(Some(Self {
+            pieces,
+            memtables: version.frozen.len(),
+            last,
+            era: layers.era,
+            marks,
+            hides,
+        }))
+    }
+
+    /// Returns `layers` with the new layer, and without the files that its range marks cover.
+    #[must_use]
+    pub fn on(&self, layers: &Layers) -> Layers {
+        let is_covered = |piece: &Piece| is_covered(&self.marks, piece);
+        let kept = |layer: &Arc<Layer>| match layer.pieces.iter().any(is_covered) {
+            true => Layer::new(
+                layer.pieces.iter().filter(|it| !is_covered(it)).cloned().collect(),
+                layer.hides,
+            ),
+            false => Arc::clone(layer),
+        };
+        let new = (!self.pieces.is_empty()).then(|| Layer::new(self.pieces.clone(), self.hides));
+        Layers {
+            list: layers.list.iter().map(kept).chain(new).collect(),
+            spilled: self.last,
+            era: layers.era,
+        }
+    }
+}
+
+fn discard(pieces: &[Piece]) {
+    pieces.iter().for_each(|piece| piece.file.discard());
+}
+
+fn is_covered(marks: &[KeySpan], piece: &Piece) -> bool {
+    containing(marks, |mark| mark, &piece.state.span.start)
+        .is_some_and(|mark| mark.covers(&piece.state.span))
+}
+
+/// Estimates the bytes of `layers` that the rows of a memtable replace, from a sample of its keys.
+fn overwritten_bytes(layers: &Layers, memtable: &Memtable) -> u64 {
+    let (keys, sample) = memtable.rows.read().sample(SAMPLE);
+    // A damaged block must not stop the spill.
+    let size = |key: &Vec<u8>| {
+        layers.get(key, |row| row.value.map_or(0, |value| key.len() + value.len())).unwrap_or(0)
+            as u64
+    };
+    let plain = sample.iter().map(size).sum::<u64>() * keys / sample.len().max(1) as u64;
+    // Files may hold rows in fewer bytes.
+    let rows: u64 =
+        layers.pieces().map(|piece| u64::from(piece.state.rows - piece.state.deletes)).sum();
+    plain.min(2 * keys * layers.bytes().div_ceil(rows.max(1)))
+}
+
+/// Estimates the bytes of `layers` under range marks, apart from the files that go at once.
+fn marked_bytes(layers: &Layers, marks: &[KeySpan]) -> u64 {
+    let mut bytes = 0;
+    for (mark, layer) in
+        marks.iter().flat_map(|mark| layers.filled().map(move |layer| (mark, layer)))
+    {
+        for piece in layer.within(mark).iter().filter(|piece| !is_covered(marks, piece)) {
+            // A damaged index must not stop the spill.
+            let Ok(index) = piece.file.index() else { continue };
+            let blocks = index.value.blocks_of(mark).len() as u64;
+            bytes += piece.file.size * (2 * blocks).saturating_sub(1)
+                / (2 * index.value.blocks().max(1) as u64);
+        }
+    }
+    bytes
+}
+
+/// Writes sorted rows to the files of the first layer of a table. Dropping it deletes them.
+pub struct Loader {
+    home: Arc<Home>,
+    style: Style,
+    writer: Option<FileWriter>,
+    pieces: Vec<Piece>,
+}
+
+impl std::fmt::Debug for Loader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Loader").field("files", &self.pieces.len()).finish_non_exhaustive()
+    }
+}
+
+impl Loader {
+    /// A loader for an empty table.
+    #[must_use]
+    pub fn new(part: &Part) -> Self {
+        let style = Style { compresses: part.compresses, is_oldest: true };
+        Self { home: Arc::clone(&part.home), style, writer: None, pieces: Vec::new() }
+    }
+
+    /// Adds a put whose key is above all earlier ones.
+    ///
+    /// # Errors
+    /// Errors of the disk. The loader must not be used any more.
+    #[inline]
+    pub fn push(&mut self, row: &Row<'_>, host: &mut dyn Host) -> Result<()> {
+        if let Some(writer) = self.writer.as_mut().filter(|writer| !writer.is_full()) {
+            return writer.push(row, host);
+        }
+        self.end_file(host)?;
+        self.writer.insert(FileWriter::create(&self.home, self.style, host)?).push(row, host)
+    }
+
+    fn end_file(&mut self, host: &mut dyn Host) -> Result<()> {
+        let piece = self.writer.take().map(|writer| writer.finish(Vec::new(), host));
+        self.pieces.extend(piece.transpose()?);
+        Ok(())
+    }
+
+    /// Completes the files. The caller sets [`Spill::last`].
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn finish(mut self, host: &mut dyn Host) -> Result<Spill> {
+        self.end_file(host)?;
+        let pieces = std::mem::take(&mut self.pieces);
+        Ok(Spill { pieces, memtables: 0, last: 0, era: 0, marks: Vec::new(), hides: 0 })
+    }
+
+    /// Ends the loader without touching the directory, which may belong to another process by now.
+    pub fn abandon(mut self) {
+        self.pieces.clear();
+        self.writer.take().into_iter().for_each(FileWriter::abandon);
+    }
+}
+
+impl Drop for Loader {
+    fn drop(&mut self) {
+        discard(&self.pieces);
+    }
+}

@@ -1,0 +1,325 @@
+//! A large table on one shard. Readers need no shard lock; all changes are made under it.
+
+use crate::cursor::{Cursor, Origin};
+use crate::error::{LargeError, Result};
+use crate::home::Home;
+use crate::layers::Layers;
+use crate::memtable::{Marks, Memtable};
+use parking_lot::{Mutex, RwLock};
+use slotcask_format::layer::rows::Row;
+use slotcask_format::mutants;
+use slotcask_format::span::{KeySpan, successor};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+
+/// A memtable is full with this many range marks, because each may copy all the others.
+const MARKS_MAX: u64 = 2048;
+
+/// The memtables and layers of one moment. A reader takes them together, so no spill hides a row.
+#[derive(Debug)]
+pub(crate) struct Version {
+    active: Arc<Memtable>,
+    /// The memtables that wait for a spill, newest first.
+    pub frozen: Vec<Arc<Memtable>>,
+    pub layers: Arc<Layers>,
+}
+
+impl Version {
+    fn empty_over(layers: Layers) -> Arc<Self> {
+        Arc::new(Self {
+            active: Memtable::after(layers.spilled),
+            frozen: Vec::new(),
+            layers: Arc::new(layers),
+        })
+    }
+
+    fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
+        std::iter::once(&self.active).chain(&self.frozen)
+    }
+
+    /// Calls `f` with the row of a key and with the sequence of the table's last record that the
+    /// search has taken into account. `at` is a moment of the active memtable.
+    fn search<T>(
+        &self,
+        key: &[u8],
+        (at, may_read): (Option<(u64, &Marks)>, bool),
+        f: impl FnOnce(Row<'_>, u64) -> T,
+    ) -> std::result::Result<T, Option<LargeError>> {
+        let mut last = None;
+        for (number, memtable) in self.memtables().enumerate() {
+            let rows = memtable.rows.read();
+            let (sequence, marks) = at.filter(|_| number == 0).unwrap_or((rows.last, &rows.marks));
+            let last = *last.get_or_insert(sequence);
+            if let Some(row) = rows.find(key, sequence, marks) {
+                // `f` belongs to the caller, and must not keep writers waiting.
+                let (value, expires_ms) = (row.value.map(<[u8]>::to_vec), row.expires_ms);
+                drop(rows);
+                return Ok(f(Row { key, value: value.as_deref(), expires_ms }, last));
+            }
+        }
+        self.layers.search(key, may_read, |row| f(row, last.unwrap_or_default()))
+    }
+}
+
+/// What a table knows about a key without reading the disk.
+#[derive(Debug)]
+pub enum InMemory {
+    /// The value and its expiry time, or 0.
+    Value(Arc<[u8]>, u64),
+    /// The key has no value.
+    Absent,
+    /// These layers decide, for as long as they exist.
+    Below(Weak<Layers>),
+}
+
+/// A large table on one shard.
+#[derive(Debug)]
+pub struct Part {
+    /// What the table shares with the others of its shard.
+    pub home: Arc<Home>,
+    pub(crate) compresses: bool,
+    version: RwLock<Arc<Version>>,
+    /// No key outside of this range has a value. Pops narrow it, so that each does not step over the
+    /// deletes of all earlier ones.
+    used: Mutex<KeySpan>,
+    is_narrowed: AtomicBool,
+}
+
+impl Part {
+    /// A table with these layers and an empty memtable.
+    #[must_use]
+    pub fn new(home: &Arc<Home>, compresses: bool, layers: Layers) -> Arc<Self> {
+        let (home, version) = (Arc::clone(home), RwLock::new(Version::empty_over(layers)));
+        Arc::new(Self {
+            home,
+            compresses,
+            version,
+            used: Mutex::default(),
+            is_narrowed: AtomicBool::new(false),
+        })
+    }
+
+    pub(crate) fn version(&self) -> Arc<Version> {
+        Arc::clone(&self.version.read())
+    }
+
+    /// The current layers.
+    #[must_use]
+    pub fn layers(&self) -> Arc<Layers> {
+        Arc::clone(&self.version.read().layers)
+    }
+
+    /// See [`Layers::spilled`].
+    #[must_use]
+    pub fn spilled(&self) -> u64 {
+        self.version.read().layers.spilled
+    }
+
+    /// No key outside of this range has a value.
+    #[must_use]
+    pub fn used(&self) -> KeySpan {
+        if self.is_narrowed.load(Relaxed) { self.used.lock().clone() } else { KeySpan::default() }
+    }
+
+    /// Applies the put or delete with this sequence. Returns the bytes of memory that it takes.
+    #[inline]
+    pub fn write(&self, row: &Row<'_>, sequence: u64) -> u64 {
+        if self.is_narrowed.load(Relaxed) && row.value.is_some() {
+            let mut used = self.used.lock();
+            if !used.contains(row.key) {
+                used.widen(&KeySpan::of_key(row.key));
+            }
+        }
+        self.version.read().active.insert(row, sequence)
+    }
+
+    /// Applies the range delete with this sequence. Returns the bytes that it counts as.
+    pub fn mark(&self, span: KeySpan, sequence: u64) -> u64 {
+        let keys = span.start.len() + span.end.as_ref().map_or(0, Vec::len);
+        let charge = (self.home.settings.sizes.memtable / MARKS_MAX).max(128 + 2 * keys as u64);
+        self.version.read().active.mark(span, sequence, charge);
+        charge
+    }
+
+    /// Notes that no key up to `key` has a value, or with `last`, no key from `key` on.
+    pub fn note_popped(&self, key: &[u8], last: bool) {
+        let mut used = self.used.lock();
+        if last {
+            used.end = Some(key.to_vec())
+        } else {
+            used.start = successor(key)
+        }
+        self.is_narrowed.store(true, Relaxed);
+    }
+
+    /// Removes all rows by the record with this sequence. Running spills and merges become void.
+    pub fn clear(&self, sequence: u64) {
+        let era = self.layers().era + 1;
+        *self.version.write() =
+            Version::empty_over(Layers { list: Vec::new(), spilled: sequence, era });
+    }
+
+    /// Begins a new memtable, unless the current one is empty.
+    pub fn freeze(&self) {
+        let old = self.version();
+        if old.active.bytes() > 0 {
+            let (active, layers) =
+                (Memtable::after(old.active.rows.read().last), Arc::clone(&old.layers));
+            *self.version.write() =
+                Arc::new(Version { active, frozen: old.memtables().cloned().collect(), layers });
+        }
+    }
+
+    /// Replaces the layers by `layers`, which have the rows of the oldest `spilled` frozen
+    /// memtables. No-op if the table was cleared since. Drop the result without the shard lock.
+    pub fn publish(&self, layers: Arc<Layers>, spilled: usize) -> impl Sized + use<> {
+        let old = self.version();
+        if old.layers.era == layers.era {
+            let frozen = old.frozen[..old.frozen.len() - spilled].to_vec();
+            let mut rows = old.active.rows.write();
+            rows.last = rows.last.max(layers.spilled);
+            drop(rows);
+            *self.version.write() =
+                Arc::new(Version { active: Arc::clone(&old.active), frozen, layers });
+        }
+        old
+    }
+
+    /// Bytes of the memtable that takes writes, and of those that wait for a spill.
+    #[must_use]
+    pub fn unspilled_bytes(&self) -> (u64, u64) {
+        let version = self.version.read();
+        (version.active.bytes(), version.frozen.iter().map(|it| it.bytes()).sum())
+    }
+
+    /// Bytes of memtables, indexes and filters in memory.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        let (active, frozen) = self.unspilled_bytes();
+        active + frozen + self.layers().pieces().map(|piece| piece.file.memory_bytes()).sum::<u64>()
+    }
+
+    /// The number of puts minus the number of deletes, in all memtables and files.
+    #[must_use]
+    pub fn estimated_len(&self) -> u64 {
+        let version = self.version();
+        let files =
+            version.layers.pieces().map(|it| (it.state.rows - it.state.deletes, it.state.deletes));
+        let counts = version
+            .memtables()
+            .map(|it| it.rows.read().counts)
+            .chain(files.map(|(a, b)| (a.into(), b.into())));
+        let (puts, deletes) =
+            counts.fold((0_u64, 0), |sum, (puts, deletes)| (sum.0 + puts, sum.1 + deletes));
+        puts.saturating_sub(deletes)
+    }
+
+    /// Calls `f` with the newest row of `key`, which may have expired, or with a delete. Its second
+    /// argument is the sequence to pass to [`Part::has_changed`].
+    ///
+    /// # Errors
+    /// Fails if a block that may have the key cannot be read.
+    pub fn get<T>(&self, key: &[u8], f: impl FnOnce(Row<'_>, u64) -> T) -> Result<T> {
+        let mut f = Some(f);
+        loop {
+            let version = self.version();
+            let once = |row: Row<'_>, sequence| {
+                f.take().expect("a search that has called it succeeds")(row, sequence)
+            };
+            match version.search(key, (None, true), once) {
+                // The current layers have no such file.
+                Err(Some(LargeError::Revoked)) if !Arc::ptr_eq(&version, &self.version()) => {}
+                result => return result.map_err(|error| error.unwrap_or(LargeError::Cancelled)),
+            }
+        }
+    }
+
+    /// As [`Part::get`], if that needs no read of the disk.
+    pub fn get_cached<T>(&self, key: &[u8], f: impl FnOnce(Row<'_>) -> T) -> Option<T> {
+        self.version().search(key, (None, false), |row, _| f(row)).ok()
+    }
+
+    /// Looks for a key in the memtables.
+    #[must_use]
+    pub fn in_memory(&self, key: &[u8]) -> InMemory {
+        let version = self.version();
+        let found =
+            version.memtables().find_map(|memtable| {
+                let rows = memtable.rows.read();
+                let row = rows.find(key, rows.last, &rows.marks)?;
+                Some(row.value.map_or(InMemory::Absent, |value| {
+                    InMemory::Value(value.into(), row.expires_ms)
+                }))
+            });
+        found.unwrap_or_else(|| match version.layers.bytes() {
+            0 => InMemory::Absent,
+            _ => InMemory::Below(Arc::downgrade(&version.layers)),
+        })
+    }
+
+    /// Returns whether a record after `sequence` may have changed a key of the range. It reads no
+    /// file, so the answer is yes if such records have been spilled.
+    #[must_use]
+    pub fn has_changed(&self, span: &KeySpan, sequence: u64) -> bool {
+        let version = self.version.read();
+        sequence < version.layers.spilled && !mutants::active("check_trusts_spilled")
+            || version.memtables().any(|memtable| memtable.rows.read().has_changed(span, sequence))
+    }
+
+    /// The table as it is now. The caller holds the shard lock, unless nothing can write.
+    #[must_use]
+    pub fn view(&self) -> View {
+        let version = self.version();
+        let (sequence, marks) = {
+            let rows = version.active.rows.read();
+            (rows.last, Arc::clone(&rows.marks))
+        };
+        View { version, sequence, marks, used: self.used() }
+    }
+}
+
+/// A table on one shard at one moment. It keeps the memtables and files of that moment.
+#[derive(Debug, Clone)]
+pub struct View {
+    version: Arc<Version>,
+    /// Sequence of the table's last record.
+    pub sequence: u64,
+    marks: Arc<Marks>,
+    /// No key outside of this range has a value.
+    pub used: KeySpan,
+}
+
+impl View {
+    /// As [`Layers::get`].
+    ///
+    /// # Errors
+    /// Fails if a block that may have the key cannot be read.
+    pub fn get<T>(&self, key: &[u8], f: impl FnOnce(Row<'_>) -> T) -> Result<T> {
+        let found =
+            self.version.search(key, (Some((self.sequence, &self.marks)), true), |row, _| f(row));
+        found.map_err(|error| error.unwrap_or(LargeError::Cancelled))
+    }
+
+    /// A cursor before the first row of a range.
+    #[must_use]
+    pub fn cursor(&self, span: &KeySpan, descending: bool) -> Cursor {
+        let (version, mut span) = (&self.version, span.clone());
+        span.clip(&self.used);
+        let active =
+            Origin::Memtable(Arc::clone(&version.active), self.sequence, Arc::clone(&self.marks));
+        let memtables = std::iter::once(active).chain(version.frozen.iter().map(Origin::frozen));
+        Cursor::new(memtables.chain(version.layers.origins()), &span, descending)
+    }
+}
+
+impl Layers {
+    fn origins(&self) -> impl Iterator<Item = Origin> {
+        self.filled().rev().cloned().map(Origin::Layer)
+    }
+
+    /// A cursor before the first row of a range, ascending.
+    #[must_use]
+    pub fn cursor(&self, span: &KeySpan) -> Cursor {
+        Cursor::new(self.origins(), span, false).reading_far()
+    }
+}

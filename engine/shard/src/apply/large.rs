@@ -1,0 +1,106 @@
+//! Changes of large tables. They are blind: none of them looks for the previous row on disk.
+
+use super::change::Change;
+use super::guard::{ShardGuard, Written};
+use super::wait::WriteBlocked;
+use crate::shared::LargeShared;
+use crate::versions::{Old, OldValue};
+use slotcask_format::layer::BOUND_LEN_MAX;
+use slotcask_format::layer::filter::filter_hash;
+use slotcask_format::range_delete::{RangeDelete, Removed};
+use slotcask_format::record::{LARGE_SLOT, RecordKind};
+use slotcask_format::span::KeySpan;
+use slotcask_large::{InMemory, Part, Row};
+
+impl ShardGuard<'_> {
+    /// Finds the part of a table on this shard, for a write.
+    ///
+    /// # Errors
+    /// [`WriteBlocked`] if the table was dropped, or has a [bar](crate::Bar).
+    #[inline]
+    pub fn find_large<'t>(&self, table: &'t LargeShared) -> Result<&'t Part, WriteBlocked> {
+        match &table.parts[usize::from(self.shard.number)] {
+            Some(part) if self.state_ref().large.parts.contains_key(&table.id) => {
+                if table.is_barred() {
+                    table.check_bar()?;
+                }
+                Ok(part)
+            }
+            _ => Err(WriteBlocked::Error(table.gone())),
+        }
+    }
+
+    fn note_grown(&mut self, bytes: u64) {
+        let room = &mut self.state().large.room;
+        *room = room.saturating_sub(bytes);
+    }
+
+    /// Appends and applies a put or a delete. The caller has reserved room in the log.
+    #[inline(never)]
+    pub(super) fn apply_large(
+        &mut self,
+        (table, part): (u32, &Part),
+        change: &Change<'_>,
+        flags: u8,
+    ) {
+        let is_put = change.kind == RecordKind::Put;
+        let sequence = self.log_change((table, LARGE_SLOT), change, flags);
+        self.written = self.written.max(if is_put { Written::FixedPut } else { Written::Removal });
+        let (value, expires_ms) = (is_put.then_some(change.value), change.expires_ms.unwrap_or(0));
+        self.note_grown(part.write(&Row { key: change.key, value, expires_ms }, sequence));
+    }
+
+    /// Tells long transactions and watchers of the change at `sequence`, before it is applied.
+    #[cold]
+    pub(super) fn note_large(&mut self, (table, part): (u32, &Part), key: &[u8], sequence: u64) {
+        let shard = self.shard;
+        let Some(past) = self.state().past.as_deref_mut() else { return };
+        past.note_changed(table, || filter_hash(key), Some(key));
+        if past.watched.since.contains_key(&table) {
+            let value = match part.in_memory(key) {
+                InMemory::Absent => return,
+                InMemory::Value(value, expires_ms) => OldValue::Copied(value, expires_ms),
+                InMemory::Below(layers) => OldValue::Below(layers),
+            };
+            past.watched.add(sequence, Old { value, now_ms: shard.timer.now_ms(&shard.env) });
+        }
+    }
+
+    /// Removes all rows of a range with one record. Returns the sequence that must become durable.
+    ///
+    /// # Errors
+    /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that case.
+    pub fn clear_range(
+        &mut self,
+        table: &LargeShared,
+        span: &KeySpan,
+    ) -> Result<u64, WriteBlocked> {
+        let part = self.find_large(table)?;
+        let short = |bound: &[u8]| bound[..bound.len().min(BOUND_LEN_MAX)].to_vec();
+        let span = KeySpan { start: short(&span.start), end: span.end.as_deref().map(short) };
+        if span.is_empty() {
+            return Ok(self.last_sequence());
+        }
+        self.admit_large(false)?;
+        let value = RangeDelete { end: span.end.as_deref(), removed: Removed::Older }.encode();
+        let (sequence, _) = self.append_removal(table.id, &span.start, &value, &[])?;
+        self.written = self.written.max(Written::Removal);
+        let state = self.state();
+        state.counters.count(RecordKind::Delete, 1);
+        state.past.iter_mut().for_each(|past| past.read_sets.forget_table(table.id));
+        self.note_grown(part.mark(span, sequence));
+        Ok(sequence)
+    }
+
+    /// Adds a live row of an image without a record, so it needs no sequence of its own. It is
+    /// durable after the next checkpoint or [`Shard::save_unlogged`](crate::Shard::save_unlogged).
+    ///
+    /// # Errors
+    /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that case.
+    pub fn put_unlogged(&mut self, table: &LargeShared, row: &Row<'_>) -> Result<(), WriteBlocked> {
+        let part = self.find_large(table)?;
+        self.admit_large(true)?;
+        self.note_grown(part.write(row, self.last_sequence()));
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! The large tables of a running shard. `docs/internals/LARGE.md` explains their structure.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `admit` | makes writers wait for spills, merges and disk space |
+//! | `commit` | lists new layers in the manifest, and deletes replaced files |
+//! | `spill` | turns memtables into layers |
+//! | `merge` | runs the merges of all tables, a step at a time |
+//! | `space` | the reserve for a full disk |
+//! | `load` | bulk loads |
+//! | `image` | the rows for a backup or a follower |
+//! | `redo` | the tables at an opening |
+
+mod admit;
+mod commit;
+mod image;
+mod load;
+mod merge;
+mod redo;
+mod space;
+mod spill;
+
+pub use admit::Lack;
+pub(crate) use image::LargeImage;
+pub use load::LargeLoad;
+pub(crate) use redo::LargeRedo;
+pub use redo::{row_of, span_of};
+
+use crate::helper::Helper;
+use crate::stats::ShardStats;
+use parking_lot::Mutex;
+use slotcask_format::schema::TableSchema;
+use slotcask_large::{Home, LayerFile, Layers, Part};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// What the shard lock protects of the large tables.
+#[derive(Debug, Default)]
+pub struct LargeState {
+    /// The tables with keys on this shard, by id.
+    pub parts: BTreeMap<u32, Arc<Part>>,
+    /// Bytes that writers may add to memtables before the next check.
+    pub(crate) room: u64,
+    /// Sequence of the last clear or drop, if the manifest still lists what that has removed.
+    pub(crate) unlisted: Option<u64>,
+}
+
+impl LargeState {
+    pub(crate) fn clear(&mut self, table: u32, sequence: u64) {
+        if let Some(part) = self.parts.get(&table) {
+            part.clear(sequence);
+            self.unlisted = Some(sequence);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, table: u32, sequence: u64) {
+        self.clear(table, sequence);
+        self.parts.remove(&table);
+    }
+
+    /// Bytes of all memtables.
+    pub(crate) fn unspilled_bytes(&self) -> u64 {
+        self.parts
+            .values()
+            .map(|part| part.unspilled_bytes())
+            .map(|(active, frozen)| active + frozen)
+            .sum()
+    }
+
+    /// Adds the figures of the tables to those of their shard.
+    pub(crate) fn add_figures(&self, stats: &mut ShardStats) {
+        for layers in self.parts.values().map(|part| part.layers()) {
+            stats.large_layers = stats.large_layers.max(layers.filled().count() as u64);
+            stats.large_files +=
+                layers.list.iter().map(|layer| layer.pieces.len() as u64).sum::<u64>();
+            stats.large_bytes += layers.bytes();
+        }
+        stats.large_memory_bytes += self.unspilled_bytes();
+    }
+}
+
+/// The spills and merges of a shard.
+#[derive(Debug)]
+pub struct LargeWork {
+    /// What the tables share.
+    pub home: Arc<Home>,
+    /// Locked during a step of a merge.
+    merges: Mutex<merge::Merges>,
+    /// Locked during a commit.
+    listing: Mutex<commit::Listing>,
+    /// Locked while the reserve changes.
+    reserving: Mutex<()>,
+    /// Bytes of the reserve.
+    reserved: AtomicU64,
+    /// The shard has had a large table, or files of one, since the opening.
+    is_used: AtomicBool,
+    /// The disk had no room for the reserve.
+    is_short: AtomicBool,
+    /// A merge has failed, and waits for its next attempt.
+    is_stuck: AtomicBool,
+    /// When the shard's thread tries again after a failed spill.
+    spill_retry: Mutex<merge::Retry>,
+    spill_count: AtomicU64,
+    merge_count: AtomicU64,
+    /// The thread that merges.
+    pub(crate) merger: Helper,
+}
+
+impl LargeWork {
+    /// `listed` are the files in the manifest.
+    pub(crate) fn new(
+        home: Arc<Home>,
+        listed: BTreeMap<u64, Arc<LayerFile>>,
+        state: &LargeState,
+    ) -> Self {
+        Self {
+            home,
+            is_used: AtomicBool::new(!state.parts.is_empty() || state.unlisted.is_some()),
+            merges: Mutex::default(),
+            listing: Mutex::new(commit::Listing { listed, ..Default::default() }),
+            reserving: Mutex::default(),
+            reserved: AtomicU64::new(0),
+            is_short: AtomicBool::new(false),
+            is_stuck: AtomicBool::new(false),
+            spill_retry: Mutex::default(),
+            spill_count: AtomicU64::new(0),
+            merge_count: AtomicU64::new(0),
+            merger: Helper::default(),
+        }
+    }
+
+    /// Creates the part of a new table.
+    #[must_use]
+    pub fn new_part(&self, schema: &TableSchema) -> Arc<Part> {
+        self.is_used.store(true, Relaxed);
+        Part::new(&self.home, schema.compression.is_some(), Layers::default())
+    }
+
+    #[inline]
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.load(Relaxed)
+    }
+
+    /// Adds the counters to the figures of the shard.
+    pub(crate) fn add_figures(&self, stats: &mut ShardStats) {
+        if self.is_used() {
+            let counters = &self.home.counters;
+            stats.large_memory_bytes += self.home.memory_bytes();
+            stats.large_reads = counters.reads.load(Relaxed);
+            stats.large_bytes_written = counters.bytes_written.load(Relaxed);
+            stats.large_spills = self.spill_count.load(Relaxed);
+            stats.large_merges = self.merge_count.load(Relaxed);
+            stats.large_merge_failed = self.is_stuck.load(Relaxed);
+            stats.damaged_records += counters.damaged.load(Relaxed);
+        }
+    }
+}

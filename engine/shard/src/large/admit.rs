@@ -1,0 +1,107 @@
+//! Backpressure for large tables. A writer checks them each time the memtables have grown by a step.
+//!
+//! | state | effect on a writer |
+//! | --- | --- |
+//! | a memtable is full | it freezes the memtable, and wakes the shard's thread |
+//! | the next one fills while the spill runs, or there are many layers | it pauses, the longer the worse it gets |
+//! | the next one is half again as large as it should be | it waits for the spill |
+//! | the reserve is too small for the memtables | it extends the reserve. If that fails, puts are refused; deletes go on |
+
+use crate::apply::{ShardGuard, WaitPolicy, WriteBlocked};
+use crate::error::{Error, Result};
+use crate::shard::Shard;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// Maximum bytes between two checks.
+const STEP_MAX: u64 = 128 << 10;
+/// Longest pause for one step.
+const PAUSE_MAX: Duration = Duration::from_millis(10);
+/// Writers pause from this number of layers on, and longest at twice as many.
+const LAYERS_PAUSED: usize = 16;
+
+/// What a writer of a large table waits for.
+#[derive(Debug, Clone, Copy)]
+pub enum Lack {
+    /// The frozen memtables must be spilled.
+    Spill,
+    /// The reserve must grow.
+    Reserve,
+    /// Spills or merges are behind.
+    Pause(Duration),
+}
+
+impl ShardGuard<'_> {
+    /// Checks that the memtables may grow.
+    ///
+    /// # Errors
+    /// Returns [`WriteBlocked`] if the write must wait. No row has changed in that case.
+    #[inline]
+    pub(crate) fn admit_large(&mut self, has_puts: bool) -> std::result::Result<(), WriteBlocked> {
+        if self.state_ref().large.room > 0 {
+            Ok(())
+        } else {
+            self.check_large(has_puts).map_err(WriteBlocked::Large)
+        }
+    }
+
+    #[cold]
+    fn check_large(&mut self, has_puts: bool) -> std::result::Result<(), Lack> {
+        let shard = self.shard;
+        let (work, large) = (&shard.large, &mut self.state().large);
+        let (limit, mut pressure) = (work.home.settings.sizes.memtable, 0.0_f64);
+        for part in large.parts.values() {
+            match part.unspilled_bytes() {
+                (active, 0) if active >= limit => {
+                    part.freeze();
+                    shard.bell.ring();
+                }
+                (_, 0) => {}
+                (active, _) if active >= limit + limit / 2 || !shard.options.background => {
+                    return Err(Lack::Spill);
+                }
+                (active, _) => pressure = pressure.max(active as f64 / limit as f64 - 0.5),
+            }
+            // A pause would not help a merge that fails.
+            if !work.is_stuck.load(Relaxed) {
+                let layers = part.layers().filled().count();
+                pressure = pressure.max(layers as f64 / LAYERS_PAUSED as f64 - 1.0);
+            }
+        }
+        if work.reserved.load(Relaxed) < shard.reserve_needed(large).total() {
+            return if has_puts { Err(Lack::Reserve) } else { Ok(()) };
+        }
+        large.room = (limit / 8).min(STEP_MAX);
+        if pressure > 0.0 && shard.options.background {
+            return Err(Lack::Pause(PAUSE_MAX.mul_f64(pressure.min(1.0).powi(2))));
+        }
+        Ok(())
+    }
+}
+
+impl Shard {
+    /// Does or awaits what a writer lacks.
+    pub(crate) fn wait_for_large(&self, lack: Lack, policy: WaitPolicy) -> Result<()> {
+        match (lack, policy) {
+            (Lack::Pause(_), WaitPolicy::None) => Ok(()),
+            (Lack::Pause(pause), _) => {
+                metrics::histogram!("slotcask_write_pause_seconds").record(pause.as_secs_f64());
+                std::thread::sleep(pause);
+                Ok(())
+            }
+            (Lack::Reserve, _) if self.hold_large_reserve().is_ok() => Ok(()),
+            (_, WaitPolicy::None) => {
+                self.bell.ring();
+                Err(Error::WouldBlock)
+            }
+            (Lack::Reserve, WaitPolicy::Until(deadline)) => self.free_for_reserve(deadline),
+            (Lack::Spill, WaitPolicy::Until(deadline)) => {
+                if let Some(_upkeep) = self.upkeep_unless(|| !self.has_frozen(), deadline)? {
+                    self.spill_frozen(&mut || self.between())?;
+                    self.advance_large_merges();
+                }
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Commits layers. One manifest record lists the layers of all tables; readers get them afterwards.
+//! A file that the manifest no longer lists is deleted once no reader holds it.
+
+use crate::error::{Error, Result};
+use crate::shard::Shard;
+use slotcask_format::layer::state::{FileState, LargeState};
+use slotcask_format::manifest::MANIFEST_STATE_LEN_MAX;
+use slotcask_format::mutants;
+use slotcask_large::{LayerFile, Layers, Part, Piece};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Maximum bytes of a manifest's state that list layers.
+const LISTED_MAX: usize = MANIFEST_STATE_LEN_MAX / 2;
+
+/// The layer files of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    /// The files in the manifest, by generation.
+    pub listed: BTreeMap<u64, Arc<LayerFile>>,
+    /// Bytes that they take in the manifest.
+    pub listed_len: usize,
+    /// The files that it no longer lists.
+    pub retired: Vec<Arc<LayerFile>>,
+}
+
+/// New layers of a table.
+pub(super) struct Edit<'a> {
+    pub part: &'a Arc<Part>,
+    /// See [`Layers::era`].
+    pub era: u64,
+    /// The files that were written and synced for it.
+    pub written: &'a [Piece],
+    /// Number of frozen memtables that they replace.
+    pub memtables: usize,
+    /// The time by which they have dropped expired rows.
+    pub now_ms: u64,
+    pub layers: &'a dyn Fn(&Layers) -> Layers,
+}
+
+fn len_of(tables: &[LargeState]) -> usize {
+    let len = |file: &FileState| {
+        FileState::SIZE_MIN + file.span.start.len() + file.span.end.as_ref().map_or(0, Vec::len)
+    };
+    tables.iter().flat_map(LargeState::files).map(len).sum()
+}
+
+impl Shard {
+    /// Commits new layers. Returns false if the table was cleared or dropped meanwhile. Deletes the
+    /// new files unless the manifest may list them.
+    pub(super) fn commit_layers(&self, edit: &Edit<'_>) -> Result<bool> {
+        let synced = match edit.written {
+            [] => Ok(()),
+            _ => self
+                .env
+                .disk
+                .sync_dir(&self.log.ident().dir)
+                .map_err(|it| Error::of_io(it, self.id())),
+        };
+        let committed = synced.and_then(|()| self.list_layers(Some(edit)));
+        if !matches!(committed, Ok(true)) && self.log.poison_cause().is_none() {
+            edit.written.iter().for_each(|piece| piece.file.discard());
+        }
+        committed
+    }
+
+    /// Commits the clears and drops of large tables that only the log has, which frees their files.
+    pub(super) fn commit_removals(&self) -> Result<bool> {
+        let is_due = self.lock().state_ref().large.unlisted.is_some();
+        if is_due { self.list_layers(None) } else { Ok(false) }
+    }
+
+    fn list_layers(&self, edit: Option<&Edit<'_>>) -> Result<bool> {
+        let mut listing = self.large.listing.lock();
+        let (mut tables, unlisted): (Vec<_>, _) = {
+            let guard = self.lock();
+            let large = &guard.state_ref().large;
+            (
+                large
+                    .parts
+                    .iter()
+                    .map(|(id, part)| (*id, Arc::clone(part), part.layers()))
+                    .collect(),
+                large.unlisted,
+            )
+        };
+        let mut new = None;
+        if let Some(edit) = edit {
+            let found = tables
+                .iter_mut()
+                .find(|(_, part, old)| Arc::ptr_eq(part, edit.part) && old.era == edit.era);
+            let Some((.., layers)) = found else { return Ok(false) };
+            *layers = Arc::clone(new.insert(Arc::new((edit.layers)(layers))));
+        }
+        let states: Arc<[LargeState]> =
+            tables.iter().map(|(id, _, layers)| layers.state(*id)).collect();
+        let len = len_of(&states);
+        if len > LISTED_MAX && len > listing.listed_len {
+            let reason = format!(
+                "the list of the layer files of shard {} would exceed {LISTED_MAX} bytes; use more shards",
+                self.number
+            );
+            return Err(Error::Limit { reason });
+        }
+        // After a crash, other records would get the sequences of rows that only the layers have.
+        let spilled = states.iter().map(|table| table.spilled).max().unwrap_or(0);
+        if !mutants::active("listed_before_log") {
+            self.wait_durable(spilled.max(unlisted.unwrap_or(0)), None)?;
+        }
+        let commit = || {
+            self.log.commit_state(|state| {
+                state.large = Arc::clone(&states);
+                // A clock that is set back must not bring back the rows next to a dropped one.
+                state.time_floor_ms = state.time_floor_ms.max(edit.map_or(0, |edit| edit.now_ms));
+            })
+        };
+        let committed = match commit() {
+            Err(error)
+                if error.is_out_of_resources()
+                    && self.lend_large_reserve(8 * len as u64 + (64 << 10), 0) =>
+            {
+                commit()
+            }
+            committed => committed,
+        };
+        committed.map_err(|error| Error::of_log(error, self.id()))?;
+        let replaced = {
+            let mut guard = self.lock();
+            guard.state().large.unlisted.take_if(|sequence| Some(*sequence) == unlisted);
+            edit.zip(new).map(|(edit, layers)| edit.part.publish(layers, edit.memtables))
+        };
+        drop(replaced);
+        let pieces = tables.iter().flat_map(|(.., layers)| layers.pieces());
+        let listed = pieces.map(|piece| (piece.file.generation, Arc::clone(&piece.file))).collect();
+        let Listing { listed: current, listed_len, retired } = &mut *listing;
+        let before = std::mem::replace(current, listed);
+        retired.extend(before.into_values().filter(|file| !current.contains_key(&file.generation)));
+        *listed_len = len;
+        Ok(true)
+    }
+
+    /// Deletes the replaced files that no reader holds, or with `held`, all of them. Returns whether
+    /// it has deleted any.
+    pub(super) fn remove_retired(&self, held: bool) -> bool {
+        let is_due = |file: &mut Arc<LayerFile>| held || Arc::strong_count(file) == 1;
+        let due: Vec<_> = self.large.listing.lock().retired.extract_if(.., is_due).collect();
+        due.iter().for_each(|file| file.discard());
+        !due.is_empty()
+    }
+
+    /// Bytes of the replaced files that readers hold.
+    pub(super) fn retired_bytes(&self) -> u64 {
+        self.large.listing.lock().retired.iter().map(|file| file.size).sum()
+    }
+}

@@ -1,0 +1,179 @@
+//! Bulk loads: sorted rows go straight to the first layer of a table that nobody else uses yet.
+//!
+//! Followers and watchers would miss these rows, so the commit logs a load record, which no reader
+//! of the log can pass. If the log has readers by then, the rows go through the log after all.
+
+use super::commit::Edit;
+use super::space::Borrower;
+use crate::apply::{ShardGuard, WriteBlocked};
+use crate::error::{Error, Result};
+use crate::shard::Shard;
+use slotcask_format::mutants;
+use slotcask_format::record::{RecordKind, SLOT_NONE, record_size};
+use slotcask_format::span::KeySpan;
+use slotcask_large::{LargeError, Layers, Loader, Part, Row, Spill};
+use slotcask_log::{Append, Urgency};
+use std::sync::Arc;
+
+/// The files of a bulk load on one shard. Dropping it deletes them.
+#[derive(Debug)]
+pub struct LargeLoad {
+    shard: Arc<Shard>,
+    table: u32,
+    part: Arc<Part>,
+    /// `None` once the files are complete.
+    loader: Option<Loader>,
+    files: Option<Spill>,
+    /// Bytes of rows that wait, and for each the lengths of key and value and the expiry time.
+    rows: (Vec<u8>, Vec<(usize, usize, u64)>),
+}
+
+/// Bytes of rows that are written under one hold of the directory.
+const GROUP_BYTES: usize = 32 << 10;
+
+impl Shard {
+    fn is_log_read(&self) -> bool {
+        self.log.has_readers() || self.has_log_readers()
+    }
+
+    /// Begins a load of an empty table. Returns `None` if the rows must go through the log.
+    #[must_use]
+    pub fn load_large(self: &Arc<Self>, table: u32, part: &Arc<Part>) -> Option<LargeLoad> {
+        let (shard, loader, part) = (Arc::clone(self), Some(Loader::new(part)), Arc::clone(part));
+        (!self.is_log_read()).then(|| LargeLoad {
+            shard,
+            table,
+            part,
+            loader,
+            files: None,
+            rows: Default::default(),
+        })
+    }
+}
+
+impl LargeLoad {
+    /// Adds a put whose key is above all earlier ones.
+    ///
+    /// # Errors
+    /// Errors of the disk, and [`Error::Closed`]. The load must not be used any more.
+    #[inline]
+    pub fn push(&mut self, key: &[u8], value: &[u8], expires_ms: u64) -> Result<()> {
+        let (bytes, rows) = &mut self.rows;
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(value);
+        rows.push((key.len(), value.len(), expires_ms));
+        if bytes.len() >= GROUP_BYTES { self.write(false) } else { Ok(()) }
+    }
+
+    fn write(&mut self, is_last: bool) -> Result<()> {
+        let (shard, (bytes, rows)) = (&*self.shard, &mut self.rows);
+        let _directory = shard.loading.read();
+        shard.check_open()?;
+        // A load leaves the reserve to the tables that exist.
+        let host = &mut Borrower { shard, leaves: u64::MAX, goes_on: &mut || true };
+        let (mut rest, failed) = (bytes.as_slice(), |error| Error::of_large(error, shard.id()));
+        let loader = self.loader.as_mut().ok_or(LargeError::Cancelled).map_err(failed)?;
+        for (key_len, value_len, expires_ms) in rows.drain(..) {
+            let (key, value);
+            (key, rest) = rest.split_at(key_len);
+            (value, rest) = rest.split_at(value_len);
+            loader.push(&Row { key, value: Some(value), expires_ms }, host).map_err(failed)?;
+        }
+        bytes.clear();
+        if let Some(loader) = self.loader.take_if(|_| is_last) {
+            self.files = Some(loader.finish(host).map_err(failed)?);
+        }
+        Ok(())
+    }
+
+    /// Completes and syncs the files.
+    ///
+    /// # Errors
+    /// As [`LargeLoad::push`].
+    pub fn finish(&mut self) -> Result<()> {
+        self.write(true)
+    }
+
+    /// Makes the complete files the table's layer. If the log has readers, passes their rows to
+    /// `put` instead. The epoch must have begun.
+    ///
+    /// # Errors
+    /// Errors of the disk, the log and `put`.
+    pub fn commit(mut self, mut put: impl FnMut(Row<'_>) -> Result<()>) -> Result<()> {
+        let shard = Arc::clone(&self.shard);
+        let Some(layers) = self.files.as_ref().map(|files| files.on(&Layers::default())) else {
+            return Ok(());
+        };
+        while layers.bytes() > 0 {
+            // An image must not begin between the record and the layer.
+            let upkeep = shard.upkeep.lock();
+            shard.check_open()?;
+            let mut guard = shard.lock();
+            let (logged, made) = (guard.log_load(self.table), guard.made());
+            drop(guard);
+            match logged {
+                Ok(None) => break,
+                Ok(Some(spilled)) => {
+                    let written = self.files.take().map(|files| files.pieces).unwrap_or_default();
+                    let layers = &|_: &_| Layers { spilled, ..layers.clone() };
+                    let edit = Edit {
+                        part: &self.part,
+                        era: 0,
+                        written: &written,
+                        memtables: 0,
+                        now_ms: 0,
+                        layers,
+                    };
+                    return shard.commit_layers(&edit).map(drop);
+                }
+                Err(blocked) => {
+                    drop(upkeep);
+                    shard.wait(blocked, made, crate::WaitPolicy::Until(None))?;
+                }
+            }
+        }
+        let mut cursor = layers.cursor(&KeySpan::default());
+        while cursor.advance().map_err(|error| Error::of_large(error, shard.id()))? {
+            put(cursor.row())?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for LargeLoad {
+    fn drop(&mut self) {
+        if !self.shard.process.is_this() {
+            return std::mem::forget(self.loader.take());
+        }
+        let _directory = self.shard.loading.read();
+        if self.shard.check_open().is_err() {
+            // The next opening removes the files.
+            return self.loader.take().into_iter().for_each(Loader::abandon);
+        }
+        self.loader = None;
+        self.files.iter().flat_map(|files| &files.pieces).for_each(|piece| piece.file.discard());
+    }
+}
+
+impl ShardGuard<'_> {
+    /// Appends the load record of a large table, unless the log has readers.
+    fn log_load(&mut self, table: u32) -> std::result::Result<Option<u64>, WriteBlocked> {
+        if self.state_ref().closed {
+            return Err(Error::Closed.into());
+        }
+        if self.shard.is_log_read() {
+            return Ok(None);
+        }
+        self.reserve(record_size(0, 0, 0), Urgency::Normal)?;
+        let kind = if mutants::active("follower_passes_load") {
+            RecordKind::Skip
+        } else {
+            RecordKind::Load
+        };
+        if kind == RecordKind::Load {
+            self.shard.log.bar_readers_through(self.next_sequence());
+        }
+        let (slot, extension, key, value) = (SLOT_NONE, &[][..], &[][..], &[][..]);
+        Ok(Some(self.append(Append { table, slot, kind, flags: 0, extension, key, value })))
+    }
+}

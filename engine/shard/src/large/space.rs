@@ -1,0 +1,153 @@
+//! The reserve of large tables: a file that holds the disk space for their next spills and merges.
+//!
+//! Without it, a full disk would stop spills, then checkpoints, and then the log, so that not even a
+//! delete could be written. Puts are refused while the reserve is too small. Spills may borrow all
+//! of it, and merges what spills do not need.
+
+use super::LargeState;
+use crate::error::{Error, Result};
+use crate::shard::Shard;
+use slotcask_format::file_name::LARGE_RESERVE;
+use slotcask_format::{BLOCK_SIZE, round_up};
+use slotcask_io::{held_bytes, hold, lend};
+use slotcask_large::Host;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// Bytes that a spill takes beyond those of its memtables: whole blocks, and a manifest record.
+const SPILL_MARGIN: u64 = 8 * BLOCK_SIZE as u64;
+/// A merge holds one file of each input longer than its rows. The reserve covers this many files.
+const MERGED_FILES_MAX: u64 = 8;
+
+/// The bytes that the reserve must have.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Needed {
+    pub spills: u64,
+    merges: u64,
+}
+
+impl Needed {
+    pub(super) const fn total(self) -> u64 {
+        self.spills + self.merges
+    }
+}
+
+/// A writer of layer files that borrows from the reserve on a full disk.
+pub(super) struct Borrower<'a> {
+    pub shard: &'a Shard,
+    /// Bytes of the reserve that it must leave.
+    pub leaves: u64,
+    pub goes_on: &'a mut dyn FnMut() -> bool,
+}
+
+impl Host for Borrower<'_> {
+    fn generation(&mut self) -> u64 {
+        self.shard.log.give_generation()
+    }
+
+    fn make_room(&mut self, bytes: u64) -> bool {
+        self.shard.remove_retired(true) || self.shard.lend_large_reserve(bytes, self.leaves)
+    }
+
+    fn goes_on(&mut self) -> bool {
+        (self.goes_on)()
+    }
+}
+
+impl Shard {
+    fn large_reserve(&self) -> PathBuf {
+        self.log.ident().dir.join(LARGE_RESERVE)
+    }
+
+    pub(super) fn reserve_needed(&self, large: &LargeState) -> Needed {
+        let file = self.large.home.settings.sizes.file.max(BLOCK_SIZE as u64) + BLOCK_SIZE as u64;
+        let mut needed = Needed::default();
+        for part in large.parts.values() {
+            let ((active, frozen), layers) = (part.unspilled_bytes(), part.layers());
+            // A row takes less on disk than in a memtable, but each file fills its last block.
+            let files = (active + frozen) / self.large.home.settings.sizes.file;
+            needed.spills += active + frozen + files * BLOCK_SIZE as u64 + SPILL_MARGIN;
+            let held = (layers.filled().count() as u64 + 1).min(MERGED_FILES_MAX) * file;
+            needed.merges = needed.merges.max(held.min(layers.bytes()));
+        }
+        needed
+    }
+
+    /// Extends the reserve to what is needed now, and somewhat further if the disk allows it.
+    pub(super) fn hold_large_reserve(&self) -> Result<()> {
+        let _directory = self.loading.read_recursive();
+        self.check_open()?;
+        let _reserving = self.large.reserving.lock();
+        let needed = self.reserve_needed(&self.lock().state_ref().large).total();
+        let reserved = self.large.reserved.load(Relaxed);
+        let hold = |bytes: u64| {
+            let bytes = round_up(bytes as usize) as u64;
+            hold(&*self.env.disk, &self.large_reserve(), bytes).map(|()| bytes)
+        };
+        let held = match reserved >= needed + needed / 8 {
+            true => Ok(reserved),
+            false => hold(needed + needed / 2)
+                .or_else(|_| if reserved >= needed { Ok(reserved) } else { hold(needed) }),
+        };
+        self.large.is_short.store(held.is_err(), Relaxed);
+        self.large.reserved.store(held.map_err(|error| Error::of_io(error, self.id()))?, Relaxed);
+        Ok(())
+    }
+
+    /// Frees up to `bytes` of the reserve, and leaves `leaves`. Returns whether it has freed any.
+    pub(super) fn lend_large_reserve(&self, bytes: u64, leaves: u64) -> bool {
+        let _reserving = self.large.reserving.lock();
+        let (disk, path) = (&*self.env.disk, self.large_reserve());
+        let spare = self.large.reserved.load(Relaxed).saturating_sub(leaves);
+        let bytes = (round_up(bytes as usize) as u64).min(spare - spare % BLOCK_SIZE as u64);
+        let has_lent = bytes > 0 && lend(disk, &path, bytes).unwrap_or(false);
+        if has_lent {
+            self.large.reserved.store(held_bytes(disk, &path).unwrap_or(0), Relaxed);
+            self.lock().state().large.room = 0;
+        }
+        has_lent
+    }
+
+    /// Frees what the reserve has beyond its needs.
+    pub(super) fn trim_large_reserve(&self) {
+        let needed = self.reserve_needed(&self.lock().state_ref().large).total();
+        self.lend_large_reserve(u64::from(u32::MAX), needed);
+    }
+
+    /// Extends the reserve ahead of the writers. Deletes the replaced files that readers hold if
+    /// they are larger than the free space, and that is less than the size of the log.
+    pub(super) fn tend_large_space(&self) {
+        let needed = self.reserve_needed(&self.lock().state_ref().large).total();
+        let reserved = self.large.reserved.load(Relaxed);
+        if reserved > 4 * needed + 4 * self.large.home.settings.sizes.memtable {
+            self.trim_large_reserve();
+        } else if reserved < needed + needed / 8 && !self.log.is_refused() {
+            // The next put gets the error.
+            let _ = self.hold_large_reserve();
+        }
+        let held = self.retired_bytes().min(self.log.config().capacity());
+        if held > 0
+            && self.env.disk.free_bytes(&self.log.ident().dir).is_some_and(|free| free < held)
+        {
+            self.remove_retired(true);
+        }
+    }
+
+    /// Frees the space that is quick to free, and tries again to extend the reserve.
+    pub(super) fn free_for_reserve(&self, deadline: Option<Duration>) -> Result<()> {
+        if let Some(_upkeep) = self.upkeep_unless(|| false, deadline)? {
+            // Deletes and range marks free nothing while they are in a memtable.
+            self.spill_all()?;
+            self.remove_retired(true);
+            self.advance_large_merges();
+        }
+        self.hold_large_reserve()
+    }
+
+    /// Deletes the replaced files that readers hold, for a writer on a full disk. Returns whether
+    /// there were any.
+    pub(crate) fn give_up_retired(&self) -> bool {
+        self.large.is_used() && self.remove_retired(true)
+    }
+}

@@ -1,0 +1,140 @@
+//! Spills: frozen memtables become the newest layer of their table. They run under the upkeep lock.
+//!
+//! 1. A writer or a checkpoint freezes the memtable under the shard lock, so between two batches.
+//! 2. The files are written and synced, and then their directory.
+//! 3. The log becomes durable through the memtable's last sequence.
+//! 4. One manifest record lists the files and that sequence.
+
+use super::commit::Edit;
+use super::space::Borrower;
+use crate::error::{Error, Result};
+use crate::shard::Shard;
+use slotcask_format::mutants;
+use slotcask_large::{Part, Spill};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
+
+/// A close begins a new log segment if the last one has this many bytes, so that the next opening
+/// need not read them.
+const REREAD_MAX: u64 = 4 << 20;
+
+impl Shard {
+    pub(super) fn large_parts(&self) -> Vec<(u32, Arc<Part>)> {
+        self.lock()
+            .state_ref()
+            .large
+            .parts
+            .iter()
+            .map(|(id, part)| (*id, Arc::clone(part)))
+            .collect()
+    }
+
+    pub(super) fn has_frozen(&self) -> bool {
+        self.lock().state_ref().large.parts.values().any(|part| part.unspilled_bytes().1 > 0)
+    }
+
+    /// Spills all frozen memtables, and commits clears and drops. Returns whether there were any.
+    /// The caller holds the upkeep lock. See [`Shard::checkpoint`] for `between`.
+    pub(crate) fn spill_frozen(&self, between: &mut dyn FnMut()) -> Result<bool> {
+        if !self.large.is_used() {
+            return Ok(false);
+        }
+        if let Some(cause) = self.log.poison_cause() {
+            return Err(self.poisoned(&cause));
+        }
+        // The files of a cleared table may be the room that a spill needs.
+        let mut done = self.commit_removals()?;
+        self.remove_retired(false);
+        for (_, part) in self.large_parts() {
+            let now_ms = self.timer.now_ms(&self.env);
+            let goes_on = &mut || {
+                between();
+                true
+            };
+            let spill =
+                Spill::write(&part, now_ms, &mut Borrower { shard: self, leaves: 0, goes_on });
+            let Some(spill) = spill.map_err(|error| Error::of_large(error, self.id()))? else {
+                continue;
+            };
+            let Spill { era, memtables, .. } = spill;
+            let layers = &|layers: &_| spill.on(layers);
+            self.commit_layers(&Edit {
+                part: &part,
+                era,
+                written: &spill.pieces,
+                memtables,
+                now_ms,
+                layers,
+            })?;
+            self.large.spill_count.fetch_add(1, Relaxed);
+            *self.large.spill_retry.lock() = Default::default();
+            done = true;
+        }
+        self.remove_retired(false);
+        Ok(done)
+    }
+
+    /// Spills all memtables. The caller holds the upkeep lock.
+    pub(super) fn spill_all(&self) -> Result<bool> {
+        let earlier = self.spill_frozen(&mut || self.between())?;
+        self.lock().state_ref().large.parts.values().for_each(|part| part.freeze());
+        Ok(self.spill_frozen(&mut || self.between())? | earlier)
+    }
+
+    /// Makes the rows of [`ShardGuard::put_unlogged`](crate::ShardGuard::put_unlogged) durable.
+    ///
+    /// # Errors
+    /// Fails like a checkpoint.
+    pub fn save_unlogged(&self) -> Result<()> {
+        if self.large.is_used() {
+            let _upkeep = self.upkeep.lock();
+            self.check_open()?;
+            self.spill_all()?;
+        }
+        Ok(())
+    }
+
+    /// The part of a checkpoint after it has chosen its redo point and frozen the memtables.
+    pub(crate) fn spill_for_checkpoint(&self, between: &mut dyn FnMut()) -> Result<()> {
+        if mutants::active("checkpoint_skips_spill") {
+            return Ok(());
+        }
+        self.spill_frozen(between).map(drop)
+    }
+
+    /// The part of a round of upkeep. Returns whether there was work.
+    pub(crate) fn tend_large(&self, idle: bool) -> Result<bool> {
+        // A follower may still have to undo the end of its log.
+        if !self.large.is_used() || self.awaits_leader.load(Acquire) {
+            return Ok(false);
+        }
+        let spilled = match self.may_retry_spill() {
+            true => self.spill_frozen(&mut || self.between()),
+            false => Ok(false),
+        };
+        if spilled.is_err() {
+            self.note_failed_spill();
+        }
+        if idle {
+            self.tend_large_space();
+        }
+        let merged = (idle || matches!(spilled, Ok(true))) && self.advance_large_merges();
+        spilled.map(|spilled| spilled | merged)
+    }
+
+    /// Prepares the last checkpoint of a close.
+    pub(crate) fn close_large(&self) {
+        if self.large.is_used() && self.lock().end_place().1 > REREAD_MAX {
+            self.between();
+            self.lock().rotate();
+        }
+    }
+
+    /// Deletes the files that the store no longer needs, when it is closed.
+    pub(crate) fn leave_large(&self) {
+        if self.large.is_used() {
+            self.remove_retired(true);
+            self.trim_large_reserve();
+        }
+    }
+}

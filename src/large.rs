@@ -1,0 +1,89 @@
+//! Large tables: sorted rows on disk, of which no key needs memory.
+
+mod backing;
+mod load;
+mod map;
+mod options;
+mod range;
+mod read;
+mod remove;
+mod transact;
+mod view;
+mod write;
+
+pub use load::Loader;
+pub use map::{LargeChanges, LargeMap, LargeMapView};
+pub use options::LargeOptions;
+pub use range::LargeRange;
+pub use view::LargeView;
+
+pub(crate) use read::LargeRead;
+pub(crate) use transact::Current;
+
+use crate::store::StoreInner;
+use slotcask_large::Part;
+use slotcask_shard::{Error, LargeShared, Result};
+use std::sync::Arc;
+
+/// A large table: sorted keys and values on disk, for more rows than memory could list. Cheap to
+/// clone; keeps its store open. All methods may be called from any thread.
+///
+/// Puts and [`LargeTable::erase`] read nothing. Calls that depend on the old value read one block,
+/// unless it is in memory. The table does not know its number of rows: [`LargeTable::len`] counts
+/// them. Keys have at most 1,024 bytes.
+///
+/// ```
+/// # let directory = tempfile::tempdir().unwrap();
+/// # let store = slotcask::Store::open(directory.path().join("s"))?;
+/// let pages = store.large("pages")?;
+/// pages.put("/a", "first")?;
+/// pages.put("/b", "second")?;
+/// assert_eq!(pages.get("/b")?, Some(b"second".to_vec()));
+///
+/// pages.clear_range("/a".."/b")?;
+/// let mut rows = pages.scan()?;
+/// assert_eq!(rows.next_ref()?, Some((&b"/b"[..], &b"second"[..])));
+/// # Ok::<(), slotcask::Error>(())
+/// ```
+#[derive(Debug, Clone)]
+pub struct LargeTable {
+    pub(crate) store: Arc<StoreInner>,
+    pub(crate) shared: Arc<LargeShared>,
+}
+
+impl LargeTable {
+    #[inline]
+    pub(crate) fn shard_of(&self, key: &[u8]) -> usize {
+        self.store.route(&self.shared.schema.placement, key)
+    }
+
+    #[inline]
+    fn part(&self, shard: usize) -> &Arc<Part> {
+        self.shared.parts[shard].as_ref().expect("a key is routed to a shard that has its table")
+    }
+
+    /// The parts of the table, with their shards.
+    fn parts(&self) -> impl Iterator<Item = (usize, &Arc<Part>)> {
+        self.shared
+            .parts
+            .iter()
+            .enumerate()
+            .filter_map(|(shard, part)| Some((shard, part.as_ref()?)))
+    }
+
+    #[inline]
+    pub(crate) fn check_key(&self, key: &[u8]) -> Result<()> {
+        let max = self.shared.schema.key_len as usize;
+        if key.len() <= max {
+            return Ok(());
+        }
+        Err(Error::KeyTooLong { table: self.name().to_owned(), max, found: key.len() })
+    }
+
+    /// Converts the error of a read. If the store was closed or the table dropped meanwhile, its
+    /// files may be gone, so that is the cause.
+    #[cold]
+    fn failed(&self, error: slotcask_large::LargeError) -> Error {
+        self.check_readable().err().unwrap_or_else(|| Error::of_large(error, 0))
+    }
+}

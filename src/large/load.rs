@@ -1,0 +1,230 @@
+//! Bulk loads. A load fills a table under a hidden name, and then gives it its name. So nobody sees
+//! a part of the rows, and an opening drops what a crash has left.
+
+use super::{LargeMap, LargeOptions, LargeTable};
+use crate::options::WriteOptions;
+use crate::store::Store;
+use crate::write::WriteTable;
+use slotcask_format::guards::LOADING;
+use slotcask_shard::{Change, Error, HashedKey, LargeLoad, Result, WaitPolicy};
+use slotcask_typed::{AsKey, AsValue, Key, Rows, Value};
+
+/// Fills a new large table with rows in ascending order of their keys; see [`Store::loader`].
+/// Dropping it before [`Loader::finish`] removes the rows.
+#[derive(Debug)]
+#[must_use = "the table appears only at `finish`"]
+pub struct Loader {
+    /// The table under its hidden name.
+    table: LargeTable,
+    name: String,
+    /// By shard; `None` if its rows go through the log.
+    loads: Vec<Option<LargeLoad>>,
+    last_key: Vec<u8>,
+    rows: u64,
+    /// An error after which rows may be missing.
+    failed: Option<Error>,
+}
+
+impl Store {
+    /// Begins a bulk load of the new large table `name`. The rows are written once, straight to their
+    /// files. The table appears with all its rows at [`Loader::finish`], or not at all.
+    ///
+    /// While the store has followers, watchers, an archiver or a running backup, the rows go through
+    /// the log instead, which is slower. A follower or watch that resumes from before a load that
+    /// bypassed the log needs a new copy, or gets [`Error::Compacted`].
+    ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+    /// let mut loader = store.loader("words", &slotcask::LargeOptions::new())?;
+    /// loader.push("apple", "Apfel")?;
+    /// loader.push("pear", "Birne")?;
+    /// let words = loader.finish()?;
+    /// assert!(words.contains("pear")?);
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Store::create_large`].
+    pub fn loader(&self, name: &str, options: &LargeOptions) -> Result<Loader> {
+        self.inner.check_writable("load a table")?;
+        let mut schema = options.schema(name)?;
+        self.inner.check_free(name)?;
+        schema.name = format!("{LOADING}{:016x}", self.inner.random());
+        let created = self.inner.create(schema).map_err(|error| error.refusing("a new table"))?;
+        Ok(Loader::of(LargeTable::new(self.inner.clone(), created.into_large()?), name))
+    }
+
+    /// Creates the large map `name` from rows in ascending order of their keys, as [`Store::loader`]
+    /// does.
+    ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+    /// let squares: slotcask::LargeMap<u64, u64> = store.load_map("squares", (0..1000_u64).map(|n| (n, n * n)))?;
+    /// assert_eq!(squares.get(&12)?, Some(144));
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Store::loader`], [`Loader::push`] and [`Loader::finish`]. No map is created then.
+    pub fn load_map<K: Key, V: Value>(
+        &self,
+        name: &str,
+        rows: impl IntoIterator<Item = (impl AsKey<K>, impl AsValue<V>)>,
+    ) -> Result<LargeMap<K, V>> {
+        self.load_map_with(name, &LargeOptions::new(), rows.into_iter().map(Ok))
+    }
+
+    /// As [`Store::load_map`], with options, and for rows whose source may fail.
+    ///
+    /// # Errors
+    /// As [`Store::load_map`], and the first error among the rows.
+    pub fn load_map_with<K: Key, V: Value, E: From<Error>>(
+        &self,
+        name: &str,
+        options: &LargeOptions,
+        rows: impl IntoIterator<Item = std::result::Result<(impl AsKey<K>, impl AsValue<V>), E>>,
+    ) -> std::result::Result<LargeMap<K, V>, E> {
+        let mut loader = self.loader(name, options)?;
+        for row in rows {
+            let (key, value) = row?;
+            let pushed = value.lend_value(|value| key.lend(|key| loader.push(key, value)));
+            pushed.map_err(|error| loader.named(loader.table.unstorable(error)))??;
+        }
+        self.record_types_by_id(loader.table.shared.id, (K::type_name(), V::value_name()))?;
+        Ok(LargeMap::new(loader.finish()?))
+    }
+}
+
+impl Loader {
+    fn of(table: LargeTable, name: &str) -> Self {
+        let parts = table.store.shards.iter().zip(&table.shared.parts);
+        let loads =
+            parts.map(|(shard, part)| shard.load_large(table.shared.id, part.as_ref()?)).collect();
+        Self { table, name: name.to_owned(), loads, last_key: Vec::new(), rows: 0, failed: None }
+    }
+
+    /// Adds the files to the table.
+    fn commit(&mut self) -> Result<()> {
+        self.failed.take().map_or(Ok(()), Err)?;
+        let table = &self.table;
+        table.store.check_writable("load a table")?;
+        self.loads.iter_mut().flatten().try_for_each(LargeLoad::finish)?;
+        for load in self.loads.drain(..).flatten() {
+            let expiry = |at: u64| (at != 0).then_some(at);
+            load.commit(|row| {
+                table.put_until(row.key, row.value.unwrap_or_default(), expiry(row.expires_ms))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the hidden name in an error.
+    #[cold]
+    fn named(&self, mut error: Error) -> Error {
+        if let Error::KeyTooLong { table, .. }
+        | Error::ValueTooLong { table, .. }
+        | Error::Unstorable { table, .. } = &mut error
+        {
+            table.clone_from(&self.name);
+        }
+        error
+    }
+
+    /// Adds a row. Its key must be above all earlier ones, in the order of their bytes.
+    ///
+    /// # Errors
+    /// [`Error::Unsorted`], [`Error::KeyTooLong`] and [`Error::ValueTooLong`] refuse only this row.
+    /// After any other error of [`LargeTable::put`], all calls return that error.
+    #[inline]
+    pub fn push(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        self.push_until(key.as_ref(), value.as_ref(), None)
+    }
+
+    /// As [`Loader::push`], with the time to live or the expiry time of `options`.
+    ///
+    /// # Errors
+    /// As [`Loader::push`]. [`Error::Deadline`], and [`Error::Options`] for a lease, refuse only
+    /// this row.
+    pub fn push_with(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        options: &WriteOptions,
+    ) -> Result<()> {
+        self.push_until(key.as_ref(), value.as_ref(), self.table.expires_ms(options)?)
+    }
+
+    fn push_until(&mut self, key: &[u8], value: &[u8], expires_ms: Option<u64>) -> Result<()> {
+        self.failed.clone().map_or(Ok(()), Err)?;
+        self.table.check_lengths(key, Some(value)).map_err(|error| self.named(error))?;
+        if self.rows > 0 && key <= self.last_key.as_slice() {
+            return Err(Error::Unsorted {
+                table: self.name.clone(),
+                row: self.rows + 1,
+                is_repeated: key == self.last_key,
+            });
+        }
+        self.table.store.check_writable("load a table")?;
+        let pushed = match &mut self.loads[self.table.shard_of(key)] {
+            Some(load) => load.push(key, value, expires_ms.unwrap_or(0)),
+            None => self.table.put_until(key, value, expires_ms),
+        };
+        pushed.inspect_err(|error| self.failed = Some(error.clone()))?;
+        key.clone_into(&mut self.last_key);
+        self.rows += 1;
+        Ok(())
+    }
+
+    /// Makes the rows durable, and gives the table its name.
+    ///
+    /// # Errors
+    /// [`Error::TableExists`] if another table has taken the name meanwhile. Otherwise as
+    /// [`Store::rename_table`] and [`LargeTable::put`].
+    pub fn finish(mut self) -> Result<LargeTable> {
+        self.commit()?;
+        let store = &self.table.store;
+        let loaded = store.name_loaded(self.table.name(), &self.name)?;
+        store.await_followers()?;
+        Ok(LargeTable::new(store.clone(), loaded.into_large()?))
+    }
+}
+
+impl Drop for Loader {
+    fn drop(&mut self) {
+        self.loads.clear();
+        let (store, name) = (&self.table.store, self.table.name());
+        if name != self.name
+            && store.check_writable("drop a table").is_ok()
+            && self.table.check_readable().is_ok()
+            && let Err(error) = store.drop_table(name, None)
+        {
+            tracing::warn!(%error, "could not remove the table of a bulk load; the next opening does");
+        }
+    }
+}
+
+impl LargeTable {
+    /// Loads the rows of a table of another store into this empty one, which nobody else uses. Returns their number.
+    pub(crate) fn fill_from(&self, source: &Self) -> Result<u64> {
+        let (mut loader, mut rows) = (Loader::of(self.clone(), self.name()), source.scan()?);
+        while let Some(row) = rows.next_row()? {
+            loader.push_until(
+                row.key,
+                row.value.unwrap_or_default(),
+                (row.expires_ms != 0).then_some(row.expires_ms),
+            )?;
+        }
+        loader.commit().map(|()| loader.rows)
+    }
+
+    /// Logs a put whose expiry time may have passed, and does not wait for durability.
+    fn put_until(&self, key: &[u8], value: &[u8], expires_ms: Option<u64>) -> Result<()> {
+        let (shard, put) = (self.shard_of(key), Change::put(key, value, None, expires_ms));
+        let write = |guard: &mut slotcask_shard::ShardGuard<'_>| {
+            guard.write(guard.find(HashedKey::Large(&self.shared))?, &put)
+        };
+        self.store.accept(shard, WaitPolicy::Until(None), write).map(drop)
+    }
+}

@@ -1,0 +1,290 @@
+//! Typed maps on large tables.
+
+use super::range::span_of;
+use super::{LargeOptions, LargeRange, LargeTable, LargeView};
+use crate::batch::{Batch, BatchTable};
+use crate::conditional;
+use crate::expiry::Expiry;
+use crate::index::{AnyIndex, IndexedMap};
+use crate::map::MapWatcher;
+use crate::options::WriteOptions;
+use crate::snapshot::Snapshot;
+use crate::store::Store;
+use crate::ticket::Ticket;
+use crate::watch::Position;
+use crate::write::Decided;
+use slotcask_shard::{Error, Result};
+use slotcask_typed::{
+    AsyncRows, BulkRows, ClearRows, EstimateRows, Keep, Key, Malformed, ReadRows, Rows, RowsAt,
+    Span, Update, Value, WatchRows, Watched, Work,
+};
+use std::borrow::Borrow;
+use std::fmt::Debug;
+use std::time::Duration;
+
+/// An ordered map for more rows than memory could list; see [`Store::large_map`].
+///
+/// It has the methods of a [`Map`](crate::Map), but `len` and `is_empty` read the disk and return a
+/// `Result`. It also has `estimated_len` and `clear_range`, which read nothing.
+pub type LargeMap<K, V> = slotcask_typed::Map<K, V, LargeTable>;
+
+/// A [`LargeMap`] as it was at the moment of a snapshot: `map.at(&snapshot)`.
+pub type LargeMapView<K, V> = slotcask_typed::Map<K, V, LargeView>;
+
+/// The changes of a [`LargeMap`], from `map.watch().start()`. Rows expire without an event.
+pub type LargeChanges<K, V> = slotcask_typed::Changes<K, V, LargeTable>;
+
+impl Store {
+    /// Opens the large map `name` with keys `K` and values `V`, or creates it. Its keys stay on disk,
+    /// so it may be as large as the disk, and an opening need not read it. An encoded key has at
+    /// most 1,024 bytes.
+    ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+    /// let readings = store.large_map::<(u32, u64), f32>("readings")?; // by sensor, then by time
+    /// readings.put(&(7, 1_000), &21.5)?;
+    /// assert_eq!(readings.prefix(&(7,)).count(), 1);
+    /// assert_eq!(readings.len()?, 1); // reads all rows
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Store::map`]; [`Error::TableKind`] when `name` is a table of another kind.
+    pub fn large_map<K: Key, V: Value>(&self, name: &str) -> Result<LargeMap<K, V>> {
+        self.large_map_with(name, LargeOptions::new())
+    }
+
+    /// As [`Store::large_map`], with the options of a new map.
+    ///
+    /// # Errors
+    /// As [`Store::map_with`].
+    pub fn large_map_with<K: Key, V: Value>(
+        &self,
+        name: &str,
+        options: impl Borrow<LargeOptions>,
+    ) -> Result<LargeMap<K, V>> {
+        let options = options.borrow();
+        let open = || self.open_large(name).map(Into::into);
+        self.open_typed::<K, V>(open, options.placement(), || options.schema(name))?
+            .into_large()
+            .map(LargeMap::new)
+    }
+
+    /// As [`Store::indexed_map`], for a large map. Its indexes are large too. Each write reads the
+    /// old row.
+    ///
+    /// # Errors
+    /// As [`Store::large_map`] and [`Store::indexed_map`].
+    pub fn indexed_large_map<K: Key + Debug + 'static, V: Value + 'static>(
+        &self,
+        name: &str,
+        indexes: &[&dyn AnyIndex<V::Item>],
+    ) -> Result<IndexedMap<K, V, LargeTable>> {
+        let map = match self.open_large(name) {
+            Err(Error::NoSuchTable { .. }) => {
+                self.large_map_with(name, LargeOptions::new().pinned(0))
+            }
+            _ => self.large_map(name),
+        };
+        IndexedMap::new(map?, indexes)
+    }
+}
+
+macro_rules! scans {
+    () => {
+        type Error = Error;
+        type Scan = LargeRange;
+        type Count = Result<u64>;
+
+        fn len(&self) -> Result<u64> {
+            Self::len(self)
+        }
+
+        fn get_many(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>> {
+            keys.iter().map(|key| self.get(key)).collect()
+        }
+
+        fn scan(&self, span: Span, descending: bool) -> Result<LargeRange> {
+            Ok(self.range(span)?.directed(descending))
+        }
+
+        #[inline]
+        fn next_with<T>(
+            scan: &mut LargeRange,
+            f: impl FnOnce(&[u8], &[u8]) -> T,
+        ) -> Option<Result<T>> {
+            scan.next_ref().map(|pair| pair.map(|(key, value)| f(key, value))).transpose()
+        }
+    };
+}
+
+impl ReadRows for LargeTable {
+    scans!();
+
+    fn malformed(&self, error: Malformed) -> Error {
+        Error::Malformed { table: self.name().to_owned(), reason: error.to_string() }
+    }
+
+    fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+        Self::get_with(self, key, f)
+    }
+}
+
+impl ReadRows for LargeView {
+    scans!();
+
+    fn malformed(&self, error: Malformed) -> Error {
+        self.table.malformed(error)
+    }
+
+    fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+        self.look(key, |value, _| f(value))
+    }
+}
+
+impl RowsAt<Snapshot> for LargeTable {
+    type Rows = LargeView;
+
+    fn at(&self, snapshot: &Snapshot) -> LargeView {
+        Self::at(self, snapshot)
+    }
+}
+
+impl Rows for LargeTable {
+    type Options = WriteOptions;
+    type Batch = Batch;
+    type Expiry = Expiry;
+    type Ticket = Ticket;
+    type Empty = Result<bool>;
+
+    fn is_empty(&self) -> Result<bool> {
+        Self::is_empty(self)
+    }
+
+    fn unstorable(&self, Malformed { expected, reason }: Malformed) -> Error {
+        Error::Unstorable { table: self.name().to_owned(), reason: format!("{expected}: {reason}") }
+    }
+
+    fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
+        self.put_with(key, value, options)
+    }
+
+    fn write(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<Ticket> {
+        self.write_with(key, value, options)
+    }
+
+    fn put_many(&self, rows: &[(Vec<u8>, Vec<u8>)], options: &WriteOptions) -> Result<()> {
+        self.put_many_with(rows, options)
+    }
+
+    fn put_if_absent(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<bool> {
+        self.put_if_absent_with(key, value, options)
+    }
+
+    fn take<T>(
+        &self,
+        key: &[u8],
+        options: &WriteOptions,
+        read: impl FnMut(&[u8]) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let deadline = self.store.deadline(options);
+        conditional::take(self, key, deadline, read)?.finish(&self.store, options, deadline)
+    }
+
+    fn pop<T>(&self, last: bool, read: impl FnMut(&[u8], &[u8]) -> Result<T>) -> Result<Option<T>> {
+        self.pop_with(last, read)
+    }
+
+    fn update(
+        &self,
+        key: &[u8],
+        options: Option<&WriteOptions>,
+        f: Update<'_, Error>,
+    ) -> Result<()> {
+        conditional::update(self, key, options.unwrap_or(&WriteOptions::new().keep_ttl()), f)
+            .map(drop)
+    }
+
+    fn delete_range(&self, span: Span) -> Result<u64> {
+        Self::delete_range(self, span)
+    }
+
+    fn stage(
+        &self,
+        batch: &mut Batch,
+        key: &[u8],
+        value: Option<&[u8]>,
+        options: Option<&WriteOptions>,
+    ) -> Result<()> {
+        BatchTable::stage(self, batch, key, value, options)
+    }
+
+    fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>> {
+        Self::expiry(self, key)
+    }
+
+    fn expire(&self, key: &[u8], ttl: Option<Duration>) -> Result<Option<Expiry>> {
+        ttl.map_or_else(|| self.persist(key), |ttl| self.expire_in(key, ttl))
+    }
+}
+
+impl EstimateRows for LargeTable {
+    fn estimated_len(&self) -> u64 {
+        Self::estimated_len(self)
+    }
+}
+
+impl ClearRows for LargeTable {
+    fn clear_range(&self, span: Span) -> Result<()> {
+        self.clear_span(span_of(&span), &WriteOptions::default()).map(drop)
+    }
+}
+
+impl BulkRows for LargeTable {
+    fn clear(&self) -> Result<()> {
+        self.check_readable()?;
+        Store { inner: self.store.clone() }.clear_if(self.name(), Some(self.shared.id))
+    }
+
+    fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
+        let (mut rows, mut removed) = (self.scan()?, 0);
+        let (store, mut last) = (&self.store, vec![None; self.store.shards.len()]);
+        while let Some((key, value)) = rows.next_ref()? {
+            let mut judged = value.to_vec();
+            while !keep(key, &judged)? {
+                let Decided { answer, shard, sequence } = self.remove_if_equal(key, &judged)?;
+                match answer {
+                    Ok(()) => (removed, last[shard]) = (removed + 1, Some(sequence)),
+                    // Another writer has changed the row since the scan began.
+                    Err(Some(value)) => {
+                        judged = value;
+                        continue;
+                    }
+                    Err(None) => {}
+                }
+                break;
+            }
+        }
+        store.finish_all(&last, &WriteOptions::default(), None).map(|()| removed)
+    }
+}
+
+impl AsyncRows for LargeTable {
+    fn get_at_once<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Option<Result<Option<T>>> {
+        self.get_cached_with(key, f).transpose()
+    }
+
+    fn spawn(&self, work: Work) -> Result<()> {
+        self.store.spawn(work)
+    }
+}
+
+impl WatchRows for LargeTable {
+    type Position = Position;
+    type Watcher = MapWatcher;
+
+    fn watch(&self, keys: Watched, from: Option<Position>) -> Result<MapWatcher> {
+        MapWatcher::start((&self.store, &self.shared), Self::watch(self), keys, from)
+    }
+}

@@ -1,0 +1,220 @@
+//! Ranges of large tables. A range shows all shards as they were when it began.
+
+use super::LargeTable;
+use crate::expiry::Expiry;
+use crate::reentry::refuse_in_update;
+use slotcask_large::{Cursor, LargeError, Row, View};
+#[cfg(doc)]
+use slotcask_shard::Error;
+use slotcask_shard::{KeySpan, Result, prefix_end};
+use std::ops::RangeBounds;
+
+type Pair = (Vec<u8>, Vec<u8>);
+
+/// The rows of a range of a [`LargeTable`] in key order, as they were when the range was made.
+/// It ends after an error.
+///
+/// The range keeps the memtables and files of that moment. If a full disk needs the space of files
+/// that merges have replaced, it returns [`Error::SnapshotOver`].
+#[derive(Debug)]
+#[must_use = "a range reads nothing until it is used"]
+pub struct LargeRange {
+    table: LargeTable,
+    views: Vec<View>,
+    span: KeySpan,
+    now_ms: u64,
+    descending: bool,
+    /// The cursors that have a live row, one for each shard. That of the current row is the last.
+    cursors: Vec<Cursor>,
+    is_started: bool,
+}
+
+pub(super) fn span_of<K: AsRef<[u8]>>(bounds: &impl RangeBounds<K>) -> KeySpan {
+    KeySpan::of(bounds.start_bound().map(K::as_ref), bounds.end_bound().map(K::as_ref))
+}
+
+pub(super) fn span_of_prefix(prefix: &[u8]) -> KeySpan {
+    KeySpan { start: prefix.to_vec(), end: prefix_end(prefix) }
+}
+
+/// Goes to the next row that is live at `now_ms`. Returns false at the end.
+#[inline]
+pub(super) fn advance_live(
+    cursor: &mut Cursor,
+    now_ms: u64,
+) -> std::result::Result<bool, LargeError> {
+    while cursor.advance()? {
+        if cursor.is_live(now_ms) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+impl LargeRange {
+    pub(super) fn new(
+        table: &LargeTable,
+        (views, now_ms): (Vec<View>, u64),
+        span: KeySpan,
+    ) -> Self {
+        Self {
+            table: table.clone(),
+            views,
+            span,
+            now_ms,
+            descending: false,
+            cursors: Vec::new(),
+            is_started: false,
+        }
+    }
+
+    /// Returns the rows from the highest key down. Call it before the first row is read; later it
+    /// starts the range again.
+    pub fn descending(self) -> Self {
+        Self { descending: true, cursors: Vec::new(), is_started: false, ..self }
+    }
+
+    pub(super) fn directed(self, descending: bool) -> Self {
+        if descending { self.descending() } else { self }
+    }
+
+    /// Moves the last cursor to its next live row and to its place, or drops it.
+    #[inline]
+    fn step(&mut self) -> std::result::Result<(), LargeError> {
+        let Some(cursor) = self.cursors.last_mut() else { return Ok(()) };
+        if !advance_live(cursor, self.now_ms)? {
+            self.cursors.pop();
+        } else if let [others @ .., last] = self.cursors.as_slice()
+            && !others.is_empty()
+        {
+            let key = last.row().key;
+            let at = others.partition_point(|other| (other.row().key > key) != self.descending);
+            self.cursors[at..].rotate_right(1);
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn start(&mut self) -> std::result::Result<(), LargeError> {
+        self.is_started = true;
+        for at in 0..self.views.len() {
+            self.cursors.push(self.views[at].cursor(&self.span, self.descending));
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn next_row(&mut self) -> Result<Option<Row<'_>>> {
+        if self.is_started && self.cursors.is_empty() {
+            return Ok(None);
+        }
+        let stepped = self.table.check_readable().and_then(|()| {
+            let stepped = if self.is_started { self.step() } else { self.start() };
+            stepped.map_err(|error| self.table.failed(error))
+        });
+        if let Err(error) = stepped {
+            self.is_started = true;
+            self.cursors.clear();
+            return Err(error);
+        }
+        Ok(self.cursors.last().map(Cursor::row))
+    }
+
+    /// Returns the next key and value without copying them, or `None` at the end.
+    ///
+    /// # Errors
+    /// As [`LargeTable::get`], and [`Error::SnapshotOver`].
+    #[inline]
+    pub fn next_ref(&mut self) -> Result<Option<(&[u8], &[u8])>> {
+        Ok(self.next_row()?.map(|row| (row.key, row.value.unwrap_or_default())))
+    }
+
+    /// The expiry time of the row that was returned last.
+    #[must_use]
+    pub fn expiry(&self) -> Expiry {
+        let expires_ms = self.cursors.last().map(|cursor| cursor.row().expires_ms);
+        Expiry::of(expires_ms.filter(|at| *at != 0), || self.now_ms)
+    }
+
+    /// Counts the remaining rows.
+    pub(super) fn count_rows(mut self) -> Result<u64> {
+        let mut count = 0;
+        while self.next_row()?.is_some() {
+            count += 1;
+        }
+        Ok(count)
+    }
+}
+
+impl Iterator for LargeRange {
+    type Item = Result<Pair>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_ref()
+            .map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec())))
+            .transpose()
+    }
+}
+
+impl LargeTable {
+    /// The parts of the table at this moment, in the order of their shards, and the time.
+    pub(super) fn views(&self) -> Result<(Vec<View>, u64)> {
+        refuse_in_update()?;
+        self.check_readable()?;
+        // No deadlock: other threads hold at most one of these locks, or take them in this order.
+        let guards: Vec<_> = self
+            .parts()
+            .filter_map(|(shard, _)| Some(self.store.shards.get(shard)?.lock()))
+            .collect();
+        if guards.iter().any(|guard| !guard.state_ref().large.parts.contains_key(&self.shared.id)) {
+            return Err(self.shared.gone());
+        }
+        Ok((self.parts().map(|(_, part)| part.view()).collect(), self.store.now_ms()))
+    }
+
+    pub(super) fn range_of(&self, span: KeySpan) -> Result<LargeRange> {
+        Ok(LargeRange::new(self, self.views()?, span))
+    }
+
+    /// Returns all rows in key order.
+    ///
+    /// # Errors
+    /// [`Error::TableDropped`], [`Error::Closed`], [`Error::Reentered`]. See also
+    /// [`LargeRange::next_ref`].
+    pub fn scan(&self) -> Result<LargeRange> {
+        self.range_of(KeySpan::default())
+    }
+
+    /// Returns the rows with keys in `bounds`, in key order.
+    ///
+    /// # Errors
+    /// As [`LargeTable::scan`].
+    pub fn range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<LargeRange> {
+        self.range_of(span_of(&bounds))
+    }
+
+    /// Returns the rows whose keys begin with `prefix`, in key order.
+    ///
+    /// # Errors
+    /// As [`LargeTable::scan`].
+    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Result<LargeRange> {
+        self.range_of(span_of_prefix(prefix.as_ref()))
+    }
+
+    /// Returns the row with the lowest key.
+    ///
+    /// # Errors
+    /// As [`LargeTable::scan`].
+    pub fn first(&self) -> Result<Option<Pair>> {
+        self.scan()?.next().transpose()
+    }
+
+    /// Returns the row with the highest key.
+    ///
+    /// # Errors
+    /// As [`LargeTable::scan`].
+    pub fn last(&self) -> Result<Option<Pair>> {
+        self.scan()?.descending().next().transpose()
+    }
+}

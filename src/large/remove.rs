@@ -1,0 +1,175 @@
+//! Removes rows of large tables without their keys, or without reading them.
+
+use super::LargeTable;
+use super::range::{LargeRange, advance_live, span_of, span_of_prefix};
+use crate::conditional::Swapped;
+use crate::options::WriteOptions;
+use crate::reentry::{Closure, ReentryGuard};
+use crate::write::{Decided, WriteTable};
+use slotcask_format::record::RecordKind;
+use slotcask_format::span::successor;
+#[cfg(doc)]
+use slotcask_shard::Error;
+use slotcask_shard::{Change, HashedKey, KeySpan, Result, WaitPolicy};
+use std::ops::RangeBounds;
+
+type Pair = (Vec<u8>, Vec<u8>);
+
+impl LargeTable {
+    /// Removes `key` without looking for it, which is as fast as a put. Watchers get an event even
+    /// if the table lacked the key.
+    ///
+    /// # Errors
+    /// As [`LargeTable::put`].
+    pub fn erase(&self, key: impl AsRef<[u8]>) -> Result<()> {
+        self.erase_with(key, &WriteOptions::default())
+    }
+
+    /// As [`LargeTable::erase`], with options.
+    ///
+    /// # Errors
+    /// As [`LargeTable::put_with`].
+    pub fn erase_with(&self, key: impl AsRef<[u8]>, options: &WriteOptions) -> Result<()> {
+        let key = key.as_ref();
+        self.check_key(key)?;
+        self.store.check_writable("delete")?;
+        let (shard, deadline) = (self.shard_of(key), self.store.deadline(options));
+        let delete = Change::remove(key, RecordKind::Delete);
+        let sequence = self.store.accept(shard, WaitPolicy::Until(deadline), |guard| {
+            guard.write(guard.find(HashedKey::Large(&self.shared))?, &delete)
+        })?;
+        self.store.finish(shard, sequence, options, deadline)
+    }
+
+    /// Removes all rows with keys in `bounds`, however many, without reading them. It is atomic on
+    /// each shard. Their space becomes free after the next checkpoint, or with later merges.
+    ///
+    /// # Errors
+    /// As [`LargeTable::put`].
+    pub fn clear_range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<()> {
+        self.clear_range_with(bounds, &WriteOptions::default())
+    }
+
+    /// As [`LargeTable::clear_range`], with options.
+    ///
+    /// # Errors
+    /// As [`LargeTable::put_with`].
+    pub fn clear_range_with<K: AsRef<[u8]>>(
+        &self,
+        bounds: impl RangeBounds<K>,
+        options: &WriteOptions,
+    ) -> Result<()> {
+        self.clear_span(span_of(&bounds), options).map(drop)
+    }
+
+    /// Removes the rows of a range, and returns them.
+    pub(super) fn clear_span(&self, span: KeySpan, options: &WriteOptions) -> Result<LargeRange> {
+        self.store.check_writable("delete a range")?;
+        let (store, deadline) = (&self.store, self.store.deadline(options));
+        let (mut views, mut last) = (Vec::new(), vec![None; store.shards.len()]);
+        for (shard, part) in self.parts() {
+            let (view, sequence) = store.accept(shard, WaitPolicy::Until(deadline), |guard| {
+                Ok((part.view(), guard.clear_range(&self.shared, &span)?))
+            })?;
+            views.push(view);
+            last[shard] = Some(sequence);
+        }
+        let removed = LargeRange::new(self, (views, store.now_ms()), span);
+        store.finish_all(&last, options, deadline).map(|()| removed)
+    }
+
+    /// As [`LargeTable::clear_range`], and then counts the removed rows by reading them.
+    ///
+    /// # Errors
+    /// As [`LargeTable::clear_range`]. After an error of [`LargeRange::next_ref`], the rows are gone
+    /// nevertheless.
+    pub fn delete_range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<u64> {
+        self.clear_span(span_of(&bounds), &WriteOptions::default())?.count_rows()
+    }
+
+    /// As [`LargeTable::delete_range`], for the keys that begin with `prefix`.
+    ///
+    /// # Errors
+    /// As [`LargeTable::delete_range`].
+    pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64> {
+        self.clear_span(span_of_prefix(prefix.as_ref()), &WriteOptions::default())?.count_rows()
+    }
+
+    /// Removes a row if it has the value `expected`. Otherwise the answer is the value that it has.
+    pub(super) fn remove_if_equal(&self, key: &[u8], expected: &[u8]) -> Result<Decided<Swapped>> {
+        self.decide(key, WaitPolicy::Until(None), |guard, seen| match seen.value {
+            Some(value) if value == expected => {
+                Ok((Ok(()), Some(guard.write(seen.row, &Change::remove(key, RecordKind::Delete))?)))
+            }
+            other => Ok((Err(other.map(<[u8]>::to_vec)), None)),
+        })
+    }
+
+    /// Removes and returns the row with the lowest key. Concurrent callers get different rows.
+    ///
+    /// # Errors
+    /// As [`LargeTable::get`] and [`LargeTable::put`].
+    pub fn pop_first(&self) -> Result<Option<Pair>> {
+        self.pop_with(false, |key, value| Ok((key.to_vec(), value.to_vec())))
+    }
+
+    /// Removes and returns the row with the highest key. Concurrent callers get different rows.
+    ///
+    /// # Errors
+    /// As [`LargeTable::pop_first`].
+    pub fn pop_last(&self) -> Result<Option<Pair>> {
+        self.pop_with(true, |key, value| Ok((key.to_vec(), value.to_vec())))
+    }
+
+    /// Removes the first or last row, and returns the result of `read`. If that fails, the row stays.
+    pub(super) fn pop_with<T>(
+        &self,
+        last: bool,
+        mut read: impl FnMut(&[u8], &[u8]) -> Result<T>,
+    ) -> Result<Option<T>> {
+        self.store.check_writable("pop")?;
+        loop {
+            let ((views, now_ms), mut ends) = (self.views()?, Vec::new());
+            for ((shard, part), view) in self.parts().zip(views) {
+                let mut cursor = view.cursor(&KeySpan::default(), last);
+                if advance_live(&mut cursor, now_ms).map_err(|error| self.failed(error))? {
+                    ends.push((cursor, shard, part, view));
+                }
+            }
+            ends.sort_unstable_by(|one, other| one.0.row().key.cmp(other.0.row().key));
+            let Some((cursor, shard, part, view)) = (if last { ends.last() } else { ends.first() })
+            else {
+                return Ok(None);
+            };
+            let (row, mut passed) = (cursor.row(), view.used.clone());
+            if last {
+                passed.start = row.key.to_vec()
+            } else {
+                passed.end = Some(successor(row.key))
+            }
+            let answer = {
+                let _mark = ReentryGuard::set(Closure::Update);
+                read(row.key, row.value.unwrap_or_default())?
+            };
+            let popped = self.store.accept(*shard, WaitPolicy::Until(None), |guard| {
+                let found = guard.find(HashedKey::Large(&self.shared))?;
+                // A put beyond the keys in use has widened their range.
+                let (used, seen) = (part.used(), &view.used);
+                let is_same_end =
+                    if last { used.end == seen.end } else { used.start == seen.start };
+                if !is_same_end || part.has_changed(&passed, view.sequence) {
+                    return Ok(None);
+                }
+                let sequence = guard.write(found, &Change::remove(row.key, RecordKind::Delete))?;
+                part.note_popped(row.key, last);
+                Ok(Some(sequence))
+            })?;
+            if let Some(sequence) = popped {
+                return self
+                    .store
+                    .finish(*shard, sequence, &WriteOptions::default(), None)
+                    .map(|()| Some(answer));
+            }
+        }
+    }
+}
