@@ -1,5 +1,6 @@
 //! The command line of `compare`.
 
+use crate::large::args::LargeArgs;
 use crate::workload::{KEYS, SEED};
 use clap::Parser;
 use std::path::PathBuf;
@@ -28,11 +29,12 @@ pub struct Args {
     /// Groups of rows: data, sync, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge,
     /// cask-space, cask-memory, cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold, public, ycsb,
     /// writers, beside-load, app-index, app-queue, app-async; `cask`, `ordered` and `app` select all groups with that
-    /// prefix [default: all]
+    /// prefix; `large` runs only if it is named [default: all others]
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     pub only: Vec<String>,
     /// Engines: slotcask, armdb-const, armdb-fixed, armdb-varmap, armdb-vartree, armdb-fixedtree, armdb-typed,
-    /// armdb-zero, armdb-queue, armdb-varqueue, fjall, lmdb, redb [default: all that are built in]
+    /// armdb-zero, armdb-queue, armdb-varqueue, fjall, lmdb, redb; rocksdb, for the group large only
+    /// [default: all that are built in]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub engines: Vec<String>,
     /// Directory for the stores; each gets a subdirectory that is removed afterwards
@@ -57,6 +59,9 @@ pub struct Args {
     /// became slower
     #[arg(long, value_name = "PROGRAM")]
     pub earlier: Option<PathBuf>,
+    /// Options of the group `large`.
+    #[command(flatten)]
+    pub large: LargeArgs,
 }
 
 fn millis(text: &str) -> Result<Duration, std::num::ParseIntError> {
@@ -69,6 +74,18 @@ impl Args {
     pub fn wants(&self, group: &str) -> bool {
         let kind = group.split('-').next().unwrap_or_default();
         self.only.is_empty() || self.only.iter().any(|only| only == group || only == kind)
+    }
+
+    /// Whether the group `large` is selected. It takes too long for a default run.
+    #[must_use]
+    pub fn wants_large(&self) -> bool {
+        self.only.iter().any(|only| only == "large")
+    }
+
+    /// Whether an engine is selected.
+    #[must_use]
+    pub fn wants_engine(&self, engine: &str) -> bool {
+        self.engines.is_empty() || self.engines.iter().any(|name| name == engine)
     }
 
     /// Keys of the stalls rows.
@@ -118,7 +135,18 @@ mod tests {
     }
 
     #[test]
+    fn large_runs_only_if_it_is_named() {
+        assert!(!parse("").unwrap().wants_large());
+        let args = parse("--only large --tiny").unwrap();
+        assert!(args.wants_large() && !args.wants("data"));
+        assert_eq!(args.large.workload(1).bytes(), 10_000 * 116);
+    }
+
+    #[test]
     fn nonsense_is_refused() {
+        for line in ["--large-rows 0", "--large-key-len 7", "--large-phases fast"] {
+            assert!(parse(line).is_err(), "{line}");
+        }
         for line in ["--keys", "--keys many", "--keys 0", "--cask-keys 0", "--rounds 0", "fast"] {
             assert!(parse(line).is_err(), "{line}");
         }

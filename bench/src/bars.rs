@@ -199,6 +199,16 @@ pub const ROWS: &[Row] = rows! {
     "app-async" "ns/op" Lower "" [] "get beside async, fixed" "get beside async, cask";
     "app-async" "ns/op" Lower "" [(1.0 / 1.2, Against::Row("get beside async, fixed"))] "async get, fixed";
     "app-async" "ns/op" Lower "" [(1.0 / 1.2, Against::Row("get beside async, cask"))] "async get, cask";
+    "large" "k/s" Higher "buffered" [(1.3, Column("fjall")), (1.3, Column("rocksdb"))] "large random load";
+    "large" "ms" Lower "buffered" [(1.0, Column("fjall")), (1.0, Column("rocksdb"))] "large longest put";
+    "large" "k/s" Higher "buffered" [(1.0, BestPeer)] "large sorted load";
+    "large" "k/s" Higher "" [(1.0, BestPeer)] "large cold get";
+    "large" "calls" Lower "" [(1.05, Itself)] "large reads per get";
+    "large" "MB/s" Higher "" [(1.0, BestPeer), (0.7, Column(RAW))] "large cold scan";
+    "large" "times" Lower "" [(1.0 / 1.05, BestPeer)] "large disk, merged";
+    "large" "ms" Lower "" [(50.0, Itself)] "large open after close";
+    "large" "ms" Lower "buffered" [(2000.0, Itself)] "large open after kill -9";
+    "large" "MB" Lower "" [] "large peak memory";
 };
 
 /// The row of that name.

@@ -5,7 +5,7 @@ use crate::child::{self, CHILD};
 use crate::engine::Outcome;
 use crate::report::Report;
 use crate::rows::{Part, parts};
-use crate::{earlier, machine, workload};
+use crate::{earlier, large, machine, workload};
 use clap::Parser;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -15,21 +15,28 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 /// The main function: reads the command line, or does the work of a child process.
 pub fn run() -> Outcome<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    if arguments.next().is_some_and(|first| first == CHILD) {
+    if let Some(first) =
+        arguments.next().filter(|first| first == CHILD || first == large::child::CHILD)
+    {
         let task = arguments.next().unwrap_or_default();
-        child::run(&task.to_string_lossy())?;
+        let run = if first == CHILD { child::run } else { large::child::run };
+        run(&task.to_string_lossy())?;
         return Ok(ExitCode::SUCCESS);
     }
     let args = Args::parse();
     let mut parts = parts();
-    if let Some(unknown) = args.engines.iter().find(|name| parts.iter().all(|p| p.engine != **name))
-    {
+    let is_built_in = |name: &str| {
+        parts.iter().any(|part| part.engine == name)
+            || large::engines::ENGINES.iter().any(|entry| entry.name == name)
+    };
+    if let Some(unknown) = args.engines.iter().find(|name| !is_built_in(name)) {
         return Err(format!("{unknown} is not built in; see --help").into());
     }
-    parts.retain(|part| {
-        args.engines.is_empty() || args.engines.iter().any(|name| name == part.engine)
-    });
+    parts.retain(|part| args.wants_engine(part.engine));
     if let Some(program) = &args.earlier {
+        if args.wants_large() {
+            return Err("--earlier cannot run the group large; run each build by itself".into());
+        }
         let mut groups: Vec<&str> = parts.iter().map(|part| part.group).collect();
         groups.dedup();
         groups.retain(|group| args.wants(group));
@@ -39,7 +46,8 @@ pub fn run() -> Outcome<ExitCode> {
     let machine = machine::facts(&args.dir);
     eprintln!("{machine:#}");
     let start = Instant::now();
-    let report = measure(&args, &parts, start)?;
+    let mut report = measure(&args, &parts, start)?;
+    let large = args.wants_large().then(|| large::plan::measure(&args, &mut report, start));
     // Removes the directory only if it is empty. The rows have removed their own subdirectories.
     let _ = std::fs::remove_dir(&args.dir);
 
@@ -51,7 +59,7 @@ pub fn run() -> Outcome<ExitCode> {
         let parts = parts.iter().filter(|part| part.group == group);
         parts.map(|part| (part.engine.to_owned(), json!((keys / part.share).max(1)))).collect()
     };
-    let document = json!({
+    let mut document = json!({
         "benchmark": "compare",
         "version": env!("CARGO_PKG_VERSION"),
         "unix_time": SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
@@ -72,8 +80,15 @@ pub fn run() -> Outcome<ExitCode> {
         },
         "rows": report.json(),
     });
+    if let Some(large) = &large {
+        println!("{}", large.limit);
+        document["large"] = serde_json::to_value(large)?;
+    }
     std::fs::write(&args.json, format!("{document:#}\n"))?;
     println!("written to {}", args.json.display());
+    if let Some(large) = large.filter(|large| !large.failures.is_empty()) {
+        return Err(large.failures.join("; ").into());
+    }
     Ok(if args.strict && short > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 

@@ -58,7 +58,17 @@ pub fn facts(dir: &Path) -> Value {
 /// Bytes of memory that this process has in use.
 #[must_use]
 pub fn memory() -> u64 {
-    let text = field_of("/proc/self/status", "VmRSS");
+    status_bytes("VmRSS")
+}
+
+/// The most bytes of memory that this process has had in use, including mapped pages of files.
+#[must_use]
+pub fn memory_peak() -> u64 {
+    status_bytes("VmHWM")
+}
+
+fn status_bytes(name: &str) -> u64 {
+    let text = field_of("/proc/self/status", name);
     text.trim_end_matches("kB").trim().parse::<u64>().unwrap_or(0) * 1024
 }
 
@@ -72,6 +82,12 @@ pub fn written() -> Option<u64> {
 #[must_use]
 pub fn read() -> Option<u64> {
     field_of("/proc/self/io", "read_bytes").parse().ok()
+}
+
+/// Number of read system calls of this process; `None` if the system does not report it.
+#[must_use]
+pub fn read_calls() -> Option<u64> {
+    field_of("/proc/self/io", "syscr").parse().ok()
 }
 
 /// Number of flushes that the device of `dir` has completed; `None` if the system does not report it.

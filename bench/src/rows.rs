@@ -212,7 +212,8 @@ mod tests {
     use std::time::Duration;
 
     /// Groups with rows that need child processes; see `tests/children.rs`.
-    const CHILDREN: [&str; 5] = ["open", "memory", "cask-memory", "cask-open", "ordered-memory"];
+    const CHILDREN: [&str; 6] =
+        ["open", "memory", "cask-memory", "cask-open", "ordered-memory", "large"];
 
     #[test]
     fn every_group_without_children_runs_small_in_every_engine() {

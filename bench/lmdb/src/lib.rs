@@ -21,6 +21,19 @@ pub type Table = Database<'static, Bytes, Bytes>;
 /// Errors of LMDB.
 pub fn open(dir: &Path, map_size: usize, syncs: bool) -> heed::Result<Env> {
     let flags = if syncs { EnvFlags::empty() } else { EnvFlags::NO_SYNC };
+    open_with(dir, map_size, flags)
+}
+
+/// Like [`open`] without syncs. The kernel reads ahead in the map only if `reads_ahead` is true.
+///
+/// # Errors
+/// Errors of LMDB.
+pub fn open_unsynced(dir: &Path, map_size: usize, reads_ahead: bool) -> heed::Result<Env> {
+    let advice = if reads_ahead { EnvFlags::empty() } else { EnvFlags::NO_READ_AHEAD };
+    open_with(dir, map_size, EnvFlags::NO_SYNC | advice)
+}
+
+fn open_with(dir: &Path, map_size: usize, flags: EnvFlags) -> heed::Result<Env> {
     // SAFETY: the file is memory-mapped, so only LMDB may change it while it is open. The benchmark creates the
     // directory for a single run, opens it once at a time, and touches the file only while no environment is open.
     // `NO_SYNC` can damage the file only if the system crashes, and no later run opens it.
