@@ -19,14 +19,6 @@ pub struct Workload {
     stride: u64,
 }
 
-/// One step of wyrand (Wang Yi), which costs one multiplication.
-#[inline]
-fn next_word(state: &mut u64) -> [u8; 8] {
-    *state = state.wrapping_add(0xa076_1d64_78bd_642f);
-    let product = u128::from(*state) * u128::from(*state ^ 0xe703_7ed1_a0b4_28db);
-    ((product >> 64) as u64 ^ product as u64).to_le_bytes()
-}
-
 impl Workload {
     /// Describes a table of at least one row.
     #[must_use]
@@ -52,8 +44,9 @@ impl Workload {
     /// A generator of rows.
     #[must_use]
     pub fn generator(&self) -> Generator {
-        let buffer = vec![0; (self.key_len + self.value_len).next_multiple_of(8)];
-        Generator { workload: *self, buffer }
+        let words = (self.key_len + self.value_len).div_ceil(8);
+        let pad = (1..words).map(|word| mix(!self.seed ^ word as u64)).collect();
+        Generator { workload: *self, pad, buffer: vec![0; words * 8] }
     }
 
     /// Whether a row has the key prefix and the lengths of that rank. Cheap enough for a scan.
@@ -98,6 +91,8 @@ impl Workload {
 #[derive(Debug)]
 pub struct Generator {
     workload: Workload,
+    /// A random word for each word of a row after the first. XOR with the row's state hides it from compressors.
+    pad: Vec<u64>,
     buffer: Vec<u8>,
 }
 
@@ -105,10 +100,10 @@ impl Generator {
     /// Key and value of a rank.
     #[inline]
     pub fn row(&mut self, rank: u64) -> (&[u8], &[u8]) {
-        let (prefix, mut state) = self.workload.head(rank);
+        let (prefix, state) = self.workload.head(rank);
         self.buffer[..8].copy_from_slice(&prefix);
-        for word in self.buffer[8..].chunks_exact_mut(8) {
-            word.copy_from_slice(&next_word(&mut state));
+        for (word, pad) in self.buffer[8..].chunks_exact_mut(8).zip(&self.pad) {
+            word.copy_from_slice(&(pad ^ state).to_le_bytes());
         }
         let (key, rest) = self.buffer.split_at(self.workload.key_len);
         (key, &rest[..self.workload.value_len])
