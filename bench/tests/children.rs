@@ -20,3 +20,22 @@ fn cask_and_ordered_tables_are_measured_in_child_processes() {
     assert_eq!(rows.len(), 26);
     assert!(rows.iter().all(|row| row["figures"]["slotcask"]["median"].is_number()));
 }
+
+#[test]
+fn a_large_table_goes_through_all_phases() {
+    let dir = tempfile::tempdir().unwrap();
+    let (stores, json) = (dir.path().join("stores"), dir.path().join("compare.json"));
+    let mut compare = Command::new(env!("CARGO_BIN_EXE_compare"));
+    compare.args(["--tiny", "--only", "large", "--engines", "slotcask"]);
+    compare.arg("--dir").arg(&stores).arg("--json").arg(&json);
+    let output = compare.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let document: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(json).unwrap()).unwrap();
+    let rows = document["rows"].as_array().unwrap();
+    // The reads per get are missing where the system does not count them.
+    assert_eq!(rows.len(), 9 + usize::from(slotcask_bench::machine::read_calls().is_some()));
+    assert!(rows.iter().all(|row| row["figures"]["slotcask"]["median"].is_number()));
+    assert!(document["large"]["page_cache_limited"].is_boolean());
+    assert!(!stores.exists());
+}

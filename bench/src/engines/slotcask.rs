@@ -41,13 +41,17 @@ pub fn buffered() -> WriteOptions {
     WriteOptions::new().durability(Durability::Buffered)
 }
 
-/// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
-/// be shortly after its end. This wait is part of opening, and is measured with it.
 fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
     let mut options = Options::new().durability(setup.durability).shards(setup.shards);
     if let Some(bytes) = setup.cache {
         options = options.value_cache(bytes);
     }
+    open_with(dir, &options)
+}
+
+/// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
+/// be shortly after its end. This wait is part of opening, and is measured with it.
+pub(crate) fn open_with(dir: &Path, options: &Options) -> Outcome<Store> {
     let start = Instant::now();
     loop {
         match options.clone().open(dir) {

@@ -8,6 +8,7 @@ mod lmdb;
 mod redb;
 #[cfg(feature = "rocksdb")]
 mod rocksdb;
+mod slotcask;
 
 use super::child::{Done, Task};
 use super::engine::LargeEngine;
@@ -35,6 +36,7 @@ impl Entry {
 
 /// The engines that are built in, in the order of the run.
 pub const ENGINES: &[Entry] = &[
+    Entry::of::<slotcask::Slotcask>(),
     #[cfg(feature = "peers")]
     Entry::of::<fjall::Fjall>(),
     #[cfg(feature = "rocksdb")]
