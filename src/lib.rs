@@ -175,6 +175,11 @@ struct FrontPage;
 #[doc = include_str!("../docs/library/CACHE.md")]
 struct CachePage;
 
+/// Runs the example of the page about large tables as a test.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/library/LARGE.md")]
+struct LargePage;
+
 /// Runs the examples of the pages about indexes, queues, migrations and futures as tests.
 #[cfg(doctest)]
 #[doc = include_str!("../docs/library/INDEXES.md")]
@@ -188,6 +193,7 @@ struct LayerPages;
 // `docs/`.
 #[doc = "[async]: crate::Store::run_async"]
 #[doc = "[indexes]: crate::Store::indexed_map"]
+#[doc = "[large]: crate::Store::large_map"]
 #[doc = "[migrations]: crate::Store::migrate"]
 #[doc = "[queues]: crate::Store::queue"]
 #[doc = "[backup]: crate::Store::backup"]
