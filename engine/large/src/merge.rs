@@ -121,11 +121,10 @@ impl Job {
         layers
     }
 
-    /// Notes that a step was committed. Returns the number of layers that the merge has now.
-    pub fn advance(&mut self, step: &Step) -> usize {
+    /// Notes that a step was committed.
+    pub fn advance(&mut self, step: &Step) {
         let inputs = if step.bound.is_some() { self.inputs().len() } else { 0 };
         (self.layers.end, self.is_begun) = (self.layers.start + 1 + inputs, true);
-        self.layers.len()
     }
 
     /// Returns whether the last step was committed.

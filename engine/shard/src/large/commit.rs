@@ -26,7 +26,8 @@ pub(super) struct Listing {
 
 /// New layers of a table.
 pub(super) struct Edit<'a> {
-    pub part: &'a Arc<Part>,
+    pub table: u32,
+    pub part: &'a Part,
     /// See [`Layers::era`].
     pub era: u64,
     /// The files that were written and synced for it.
@@ -35,7 +36,7 @@ pub(super) struct Edit<'a> {
     pub memtables: usize,
     /// The time by which they have dropped expired rows.
     pub now_ms: u64,
-    pub layers: &'a dyn Fn(&Layers) -> Layers,
+    pub layers: Box<dyn Fn(&Layers) -> Layers + 'a>,
 }
 
 fn len_of(tables: &[LargeState]) -> usize {
@@ -46,20 +47,24 @@ fn len_of(tables: &[LargeState]) -> usize {
 }
 
 impl Shard {
-    /// Commits new layers. Returns false if the table was cleared or dropped meanwhile. Deletes the
-    /// new files unless the manifest may list them.
-    pub(super) fn commit_layers(&self, edit: &Edit<'_>) -> Result<bool> {
-        let synced = match edit.written {
-            [] => Ok(()),
-            _ => self
+    /// Commits new layers of some tables. Returns false if all of them were cleared or dropped meanwhile.
+    /// Deletes the new files unless the manifest may list them.
+    pub(super) fn commit_layers(&self, edits: &[Edit<'_>]) -> Result<bool> {
+        let synced = match edits.iter().any(|edit| !edit.written.is_empty()) {
+            true => self
                 .env
                 .disk
                 .sync_dir(&self.log.ident().dir)
                 .map_err(|it| Error::of_io(it, self.id())),
+            false => Ok(()),
         };
-        let committed = synced.and_then(|()| self.list_layers(Some(edit)));
-        if !matches!(committed, Ok(true)) && self.log.poison_cause().is_none() {
-            edit.written.iter().for_each(|piece| piece.file.discard());
+        let listing = &mut *self.large.listing.lock();
+        let committed = synced.and_then(|()| self.list_layers(listing, edits));
+        if self.log.poison_cause().is_none() {
+            let written = edits.iter().flat_map(|edit| edit.written).map(|piece| &piece.file);
+            written
+                .filter(|file| !listing.listed.contains_key(&file.generation))
+                .for_each(|file| file.discard());
         }
         committed
     }
@@ -67,11 +72,10 @@ impl Shard {
     /// Commits the clears and drops of large tables that only the log has, which frees their files.
     pub(super) fn commit_removals(&self) -> Result<bool> {
         let is_due = self.lock().state_ref().large.unlisted.is_some();
-        if is_due { self.list_layers(None) } else { Ok(false) }
+        if is_due { self.commit_layers(&[]) } else { Ok(false) }
     }
 
-    fn list_layers(&self, edit: Option<&Edit<'_>>) -> Result<bool> {
-        let mut listing = self.large.listing.lock();
+    fn list_layers(&self, listing: &mut Listing, edits: &[Edit<'_>]) -> Result<bool> {
         let (mut tables, unlisted): (Vec<_>, _) = {
             let guard = self.lock();
             let large = &guard.state_ref().large;
@@ -84,13 +88,18 @@ impl Shard {
                 large.unlisted,
             )
         };
-        let mut new = None;
-        if let Some(edit) = edit {
-            let found = tables
-                .iter_mut()
-                .find(|(_, part, old)| Arc::ptr_eq(part, edit.part) && old.era == edit.era);
-            let Some((.., layers)) = found else { return Ok(false) };
-            *layers = Arc::clone(new.insert(Arc::new((edit.layers)(layers))));
+        let mut new = Vec::new();
+        for edit in edits {
+            let at = tables.binary_search_by_key(&edit.table, |(id, ..)| *id);
+            if let Some((.., layers)) =
+                at.ok().map(|at| &mut tables[at]).filter(|(.., old)| old.era == edit.era)
+            {
+                *layers = Arc::new((edit.layers)(layers));
+                new.push((edit, Arc::clone(layers)));
+            }
+        }
+        if new.is_empty() && !edits.is_empty() {
+            return Ok(false);
         }
         let states: Arc<[LargeState]> =
             tables.iter().map(|(id, _, layers)| layers.state(*id)).collect();
@@ -111,7 +120,8 @@ impl Shard {
             self.log.commit_state(|state| {
                 state.large = Arc::clone(&states);
                 // A clock that is set back must not bring back the rows next to a dropped one.
-                state.time_floor_ms = state.time_floor_ms.max(edit.map_or(0, |edit| edit.now_ms));
+                state.time_floor_ms =
+                    edits.iter().map(|edit| edit.now_ms).fold(state.time_floor_ms, u64::max);
             })
         };
         let committed = match commit() {
@@ -124,15 +134,17 @@ impl Shard {
             committed => committed,
         };
         committed.map_err(|error| Error::of_log(error, self.id()))?;
-        let replaced = {
+        let replaced: Vec<_> = {
             let mut guard = self.lock();
             guard.state().large.unlisted.take_if(|sequence| Some(*sequence) == unlisted);
-            edit.zip(new).map(|(edit, layers)| edit.part.publish(layers, edit.memtables))
+            new.into_iter()
+                .map(|(edit, layers)| edit.part.publish(layers, edit.memtables))
+                .collect()
         };
         drop(replaced);
         let pieces = tables.iter().flat_map(|(.., layers)| layers.pieces());
         let listed = pieces.map(|piece| (piece.file.generation, Arc::clone(&piece.file))).collect();
-        let Listing { listed: current, listed_len, retired } = &mut *listing;
+        let Listing { listed: current, listed_len, retired } = listing;
         let before = std::mem::replace(current, listed);
         retired.extend(before.into_values().filter(|file| !current.contains_key(&file.generation)));
         *listed_len = len;

@@ -115,8 +115,9 @@ impl LargeLoad {
                 Ok(None) => break,
                 Ok(Some(spilled)) => {
                     let written = self.files.take().map(|files| files.pieces).unwrap_or_default();
-                    let layers = &|_: &_| Layers { spilled, ..layers.clone() };
+                    let layers = Box::new(|_: &_| Layers { spilled, ..layers.clone() });
                     let edit = Edit {
+                        table: self.table,
                         part: &self.part,
                         era: 0,
                         written: &written,
@@ -124,7 +125,7 @@ impl LargeLoad {
                         now_ms: 0,
                         layers,
                     };
-                    return shard.commit_layers(&edit).map(drop);
+                    return shard.commit_layers(&[edit]).map(drop);
                 }
                 Err(blocked) => {
                     drop(upkeep);

@@ -78,7 +78,7 @@ impl Shard {
     fn step_table(
         &self,
         running: &mut Running,
-        part: &Arc<Part>,
+        (table, part): (u32, &Part),
         (urge, now): (Urge, Duration),
     ) -> Result<bool> {
         let now_ms = self.timer.now_ms(&self.env);
@@ -86,7 +86,7 @@ impl Shard {
         running.steps += 1;
         let (job, retry) = &mut running.jobs[at];
         let before = job.layers.len();
-        let stepped = self.step_job(job, part, now_ms);
+        let stepped = self.step_job(job, (table, part), now_ms);
         self.remove_retired(false);
         match stepped {
             Ok(()) => *retry = Retry::default(),
@@ -106,7 +106,7 @@ impl Shard {
         Ok(true)
     }
 
-    fn step_job(&self, job: &mut Job, part: &Arc<Part>, now_ms: u64) -> Result<()> {
+    fn step_job(&self, job: &mut Job, (table, part): (u32, &Part), now_ms: u64) -> Result<()> {
         let layers = part.layers();
         if layers.era != job.era {
             return Ok(());
@@ -120,9 +120,18 @@ impl Shard {
                 Err(LargeError::Cancelled | LargeError::Revoked) => return Ok(()),
                 step => step.map_err(|error| Error::of_large(error, self.id()))?,
             };
-        let (era, written, after) =
-            (job.era, step.written.as_slice(), &|layers: &_| job.after(&step, layers));
-        if self.commit_layers(&Edit { part, era, written, memtables: 0, now_ms, layers: after })? {
+        let (era, written, layers) =
+            (job.era, step.written.as_slice(), Box::new(|layers: &_| job.after(&step, layers)));
+        let is_committed = self.commit_layers(&[Edit {
+            table,
+            part,
+            era,
+            written,
+            memtables: 0,
+            now_ms,
+            layers,
+        }])?;
+        if is_committed {
             job.advance(&step);
         }
         Ok(())
@@ -142,7 +151,8 @@ impl Shard {
         let mut stepped = Ok(false);
         for (id, part) in &parts {
             merges.last = *id;
-            stepped = self.step_table(merges.tables.entry(*id).or_default(), part, (urge, now));
+            stepped =
+                self.step_table(merges.tables.entry(*id).or_default(), (*id, part), (urge, now));
             if !matches!(stepped, Ok(false)) {
                 break;
             }
@@ -235,7 +245,7 @@ impl Shard {
             if !running.jobs.first().is_some_and(|(job, _)| job.is_thorough) {
                 return Ok(done);
             }
-            done |= self.step_table(running, part, (Urge::Usual, Duration::MAX))?;
+            done |= self.step_table(running, (id, part), (Urge::Usual, Duration::MAX))?;
         }
     }
 

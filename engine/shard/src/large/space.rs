@@ -126,6 +126,9 @@ impl Shard {
             // The next put gets the error.
             let _ = self.hold_large_reserve();
         }
+        if reserved >= needed {
+            self.large.is_short.store(false, Relaxed);
+        }
         let held = self.retired_bytes().min(self.log.config().capacity());
         if held > 0
             && self.env.disk.free_bytes(&self.log.ident().dir).is_some_and(|free| free < held)

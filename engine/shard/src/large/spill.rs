@@ -45,33 +45,34 @@ impl Shard {
         // The files of a cleared table may be the room that a spill needs.
         let mut done = self.commit_removals()?;
         self.remove_retired(false);
-        for (_, part) in self.large_parts() {
-            let now_ms = self.timer.now_ms(&self.env);
-            let goes_on = &mut || {
-                between();
-                true
-            };
-            let spill =
-                Spill::write(&part, now_ms, &mut Borrower { shard: self, leaves: 0, goes_on });
-            let Some(spill) = spill.map_err(|error| Error::of_large(error, self.id()))? else {
-                continue;
-            };
-            let Spill { era, memtables, .. } = spill;
-            let layers = &|layers: &_| spill.on(layers);
-            self.commit_layers(&Edit {
-                part: &part,
-                era,
-                written: &spill.pieces,
-                memtables,
-                now_ms,
-                layers,
-            })?;
-            self.large.spill_count.fetch_add(1, Relaxed);
+        let (now_ms, mut spills, mut failed) = (self.timer.now_ms(&self.env), Vec::new(), Ok(()));
+        let goes_on = &mut || {
+            between();
+            true
+        };
+        for (table, part) in self.large_parts() {
+            match Spill::write(&part, now_ms, &mut Borrower { shard: self, leaves: 0, goes_on }) {
+                Ok(spill) => spills.extend(spill.map(|spill| (table, part, spill))),
+                Err(error) => {
+                    failed = Err(Error::of_large(error, self.id()));
+                    break;
+                }
+            }
+        }
+        if !spills.is_empty() {
+            let edits = spills.iter().map(|(table, part, spill)| {
+                let Spill { era, memtables, .. } = *spill;
+                let layers = Box::new(|layers: &_| spill.on(layers));
+                Edit { table: *table, part, era, written: &spill.pieces, memtables, now_ms, layers }
+            });
+            self.commit_layers(&edits.collect::<Vec<_>>())?;
+            self.large.spill_count.fetch_add(spills.len() as u64, Relaxed);
             *self.large.spill_retry.lock() = Default::default();
+            drop(spills);
+            self.remove_retired(false);
             done = true;
         }
-        self.remove_retired(false);
-        Ok(done)
+        failed.map(|()| done)
     }
 
     /// Spills all memtables. The caller holds the upkeep lock.
