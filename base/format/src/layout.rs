@@ -100,6 +100,7 @@ pub fn tables() -> Vec<Layout> {
         crate::hint::HintTable::LAYOUT,
         crate::hint::HintEntry::LAYOUT,
         crate::hint::ShortEntry::LAYOUT,
+        crate::layer::LayerBlockHeader::LAYOUT,
         crate::key_header::KeyHeader::LAYOUT,
     ]
 }

@@ -45,7 +45,7 @@ layout! {
         sequence: U64 = "position in the shard, dense, from 1",
         epoch: U32 = "epoch that appended it",
         table: U32 = "table, or 0 for records of the store",
-        slot: U32 = "slot in a fixed table, or 0xffffffff",
+        slot: U32 = "slot in a fixed table; 0 in a put or delete of a large table; else 0xffffffff",
         value_len: U32 = "bytes of value",
         key_len: U16 = "bytes of key",
         extension_len: U16 = "bytes of extension (TLV: expiry and what later versions add)",

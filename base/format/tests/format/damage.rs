@@ -3,10 +3,11 @@
 
 use crate::samples::{Golden, decode};
 use slotcask_format::Reason;
+use slotcask_format::manifest::ManifestState;
 use slotcask_format::superblock::Superblock;
 
 /// Structures covered by the checksum of their container.
-const BARE: [&str; 15] = [
+const BARE: [&str; 18] = [
     "extension",
     "compressed_value",
     "manifest_state",
@@ -22,6 +23,9 @@ const BARE: [&str; 15] = [
     "ddl",
     "load",
     "manifest_sorted",
+    "manifest_large",
+    "large_schema",
+    "range_delete_large",
 ];
 
 fn flips(at: usize) -> impl Iterator<Item = u8> {
@@ -110,6 +114,12 @@ fn missing_bytes_are_refused() {
                 "manifest_history" | "manifest_slots" => {
                     len == crate::samples::manifest_state().encode().len()
                 }
+                "manifest_large" => {
+                    let large = Default::default();
+                    len == ManifestState { large, ..crate::samples::layer::manifest() }
+                        .encode()
+                        .len()
+                }
                 // The LZ4 block is validated only when it is decompressed.
                 "compressed_value" => len > 4,
                 // The compression is the last item, and is optional.
@@ -173,6 +183,9 @@ fn damage_is_named_by_its_field() {
                 }
                 "kind" if layout.name == "RowBlockHeader" => {
                     matches!(reason, Reason::Unknown { .. })
+                }
+                "length" | "padding" if layout.name == "LayerBlockHeader" => {
+                    matches!(reason, Reason::Checksum { .. } | Reason::Short { .. })
                 }
                 "raw_len" => matches!(reason, Reason::Mismatch { .. }),
                 _ => matches!(reason, Reason::Checksum { .. }),

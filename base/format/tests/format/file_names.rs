@@ -1,6 +1,6 @@
 //! Every file name that is built parses back to the same value.
 
-use slotcask_format::file_name::{ShardFile, parse_shard_dir, shard_dir};
+use slotcask_format::file_name::{LARGE_RESERVE, ShardFile, parse_shard_dir, shard_dir};
 
 #[test]
 fn every_name_parses_to_what_it_was_built_from() {
@@ -12,6 +12,7 @@ fn every_name_parses_to_what_it_was_built_from() {
             ShardFile::Segment(number),
             ShardFile::Spare(number),
             ShardFile::Manifest(number),
+            ShardFile::Layer(number),
         ]);
     }
     for table in tables {
@@ -54,6 +55,9 @@ fn other_names_are_not_ours() {
         "table-00000001",
         "table-4294967296.slots",
         "table-00000001.segment",
+        "layer-1.rows",
+        "layer-0000000000000001",
+        "layer-0000000000000001.cask",
         "double-write2",
         "LOCK",
         "store",
@@ -65,7 +69,7 @@ fn other_names_are_not_ours() {
 
 #[test]
 fn whatever_is_being_made_is_temporary() {
-    for name in [".tmp", "manifest-0000000000000001.tmp", "anything.tmp"] {
+    for name in [".tmp", "manifest-0000000000000001.tmp", "anything.tmp", LARGE_RESERVE] {
         assert_eq!(ShardFile::parse(name), Some(ShardFile::Temporary), "{name}");
     }
 }

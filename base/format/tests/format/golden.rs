@@ -50,6 +50,10 @@ fn the_files_say_what_the_samples_say() {
     assert_eq!(text("sorted_header"), format!("{:?}", crate::samples::sorted::header()));
     assert_eq!(text("load"), format!("{:?}", crate::samples::sorted::loaded()));
     assert_eq!(text("manifest_sorted"), format!("{:?}", crate::samples::sorted::manifest()));
+    assert_eq!(text("layer_index"), format!("{:?}", crate::samples::layer::index()));
+    assert_eq!(text("manifest_large"), format!("{:?}", crate::samples::layer::manifest()));
+    assert_eq!(text("large_schema"), format!("{:?}", crate::samples::layer::schema()));
+    assert!(text("range_delete_large").contains("removed: Older"));
     assert!(text("load_record").contains("kind: Load"));
     assert!(text("double_write").contains("table: 7, batch: 6, page_size: 4096, pages: [4, 11]"));
     assert!(text("page_map_block").contains(&format!("{:?}", crate::samples::MAP_CHECKSUMS)));

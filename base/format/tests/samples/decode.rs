@@ -3,13 +3,16 @@
 use super::{
     FLUSH_OFFSET, GENERATION, HINT, MANIFEST_OFFSET, MAP_BLOCK, SEGMENT_SIZE, SHARD, SLOT,
 };
-use super::{STORE, TABLE, slot_file_header, slot_layout, sorted};
+use super::{STORE, TABLE, layer, slot_file_header, slot_layout, sorted};
 use slotcask_format::checksum::{Seed, StoreId};
 use slotcask_format::double_write::{self, DoubleWriteHeader, double_write_seed};
 use slotcask_format::flush::{FlushHeader, flush_seed};
 use slotcask_format::hint::{HINT_MAGIC, HintHeader, decode_hint};
 use slotcask_format::history::{HISTORY_MAGIC, History};
 use slotcask_format::key_header::{KEY_MAGIC, KeyHeader};
+use slotcask_format::layer::filter::Filter;
+use slotcask_format::layer::index::Index;
+use slotcask_format::layer::{BlockKind, decode_block};
 use slotcask_format::manifest::{
     MANIFEST_MAGIC, ManifestHeader, ManifestRecordHeader, ManifestState, decode_record,
     manifest_seed,
@@ -37,8 +40,12 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
             owned(header.foreign(STORE, SHARD, GENERATION), header)
         }
         "flush" => flush(bytes),
-        "record" | "load_record" => show(record::decode(record_seed(STORE, SHARD), bytes)),
-        "range_delete" | "range_delete_slots" => show(RangeDelete::decode(bytes)),
+        "record" | "load_record" | "large_record" | "large_load_record" => {
+            show(record::decode(record_seed(STORE, SHARD), bytes))
+        }
+        "range_delete" | "range_delete_slots" | "range_delete_large" => {
+            show(RangeDelete::decode(bytes))
+        }
         "extension" => show(deadline_of(bytes)),
         "manifest_header" => show(ManifestHeader::decode(bytes, STORE, SHARD, GENERATION)),
         "manifest_record" => {
@@ -47,7 +54,7 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
             show(Ok((header, ManifestState::decode(state)?, size)))
         }
         "manifest_state" | "manifest_data" | "manifest_history" | "manifest_slots"
-        | "manifest_sorted" => show(ManifestState::decode(bytes)),
+        | "manifest_sorted" | "manifest_large" => show(ManifestState::decode(bytes)),
         "hint" | "sorted_hint" | "short_hint" => show(decode_hint(&HINT, bytes)),
         "sorted_header" => {
             show(SortedHeader::decode(bytes, (STORE, SHARD, GENERATION), sorted::END))
@@ -55,9 +62,10 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
         "row_block" => rows(sorted::ROWS_AT, bytes),
         "compressed_row_block" => rows(sorted::COMPRESSED_AT, bytes),
         "key_block" => rows(sorted::KEYS_AT, bytes),
+        name if layer::BLOCKS.contains(&name) => layer_block(layer::offset_of(name), bytes),
         "load" => show(decode_load(bytes)),
         "compressed_value" => show(compressed::split(bytes)),
-        "schema" | "cask_schema" | "compressed_schema" | "ordered_schema" => {
+        "schema" | "cask_schema" | "compressed_schema" | "ordered_schema" | "large_schema" => {
             show(TableSchema::decode(bytes))
         }
         "key_header" => show(KeyHeader::decode(bytes)),
@@ -114,6 +122,17 @@ fn rows(offset: u64, bytes: &[u8]) -> Result<String, Reason> {
     show(Ok((0..rows.len()).map(row).collect::<Vec<_>>()))
 }
 
+/// Decodes a block of a layer file and its body. An LZ4 block is shown as stored.
+fn layer_block(offset: u64, bytes: &[u8]) -> Result<String, Reason> {
+    let block = decode_block((layer::seed(), offset), bytes)?;
+    match block.kind {
+        BlockKind::Rows => show(layer::read_rows(block.body)),
+        BlockKind::PackedRows => show(compressed::split(block.body)),
+        BlockKind::Index => show(Index::decode(block.body, offset)),
+        BlockKind::Filter => show(Filter::decode(block.body)),
+    }
+}
+
 /// Decodes the header, the body and every record, in the same order as the log.
 fn flush(bytes: &[u8]) -> Result<String, Reason> {
     let seed = flush_seed(STORE, SHARD, GENERATION);
@@ -156,7 +175,7 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
         "manifest_header" => header(kind(MANIFEST_MAGIC), bytes),
         "slot_file_header" => header(kind(SLOT_FILE_MAGIC), bytes),
         "map_file_header" => header(kind(MAP_FILE_MAGIC), bytes),
-        "record" | "load_record" => {
+        "record" | "load_record" | "large_record" | "large_load_record" => {
             let sum = record_seed(STORE, SHARD).checksum_32(&bytes[4..RecordHeader::SIZE]);
             bytes[..4].copy_from_slice(&sum.to_le_bytes());
         }
@@ -200,8 +219,11 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
             bytes[56..64].copy_from_slice(&body.to_le_bytes());
             header(seed, &mut bytes[..HintHeader::SIZE]);
         }
+        name if layer::BLOCKS.contains(&name) => {
+            header(layer::seed().at(layer::offset_of(name)), bytes)
+        }
         // These have no checksum of their own: the enclosing record's covers them.
-        "compressed_value" | "range_delete" | "range_delete_slots" => {}
+        "compressed_value" | "range_delete" | "range_delete_slots" | "range_delete_large" => {}
         name => panic!("no checksum in {name}"),
     }
 }

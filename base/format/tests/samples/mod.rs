@@ -8,6 +8,7 @@
 
 pub mod decode;
 pub mod dump;
+pub mod layer;
 pub mod markers;
 pub mod page;
 pub mod sorted;
@@ -232,6 +233,7 @@ pub fn all() -> Vec<Golden> {
         ),
     ];
     all.extend(sorted::all());
+    all.extend(layer::all());
     all.push(golden(
         "key_header",
         "the first block of an encrypted file, without its zeros",
@@ -505,6 +507,7 @@ pub fn manifest_state() -> ManifestState {
         }],
         data: Vec::new(),
         history: Vec::new(),
+        large: Default::default(),
     }
 }
 

@@ -4,7 +4,7 @@ use super::{Golden, STORE, dump, markers};
 use slotcask_format::checksum::Seed;
 use slotcask_format::file_name::{DOUBLE_WRITE, HISTORY, LOCK, SUPERBLOCK, ShardFile, shard_dir};
 use slotcask_format::slot::SlotLayout;
-use slotcask_format::{block, flush, history, layout, manifest, page_map, record, schema};
+use slotcask_format::{block, flush, history, layer, layout, manifest, page_map, record, schema};
 use slotcask_format::{segment, slot, slot_file, sorted, superblock};
 use std::fmt::Write;
 
@@ -53,9 +53,12 @@ fn tree() -> String {
         "data file of cask tables (frames or sorted), by generation",
     );
     line(1, &ShardFile::Hint(3).name(), "hint of a data file");
+    line(1, &ShardFile::Layer(4).name(), "layer file of a large table, by generation");
     line(1, DOUBLE_WRITE, "double-write area (only with torn_page_protection)");
     let held = "holds space for a merge on a full disk (only with cask tables)";
     line(1, slotcask_format::file_name::MERGE_RESERVE, held);
+    let held = "holds space for spills and merges (only with large tables)";
+    line(1, slotcask_format::file_name::LARGE_RESERVE, held);
     line(1, &format!("*{}", ShardFile::Temporary.name()), "being made; removed at opening");
     line(0, &format!("{}/", shard_dir(1)), "");
     out.push_str("```\n");
@@ -110,6 +113,14 @@ fn limits() -> String {
         ),
         ("body of a row block", "`sorted::ROW_BLOCK_LEN_MAX`", sorted::ROW_BLOCK_LEN_MAX as u64),
         ("row blocks with values begin below", "`sorted::ROWS_END_MAX`", sorted::ROWS_END_MAX),
+        ("key of a large table", "`layer::LARGE_KEY_LEN_MAX`", layer::LARGE_KEY_LEN_MAX as u64),
+        ("bound of a range of such keys", "`layer::BOUND_LEN_MAX`", layer::BOUND_LEN_MAX as u64),
+        ("layer file", "`layer::LAYER_FILE_SIZE_MAX`", layer::LAYER_FILE_SIZE_MAX),
+        (
+            "rows in a block of a layer file",
+            "`layer::rows::LAYER_BLOCK_ROWS_MAX`",
+            layer::rows::LAYER_BLOCK_ROWS_MAX as u64,
+        ),
         ("checksums in a map block", "`page_map::MAP_ENTRIES`", page_map::MAP_ENTRIES as u64),
         (
             "first flush in a segment",
@@ -168,7 +179,7 @@ fn slots() -> String {
 /// test their seeds.
 fn seeds() -> String {
     let (shard, table) = (super::SHARD, super::TABLE);
-    let rows: [(&str, Seed); 8] = [
+    let rows: [(&str, Seed); 9] = [
         ("store", Seed::store(STORE)),
         ("record header", record::record_seed(STORE, shard)),
         ("record body, sequence 101", record::record_seed(STORE, shard).at(101)),
@@ -183,6 +194,7 @@ fn seeds() -> String {
         ("slot 31 of table 7", slot::slot_seed(STORE, shard, table).at(super::SLOT.into())),
         ("map block 3 of table 7", page_map::map_seed(STORE, shard, table).at(3)),
         ("row block at 4096 of generation 5", super::sorted::seed().at(super::sorted::ROWS_AT)),
+        ("layer block at 4096 of generation 5", super::layer::seed().at(4096)),
     ];
     let mut out = String::from("| seed | XXH3-64 of no bytes |\n| --- | --- |\n");
     for (name, seed) in rows {
