@@ -189,6 +189,11 @@ pub trait LeaderStore: Send + Sync {
         false
     }
 
+    /// As `has_redis_types`, for the required feature `large_tables`.
+    fn has_large_tables(&self) -> bool {
+        false
+    }
+
     /// The follower that the store was handed over to, until that follower leads.
     fn heir(&self) -> Option<FollowerId> {
         None

@@ -23,8 +23,8 @@ pub use batch::{
 pub use error::{ERROR_TEXT_LEN_MAX, ErrorCode, ErrorFrame, ErrorHeader};
 pub use frame::{Frame, HANDSHAKE_LEN_MAX, transfer_time};
 pub use header::{
-    FRAME_MAGIC, FrameError, FrameHeader, FrameKind, GUARDS_VERSION, OPENING_VERSION,
-    PROTOCOL_VERSION, REDIS_TYPES_VERSION, REDIS_USERS_VERSION,
+    FRAME_MAGIC, FrameError, FrameHeader, FrameKind, GUARDS_VERSION, LARGE_TABLES_VERSION,
+    OPENING_VERSION, PROTOCOL_VERSION, REDIS_TYPES_VERSION, REDIS_USERS_VERSION,
 };
 pub use resume::{ImageMark, ImagePlace, ResumePayload};
 pub use shard_info::{EpochHeader, InfoHeader, ShardInfo, Verdict};

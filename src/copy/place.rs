@@ -94,7 +94,9 @@ mod tests {
     fn a_place_comes_back_as_it_was() {
         let slot = Place::Slot { table: 7, slot: u32::MAX };
         let record = |generation| Place::Record { generation, offset: 4097 };
-        for place in [slot, record(9), record(u64::MAX)] {
+        for place in
+            [slot, Place::Large { table: 8, key: [2, 1, 0, 255] }, record(9), record(u64::MAX)]
+        {
             let reached = Reached { place, epoch: 3, tag: 0xab_cdef, end: u64::MAX - 1 };
             assert_eq!(Reached::decode(&reached.encode()), Some(reached));
         }

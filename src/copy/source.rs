@@ -8,7 +8,9 @@ use crate::store::{Store, StoreInner};
 use parking_lot::Mutex;
 use slotcask_directory::look;
 use slotcask_format::history::History;
-use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES, FEATURE_REDIS_USERS};
+use slotcask_format::superblock::{
+    FEATURE_GUARDS, FEATURE_LARGE_TABLES, FEATURE_REDIS_TYPES, FEATURE_REDIS_USERS,
+};
 use slotcask_log::{Cursor, LogError};
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_replication::position::{FollowerId, HashSecret, StoreIdentity};
@@ -115,6 +117,10 @@ impl LeaderStore for ReplicaReader {
 
     fn has_redis_users(&self) -> bool {
         self.store.inner.role.has(FEATURE_REDIS_USERS)
+    }
+
+    fn has_large_tables(&self) -> bool {
+        self.store.inner.role.has(FEATURE_LARGE_TABLES)
     }
 
     fn history(&self) -> Arc<History> {

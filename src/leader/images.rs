@@ -103,6 +103,10 @@ impl LeaderStore for Counted {
         self.source.has_redis_users()
     }
 
+    fn has_large_tables(&self) -> bool {
+        self.source.has_large_tables()
+    }
+
     fn history(&self) -> Arc<History> {
         self.source.history()
     }

@@ -8,7 +8,8 @@ use crate::end::SessionEnd;
 use crate::greeting;
 use crate::leader::{LeaderEffect, LeaderEvent, LeaderSession};
 use crate::wire::{
-    ErrorCode, ErrorFrame, FrameError, GUARDS_VERSION, REDIS_TYPES_VERSION, REDIS_USERS_VERSION,
+    ErrorCode, ErrorFrame, FrameError, GUARDS_VERSION, LARGE_TABLES_VERSION, REDIS_TYPES_VERSION,
+    REDIS_USERS_VERSION,
 };
 use crate::work::LeaderWork;
 use std::net::{SocketAddr, TcpStream};
@@ -30,6 +31,8 @@ const HAS_GUARDS: &str = "the leader's store has indexes, migrations or renamed 
 
 const HAS_REDIS_USERS: &str = "the leader's store has users whose permissions the release of this follower would ignore: update the follower";
 
+const HAS_LARGE_TABLES: &str = "the leader's store has large tables, which the release of this follower does not know: update the follower";
+
 /// Returns the error for a follower whose protocol is too old for the features of the store.
 fn too_old(shared: &Shared, protocol: u16) -> Option<ErrorFrame> {
     let (needed, text) = if protocol < REDIS_TYPES_VERSION && shared.store.has_redis_types() {
@@ -38,6 +41,8 @@ fn too_old(shared: &Shared, protocol: u16) -> Option<ErrorFrame> {
         (GUARDS_VERSION, HAS_GUARDS)
     } else if protocol < REDIS_USERS_VERSION && shared.store.has_redis_users() {
         (REDIS_USERS_VERSION, HAS_REDIS_USERS)
+    } else if protocol < LARGE_TABLES_VERSION && shared.store.has_large_tables() {
+        (LARGE_TABLES_VERSION, HAS_LARGE_TABLES)
     } else {
         return None;
     };

@@ -10,13 +10,15 @@ use zerocopy::little_endian::{U16, U32};
 /// The first bytes of each frame.
 pub const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"SCRP");
 /// Highest protocol version that this build supports.
-pub const PROTOCOL_VERSION: u16 = 8;
+pub const PROTOCOL_VERSION: u16 = 9;
 /// First version whose followers may copy a store with the required feature `redis_types`.
 pub const REDIS_TYPES_VERSION: u16 = 6;
 /// First version whose followers may copy a store with the required feature `guards`.
 pub const GUARDS_VERSION: u16 = 7;
 /// First version whose followers may copy a store with the required feature `redis_users`.
 pub const REDIS_USERS_VERSION: u16 = 8;
+/// First version whose followers may copy a store with the required feature `large_tables`.
+pub const LARGE_TABLES_VERSION: u16 = 9;
 /// Version of the frames that open and refuse a session. Their format never changes, so that two sides without a common
 /// version can still report the mismatch.
 pub const OPENING_VERSION: u16 = 1;

@@ -11,7 +11,9 @@ use slotcask_replication::end::SessionEnd;
 use slotcask_replication::memory::MemoryStore;
 use slotcask_replication::position::{EpochId, FollowerId, Position};
 use slotcask_replication::server::{ReplicationServer, StartError};
-use slotcask_replication::wire::{Ack, ErrorCode, Frame, FrameError, SyncRequest};
+use slotcask_replication::wire::{
+    Ack, ErrorCode, Frame, FrameError, PROTOCOL_VERSION, SyncRequest,
+};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -69,8 +71,10 @@ fn what_is_no_frame_is_named_and_followers_go_on() {
     let stream = refused(&server, &huge, frame(is_range));
     assert_eq!(told(stream), ErrorCode::Protocol);
     let mut newer = Frame::Handshake(Vec::new()).encode();
-    newer[4] = 9;
-    let is_version = |error: &FrameError| error.to_string().contains("version 9 is newer");
+    newer[4..6].copy_from_slice(&(PROTOCOL_VERSION + 1).to_le_bytes());
+    let is_version = |error: &FrameError| {
+        error.to_string().contains(&format!("version {} is newer", PROTOCOL_VERSION + 1))
+    };
     let stream = refused(&server, &newer, frame(is_version));
     assert_eq!(told(stream), ErrorCode::Version);
     fill(&store, 1, 0, 100);

@@ -6,6 +6,7 @@ mod samples;
 mod bad_input;
 mod common;
 mod decisions;
+mod features;
 mod following;
 mod golden;
 mod secret;

@@ -105,6 +105,12 @@ pub fn all() -> Vec<Golden> {
                 (payload + BatchHeader::SIZE, UpstreamHeader::LAYOUT),
             ],
         ),
+        golden(
+            "error_version",
+            "the leader's store has large tables, and the follower speaks version 8 at most",
+            too_old_for_large_tables(),
+            &[(payload, ErrorHeader::LAYOUT)],
+        ),
     ]
 }
 
@@ -174,6 +180,11 @@ pub fn slot_batch() -> Frame {
         upstream: None,
         records,
     })
+}
+
+pub fn too_old_for_large_tables() -> Frame {
+    let text = "the leader's store has large tables, which the release of this follower does not know: update the follower";
+    Frame::Error(ErrorFrame::new(ErrorCode::Version, text).about(9, 8))
 }
 
 fn resume() -> Frame {
