@@ -2,8 +2,9 @@
 
 use crate::targets::{
     archive, bolt, compressed, double_write, etcd, extension, file_name, flush, frame, hint,
-    history, key, log_scan, lua, manifest, page_map, raft, range_delete, rdb, reader, record,
-    schema, segment, slot, slot_file, slot_load, sorted, sorted_file, superblock, typed_key,
+    history, key, layer, layer_file, log_scan, lua, manifest, page_map, raft, range_delete, rdb,
+    reader, record, schema, segment, slot, slot_file, slot_load, sorted, sorted_file, superblock,
+    typed_key,
 };
 use slotcask_format::layout::Layout;
 use slotcask_node::fuzzing as server;
@@ -78,7 +79,7 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "record",
         run: record::target,
-        seeds: golden!("record", "load_record"),
+        seeds: golden!("record", "load_record", "large_record", "large_load_record"),
         reseal: Some(record::reseal),
         layout: Some(slotcask_format::record::RecordHeader::LAYOUT),
     },
@@ -127,21 +128,33 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "manifest_state",
         run: manifest::state,
-        seeds: golden!("manifest_state", "manifest_data", "manifest_history", "manifest_sorted"),
+        seeds: golden!(
+            "manifest_state",
+            "manifest_data",
+            "manifest_history",
+            "manifest_sorted",
+            "manifest_large"
+        ),
         reseal: None,
         layout: None,
     },
     Target {
         name: "schema",
         run: schema::schema,
-        seeds: golden!("schema", "cask_schema", "compressed_schema", "ordered_schema"),
+        seeds: golden!(
+            "schema",
+            "cask_schema",
+            "compressed_schema",
+            "ordered_schema",
+            "large_schema"
+        ),
         reseal: None,
         layout: None,
     },
     Target {
         name: "range_delete",
         run: range_delete::target,
-        seeds: golden!("range_delete", "range_delete_slots"),
+        seeds: golden!("range_delete", "range_delete_slots", "range_delete_large"),
         reseal: None,
         layout: Some(slotcask_format::range_delete::RangeDeleteHeader::LAYOUT),
     },
@@ -215,6 +228,48 @@ pub const TARGETS: &[Target] = &[
         run: sorted_file::target,
         seeds: sorted_file::seeds,
         reseal: Some(sorted_file::reseal),
+        layout: None,
+    },
+    Target {
+        name: "layer_block",
+        run: layer::block,
+        seeds: layer::block_seeds,
+        reseal: Some(layer::reseal_block),
+        layout: Some(slotcask_format::layer::LayerBlockHeader::LAYOUT),
+    },
+    Target {
+        name: "layer_rows",
+        run: layer::rows,
+        seeds: layer::row_seeds,
+        reseal: None,
+        layout: None,
+    },
+    Target {
+        name: "layer_index",
+        run: layer::index,
+        seeds: layer::index_seeds,
+        reseal: None,
+        layout: None,
+    },
+    Target {
+        name: "layer_filter",
+        run: layer::filter,
+        seeds: layer::filter_seeds,
+        reseal: None,
+        layout: None,
+    },
+    Target {
+        name: "layer_state",
+        run: layer::state,
+        seeds: layer::state_seeds,
+        reseal: None,
+        layout: None,
+    },
+    Target {
+        name: "layer_file",
+        run: layer_file::target,
+        seeds: layer_file::seeds,
+        reseal: Some(layer_file::reseal),
         layout: None,
     },
     Target {

@@ -13,6 +13,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         ShardFile::Manifest(7),
         ShardFile::Slots(1),
         ShardFile::Map(1),
+        ShardFile::Layer(4),
         ShardFile::DoubleWrite,
     ];
     let mut seeds: Vec<Vec<u8>> = files.iter().map(|file| file.name().into_bytes()).collect();

@@ -25,6 +25,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         include_bytes!("../../golden/replication/error_v1.bin").to_vec(),
         include_bytes!("../../golden/replication/resume_v1.bin").to_vec(),
         include_bytes!("../../golden/replication/image_resumed_v1.bin").to_vec(),
+        include_bytes!("../../golden/replication/error_version_v1.bin").to_vec(),
     ]
 }
 

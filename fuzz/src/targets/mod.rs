@@ -12,6 +12,8 @@ pub mod frame;
 pub mod hint;
 pub mod history;
 pub mod key;
+pub mod layer;
+pub mod layer_file;
 pub mod log_scan;
 pub mod lua;
 pub mod manifest;

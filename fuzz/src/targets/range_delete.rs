@@ -8,7 +8,7 @@ pub fn target(data: &[u8]) -> Outcome {
     let Ok(found) = RangeDelete::decode(data) else { return Outcome::Rejected };
     assert_eq!(found.encode(), data);
     let is_cask = match found.removed {
-        Removed::Slots(_) => false,
+        Removed::Slots(_) | Removed::Older => false,
         Removed::Keys(keys) => {
             assert!(keys.windows(2).all(|pair| pair[0].rank() != pair[1].rank()));
             true
