@@ -2,6 +2,7 @@
 
 use crate::memtable::head_of;
 use slotcask_format::Reason;
+use slotcask_format::layer::index::Index;
 use slotcask_format::layer::rows::{Row, RowReader};
 
 const DELETE: u32 = u32::MAX;
@@ -51,6 +52,13 @@ impl Batch {
         let (mut rows, mut previous) = (RowReader::new(body), 0);
         while let Some(row) = rows.next_row()? {
             let at = self.keys.len();
+            // The first byte that is not shared must make the key the higher one. Gets rely on it.
+            if row.suffix.first() <= self.keys[previous..].get(row.shared)
+                && !self.entries.is_empty()
+            {
+                let found = self.entries.len() as u64;
+                return Err(Reason::Unknown { what: "order of row", found });
+            }
             self.keys.extend_from_within(previous..previous + row.shared);
             self.keys.extend_from_slice(row.suffix);
             let value =
@@ -64,6 +72,15 @@ impl Batch {
             entry.head = head_of(&self.keys[entry.key.0 as usize..][..entry.key.1 as usize]);
         }
         Ok(())
+    }
+
+    /// Returns whether the keys lie between the separators of a block and of the next one.
+    pub(super) fn belongs_to(&self, index: &Index, block: usize) -> bool {
+        let Some((first, last)) = self.entries.first().zip(self.entries.last()) else {
+            return true;
+        };
+        index.separator(block) <= self.key(first)
+            && (block + 1 == index.blocks() || self.key(last) < index.separator(block + 1))
     }
 
     #[inline(always)]

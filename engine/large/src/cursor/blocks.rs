@@ -99,6 +99,9 @@ impl BlockReader {
         let base = body.map_or(0, |_| window.place(&extent).start + LayerBlockHeader::SIZE);
         let decoded = batch.decode(body.unwrap_or(unpacked), base);
         decoded.map_err(|reason| file.corrupt(extent.start, reason))?;
+        if !batch.belongs_to(&unread.index.value, number) {
+            return Err(file.corrupt(extent.start, "a key is out of order"));
+        }
         let is_unpacked = body.is_none();
         if number + 1 == unread.all.end {
             batch.entries.truncate(batch.count_while(|key| unread.span.ends_after(key)));
