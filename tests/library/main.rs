@@ -14,6 +14,7 @@ mod copies;
 #[cfg(feature = "encryption")]
 mod encryption;
 mod faults;
+mod large;
 mod layers;
 mod models;
 mod processes;

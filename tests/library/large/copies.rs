@@ -1,0 +1,95 @@
+//! Backups, followers and reshards of large tables.
+
+use super::{fill, filled, key, rows, stats, value};
+use crate::common::{ROOT, store, tiny, world};
+use slotcask::{
+    Durability, Follower, FollowerOptions, LargeMap, Leader, LeaderOptions, Options, WriteOptions,
+    tools,
+};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[test]
+fn a_backup_is_one_moment_although_merges_go_on_and_it_needs_no_sequences_for_loaded_rows() {
+    let (env, _) = world(1);
+    let options = tiny(1).segment_size(512 << 10).log_size(4 << 20);
+    let store = options.clone().open_in(env.clone(), ROOT).unwrap();
+    let map: LargeMap<String, String> =
+        store.load_map("m", (0..20_000).map(|at| (key(at), value(at, 1)))).unwrap();
+    let (table, calls) = (map.table(), AtomicU64::new(0));
+    let meanwhile = |_| {
+        if calls.fetch_add(1, Relaxed) == 1 {
+            table.clear_range(key(100)..key(200)).unwrap();
+            table.clear_range(key(19_000)..).unwrap();
+            fill(table, 50, 2);
+            store.checkpoint().unwrap();
+            assert!(store.merge().unwrap());
+        }
+    };
+    let report = store.backup_with("/backup", &meanwhile).unwrap();
+    assert!(report.sequences[0] < 100, "{report:?}");
+    let copy = options.open_in(env, "/backup").unwrap();
+    assert!(rows(copy.large_map::<String, String>("m").unwrap().table()) == rows(table));
+    assert_eq!(table.len().unwrap(), 18_900);
+}
+
+#[test]
+fn a_reshard_keeps_rows_types_and_expiry_times() {
+    let (store, disk) = store(2, 2);
+    let map = store.large_map::<String, String>("m").unwrap();
+    fill(map.table(), 400, 1);
+    map.put_with(&key(7), &value(7, 1), &WriteOptions::new().ttl(Duration::from_secs(600)))
+        .unwrap();
+    let expiry = map.expiry(&key(7)).unwrap().unwrap().deadline_ms();
+    store.close().unwrap();
+    let env = slotcask_io::sim::env_of(3, &disk);
+    assert_eq!(tools::reshard(&env, Path::new(ROOT), Path::new("/copy"), 3).unwrap().rows, 400);
+    let copy = Options::new().background(false).open_in(env, "/copy").unwrap();
+    assert!(copy.large_map::<u64, u64>("m").is_err());
+    let table = copy.open_large("m").unwrap();
+    assert_eq!(
+        (rows(&table), table.expiry(key(7)).unwrap().unwrap().deadline_ms()),
+        (filled(0..400, 1), expiry)
+    );
+}
+
+#[test]
+fn a_follower_gets_a_first_copy_later_changes_and_loads() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new()
+        .shards(2)
+        .segment_size(256 << 10)
+        .log_size(4 << 20)
+        .durability(Durability::Buffered);
+    let store = options.open(dir.path().join("leader")).unwrap();
+    let load = |name: &str| -> LargeMap<String, String> {
+        store.load_map(name, (0..3000).map(|at| (key(at), value(at, 1)))).unwrap()
+    };
+    let table = load("early").table().clone();
+    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let follower = Follower::start(
+        dir.path().join("copy"),
+        leader.address().to_string(),
+        FollowerOptions::new(),
+    )
+    .unwrap();
+    fill(&table, 2000, 2);
+    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    table.clear_range(key(500)..key(2500)).unwrap();
+    table.erase(key(0)).unwrap();
+    load("late");
+    store.sync().unwrap();
+    leader.wait_replicas(1, PATIENCE).unwrap();
+    let copy = follower.store().unwrap();
+    assert_eq!(
+        rows(&copy.open_large("early").unwrap()),
+        [filled(1..500, 2), filled(2500..3000, 1)].concat()
+    );
+    assert_eq!(copy.large_map::<String, String>("late").unwrap().len().unwrap(), 3000);
+    assert!(
+        stats(&copy).large_files > 0 && copy.open_large("late").unwrap().put("k", "v").is_err()
+    );
+}

@@ -1,0 +1,73 @@
+//! Large tables on the real disk, with the threads of spills and merges.
+
+use super::{fill, filled, key, rows, stats};
+use crate::common::Random;
+use slotcask::{Durability, LargeOptions, Options};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+#[test]
+fn transfers_keep_their_sum_for_all_readers_while_layers_change() {
+    let dir = tempfile::tempdir().unwrap();
+    let options =
+        Options::new().segment_size(256 << 10).log_size(2 << 20).durability(Durability::Buffered);
+    let store = options.open(dir.path().join("s")).unwrap();
+    let accounts = store.large_map::<u64, (i64, String)>("accounts").unwrap();
+    (0..2000).for_each(|id| accounts.put(&id, &(10, key(id).repeat(4))).unwrap());
+    let is_done = AtomicBool::new(false);
+    let transfer = |seed| {
+        let mut random = Random(seed);
+        for _ in 0..4000 {
+            let ids = [(random.below(2000), -1), (random.below(20), 1)];
+            let add = |tx: &slotcask::Transaction, (id, amount): &(u64, i64)| {
+                let (balance, name) = tx.get(&accounts, id)?.expect("no account vanishes");
+                tx.put(&accounts, id, &(balance + amount, name))
+            };
+            store.transact(|tx| ids.iter().try_for_each(|change| add(tx, change))).unwrap();
+        }
+    };
+    let sum = || accounts.iter().map(|pair| pair.unwrap().1.0).sum::<i64>();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) {
+                assert_eq!(sum(), 20_000);
+                store.merge().unwrap();
+            }
+        });
+        let writers = [1, 2].map(|seed| scope.spawn(move || transfer(seed)));
+        let ended = writers.map(|writer| writer.join());
+        is_done.store(true, Relaxed);
+        ended.into_iter().for_each(Result::unwrap);
+    });
+    assert!(sum() == 20_000 && stats(&store).large_spills > 10);
+}
+
+#[test]
+fn scans_of_long_files_and_values_of_any_size_return_all_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Options::new().durability(Durability::Buffered).open(dir.path().join("s")).unwrap();
+    let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
+    let mut expected = filled(0..90_000, 1);
+    expected.iter().for_each(|(key, value)| loader.push(key, value).unwrap());
+    let table = loader.finish().unwrap();
+    fill(&table, 1000, 1);
+    for (at, len) in [(5, 4000), (6, 4096), (7, 1 << 20), (70_000, 5 << 20), (70_001, 0)] {
+        expected[at].1 = vec![at as u8; len];
+        table.put(&expected[at].0, &expected[at].1).unwrap();
+    }
+    table.clear_range(key(30_000)..key(60_000)).unwrap();
+    expected.drain(30_000..60_000);
+    for _ in 0..2 {
+        assert!(rows(&table) == expected);
+        assert!(
+            table
+                .scan()
+                .unwrap()
+                .descending()
+                .map(Result::unwrap)
+                .eq(expected.iter().rev().cloned())
+        );
+        assert_eq!(table.get(key(70_000)).unwrap().map(|value| value.len()), Some(5 << 20));
+        store.checkpoint().unwrap();
+        store.merge().unwrap();
+    }
+}
