@@ -7,6 +7,7 @@ mod options;
 mod range;
 mod read;
 mod remove;
+mod stats;
 mod transact;
 mod view;
 mod write;
@@ -15,6 +16,7 @@ pub use load::Loader;
 pub use map::{LargeChanges, LargeMap, LargeMapView};
 pub use options::LargeOptions;
 pub use range::LargeRange;
+pub use stats::LargeStats;
 pub use view::LargeView;
 
 pub(crate) use read::LargeRead;

@@ -104,7 +104,8 @@ pub use follower::{
 };
 pub use index::{AnyIndex, By, Found, Index, IndexedMap, IndexedTable};
 pub use large::{
-    LargeChanges, LargeMap, LargeMapView, LargeOptions, LargeRange, LargeTable, LargeView, Loader,
+    LargeChanges, LargeMap, LargeMapView, LargeOptions, LargeRange, LargeStats, LargeTable,
+    LargeView, Loader,
 };
 #[cfg(feature = "replication")]
 pub use leader::{

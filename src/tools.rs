@@ -15,7 +15,8 @@ pub use reshard::{ReshardOptions, ReshardReport, reshard, reshard_with};
 pub use salvage::{SalvageReport, salvage};
 #[doc(inline)]
 pub use slotcask_directory::tools::{
-    CheckReport, Finding, Severity, check, dump_changes, dump_log, dump_manifest, dump_slots,
+    CheckReport, Finding, Severity, check, dump_changes, dump_layers, dump_log, dump_manifest,
+    dump_slots,
 };
 #[cfg(feature = "encryption")]
 pub use {rekey::rekey, slotcask_crypt::RekeyReport};

@@ -1,7 +1,9 @@
 //! Creates a new store from the readable data of a damaged one.
 
 use crate::copy::{Sequences, begin_copy};
+use crate::large::LargeTable;
 use crate::options::Options;
+use crate::store::NamedTable;
 use slotcask_directory::tools::{Finding, Salvage, Tables, history_of};
 use slotcask_directory::{kept_closed, look};
 use slotcask_io::Env;
@@ -25,7 +27,7 @@ pub struct SalvageReport {
 /// Each key gets its newest undamaged record. So if the newest record is damaged, the key has an older value or is
 /// missing, and a deleted key may be back. If nothing is damaged, the new store has the same rows.
 ///
-/// Takes about 100 bytes of memory for each key.
+/// Takes about 100 bytes of memory for each key of a fixed or cask table. The keys of large tables take none.
 ///
 /// # Errors
 /// [`crate::Error::Locked`], at once, when the store is open for writing. Errors of reading the superblock, without
@@ -65,14 +67,22 @@ fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
     let copy = begin_copy(env, to, &superblock, history.clone(), Options::new())?;
     let mut sequences = Vec::new();
     for (number, found) in shards.iter().enumerate() {
-        report.rows +=
-            found.give(&catalogue, &mut |records| copy.apply(number, records, Sequences::Own))?;
+        let mut take = |records: &[u8]| copy.apply(number, records, Sequences::Own);
+        report.rows += found.give(&catalogue, &mut take)?;
+        report.findings.extend(found.give_large(&catalogue, &mut take)?);
         let last = found.last_sequence().max(copy.inner.shards[number].lock().last_sequence());
         // Skip a sequence. Watches and followers that were at the end of the damaged store must start again, because
         // they may have rows that this store lacks.
         let last = last + 1;
         copy.end_live(number, last)?;
         sequences.push(last);
+    }
+    // Only the new store knows which rows of the layers are left.
+    let tables: Vec<NamedTable> = copy.inner.names.read().values().cloned().collect();
+    for table in tables {
+        if let NamedTable::Large(shared) = table {
+            report.rows += LargeTable::new(copy.inner.clone(), shared).len()?;
+        }
     }
     if let Some(mark) = ClockMarks::read(env, root)?.newest() {
         mark.create(env, copy.path())?;

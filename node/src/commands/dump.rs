@@ -15,6 +15,7 @@ Examples:
   slotcask dump log db --shard 0
   slotcask dump changes db --shard 0 --from 1000
   slotcask dump manifest db
+  slotcask dump layers db
   slotcask dump slots db users | head";
 
 /// Arguments of `dump`.
@@ -34,7 +35,9 @@ enum What {
     Changes(ChangesArgs),
     /// Records of the manifest
     Manifest(ShardArgs),
-    /// Slots of a table
+    /// Layers and files of large tables, oldest first
+    Layers(ShardArgs),
+    /// Slots of a fixed table
     Slots(SlotsArgs),
 }
 
@@ -84,6 +87,7 @@ pub fn run(args: &DumpArgs, output: &mut Output) -> Result<Exit, Failure> {
                 tools::dump_changes(&env, &at.dir, at.shard, *from, &mut out)
             }
             What::Manifest(at) => tools::dump_manifest(&env, &at.dir, at.shard, &mut out),
+            What::Layers(at) => tools::dump_layers(&env, &at.dir, at.shard, &mut out),
             What::Slots(at) => tools::dump_slots(&env, &at.dir, &at.table, &mut out),
         }
     })?;

@@ -5,6 +5,7 @@ mod clock_ahead;
 mod close_race;
 mod crash_everywhere;
 mod creation_race;
+mod damaged_layers;
 mod damaged_segment_named;
 mod disk_full;
 mod killed_on_full_disk;

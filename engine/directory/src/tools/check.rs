@@ -1,6 +1,7 @@
 //! Verifies all checksums of a store without changing it.
 
 use crate::tools::keys::check_keys;
+use crate::tools::layers::read_file;
 use crate::tools::salvage::frames::{End, Finder, Frames};
 use crate::{kept_closed, look, read_history};
 use slotcask_cask::name_of;
@@ -10,8 +11,9 @@ use slotcask_format::history::History;
 use slotcask_format::manifest::{DataOrigin, ManifestState};
 use slotcask_format::record::Record;
 use slotcask_format::superblock::Superblock;
-use slotcask_format::{BLOCK_SIZE, StoreId};
+use slotcask_format::{BLOCK_SIZE, StoreId, mutants};
 use slotcask_io::{Env, File, OpenMode};
+use slotcask_large::Layers;
 use slotcask_log::recovery::Opening;
 use slotcask_shard::{Error, Redo, Result, ShardContext, index_hash, time_ahead};
 use std::path::{Path, PathBuf};
@@ -60,7 +62,7 @@ pub struct CheckReport {
     pub files: u64,
     /// Total size of the files in bytes.
     pub bytes: u64,
-    /// Number of keys.
+    /// Number of keys. Those of large tables are estimated.
     pub keys: u64,
     /// Number of log records.
     pub records: u64,
@@ -113,8 +115,8 @@ pub(crate) fn read_header(env: &Env, root: &Path) -> Result<(StoreHeader, Option
 }
 
 /// Reads every file of the store in `root`, and verifies all checksums and the rules of recovery. Changes nothing, even
-/// if the store was not closed cleanly. The store cannot be opened for writing during the check. After each shard,
-/// `progress` gets the bytes read and the total.
+/// if the store was not closed cleanly. The store cannot be opened for writing during the check. After each shard
+/// and each file of a large table, `progress` gets the bytes read and the total.
 ///
 /// # Errors
 /// [`Error::Locked`] at once if the store is open for writing. If the store could not be locked and was written to
@@ -160,7 +162,14 @@ pub fn check_closed(
     }
     let (mut done, mut seen_ms) = (0, 0);
     for number in 0..shards {
-        seen_ms = seen_ms.max(check_shard(env, root, &header, number as u8, &mut report));
+        let (mut read, total) = (done, report.bytes);
+        let end = done + sizes[number as usize];
+        let mut advance = |bytes: u64| {
+            read = end.min(read + bytes);
+            progress(read, total);
+        };
+        let last_ms = check_shard(env, root, &header, number as u8, &mut report, &mut advance);
+        seen_ms = seen_ms.max(last_ms);
         done += sizes[number as usize];
         progress(done, report.bytes);
     }
@@ -177,10 +186,11 @@ fn check_shard(
     header: &StoreHeader,
     number: u8,
     report: &mut CheckReport,
+    advance: &mut dyn FnMut(u64),
 ) -> u64 {
     let context = ShardContext::to_read(env, root, &header.superblock, &header.history);
     let dir = root.join(shard_dir(number));
-    try_shard(&context, number, header, report).unwrap_or_else(|error| {
+    try_shard(&context, number, header, report, advance).unwrap_or_else(|error| {
         report.add_error(&dir, &error);
         0
     })
@@ -191,6 +201,7 @@ fn try_shard(
     number: u8,
     header: &StoreHeader,
     report: &mut CheckReport,
+    advance: &mut dyn FnMut(u64),
 ) -> Result<u64> {
     let shard = u32::from(number);
     let ident = context.ident(number);
@@ -205,7 +216,20 @@ fn try_shard(
             "the last manifest record is incomplete",
         );
     }
-    let mut redo = Redo::load(context, number, &opening)?;
+    let mut redo = match Redo::load(context, number, &opening) {
+        Ok(redo) => redo,
+        // The error names only the first file that is missing or short.
+        Err(error) => {
+            let (home, known) = (context.large_home(number), report.findings.len());
+            for state in opening.state().large.iter() {
+                let layers = Layers::of(&home, state);
+                check_layers(context, number, (state.table, &layers), report, advance)?;
+            }
+            let is_named = matches!(&error, Error::Corrupt { path, .. }
+                if report.findings[known..].iter().any(|found| found.path == *path));
+            return if is_named { Ok(0) } else { Err(error) };
+        }
+    };
     // Scan from the first record, not only the records that recovery would redo.
     let scan = match opening.scan(1, &mut redo) {
         Err(error) if error.is_corruption() => {
@@ -227,6 +251,10 @@ fn try_shard(
         report.keys += redo.cask_keys();
     }
     check_data(context, number, &redo, opening.state(), report);
+    for (table, part) in redo.large_tables() {
+        report.keys += part.estimated_len();
+        check_layers(context, number, (*table, &part.layers()), report, advance)?;
+    }
     let valid = |epoch: u32, sequence: u64| header.history.holds(number, epoch, sequence);
     for (_, loading) in redo.into_loadings() {
         let hash = |key: &[u8]| index_hash(context.hash_seed, key);
@@ -246,6 +274,27 @@ fn try_shard(
         }
     }
     Ok(scan.map_or(0, |scan| scan.time_floor_ms))
+}
+
+/// Reads all files of a large table on one shard. Calls `advance` with the size of each.
+fn check_layers(
+    context: &ShardContext,
+    number: u8,
+    (table, layers): (u32, &Layers),
+    report: &mut CheckReport,
+    advance: &mut dyn FnMut(u64),
+) -> Result<()> {
+    if mutants::active("check_skips_layers") {
+        return Ok(());
+    }
+    let home = context.large_home(number);
+    for piece in layers.pieces() {
+        for found in read_file(&home, (table, piece), &mut |_| Ok(()))?.findings {
+            report.add(found.severity, &found.path, found.at, found.reason);
+        }
+        advance(piece.file.size);
+    }
+    Ok(())
 }
 
 /// Lists all damage in the segments of a log that was refused with `error`.

@@ -1,4 +1,4 @@
-//! Prints log, changes, manifest and slots as text, one record per line.
+//! Prints log, changes, manifest, layers and slots as text, one record per line.
 
 use crate::kept_closed;
 use crate::tools::check::read_header;
@@ -188,11 +188,54 @@ pub fn dump_manifest(
     })
 }
 
+/// Passes the layers that the manifest lists to `out`: a line for each large table, followed by a line for each of its
+/// files. Layer 0 is the oldest. Changes after the sequence `spilled` are only in the log.
+///
+/// # Errors
+/// As [`dump_manifest`].
+pub fn dump_layers(
+    env: &Env,
+    root: &Path,
+    shard: Option<u32>,
+    out: &mut dyn FnMut(&str),
+) -> Result<()> {
+    kept_closed(env, root, || {
+        let (context, count) = context(env, root)?;
+        for number in shards(shard, count)? {
+            let opening = Opening::read(&context.env, &context.ident(number), &context.log)
+                .map_err(|error| Error::of_log(error, u32::from(number)))?;
+            for state in opening.state().large.iter() {
+                let head = format!("shard {number} table {}", state.table);
+                out(&format!("{head} spilled {} layers {}", state.spilled, state.layers.len()));
+                for (at, layer) in state.layers.iter().enumerate() {
+                    for file in &layer.files {
+                        out(&format!(
+                            "{head} layer {at} {} bytes {} rows {} deletes {} marks {} from {} to {}",
+                            ShardFile::Layer(file.generation).name(),
+                            file.size,
+                            file.rows,
+                            file.deletes,
+                            file.marks,
+                            if file.span.start.is_empty() {
+                                "-".to_owned()
+                            } else {
+                                hex(&file.span.start)
+                            },
+                            file.span.end.as_deref().map_or("-".to_owned(), hex)
+                        ));
+                    }
+                }
+            }
+        }
+        Ok(())
+    })
+}
+
 /// Passes the slots of a fixed table to `out`, one per line, as they were at the last checkpoint. Skips slots that were
 /// never used. Changes since the last checkpoint are only in the log.
 ///
 /// # Errors
-/// [`Error::TableKind`] for a cask table. Returns [`Error::Locked`] in the same cases as [`dump_log`]. Other errors if
+/// [`Error::TableKind`] for another kind. Returns [`Error::Locked`] in the same cases as [`dump_log`]. Other errors if
 /// there is no store or no such table.
 pub fn dump_slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Result<()> {
     kept_closed(env, root, || slots(env, root, table, out))
@@ -210,9 +253,9 @@ fn slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Resu
             continue;
         };
         found = true;
-        if state.schema.kind == TableKind::Cask {
-            let table = table.to_owned();
-            return Err(Error::TableKind { table, expected: "fixed", found: "cask" });
+        if state.schema.kind != TableKind::Fixed {
+            let (table, found) = (table.to_owned(), state.schema.kind.name());
+            return Err(Error::TableKind { table, expected: "fixed", found });
         }
         if !is_on_shard(&state.schema, number) {
             continue;

@@ -2,10 +2,11 @@
 
 mod check;
 mod dump;
+mod layers;
 mod salvage;
 
 pub use check::{CheckReport, FINDINGS_MAX, Finding, Severity, check, check_closed};
-pub use dump::{dump_changes, dump_log, dump_manifest, dump_slots};
+pub use dump::{dump_changes, dump_layers, dump_log, dump_manifest, dump_slots};
 pub use salvage::{Salvage, Tables, history_of};
 mod keys;
 pub use keys::check_keys;

@@ -38,6 +38,7 @@ impl Finder for First<'_> {
                     let hash = KeyHash::of(found.context.hash_seed, record.key);
                     Salvage::note(&mut found.keys, (table, hash), newest);
                 } else {
+                    // All records of a large table share one slot, which the second pass ignores.
                     Salvage::note(&mut found.slots, (table, record.slot), newest);
                 }
             }
@@ -64,6 +65,8 @@ impl Finder for First<'_> {
             }
             // The load record of a segment that has left the log names a listed file, or one that was merged since.
             RecordKind::Load if sequence < found.manifest.floor_sequence => {}
+            // The manifest lists the files that were loaded into a large table.
+            RecordKind::Load if record.value.is_empty() => {}
             RecordKind::Load => match decode_load(record.value) {
                 Ok(file) => drop(found.loaded.insert(file.generation, file)),
                 Err(reason) => self.damage(offset, &reason.to_string()),

@@ -5,6 +5,7 @@
 
 mod finders;
 pub(super) mod frames;
+mod large;
 mod out;
 
 use crate::read_history;
@@ -15,6 +16,7 @@ use out::Out;
 use slotcask_cask::{KeyHash, name_of};
 use slotcask_format::file_name::{HISTORY, ShardFile};
 use slotcask_format::flush::flush_seed;
+use slotcask_format::guards::LOADING;
 use slotcask_format::history::{Epoch, EpochKind, History};
 use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState, TableState};
 use slotcask_format::record::{Record, RecordKind, SLOT_NONE, deadline_extension};
@@ -192,10 +194,12 @@ impl Salvage {
         self.last
     }
 
-    /// The catalogue as this shard knows it.
+    /// The catalogue as this shard knows it, without the tables of unfinished bulk loads.
     #[must_use]
     pub fn tables(&self) -> Tables {
         let tables = self.tables.iter().map(|(id, state)| (*id, state.schema.clone()));
+        let tables =
+            tables.filter(|(_, it)| it.kind != TableKind::Large || !it.name.starts_with(LOADING));
         Tables {
             number: self.manifest.ddl.as_ref().map_or(0, |ddl| ddl.number),
             lost: self.changes_lost,
@@ -478,7 +482,7 @@ impl Salvage {
     }
 
     /// Passes the tables of `catalogue`, then their live records, to `take` in encoded pieces. Returns the number of
-    /// records.
+    /// records. [`Salvage::give_large`] passes those of large tables.
     ///
     /// # Errors
     /// Errors of `take`.
@@ -500,7 +504,9 @@ impl Salvage {
             // by id.
             out.change(sequence, &Ddl { number, table, action: DdlAction::Drop })?;
         }
-        let is_there = |table: u32| catalogue.tables.iter().any(|(id, _)| *id == table);
+        let is_there = |table: u32| {
+            catalogue.tables.iter().any(|(id, it)| *id == table && it.kind != TableKind::Large)
+        };
         // Slots first, log records last: after a lost delete, two slots may hold the same key, and the record in the
         // log must win.
         for state in self.fixed().iter().filter(|state| is_there(state.table)) {

@@ -1,8 +1,11 @@
 //! Encodes live records and passes them on in pieces.
 
 use slotcask_format::checksum::Seed;
-use slotcask_format::record::{FLAG_LZ4, Record, SLOT_NONE};
+use slotcask_format::range_delete::{RangeDelete, Removed};
+use slotcask_format::record::{FLAG_LZ4, Record, RecordKind, SLOT_NONE, deadline_extension};
 use slotcask_format::schema::Ddl;
+use slotcask_format::span::KeySpan;
+use slotcask_large::Row;
 use slotcask_shard::Result;
 
 /// Bytes of records in a piece.
@@ -18,6 +21,21 @@ pub struct Out<'a> {
     take: &'a mut dyn FnMut(&[u8]) -> Result<()>,
 }
 
+/// A record without flags and extension. The new store chooses its sequence.
+const fn plain<'a>(table: u32, kind: RecordKind, key: &'a [u8], value: &'a [u8]) -> Record<'a> {
+    Record {
+        sequence: 1,
+        epoch: 0,
+        table,
+        slot: SLOT_NONE,
+        kind,
+        flags: 0,
+        extension: &[],
+        key,
+        value,
+    }
+}
+
 impl<'a> Out<'a> {
     pub fn new(seed: Seed, epoch: u32, take: &'a mut dyn FnMut(&[u8]) -> Result<()>) -> Self {
         Self { records: Vec::new(), seed, epoch, rows: 0, take }
@@ -27,6 +45,22 @@ impl<'a> Out<'a> {
     pub fn row(&mut self, record: &Record<'_>) -> Result<()> {
         self.rows += 1;
         self.push(&Record { flags: record.flags & FLAG_LZ4, slot: SLOT_NONE, ..*record })
+    }
+
+    /// Adds a put or delete of a large table.
+    pub fn large_row(&mut self, table: u32, row: &Row<'_>) -> Result<()> {
+        let Some(value) = row.value else {
+            return self.push(&plain(table, RecordKind::Delete, row.key, &[]));
+        };
+        let deadline = (row.expires_ms != 0).then(|| deadline_extension(row.expires_ms));
+        let extension = deadline.as_ref().map_or(&[][..], |bytes| &bytes[..]);
+        self.push(&Record { extension, ..plain(table, RecordKind::Put, row.key, value) })
+    }
+
+    /// Adds a range delete of a large table.
+    pub fn large_range(&mut self, table: u32, span: &KeySpan) -> Result<()> {
+        let value = RangeDelete { end: span.end.as_deref(), removed: Removed::Older }.encode();
+        self.push(&plain(table, RecordKind::RangeDelete, &span.start, &value))
     }
 
     /// Adds a change of the catalogue.
