@@ -21,6 +21,8 @@ pub struct Loader {
     loads: Vec<Option<LargeLoad>>,
     last_key: Vec<u8>,
     rows: u64,
+    /// Keys may come in any order.
+    takes_any_order: bool,
     /// An error after which rows may be missing.
     failed: Option<Error>,
 }
@@ -102,16 +104,40 @@ impl Loader {
         let parts = table.store.shards.iter().zip(&table.shared.parts);
         let loads =
             parts.map(|(shard, part)| shard.load_large(table.shared.id, part.as_ref()?)).collect();
-        Self { table, name: name.to_owned(), loads, last_key: Vec::new(), rows: 0, failed: None }
+        Self {
+            table,
+            name: name.to_owned(),
+            loads,
+            last_key: Vec::new(),
+            rows: 0,
+            takes_any_order: false,
+            failed: None,
+        }
     }
 
-    /// Adds the files to the table.
+    /// Accepts keys in any order; the last row of a key counts. From the first key that does not
+    /// ascend, the rows go through the log and are sorted like puts, which is slower. The table still
+    /// appears with all its rows, or not at all.
+    pub const fn any_order(mut self) -> Self {
+        self.takes_any_order = true;
+        self
+    }
+
+    /// As [`LargeTable::check_pair`].
+    ///
+    /// # Errors
+    /// [`Error::KeyTooLong`], [`Error::ValueTooLong`].
+    pub fn check_pair(&self, key: &[u8], value: &[u8]) -> Result<()> {
+        self.table.check_pair(key, value).map_err(|error| self.named(error))
+    }
+
+    /// Adds the files to the table. Later rows go through the log.
     fn commit(&mut self) -> Result<()> {
         self.failed.take().map_or(Ok(()), Err)?;
         let table = &self.table;
         table.store.check_writable("load a table")?;
         self.loads.iter_mut().flatten().try_for_each(LargeLoad::finish)?;
-        for load in self.loads.drain(..).flatten() {
+        for load in self.loads.iter_mut().filter_map(Option::take) {
             let expiry = |at: u64| (at != 0).then_some(at);
             load.commit(|row| {
                 table.put_until(row.key, row.value.unwrap_or_default(), expiry(row.expires_ms))
@@ -132,7 +158,8 @@ impl Loader {
         error
     }
 
-    /// Adds a row. Its key must be above all earlier ones, in the order of their bytes.
+    /// Adds a row. Its key must be above all earlier ones, in the order of their bytes; but see
+    /// [`Loader::any_order`].
     ///
     /// # Errors
     /// [`Error::Unsorted`], [`Error::KeyTooLong`] and [`Error::ValueTooLong`] refuse only this row.
@@ -158,13 +185,16 @@ impl Loader {
 
     fn push_until(&mut self, key: &[u8], value: &[u8], expires_ms: Option<u64>) -> Result<()> {
         self.failed.clone().map_or(Ok(()), Err)?;
-        self.table.check_lengths(key, Some(value)).map_err(|error| self.named(error))?;
+        self.check_pair(key, value)?;
         if self.rows > 0 && key <= self.last_key.as_slice() {
-            return Err(Error::Unsorted {
-                table: self.name.clone(),
-                row: self.rows + 1,
-                is_repeated: key == self.last_key,
-            });
+            if !self.takes_any_order {
+                return Err(Error::Unsorted {
+                    table: self.name.clone(),
+                    row: self.rows + 1,
+                    is_repeated: key == self.last_key,
+                });
+            }
+            self.commit().inspect_err(|error| self.failed = Some(error.clone()))?;
         }
         self.table.store.check_writable("load a table")?;
         let pushed = match &mut self.loads[self.table.shard_of(key)] {
