@@ -47,11 +47,15 @@ struct Source {
 }
 
 impl Source {
-    /// Reads the facts of a plain store or a member. Refuses one that is in use.
-    fn of(env: &Env, dir: &Path) -> Result<Self> {
+    /// Reads the facts of a plain store or a member. Refuses one that is in use, or that `check` refuses.
+    fn of(env: &Env, dir: &Path, check: fn(&Store) -> Result<()>) -> Result<Self> {
         let is_member = Identity::read(env, dir)?.is_some();
         let drive = if is_member { driven::options } else { driven::source_options };
         let store = open_with(env, &store_in(env, dir)?, drive)?;
+        if let Err(refusal) = check(&store) {
+            store.close()?;
+            return Err(refusal);
+        }
         let may_lag = is_member || driven::is_restored(&store)?;
         let mut term = u64::from(store.history().last());
         store.close()?;
@@ -167,7 +171,7 @@ pub fn leave_in(env: Env, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Resul
         return Err(refused(format!("{} belongs to no member of a cluster", from.display())));
     }
     check_empty(&env, &to)?;
-    let source = Source::of(&env, &from)?;
+    let source = Source::of(&env, &from, |_| Ok(()))?;
     copy_whole(&env, &from, &to)?;
     let store = open(&env, &to)?;
     make_plain(&env, &store, source.term)?;
@@ -189,7 +193,7 @@ pub(super) fn make_plain(env: &Env, store: &Store, term: u64) -> Result<()> {
 /// Fencing tokens of the new cluster are higher than all of the earlier one, if this machine's clock is right.
 ///
 /// # Errors
-/// If `dir` is not empty, or `from` is in use; errors of the store.
+/// If `dir` is not empty, or `from` is in use or has large tables; errors of the store.
 pub fn reset(from: impl AsRef<Path>, dir: impl AsRef<Path>, address: &str) -> Result<u64> {
     reset_with(from, dir, address, |_| Ok(()))
 }
@@ -227,7 +231,7 @@ pub fn reset_in(
         )));
     }
     // Refuses a store that is in use before the directory is created.
-    let source = Source::of(&env, &from)?;
+    let source = Source::of(&env, &from, adoption::check)?;
     check_empty(&env, &dir)?;
     create_dir(&env, &dir)?;
     let (mut identity, index) = create(&env, (&from, source), &dir, address, advance)?;
@@ -293,7 +297,7 @@ pub(crate) fn convert(env: &Env, dir: &Path, address: &str, on_restore: OnRestor
         )));
     }
     // Refuses a store that is in use, also by another conversion.
-    let source = Source::of(env, dir)?;
+    let source = Source::of(env, dir, adoption::check)?;
     if env.disk.stat(&staged)?.is_some() {
         env.disk.remove_dir_all(&staged)?;
     }

@@ -31,8 +31,9 @@ pub(crate) struct Frozen {
 impl Frozen {
     pub(crate) fn of(store: &Store) -> Result<Self> {
         let tables = store.tables()?.into_iter();
+        // A large table gives an error: no entry can have written it, and the digest would hide that.
         let tables =
-            tables.filter(|table| table.kind == TableKind::Cask && table.name != row::TABLE);
+            tables.filter(|table| table.kind != TableKind::Fixed && table.name != row::TABLE);
         let tables = tables.map(|table| store.open_cask(&table.name));
         let mut tables = tables.collect::<Result<Vec<_>, _>>()?;
         // Lists of tables leave this one out.

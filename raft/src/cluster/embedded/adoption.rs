@@ -5,6 +5,20 @@ use crate::error::{Error, Result};
 use crate::store::{Head, Write, WriteSet, Writes};
 use slotcask::{CaskOptions, Lease, LeasedKey, Store, TableKind, driven};
 
+/// Refuses a store that has large tables. Changes nothing.
+pub(crate) fn check(store: &Store) -> Result<()> {
+    let large = store.tables()?.into_iter().filter(|table| table.kind == TableKind::Large);
+    let names: Vec<String> = large.map(|table| format!("{:?}", table.name)).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let reason = format!(
+        "a cluster cannot hold large tables, and the store has {}: copy their rows to cask tables and drop them, or replicate the store with a leader and followers",
+        names.join(", ")
+    );
+    Err(Error::Founding { reason })
+}
+
 /// Moves the maps of a store to cask tables, and turns its leases into those of a cluster. A lease that stayed with
 /// the store would end on each member by itself, outside of the log.
 pub(crate) fn adopt(store: &Store) -> Result<()> {
