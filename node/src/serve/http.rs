@@ -284,11 +284,28 @@ fn gather(server: &Server, host: &Serving, restarting: &Restarting) {
             .set(shard.cask_live_bytes as f64);
         gauge!("slotcask_cask_dead_bytes", "shard" => label.clone())
             .set(shard.cask_dead_bytes as f64);
+        gather_large(&shard, &label, restarting);
         gauge!("slotcask_poisoned", "shard" => label.clone())
             .set(f64::from(u8::from(shard.poisoned.is_some())));
         gauge!("slotcask_writes_refused", "shard" => label)
             .set(f64::from(u8::from(host.is_full(&shard))));
     }
+}
+
+fn gather_large(shard: &slotcask::ShardStats, label: &str, restarting: &Restarting) {
+    for (name, value) in [
+        ("slotcask_large_files", shard.large_files),
+        ("slotcask_large_bytes", shard.large_bytes),
+        ("slotcask_large_layers", shard.large_layers),
+        ("slotcask_large_memory_bytes", shard.large_memory_bytes),
+        ("slotcask_large_merge_failed", shard.large_merge_failed.into()),
+    ] {
+        gauge!(name, "shard" => label.to_owned()).set(value as f64);
+    }
+    restarting.count("slotcask_large_reads_total", label, shard.large_reads);
+    restarting.count("slotcask_large_written_bytes_total", label, shard.large_bytes_written);
+    restarting.count("slotcask_large_spills_total", label, shard.large_spills);
+    restarting.count("slotcask_large_merges_total", label, shard.large_merges);
 }
 
 fn gather_backups(backups: &Backups) {
