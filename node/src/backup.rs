@@ -18,7 +18,10 @@ pub fn size_of(store: &Store) -> Result<u64, Error> {
     let fixed = stats.tables.iter().filter(|table| table.kind == TableKind::Fixed);
     let rows = fixed
         .map(|table| table.len * (table.key_len as u64 + table.value_len as u64 + RECORD_HEAD));
-    Ok(casks + rows.sum::<u64>())
+    let layers: u64 = stats.shards.iter().map(|shard| shard.large_bytes).sum();
+    let large = stats.tables.iter().filter(|table| table.kind == TableKind::Large);
+    let heads = large.map(|table| table.len * RECORD_HEAD);
+    Ok(casks + layers + rows.chain(heads).sum::<u64>())
 }
 
 /// Backs `store` up to `to`, a new or empty directory. A new directory appears when the backup is complete. Removes the

@@ -1,5 +1,6 @@
 //! Failures of a command: exit code, message and advice.
 
+use crate::text::shown;
 use slotcask::{Error, Follower};
 use slotcask_foreign::database;
 use slotcask_format::file_name::{SUPERBLOCK, UNFINISHED};
@@ -81,6 +82,17 @@ impl Failure {
         Self::usage(what, "`slotcask serve DIR --leader-addr HOST:PORT` continues it")
     }
 
+    /// Creates a failure for a large table that a server or cluster was asked to take.
+    pub fn large(table: &str) -> Self {
+        Self::usage(
+            format!(
+                "table {} is a large table, and servers and clusters take only cask tables",
+                shown(table)
+            ),
+            "use another table, or copy the rows to one: `slotcask export DIR TABLE --format ndjson --output FILE`, then `slotcask load DIR NEW FILE --format ndjson --kind cask`",
+        )
+    }
+
     /// Creates a failure if `path`, which should be a store, is a file or directory of another product.
     pub fn foreign(path: &Path) -> Option<Self> {
         let (foreign, name) = (database::at(path)?, path.display().to_string());
@@ -133,6 +145,9 @@ impl From<Error> for Failure {
             && let Some(failure) = Self::foreign(path)
         {
             return failure;
+        }
+        if let Error::TableKind { table, expected: "cask", found: "large" } = &error {
+            return Self::large(table);
         }
         let (exit, help) = meaning(&error);
         Self::new(exit, without_advice(&error), help)

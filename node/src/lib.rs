@@ -11,6 +11,7 @@ mod args;
 mod backup;
 mod bench;
 mod commands;
+mod counts;
 mod errors;
 mod events;
 mod formats;

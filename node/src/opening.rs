@@ -1,10 +1,12 @@
 //! Opens stores and tables for the commands.
 
+use crate::counts::RowCount;
 use crate::errors::Failure;
+use crate::shape::large_options;
 use slotcask::watch::Watch;
 use slotcask::{
-    CaskOptions, CaskTable, Compression, Error, Expiry, OrderedTable, Placement, Range, Store,
-    Table, TableInfo, TableOptions, WriteOptions,
+    CaskOptions, CaskTable, Compression, Error, Expiry, LargeRange, LargeTable, OrderedTable,
+    Placement, Range, Store, Table, TableInfo, TableKind, TableOptions, WriteOptions,
 };
 use slotcask_io::Env;
 use std::ops::Bound;
@@ -93,13 +95,15 @@ pub fn environment() -> Env {
     crate::keys::options().env()
 }
 
-/// A table of either kind.
+/// A table of any kind.
 #[derive(Debug, Clone)]
 pub enum AnyTable {
     /// A fixed table.
     Fixed(Table),
     /// A cask table.
     Cask(CaskTable),
+    /// A large table.
+    Large(LargeTable),
 }
 
 /// Scans the keys of a selection.
@@ -112,7 +116,7 @@ macro_rules! range_of {
     };
 }
 
-/// Operations of both kinds of tables.
+/// Operations of all kinds of tables.
 impl AnyTable {
     /// Opens a table.
     ///
@@ -121,6 +125,9 @@ impl AnyTable {
     pub fn open(store: &Store, name: &str) -> Result<Self, Error> {
         match store.open_table(name) {
             Ok(table) => Ok(Self::Fixed(table)),
+            Err(Error::TableKind { found, .. }) if found == TableKind::Large.name() => {
+                store.open_large(name).map(Self::Large)
+            }
             Err(Error::TableKind { .. }) => store.open_cask(name).map(Self::Cask),
             Err(error) => Err(error),
         }
@@ -136,6 +143,10 @@ impl AnyTable {
             Placement::Pinned(shard) => Some(shard),
             Placement::Hashed => None,
         };
+        if let Self::Large(_) = self {
+            let options = large_options(pinned, info.compression.is_some());
+            return store.create_large(name, &options).map(Self::Large);
+        }
         if let Self::Fixed(_) = self {
             let mut options = TableOptions::fixed(info.key_len, info.value_len)
                 .deadlines(info.deadlines)
@@ -164,6 +175,7 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => table.info(),
             Self::Cask(table) => table.info(),
+            Self::Large(table) => table.info(),
         }
     }
 
@@ -173,11 +185,11 @@ impl AnyTable {
         Lengths { key: info.key_len, value: info.value_len, exact }
     }
 
-    /// Maximum lengths of a key and a value in this store. These are the table's limits; for a cask table, they are
+    /// Maximum lengths of a key and a value in this store. These are the table's limits; for a cask or large table, they are
     /// lowered to fit into a log segment.
     pub fn limits(&self) -> Lengths {
         let mut limits = self.lengths();
-        if let Self::Cask(_) = self {
+        if !limits.exact {
             if let Err(Error::KeyTooLong { max, .. }) = self.check_pair(&vec![0; limits.key], &[]) {
                 limits.key = max;
             }
@@ -191,10 +203,11 @@ impl AnyTable {
     }
 
     /// Number of rows.
-    pub fn len(&self) -> u64 {
+    pub fn row_count(&self) -> RowCount {
         match self {
-            Self::Fixed(table) => table.len(),
-            Self::Cask(table) => table.len(),
+            Self::Fixed(table) => RowCount::exact(table.len()),
+            Self::Cask(table) => RowCount::exact(table.len()),
+            Self::Large(table) => RowCount::of_large(table),
         }
     }
 
@@ -206,6 +219,7 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => table.get(key),
             Self::Cask(table) => table.get(key),
+            Self::Large(table) => table.get(key),
         }
     }
 
@@ -218,6 +232,7 @@ impl AnyTable {
             // This was checked when the table was created.
             Self::Fixed(_) => Ok(()),
             Self::Cask(table) => table.check_pair(key, value),
+            Self::Large(table) => table.check_pair(key, value),
         }
     }
 
@@ -229,6 +244,7 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => table.put_with(key, value, options),
             Self::Cask(table) => table.put_with(key, value, options),
+            Self::Large(table) => table.put_with(key, value, options),
         }
     }
 
@@ -237,6 +253,7 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => table.watch(),
             Self::Cask(table) => table.watch(),
+            Self::Large(table) => table.watch(),
         }
     }
 
@@ -248,6 +265,7 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => table.expiry(key),
             Self::Cask(table) => table.expiry(key),
+            Self::Large(table) => table.expiry(key),
         }
     }
 
@@ -259,10 +277,13 @@ impl AnyTable {
         let before = match (self, vanish) {
             (Self::Fixed(table), Vanish::In(ttl)) => table.expire_in(key, ttl),
             (Self::Cask(table), Vanish::In(ttl)) => table.expire_in(key, ttl),
+            (Self::Large(table), Vanish::In(ttl)) => table.expire_in(key, ttl),
             (Self::Fixed(table), Vanish::At(deadline_ms)) => table.expire_at(key, deadline_ms),
             (Self::Cask(table), Vanish::At(deadline_ms)) => table.expire_at(key, deadline_ms),
+            (Self::Large(table), Vanish::At(deadline_ms)) => table.expire_at(key, deadline_ms),
             (Self::Fixed(table), Vanish::Never) => table.persist(key),
             (Self::Cask(table), Vanish::Never) => table.persist(key),
+            (Self::Large(table), Vanish::Never) => table.persist(key),
         };
         Ok(before?.is_some())
     }
@@ -279,6 +300,7 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => table.put_many_with(pairs, options),
             Self::Cask(table) => table.put_many_with(pairs, options),
+            Self::Large(table) => table.put_many_with(pairs, options),
         }
     }
 
@@ -290,15 +312,13 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => table.delete(key),
             Self::Cask(table) => table.delete(key),
+            Self::Large(table) => table.delete(key),
         }
     }
 
     /// True for an ordered table.
     pub fn is_ordered(&self) -> bool {
-        match self {
-            Self::Fixed(table) => table.info().ordered,
-            Self::Cask(table) => table.info().ordered,
-        }
+        self.info().ordered
     }
 
     /// Returns the rows of a selection in key order.
@@ -320,6 +340,10 @@ impl AnyTable {
                 let lookup = table.clone();
                 rows_of(range_of!(table, keys), reverse, move |key| lookup.expiry(key))
             }
+            Self::Large(table) => {
+                let range = range_of!(table, keys);
+                large_rows(if reverse { range.descending() } else { range })
+            }
         })
     }
 
@@ -331,6 +355,13 @@ impl AnyTable {
         match self {
             Self::Fixed(table) => count_of(range_of!(table, keys).keys()),
             Self::Cask(table) => count_of(range_of!(table, keys).keys()),
+            Self::Large(table) => {
+                let (mut range, mut count) = (range_of!(table, keys), 0);
+                while range.next_ref()?.is_some() {
+                    count += 1;
+                }
+                Ok(count)
+            }
         }
     }
 
@@ -342,12 +373,14 @@ impl AnyTable {
         match (self, keys) {
             (Self::Fixed(table), Selection::Range(bounds)) => table.delete_range(bounds.clone()),
             (Self::Cask(table), Selection::Range(bounds)) => table.delete_range(bounds.clone()),
+            (Self::Large(table), Selection::Range(bounds)) => table.delete_range(bounds.clone()),
             (Self::Fixed(table), Selection::Prefix(prefix)) => table.delete_prefix(prefix),
             (Self::Cask(table), Selection::Prefix(prefix)) => table.delete_prefix(prefix),
+            (Self::Large(table), Selection::Prefix(prefix)) => table.delete_prefix(prefix),
         }
     }
 
-    /// Iterates over all rows.
+    /// Iterates over all rows. Those of a large table end at the first error.
     pub fn rows(&self) -> Rows {
         match self {
             Self::Fixed(table) => {
@@ -367,6 +400,10 @@ impl AnyTable {
                     Err(error) => Some(Err(error)),
                 }))
             }
+            Self::Large(table) => match table.scan() {
+                Ok(range) => large_rows(range),
+                Err(error) => Box::new(std::iter::once(Err(error))),
+            },
         }
     }
 }
@@ -399,6 +436,13 @@ fn rows_of<T: OrderedTable + 'static>(
             Ok(expiry.map(|expiry| StoredRow { key, value, expiry }))
         });
         row.transpose()
+    }))
+}
+
+fn large_rows(mut range: LargeRange) -> Rows {
+    Box::new(std::iter::from_fn(move || {
+        let pair = range.next()?;
+        Some(pair.map(|(key, value)| StoredRow { key, value, expiry: range.expiry() }))
     }))
 }
 

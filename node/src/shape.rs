@@ -1,7 +1,11 @@
 //! The options that describe a new table, for `create` and `load`.
 
 use crate::errors::Failure;
-use slotcask::{CaskOptions, Compression, Error, Placement, Store, TableInfo, TableOptions};
+use slotcask::{
+    CaskOptions, Compression, Error, LargeOptions, Placement, Store, TableInfo, TableKind,
+    TableOptions,
+};
+use slotcask_format::layer::LARGE_KEY_LEN_MAX;
 use slotcask_format::record::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use slotcask_format::schema::{FIXED_KEY_LEN_MAX, FIXED_VALUE_LEN_MAX};
 use std::num::NonZeroUsize;
@@ -9,12 +13,22 @@ use std::num::NonZeroUsize;
 /// Advice for options that describe no table.
 pub const SAY_SHAPE: &str = "give --key-len and --value-len for a fixed table, or --kind cask";
 
+/// Options of a large table.
+pub fn large_options(pinned: Option<u8>, is_lz4: bool) -> LargeOptions {
+    let options = pinned.into_iter().fold(LargeOptions::new(), LargeOptions::pinned);
+    if is_lz4 { options.compression(Compression::Lz4) } else { options }
+}
+
 /// Kind, lengths and options of a new table.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct ShapeArgs {
-    /// Kind of the new table: fixed keeps rows in slots, cask takes keys and values of any length [default: fixed]
+    /// Kind of the new table: fixed keeps rows in slots, cask takes keys and values of any length, large also
+    /// keeps the keys on disk [default: fixed]
     #[arg(long, value_enum, value_name = "KIND")]
     kind: Option<Kind>,
+    /// Short for --kind large
+    #[arg(long, conflicts_with = "kind")]
+    large: bool,
     /// Length of keys in bytes (cask: maximum length)
     #[arg(long, value_name = "N", requires = "value_len")]
     key_len: Option<NonZeroUsize>,
@@ -27,13 +41,13 @@ pub struct ShapeArgs {
     /// Maximum number of rows (fixed)
     #[arg(long, value_name = "N")]
     slot_count_max: Option<u32>,
-    /// Allow values that expire (put --ttl), which takes 8 bytes per row; cask tables always allow them
+    /// Allow values that expire (put --ttl), which takes 8 bytes per row; other kinds always allow them
     #[arg(long)]
     expiry: bool,
     /// Keep the keys in order (scan --from, del --prefix); takes up to 40 bytes of memory per row with 16-byte keys
     #[arg(long)]
     ordered: bool,
-    /// Compress each value of the new table (cask) [default: none]
+    /// Compress each value (cask) or block (large) of the new table [default: none]
     #[arg(long, value_enum, value_name = "NAME")]
     compression: Option<Packing>,
 }
@@ -54,16 +68,30 @@ pub enum Kind {
     Fixed,
     /// Keys and values of any length up to --key-len and --value-len, on disk
     Cask,
+    /// Sorted keys of up to 1024 bytes and values of any length, on disk; the keys need no memory
+    Large,
 }
 
 impl ShapeArgs {
+    fn kind(&self) -> Option<TableKind> {
+        Some(match self.kind.or(self.large.then_some(Kind::Large))? {
+            Kind::Fixed => TableKind::Fixed,
+            Kind::Cask => TableKind::Cask,
+            Kind::Large => TableKind::Large,
+        })
+    }
+
+    pub fn is_large(&self) -> bool {
+        self.kind() == Some(TableKind::Large)
+    }
+
     pub fn is_cask(&self) -> bool {
         self.kind == Some(Kind::Cask)
     }
 
     /// True if the options describe a table.
     pub fn is_given(&self) -> bool {
-        self.is_cask() || self.lengths().is_some()
+        self.is_cask() || self.is_large() || self.lengths().is_some()
     }
 
     /// Refuses conflicting options, values above the limits, and table options given without key and value lengths.
@@ -78,9 +106,17 @@ impl ShapeArgs {
                 "leave out --slot-count-max, or leave out --kind cask",
             ));
         }
-        if self.compression.is_some() && !self.is_cask() {
+        if self.is_large() && (self.slot_count_max.is_some() || self.lengths().is_some()) {
             return Err(Failure::usage(
-                "only cask tables compress their values",
+                format!(
+                    "large tables take any number of rows, with keys of up to {LARGE_KEY_LEN_MAX} bytes"
+                ),
+                "leave out --key-len, --value-len and --slot-count-max, or choose another kind",
+            ));
+        }
+        if self.compression.is_some() && !self.is_cask() && !self.is_large() {
+            return Err(Failure::usage(
+                "only cask tables and large tables compress their values",
                 "leave out --compression, or give --kind cask",
             ));
         }
@@ -116,13 +152,13 @@ impl ShapeArgs {
     ///
     /// # Errors
     /// A usage error.
-    pub fn check_kind(&self, table: &str, is_cask: bool) -> Result<(), Failure> {
-        match self.kind {
-            Some(kind) if (kind == Kind::Cask) != is_cask => {
-                let found = if is_cask { "cask" } else { "fixed" };
+    pub fn check_kind(&self, table: &str, found: TableKind) -> Result<(), Failure> {
+        match self.kind() {
+            Some(kind) if kind != found => {
+                let (found, option) = (found.name(), if self.large { "--large" } else { "--kind" });
                 Err(Failure::usage(
                     format!("table {table} is there already, a {found} table"),
-                    "leave out --kind, or load another table",
+                    format!("leave out {option}, or load another table"),
                 ))
             }
             _ => Ok(()),
@@ -172,6 +208,9 @@ impl ShapeArgs {
     /// # Errors
     /// Errors of the store.
     pub fn create(&self, store: &Store, name: &str) -> Result<bool, Error> {
+        if self.is_large() {
+            return store.create_large(name, &self.large_options()).map(|_| true);
+        }
         if self.is_cask() {
             let mut options = CaskOptions::new().ordered(self.ordered);
             if let Some((key, value)) = self.lengths() {
@@ -189,6 +228,11 @@ impl ShapeArgs {
             Some(options) => store.create_table(name, options).map(|_| true),
             None => Ok(false),
         }
+    }
+
+    /// Options of a large table for the library.
+    pub fn large_options(&self) -> LargeOptions {
+        large_options(self.pinned, self.compression == Some(Packing::Lz4))
     }
 
     /// Lengths of key and value, if given.

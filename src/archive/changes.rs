@@ -51,7 +51,7 @@ pub enum ChangeKind<'a> {
         from: &'a [u8],
         /// The key after it; `None` if the range is open.
         to: Option<&'a [u8]>,
-        /// Number of deleted rows.
+        /// Number of deleted rows; 0 in a large table, which does not count them.
         rows: u64,
     },
     /// The table was created. Clusters create tables with their first row, and do not report it.

@@ -1,11 +1,12 @@
 //! `aside`: lists or removes records that a follower set aside because its leader lacks them.
 
+use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
-use crate::opening;
+use crate::opening::{self, AnyTable};
 use crate::output::Output;
 use crate::remote::{Place, SecretArgs};
 use crate::status::seconds;
-use crate::text::{count, display_size, shown};
+use crate::text::{display_size, shown};
 use serde_json::{Value, json};
 use slotcask::aside::{self, Aside};
 use std::ffi::OsString;
@@ -82,9 +83,7 @@ fn print(all: &[Aside], output: &mut Output) -> Result<Exit, Failure> {
     let mut objects = Vec::new();
     for one in all {
         let tables = tables(one, output);
-        let rows = tables
-            .iter()
-            .map(|(table, rows)| format!("{} in {}", count(*rows, "row"), shown(table)));
+        let rows = tables.iter().map(|(table, rows)| format!("{rows} in {}", shown(table)));
         let rows: Vec<String> = rows.collect();
         let rows =
             if rows.is_empty() { "no rows: only deletes".to_owned() } else { rows.join(", ") };
@@ -92,7 +91,7 @@ fn print(all: &[Aside], output: &mut Output) -> Result<Exit, Failure> {
         let (size, age) = (display_size(one.bytes), seconds(age));
         lines.push(format!("{}: {rows}; {size}, kept {age} ago", one.name));
         let tables: Vec<Value> =
-            tables.iter().map(|(table, rows)| json!({ "table": table, "rows": rows })).collect();
+            tables.iter().map(|(table, rows)| json!({ "table": table, "rows": rows.rows, "rows_estimated": rows.is_estimate })).collect();
         objects.push(json!({
             "name": one.name, "path": one.path, "time_ms": one.time_ms, "bytes": one.bytes, "tables": tables,
             "reason": "the leader lacks them",
@@ -106,9 +105,12 @@ fn print(all: &[Aside], output: &mut Output) -> Result<Exit, Failure> {
 }
 
 /// Tables with rows, and their numbers of rows. Empty if the store cannot be read.
-fn tables(one: &Aside, output: &Output) -> Vec<(String, u64)> {
+fn tables(one: &Aside, output: &Output) -> Vec<(String, RowCount)> {
     let Ok(store) = opening::for_reading(&one.path, output.wait()) else { return Vec::new() };
     let stats = store.stats().map(|stats| stats.tables).unwrap_or_default();
-    let tables = stats.into_iter().filter(|table| table.len > 0);
-    tables.map(|table| (table.name.to_string(), table.len)).collect()
+    let tables = stats.into_iter().map(|table| {
+        let counted = AnyTable::open(&store, &table.name).map(|opened| opened.row_count());
+        (table.name, counted.unwrap_or(RowCount::exact(table.len)))
+    });
+    tables.filter(|(_, count)| count.rows > 0).collect()
 }

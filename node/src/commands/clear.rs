@@ -4,7 +4,7 @@ use crate::errors::{Exit, Failure};
 use crate::marks;
 use crate::opening::{self, AnyTable, TableArgs};
 use crate::output::Output;
-use crate::text::{count, shown};
+use crate::text::shown;
 use serde_json::json;
 use slotcask_redis::offline::Family;
 
@@ -32,20 +32,20 @@ pub struct ClearArgs {
 pub fn run(args: &ClearArgs, output: &mut Output) -> Result<Exit, Failure> {
     let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
     marks::check_change(&store, &args.at.table)?;
-    let rows = AnyTable::open(&store, &args.at.table)?.len();
+    let rows = AnyTable::open(&store, &args.at.table)?.row_count();
     if args.yes {
         store.clear_table(&args.at.table)?;
         Family::of(&store, &args.at.table)?.map_or(Ok(()), |it| it.sweep(&args.at.table))?;
     }
     store.close()?;
-    let (rows_text, table) = (count(rows, "row"), shown(&args.at.table));
+    let table = shown(&args.at.table);
     let text = if args.yes {
-        format!("removed {rows_text} from table {table}")
+        format!("removed {rows} from table {table}")
     } else {
-        format!("{rows_text} of table {table} would be removed; --yes does it")
+        format!("{rows} of table {table} would be removed; --yes does it")
     };
-    let is_done = args.yes || rows == 0;
-    let object = json!({ "table": args.at.table, "rows": rows, "done": is_done });
+    let is_done = args.yes || rows.rows == 0;
+    let object = json!({ "table": args.at.table, "rows": rows.rows, "rows_estimated": rows.is_estimate, "done": is_done });
     output.result(&object, &text)?;
     Ok(if is_done { Exit::Done } else { Exit::No })
 }

@@ -246,6 +246,9 @@ fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, 
 fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64, Failure> {
     let store = opening::for_reading(&from.dir, output.wait())?;
     let table = AnyTable::open(&store, &from.table)?;
+    if let AnyTable::Large(_) = table {
+        return Err(Failure::large(&from.table));
+    }
     let (heads, interrupt) = (Heads::of(&store, &table)?, Interrupt::install());
     heads.check_whole(&table)?;
     let (mut rows, mut waiting, mut size) = (0, 0, 0);

@@ -7,13 +7,15 @@ use crate::text::{count, parse_size, shown};
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use slotcask::{Error, Options, Store};
+use slotcask_format::layer::LARGE_KEY_LEN_MAX;
 use std::path::PathBuf;
 use std::time::Duration;
 
 const EXAMPLES: &str = "\
 The number of shards, the log size and the page protection cannot be changed later. In a fixed table, all keys have \
 the same length (1 to 4096 bytes), and so have all values (up to 1 MiB); --pad fills shorter ones when they are \
-written. In a cask table, the lengths are limits: at most 65535 bytes for keys, and 16 MiB for values. The name of a \
+written. In a cask table, the lengths are limits: at most 65535 bytes for keys, and 16 MiB for values. A large table \
+keeps its keys sorted on disk, so it can have more than memory could list; they have up to 1024 bytes. The name of a \
 table has 1 to 255 bytes.
 
 Examples:
@@ -23,6 +25,7 @@ Examples:
   slotcask create db --table pages --kind cask
   slotcask create db --table texts --kind cask --compression lz4
   slotcask create db --table events --kind cask --ordered
+  slotcask create db --table clicks --kind large
   slotcask create db --table sessions --key-len 16 --value-len 64 --expiry
   slotcask create db --table locks --key-len 8 --value-len 8 --pinned 0 --slot-count-max 10000";
 
@@ -102,6 +105,10 @@ pub fn run(args: &CreateArgs, output: &mut Output) -> Result<Exit, Failure> {
         ));
     }
     match (&args.table, args.shape.lengths()) {
+        (Some(name), _) if args.shape.is_large() => lines.push(format!(
+            "created large table {}: keys of at most {LARGE_KEY_LEN_MAX} bytes, values of any length",
+            shown(name)
+        )),
         (Some(name), Some((key, value))) if args.shape.is_cask() => lines.push(format!(
             "created cask table {}: keys of at most {key} bytes, values of at most {value} bytes",
             shown(name)

@@ -4,7 +4,7 @@ use crate::errors::{Exit, Failure};
 use crate::marks;
 use crate::opening::{self, AnyTable, TableArgs};
 use crate::output::Output;
-use crate::text::{count, shown};
+use crate::text::shown;
 use serde_json::json;
 use slotcask_redis::offline::Family;
 
@@ -31,19 +31,19 @@ pub struct DropArgs {
 pub fn run(args: &DropArgs, output: &mut Output) -> Result<Exit, Failure> {
     let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
     marks::check_change(&store, &args.at.table)?;
-    let rows = AnyTable::open(&store, &args.at.table)?.len();
+    let rows = AnyTable::open(&store, &args.at.table)?.row_count();
     if args.yes {
         store.drop_table(&args.at.table)?;
         Family::of(&store, &args.at.table)?.map_or(Ok(()), |it| it.sweep(&args.at.table))?;
     }
     store.close()?;
-    let what = format!("table {} with {}", shown(&args.at.table), count(rows, "row"));
+    let what = format!("table {} with {rows}", shown(&args.at.table));
     let text = if args.yes {
         format!("dropped {what}")
     } else {
         format!("{what} would be dropped; --yes does it")
     };
-    let object = json!({ "table": args.at.table, "rows": rows, "done": args.yes });
+    let object = json!({ "table": args.at.table, "rows": rows.rows, "rows_estimated": rows.is_estimate, "done": args.yes });
     output.result(&object, &text)?;
     Ok(if args.yes { Exit::Done } else { Exit::No })
 }

@@ -30,7 +30,8 @@ formats omit it, and the command reports this.
 
 `load` restores exactly the exported bytes, except after --raw. Rows are in no particular order. The store is locked \
 during the export; to load the rows into the same store, use `slotcask copy`. The file gets its name when it is \
-complete and synced. Until then it is hidden, and Ctrl-C removes it. Damaged rows are left out; the exit code is then 3.
+complete and synced. Until then it is hidden, and Ctrl-C removes it. Damaged rows are left out; the exit code is then 3. \
+The export of a large table ends at damage instead.
 
 Examples:
   slotcask export db users --unpad > users.tsv
@@ -66,7 +67,8 @@ pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     let table = AnyTable::open(&store, &args.at.table)?;
     let heads = Heads::of(&store, &table)?;
     let format = RowFormat { marks: heads.marks(), ..format };
-    let mut rows = WholeRows { rows: table.rows(), heads, damaged: 0, first: None };
+    let may_skip = !matches!(table, AnyTable::Large(_));
+    let mut rows = WholeRows { rows: table.rows(), heads, may_skip, damaged: 0, first: None };
     let written = match &args.output {
         Some(path) => to_file(&mut rows, path, format, output)?,
         None => write_rows(&mut rows, &mut *output, format, None, Failure::stdout)?.0,
@@ -129,6 +131,8 @@ fn format(args: &ExportArgs, output: &Output) -> Result<RowFormat, Failure> {
 struct WholeRows {
     rows: Rows,
     heads: Heads,
+    /// The rows go on after a damaged one.
+    may_skip: bool,
     /// Number of damaged rows, and the error of the first.
     damaged: u64,
     first: Option<Failure>,
@@ -154,7 +158,9 @@ impl Iterator for WholeRows {
     fn next(&mut self) -> Option<Self::Item> {
         loop {
             let row = match self.rows.next()? {
-                Err(error) if !error.is_corruption() => return Some(Err(error.into())),
+                Err(error) if !error.is_corruption() || !self.may_skip => {
+                    return Some(Err(error.into()));
+                }
                 row => row.map_err(Failure::from).and_then(|row| self.heads.row(row)),
             };
             match row {

@@ -33,7 +33,7 @@ pub struct PutArgs {
     /// Fill a shorter key or value with zeros
     #[arg(long)]
     pad: bool,
-    /// Expire the value after this time, such as 500ms, 30s, 10m, 24h or 7d (cask tables, and tables created with
+    /// Expire the value after this time, such as 500ms, 30s, 10m, 24h or 7d (cask and large tables, and those with
     /// --expiry)
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     ttl: Option<Duration>,

@@ -5,7 +5,9 @@ use crate::opening::{self, AnyTable, Lengths};
 use crate::output::Output;
 use crate::text::{count, display_size, shown};
 use serde_json::{Value, json};
-use slotcask::{Placement, RecoveryReport, ShardRecovery, ShardStats, Store, TableInfo, TableKind};
+use slotcask::{
+    LargeStats, Placement, RecoveryReport, ShardRecovery, ShardStats, Store, TableInfo, TableKind,
+};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -14,6 +16,9 @@ these are key_len_max and value_len_max, while key_len and value_len are the lim
 
 Cask records are live, dead, or pinned. Merges remove dead records. Pinned ones must stay for now, such as deletes \
 that still hide records in older files. Statistics of a program that has the store open are only in its own metrics.
+
+A large table does not know its number of rows. The estimate includes rows that were overwritten, have expired or lie in \
+a deleted range, until a merge drops them.
 
 A store that was not closed cleanly is recovered in memory, and the report of this recovery is printed.
 
@@ -58,17 +63,20 @@ fn object(store: &Store) -> Result<Value, Failure> {
 struct Described {
     info: TableInfo,
     limits: Lengths,
+    /// Set for a large table.
+    files: Option<LargeStats>,
 }
 
 fn tables(store: &Store) -> Result<Vec<Described>, Failure> {
     let describe = |info: TableInfo| {
-        let limits = AnyTable::open(store, &info.name)?.limits();
-        Ok(Described { info, limits })
+        let table = AnyTable::open(store, &info.name)?;
+        let files = if let AnyTable::Large(large) = &table { Some(large.stats()) } else { None };
+        Ok(Described { info, limits: table.limits(), files })
     };
     store.tables()?.into_iter().map(describe).collect()
 }
 
-fn table_object(Described { info: table, limits }: &Described) -> Value {
+fn table_object(Described { info: table, limits, files }: &Described) -> Value {
     let shard = match table.placement {
         Placement::Pinned(shard) => Some(shard),
         Placement::Hashed => None,
@@ -76,7 +84,7 @@ fn table_object(Described { info: table, limits }: &Described) -> Value {
     json!({
         "id": table.id,
         "name": table.name,
-        "kind": kind(table),
+        "kind": table.kind.name(),
         "pinned": shard,
         "key_len": table.key_len,
         "value_len": table.value_len,
@@ -87,13 +95,13 @@ fn table_object(Described { info: table, limits }: &Described) -> Value {
         "slot_count_max": table.slot_count_max,
         "slot_size": table.slot_size,
         "rows": table.len,
+        "rows_estimated": files.is_some(),
+        "files": files.map(|files| files.files),
+        "layers": files.map(|files| files.layers),
+        "bytes": files.map(|files| files.bytes),
         "memory_bytes": table.memory_bytes,
         "compression": table.compression,
     })
-}
-
-fn kind(table: &TableInfo) -> &'static str {
-    if table.kind == TableKind::Cask { "cask" } else { "fixed" }
 }
 
 fn shard_object(shard: &ShardStats) -> Value {
@@ -110,6 +118,9 @@ fn shard_object(shard: &ShardStats) -> Value {
         "cask_live_bytes": shard.cask_live_bytes,
         "cask_dead_bytes": shard.cask_dead_bytes,
         "cask_pinned_bytes": shard.cask_pinned_bytes,
+        "large_files": shard.large_files,
+        "large_layers": shard.large_layers,
+        "large_bytes": shard.large_bytes,
         "poisoned": shard.poisoned,
         "refused": shard.refused,
     })
@@ -158,17 +169,29 @@ fn text(store: &Store) -> Result<String, Failure> {
     Ok(lines.join("\n") + "\n")
 }
 
-fn table_line(Described { info: table, limits }: &Described) -> String {
+fn table_line(Described { info: table, limits, files }: &Described) -> String {
     let place = match table.placement {
         Placement::Pinned(shard) => format!(", on shard {shard}"),
         Placement::Hashed => String::new(),
     };
     let order = if table.ordered { "ordered " } else { "" };
+    let packed = match &table.compression {
+        Some(name) => format!(" compressed with {name}"),
+        None => String::new(),
+    };
+    if let Some(files) = files {
+        return format!(
+            "large table {}: about {}, keys of up to {} bytes, values of up to {} bytes{packed}, {} in {} and {}{place}",
+            shown(&table.name),
+            count(table.len, "row"),
+            limits.key,
+            limits.value,
+            display_size(files.bytes),
+            count(files.files, "file"),
+            count(files.layers, "layer")
+        );
+    }
     if table.kind == TableKind::Cask {
-        let packed = match &table.compression {
-            Some(name) => format!(" compressed with {name}"),
-            None => String::new(),
-        };
         return format!(
             "{order}cask table {}: {}, keys of up to {} bytes, values of up to {} bytes{packed}, {} of memory{place}",
             shown(&table.name),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Prints the remaining milliseconds and the expiry time in milliseconds since 1970, or never. The exit code is 1 if the \
-key does not exist. Changes are durable when the command ends. Values can expire in cask tables, and in fixed tables \
+key does not exist. Changes are durable when the command ends. Values can expire in cask and large tables, and in fixed tables \
 created with --expiry.
 
 Examples:

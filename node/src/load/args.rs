@@ -18,7 +18,7 @@ comma, a quote (written twice) or a line end (RFC 4180). Fields are unchanged by
 --hex. Empty lines are skipped.
   ndjson  Every line, or every element of a JSON array, is an object with key and value as text, or with key_hex and \
 value_hex as hex digits; --hex accepts only the latter. The optional ttl_ms is the time to live in \
-milliseconds (cask tables, and fixed tables with --expiry). Other fields are refused, unless --key-field or \
+milliseconds (cask and large tables, and fixed tables with --expiry). Other fields are refused, unless --key-field or \
 --value-field selects the fields to use.
 
 Byte order marks are removed. UTF-16 is converted automatically, and other encodings with --encoding. Compressed \
@@ -34,7 +34,7 @@ as CSV
   line-binary  the number of the row in big endian
   hash         XXH3-128 of the value as it is in the file, 16 bytes truncated to the length of a key
   hash-hex     the same hash as hex digits
-In a cask table, numbers have 12 digits or 8 bytes, and hashes 16 bytes or 32 digits. Unless the key is a column, the \
+In a cask or large table, numbers have 12 digits or 8 bytes, and hashes 16 bytes or 32 digits. Unless the key is a column, the \
 value is the whole line (in csv the only field, or several as CSV). A header is not counted as a row. --key-field and \
 --value-field select columns of the header, or fields of ndjson objects.
 
@@ -44,6 +44,10 @@ store (buffered, the default). Rows of a slow stream are written as they arrive.
 exit code 2, after the rows before it were written and synced. Ctrl-C ends it in the same way with 130. The last line \
 of output has the number of durable rows, also after a failure.
 
+A new large table (--kind large) appears only when the load ends, so a kill or a full disk leaves no rows. Rows whose \
+keys ascend are written once, straight to its files. From the first other key on, the rows go through the log, and the \
+store sorts them on disk. All rows take that way with --durability sync, or if the table exists.
+
 Examples:
   slotcask load db users rows.tsv --pad
   slotcask load db users rows.tsv --pad --key-len 16 --value-len 100
@@ -51,6 +55,7 @@ Examples:
   slotcask load db prices prices.csv --delimiter ';'
   slotcask load db people people.csv --key-field email --value-field name
   slotcask load db pages pages.ndjson --kind cask
+  slotcask load db clicks clicks.tsv --kind large
   slotcask load db people people.json --key-field id
   zcat access.log.gz | slotcask load db lines --key line --pad
   slotcask export db users | slotcask load copy users --kind cask

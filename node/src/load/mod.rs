@@ -20,6 +20,7 @@ mod row;
 mod run;
 mod source;
 mod stream;
+mod target;
 
 pub use args::LoadArgs;
 pub use decoding::parse as parse_encoding;

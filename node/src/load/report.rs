@@ -1,5 +1,6 @@
 //! Report of a load.
 
+use crate::counts::RowCount;
 use crate::text::{count, number};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -27,7 +28,7 @@ pub struct Report {
     /// `sync` or `buffered`.
     pub durability: &'static str,
     /// Number of rows in the table after the load.
-    pub table_rows: u64,
+    pub table_rows: RowCount,
     /// This load created the table.
     pub table_created: bool,
     /// Name of the key column in the header.
@@ -56,7 +57,8 @@ impl Report {
             "seconds": self.elapsed.as_secs_f64(),
             "rows_per_second": self.rows_per_second(),
             "durability": self.durability,
-            "table_rows": self.table_rows,
+            "table_rows": self.table_rows.rows,
+            "table_rows_estimated": self.table_rows.is_estimate,
             "table_created": self.table_created,
             "key_column": self.key_column,
             "value_columns": self.value_columns,
@@ -85,7 +87,7 @@ impl Report {
             self.elapsed.as_secs_f64(),
             number(self.rows_per_second()),
             self.durability,
-            count(self.table_rows, "row")
+            self.table_rows
         )
     }
 }

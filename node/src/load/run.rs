@@ -6,18 +6,20 @@ use super::notes::{Note, Notes};
 use super::report::{Report, Stopped};
 use super::row::{Encoding, Row, RowParser};
 use super::source::{Layout, Next, Place, Source};
+use super::target::Target;
+use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
 use crate::formats::Format;
 use crate::load::args::{LoadArgs, When};
 use crate::logging::complain;
 use crate::marks::{self, COLLECTIONS, Marks};
-use crate::opening::{self, AnyTable, Lengths};
+use crate::opening;
 use crate::output::Output;
 use crate::signals::Interrupt;
 use crate::text::{count, number};
 use crate::types::MapTypes;
 use indicatif::{ProgressBar, ProgressStyle};
-use slotcask::{Durability, Error, Store, WriteOptions};
+use slotcask::{Durability, Store, WriteOptions};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -37,7 +39,8 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
     let may_create = args.shape.is_given();
     let store = opening::for_loading(&args.at.dir, may_create, output.wait())?;
     marks::check_change(&store, &args.at.table)?;
-    let (table, mut table_created) = open_table(args, &store)?;
+    let (mut target, mut table_created) = Target::open(args, &store)?;
+    let was_empty = target.table().is_none_or(|table| table.row_count().rows == 0);
     let types = MapTypes::of(&store, &args.at.table);
     types.check_pad(args.pad)?;
     let encoding = match (output.is_hex(), args.escaped) {
@@ -45,7 +48,7 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
         (false, true) => Encoding::Escaped,
         (false, false) => Encoding::Plain,
     };
-    let lengths = table.lengths();
+    let lengths = target.lengths();
     let key_from = args.key.unwrap_or(KeyFrom::Column(0));
     let parser = RowParser {
         key_from,
@@ -61,8 +64,8 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
         args.batch.get()
     };
     let mut loader = Loader {
-        table: &table,
-        marks: if args.stored { Marks::default() } else { Marks::of(&table, &types) },
+        marks: if args.stored { Marks::default() } else { target.marks(&types) },
+        target: &mut target,
         types,
         store: &store,
         durability: args.durability.durability(),
@@ -77,32 +80,40 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
         has_ttl: false,
         notes: Notes::default(),
     };
-    let was_empty = table.len() == 0;
     let start = Instant::now();
     let mut ended = loader.load(&Interrupt::install());
-    let durable = loader.make_durable(&store, args.durability, &mut ended);
-    loader.bar.finish_and_clear();
+    let Loader { bar, source, mut acknowledged, refused, has_ttl, notes, .. } = loader;
+    let table_rows = match target.finish() {
+        Ok(table) => table.row_count(),
+        Err(error) => {
+            // This replaces the failure of a line, whose advice says that the earlier rows are kept.
+            ended = Err(error.into());
+            (acknowledged, table_created) = (0, false);
+            RowCount::exact(0)
+        }
+    };
+    let durable = make_durable(&store, (acknowledged, args.durability), &mut ended);
+    bar.finish_and_clear();
 
-    let mut notes = loader.notes.all();
-    notes.extend(loader.source.notes());
-    let fewer = loader.acknowledged.saturating_sub(table.len());
-    if was_empty && !loader.has_ttl && fewer > 0 && ended.is_ok() {
+    let mut notes = notes.all();
+    notes.extend(source.notes());
+    let fewer = acknowledged.saturating_sub(table_rows.rows);
+    if was_empty && !has_ttl && !table_rows.is_estimate && fewer > 0 && ended.is_ok() {
         notes.push(Note {
             what: format!("{} were replaced by later ones with the same key", count(fewer, "row")),
             help: "if the key is in another column, name it with --key or --key-field, and load into an empty table",
         });
     }
-    let table_rows = table.len();
-    if table_created && table_rows == 0 && ended.is_err() {
+    if table_created && table_rows.rows == 0 && ended.is_err() {
         // Drop the new table, because it would refuse a retry with other lengths. If this fails too, report the first
         // failure.
         table_created = store.drop_table(&args.at.table).is_err();
     }
-    let (key_column, value_columns) = loader.source.key_and_value().unwrap_or_default();
+    let (key_column, value_columns) = source.key_and_value().unwrap_or_default();
     let report = Report {
-        acknowledged: loader.acknowledged,
+        acknowledged,
         durable,
-        bytes: loader.source.input().bytes(),
+        bytes: source.input().bytes(),
         elapsed: start.elapsed(),
         durability: args.durability.name(),
         table_rows,
@@ -111,7 +122,7 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
         value_columns,
         notes: notes.iter().map(|note| note.what.clone()).collect(),
         stopped: ended.as_ref().err().map(|failure| Stopped {
-            line: loader.refused.unwrap_or(loader.source.place()).line,
+            line: refused.unwrap_or(source.place()).line,
             reason: failure.what.clone(),
         }),
     };
@@ -120,7 +131,7 @@ pub fn run(args: &LoadArgs, output: &mut Output) -> Result<Exit, Failure> {
     store.close()?;
     output.finish()?;
     for Note { what, help } in notes {
-        complain(&format!("{}: {what}", loader.source.input().name()), help);
+        complain(&format!("{}: {what}", source.input().name()), help);
     }
     Ok(Exit::Done)
 }
@@ -169,39 +180,6 @@ fn layout(args: &LoadArgs) -> Result<Layout, Failure> {
     })
 }
 
-/// Opens the table. Creates it if it does not exist and its lengths are given.
-fn open_table(args: &LoadArgs, store: &Store) -> Result<(AnyTable, bool), Failure> {
-    let wanted = args.shape.lengths();
-    match AnyTable::open(store, &args.at.table) {
-        Ok(table) => {
-            let found = table.lengths();
-            args.shape.check_kind(&args.at.table, !found.exact)?;
-            args.shape.check_there(&table.info(), store.shard_count())?;
-            let up_to = if found.exact { "" } else { "at most " };
-            match wanted.map(|(key, value)| Lengths { key, value, exact: found.exact }) {
-                Some(wanted) if wanted != found => Err(Failure::usage(
-                    format!(
-                        "table {} has keys of {up_to}{} and values of {up_to}{} bytes, not {} and {}",
-                        args.at.table, found.key, found.value, wanted.key, wanted.value
-                    ),
-                    "leave out --key-len and --value-len, or load another table",
-                )),
-                _ => Ok((table, false)),
-            }
-        }
-        Err(error @ Error::NoSuchTable { .. }) => {
-            if args.shape.create(store, &args.at.table)? {
-                return Ok((AnyTable::open(store, &args.at.table)?, true));
-            }
-            let mut failure = Failure::from(error);
-            failure.help =
-                "give --key-len and --value-len, or --kind cask, to create it".to_owned();
-            Err(failure)
-        }
-        Err(error) => Err(error.into()),
-    }
-}
-
 /// Shows progress on a terminal, and nothing elsewhere.
 fn progress(input: &Input) -> ProgressBar {
     let (bar, template) = match input.size() {
@@ -217,7 +195,7 @@ fn progress(input: &Input) -> ProgressBar {
 }
 
 struct Loader<'a> {
-    table: &'a AnyTable,
+    target: &'a mut Target,
     /// The type marks that values must not imitate.
     marks: Marks,
     types: MapTypes,
@@ -306,12 +284,12 @@ impl Loader<'_> {
 
     /// Returns the reason if the table, or a program with the map's types, would refuse the row.
     fn misfit(&self, row: &Row) -> Option<String> {
-        if let Some(kind) = Marks::of(self.table, &self.types).head(&row.value) {
+        if let Some(kind) = self.target.marks(&self.types).head(&row.value) {
             return Some(format!(
                 "the value is only the head of a {kind} in another store: {COLLECTIONS}"
             ));
         }
-        match self.table.check_pair(&row.key, &row.value) {
+        match self.target.check_pair(&row.key, &row.value) {
             Ok(()) => self.types.misfit(&row.key, &row.value),
             Err(error) => Some(error.to_string()),
         }
@@ -370,7 +348,7 @@ impl Loader<'_> {
         if let Some(ttl_ms) = run.ttl_ms {
             options = options.ttl(Duration::from_millis(ttl_ms.get()));
         }
-        self.table.put_many(&self.batch[run.rows.clone()], &options).map_err(|error| {
+        self.target.put_many(&self.batch[run.rows.clone()], &options).map_err(|error| {
             let failure = Failure::from(error);
             // The lengths were already checked, so the cause must be an invalid time to live.
             if failure.exit == Exit::Usage && run.ttl_ms.is_some() {
@@ -380,17 +358,21 @@ impl Loader<'_> {
             failure
         })
     }
+}
 
-    /// Syncs acknowledged rows, also after a failure, and returns the number of durable ones. Keeps the first failure.
-    fn make_durable(&self, store: &Store, when: When, ended: &mut Result<(), Failure>) -> u64 {
-        match store.sync() {
-            Ok(()) => self.acknowledged,
-            Err(error) => {
-                if ended.is_ok() {
-                    *ended = Err(error.into());
-                }
-                if when == When::Sync { self.acknowledged } else { 0 }
+/// Syncs acknowledged rows, also after a failure, and returns the number of durable ones. Keeps the first failure.
+fn make_durable(
+    store: &Store,
+    (acknowledged, when): (u64, When),
+    ended: &mut Result<(), Failure>,
+) -> u64 {
+    match store.sync() {
+        Ok(()) => acknowledged,
+        Err(error) => {
+            if ended.is_ok() {
+                *ended = Err(error.into());
             }
+            if when == When::Sync { acknowledged } else { 0 }
         }
     }
 }

@@ -36,6 +36,17 @@ pub fn check_options(args: &ServeArgs) -> Result<(), Failure> {
     if is_taken { Err(refusal(table)) } else { Ok(()) }
 }
 
+/// Refuses a store in which a table of etcd's API is a large table, if the server offers that API.
+///
+/// # Errors
+/// A usage error.
+pub fn check_etcd_kinds(args: &ServeArgs, store: &Store) -> Result<(), Failure> {
+    match ETCD.iter().find(|name| args.etcd.is_on() && store.open_large(name).is_ok()) {
+        Some(name) => Err(Failure::large(name)),
+        None => Ok(()),
+    }
+}
+
 /// Checks `--table` against the store, which another command line may have served with `--etcd`.
 ///
 /// # Errors

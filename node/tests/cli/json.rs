@@ -55,7 +55,10 @@ fn every_verb() {
     assert!(json(&["dump", "slots", &db, "t"], 0).is_array());
 
     let merged = json(&["merge", &db], 0);
-    assert_eq!(keys(&merged), ["bytes_read", "bytes_written", "dead_bytes_left"]);
+    assert_eq!(
+        keys(&merged),
+        ["bytes_read", "bytes_written", "dead_bytes_left", "large_bytes_written"]
+    );
     let created = json(&["create", &db, "--table", "c", "--kind", "cask"], 0);
     assert_eq!(created["table_created"], "c");
     json(&["put", &db, "c", "k", "v"], 0);

@@ -33,6 +33,7 @@ mod json;
 mod json_arrays;
 mod key_choices;
 mod killed_load;
+mod large_tables;
 mod lengths;
 mod line_ends;
 mod named_fields;

@@ -28,6 +28,7 @@ mod foreign;
 mod forged_text;
 mod hostile;
 mod killed;
+mod large_tables;
 mod large_values;
 mod lists;
 mod loading;
