@@ -34,7 +34,8 @@ impl Sizes {
             return Self { memtable: segment_size / 8, file: segment_size / 16, block };
         }
         let affordable = FreeMemory::now().map_or(u64::MAX, |free| (free.bytes / 16).max(1 << 20));
-        let memtable = (capacity / 2).min(128 << 20).min(affordable);
+        // Checkpoints then do most spills, and their layers have similar sizes.
+        let memtable = (capacity / 4 * 3).min(192 << 20).min(affordable);
         Self { memtable, file: 64 << 20, block: BLOCK_SIZE }
     }
 }

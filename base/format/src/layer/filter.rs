@@ -13,15 +13,14 @@ pub fn filter_hash(key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, super::LAYER_MAGIC.into())
 }
 
-/// The byte and the mask of each bit of a key: one bit in each 8 bytes of its line.
+/// The line of a key, and its bit in each 8 bytes of that line.
 #[inline(always)]
-fn bits(hash: u64, len: usize) -> impl Iterator<Item = (usize, u8)> {
-    let line = (((hash >> 32) * (len / LINE) as u64) >> 32) as usize * LINE;
+fn bits(hash: u64, lines: usize) -> (usize, [u64; 8]) {
     let mixed = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16;
-    (0..8).map(move |word| {
-        let bit = (mixed >> (6 * word)) as usize & 63;
-        (line + 8 * word + bit / 8, 1 << (bit % 8))
-    })
+    (
+        (((hash >> 32) * lines as u64) >> 32) as usize,
+        std::array::from_fn(|word| 1 << (mixed >> (6 * word) & 63)),
+    )
 }
 
 /// A set of keys that may claim to have others, too.
@@ -34,8 +33,12 @@ impl Filter {
     pub fn build(hashes: &[u64], bits_per_key: usize) -> Self {
         let len = (hashes.len() * bits_per_key).div_ceil(8 * LINE).max(1) * LINE;
         let mut bytes = vec![0; len];
+        let (lines, _) = bytes.as_chunks_mut::<LINE>();
         for hash in hashes {
-            bits(*hash, len).for_each(|(at, mask)| bytes[at] |= mask);
+            let (line, bits) = bits(*hash, lines.len());
+            for (word, bit) in lines[line].as_chunks_mut().0.iter_mut().zip(bits) {
+                *word = (u64::from_le_bytes(*word) | bit).to_le_bytes();
+            }
         }
         Self(bytes.into())
     }
@@ -61,6 +64,13 @@ impl Filter {
     #[must_use]
     #[inline]
     pub fn may_have(&self, hash: u64) -> bool {
-        bits(hash, self.0.len()).all(|(at, mask)| self.0[at] & mask != 0)
+        let (lines, _) = self.0.as_chunks::<LINE>();
+        let (line, bits) = bits(hash, lines.len());
+        lines[line]
+            .as_chunks()
+            .0
+            .iter()
+            .zip(bits)
+            .all(|(word, bit)| u64::from_le_bytes(*word) & bit != 0)
     }
 }

@@ -6,6 +6,14 @@ use slotcask_format::layer::index::Index;
 use slotcask_format::layer::rows::{Row, RowReader};
 
 const DELETE: u32 = u32::MAX;
+/// Bytes of the head of a key.
+const HEAD: usize = 16;
+
+/// The bits of a head that belong to its first `len` bytes.
+#[inline(always)]
+const fn leading(len: usize) -> u128 {
+    if len >= HEAD { u128::MAX } else { !(u128::MAX >> (8 * len)) }
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
@@ -49,27 +57,36 @@ impl Batch {
     /// Replaces the rows by those of a block, whose body begins at `base` in the bytes of the values.
     pub(crate) fn decode(&mut self, body: &[u8], base: usize) -> Result<(), Reason> {
         self.clear();
-        let (mut rows, mut previous) = (RowReader::new(body), 0);
+        let (mut rows, mut head, mut previous) = (RowReader::new(body), 0, 0..0);
         while let Some(row) = rows.next_row()? {
-            let at = self.keys.len();
+            let (at, len) = (self.keys.len(), row.shared + row.suffix.len());
             // The first byte that is not shared must make the key the higher one. Gets rely on it.
-            if row.suffix.first() <= self.keys[previous..].get(row.shared)
+            if row.suffix.first() <= self.keys[previous.clone()].get(row.shared)
                 && !self.entries.is_empty()
             {
                 let found = self.entries.len() as u64;
                 return Err(Reason::Unknown { what: "order of row", found });
             }
-            self.keys.extend_from_within(previous..previous + row.shared);
-            self.keys.extend_from_slice(row.suffix);
+            if row.shared < HEAD {
+                let behind = head_of(&body[row.suffix.as_ptr().addr() - body.as_ptr().addr()..]);
+                head = (head & leading(row.shared) | behind >> (8 * row.shared)) & leading(len);
+            }
+            if len <= HEAD {
+                // A copy of constant length needs no call.
+                self.keys.extend_from_slice(&head.swap_bytes().to_le_bytes());
+            } else {
+                self.keys.extend_from_within(previous.start..previous.start + row.shared);
+                self.keys.extend_from_slice(row.suffix);
+            }
             let value =
                 row.value.map_or((0, DELETE), |it| ((base + it.start) as u32, it.len() as u32));
-            let key = (at as u32, (self.keys.len() - at) as u32);
-            self.entries.push(Entry { head: 0, expires_ms: row.expires_ms, key, value });
-            previous = at;
-        }
-        // A key that was just stored in two parts cannot be loaded at once.
-        for entry in &mut self.entries {
-            entry.head = head_of(&self.keys[entry.key.0 as usize..][..entry.key.1 as usize]);
+            self.entries.push(Entry {
+                head,
+                expires_ms: row.expires_ms,
+                key: (at as u32, len as u32),
+                value,
+            });
+            previous = at..at + len;
         }
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! The bytes of a memtable's rows, in chunks that only grow at their end.
 
 use slotcask_format::layer::rows::Row;
+use slotcask_io::AlignedBuf;
 
 /// A row's address has the number of its chunk above these bits, and its offset in units below.
-const OFFSET_BITS: u32 = 17;
+const OFFSET_BITS: u32 = 18;
 const UNIT: usize = 8;
-const CHUNK_MIN: usize = 1 << 10;
 const CHUNK_MAX: usize = UNIT << OFFSET_BITS;
 /// Sequence (8 bytes), expiry time (8), previous version (4), length of the value (4) and of the
 /// key (2).
@@ -24,7 +24,8 @@ pub(super) struct Stored<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct Arena {
-    chunks: Vec<Vec<u8>>,
+    /// Full chunks are huge pages, because spills and gets read rows in no order.
+    chunks: Vec<AlignedBuf>,
 }
 
 #[inline(always)]
@@ -48,21 +49,21 @@ impl Arena {
         let mut wasted = 0;
         if last.0 + size > last.1 {
             wasted = last.1.saturating_sub(last.0);
-            self.chunks
-                .push(Vec::with_capacity((2 * last.1).clamp(CHUNK_MIN, CHUNK_MAX).max(size)));
+            self.chunks.push(AlignedBuf::on_huge_pages((2 * last.1).min(CHUNK_MAX).max(size)));
         }
         let number = self.chunks.len() - 1;
         let chunk = &mut self.chunks[number];
-        let (offset, mut head) = (chunk.len(), [0; HEAD]);
+        let offset = chunk.len();
+        chunk.set_len(offset + size);
+        let (head, rest) = chunk[offset..].split_at_mut(HEAD);
         head[..8].copy_from_slice(&sequence.to_le_bytes());
         head[8..16].copy_from_slice(&row.expires_ms.to_le_bytes());
         head[16..20].copy_from_slice(&NONE.to_le_bytes());
         head[20..24].copy_from_slice(&row.value.map_or(NONE, |it| it.len() as u32).to_le_bytes());
         head[24..].copy_from_slice(&(row.key.len() as u16).to_le_bytes());
-        chunk.extend_from_slice(&head);
-        chunk.extend_from_slice(row.key);
-        chunk.extend_from_slice(value);
-        chunk.resize(offset + size, 0);
+        let (key, rest) = rest.split_at_mut(row.key.len());
+        key.copy_from_slice(row.key);
+        rest[..value.len()].copy_from_slice(value);
         let at = u32::try_from((number << OFFSET_BITS) | (offset / UNIT));
         (at.expect("a memtable is spilled long before it has 32 GiB"), (size + wasted) as u64)
     }

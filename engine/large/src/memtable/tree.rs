@@ -3,8 +3,14 @@
 
 use super::arena::Arena;
 use slotcask_format::span::KeySpan;
+use slotcask_io::AlignedBuf;
+use std::ops::{Index, IndexMut};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
-const FANOUT: usize = 64;
+/// Entries of a node, which then has 1 KiB.
+const FANOUT: usize = 42;
+const CHUNK: usize = 2 << 20;
+const PER_CHUNK: usize = CHUNK / size_of::<Node>();
 /// A walk prefetches the row that lies this many keys ahead.
 const AHEAD: usize = 6;
 const NONE: u32 = u32::MAX;
@@ -26,7 +32,8 @@ pub(crate) fn head_of(key: &[u8]) -> u128 {
     }
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable)]
+#[repr(C)]
 struct Entry {
     high: u64,
     low: u64,
@@ -36,7 +43,7 @@ struct Entry {
     child: u32,
 }
 
-#[derive(Debug)]
+#[derive(Debug, FromBytes, IntoBytes, KnownLayout, Immutable)]
 #[repr(C)]
 struct Node {
     len: usize,
@@ -47,10 +54,61 @@ struct Node {
     entries: [Entry; FANOUT],
 }
 
+/// Nodes by number, on huge pages: a search would otherwise spend most of its time on page tables. The
+/// first chunk grows to its size.
+#[derive(Debug, Default)]
+struct Nodes {
+    chunks: Vec<AlignedBuf>,
+    len: usize,
+}
+
+impl Nodes {
+    /// Adds a node of zeros.
+    fn push(&mut self) -> usize {
+        let end = (self.len % PER_CHUNK + 1) * size_of::<Node>();
+        match self.chunks.last_mut() {
+            Some(last) if end > size_of::<Node>() => {
+                if end > last.capacity() {
+                    let mut larger = AlignedBuf::on_huge_pages((4 * last.capacity()).min(CHUNK));
+                    larger.set_len(last.len());
+                    larger.copy_from_slice(last);
+                    *last = larger;
+                }
+            }
+            Some(_) => self.chunks.push(AlignedBuf::on_huge_pages(CHUNK)),
+            None => self.chunks.push(AlignedBuf::with_capacity(end)),
+        }
+        self.chunks[self.len / PER_CHUNK].set_len(end);
+        self.len += 1;
+        self.len - 1
+    }
+
+    fn get(&self, number: usize) -> Option<&Node> {
+        (number < self.len).then(|| &self[number])
+    }
+}
+
+impl Index<usize> for Nodes {
+    type Output = Node;
+
+    #[inline(always)]
+    fn index(&self, number: usize) -> &Node {
+        let bytes = &self.chunks[number / PER_CHUNK][number % PER_CHUNK * size_of::<Node>()..];
+        Node::ref_from_prefix(bytes).expect("a chunk has whole, aligned nodes").0
+    }
+}
+
+impl IndexMut<usize> for Nodes {
+    #[inline(always)]
+    fn index_mut(&mut self, number: usize) -> &mut Node {
+        let bytes = &mut self.chunks[number / PER_CHUNK][number % PER_CHUNK * size_of::<Node>()..];
+        Node::mut_from_prefix(bytes).expect("a chunk has whole, aligned nodes").0
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Tree {
-    #[expect(clippy::vec_box, reason = "a writer must not wait while all nodes are copied")]
-    nodes: Vec<Box<Node>>,
+    nodes: Nodes,
     root: u32,
     /// Number of levels above the leaves.
     height: usize,
@@ -101,15 +159,11 @@ impl Node {
 
 impl Tree {
     fn add_node(&mut self, entries: &[Entry]) -> u32 {
-        let mut node = Box::new(Node {
-            len: entries.len(),
-            before: NONE,
-            after: NONE,
-            entries: [Entry::default(); FANOUT],
-        });
+        let number = self.nodes.push();
+        let node = &mut self.nodes[number];
+        (node.len, node.before, node.after) = (entries.len(), NONE, NONE);
         node.entries[..entries.len()].copy_from_slice(entries);
-        self.nodes.push(node);
-        self.nodes.len() as u32 - 1
+        number as u32
     }
 
     /// Returns the leaf for a key. Calls `passed` with each inner node and the entry taken in it.
@@ -121,14 +175,19 @@ impl Tree {
             let at = wanted.search(&entries[1..]).map_or_else(|at| at, |at| at + 1);
             passed(number, at);
             number = entries[at].child;
+            // The lines of a node arrive together, instead of one for each step of the search.
+            self.nodes[number as usize]
+                .as_bytes()
+                .iter()
+                .step_by(64)
+                .for_each(slotcask_io::prefetch);
         }
-        // The lines of a leaf arrive together, instead of one for each step of the search.
-        self.nodes[number as usize].entries.iter().step_by(2).for_each(slotcask_io::prefetch);
+
         number
     }
 
     pub(super) fn get(&self, arena: &Arena, key: &[u8]) -> Option<u32> {
-        self.nodes.first()?;
+        self.nodes.get(0)?;
         let wanted = Wanted::new(arena, key);
         let entries = self.nodes[self.descend(wanted, |_, _| {}) as usize].entries();
         wanted.search(entries).ok().map(|at| entries[at].row)
@@ -137,7 +196,7 @@ impl Tree {
     /// Points `key` to `row`, and returns its previous row.
     #[inline]
     pub(super) fn insert(&mut self, arena: &Arena, key: &[u8], row: u32) -> Option<u32> {
-        if self.nodes.is_empty() {
+        if self.nodes.len == 0 {
             self.add_node(&[]);
         }
         let (wanted, mut path, mut depth) = (Wanted::new(arena, key), [(0, 0); 8], 0);
@@ -168,7 +227,7 @@ impl Tree {
     /// Splits a full node, and inserts `entry`. Returns the entry for the new node.
     #[cold]
     fn split(&mut self, number: u32, at: usize, entry: Entry) -> Entry {
-        let Node { entries, after, .. } = *self.nodes[number as usize];
+        let Node { entries, after, .. } = self.nodes[number as usize];
         // Ascending keys leave full nodes behind.
         let kept = if at == FANOUT && after == NONE { FANOUT } else { FANOUT / 2 };
         let new = self.add_node(&entries[kept..]);
@@ -192,7 +251,7 @@ impl Tree {
     pub(super) fn sample(&self, step: usize) -> impl Iterator<Item = u32> {
         // The first node stays the first leaf.
         let leaves =
-            std::iter::successors(self.nodes.first(), |leaf| self.nodes.get(leaf.after as usize));
+            std::iter::successors(self.nodes.get(0), |leaf| self.nodes.get(leaf.after as usize));
         leaves.flat_map(|leaf| leaf.entries()).skip(step / 2).step_by(step).map(|entry| entry.row)
     }
 
@@ -218,7 +277,7 @@ impl Tree {
         (span, descending): (&KeySpan, bool),
         mut each: impl FnMut(u32) -> bool,
     ) -> bool {
-        if self.nodes.is_empty() || span.is_empty() {
+        if self.nodes.len == 0 || span.is_empty() {
             return true;
         }
         let (first, last) =

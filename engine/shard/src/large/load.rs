@@ -11,7 +11,7 @@ use crate::shard::Shard;
 use slotcask_format::mutants;
 use slotcask_format::record::{RecordKind, SLOT_NONE, record_size};
 use slotcask_format::span::KeySpan;
-use slotcask_large::{LargeError, Layers, Loader, Part, Row, Spill};
+use slotcask_large::{Host, LargeError, Layers, Loader, Part, Row, Spill};
 use slotcask_log::{Append, Urgency};
 use std::sync::Arc;
 
@@ -24,30 +24,31 @@ pub struct LargeLoad {
     /// `None` once the files are complete.
     loader: Option<Loader>,
     files: Option<Spill>,
-    /// Bytes of rows that wait, and for each the lengths of key and value and the expiry time.
-    rows: (Vec<u8>, Vec<(usize, usize, u64)>),
 }
-
-/// Bytes of rows that are written under one hold of the directory.
-const GROUP_BYTES: usize = 32 << 10;
 
 impl Shard {
     fn is_log_read(&self) -> bool {
         self.log.has_readers() || self.has_log_readers()
     }
 
+    /// Lets `write` use the directory, unless the store is closed.
+    #[inline]
+    fn write_loaded<T>(
+        &self,
+        write: impl FnOnce(&mut dyn Host) -> slotcask_large::Result<T>,
+    ) -> Result<T> {
+        let _directory = self.loading.read();
+        self.check_open()?;
+        // A load leaves the reserve to the tables that exist.
+        let written = write(&mut Borrower { shard: self, leaves: u64::MAX, goes_on: &mut || true });
+        written.map_err(|error| Error::of_large(error, self.id()))
+    }
+
     /// Begins a load of an empty table. Returns `None` if the rows must go through the log.
     #[must_use]
     pub fn load_large(self: &Arc<Self>, table: u32, part: &Arc<Part>) -> Option<LargeLoad> {
         let (shard, loader, part) = (Arc::clone(self), Some(Loader::new(part)), Arc::clone(part));
-        (!self.is_log_read()).then(|| LargeLoad {
-            shard,
-            table,
-            part,
-            loader,
-            files: None,
-            rows: Default::default(),
-        })
+        (!self.is_log_read()).then(|| LargeLoad { shard, table, part, loader, files: None })
     }
 }
 
@@ -58,32 +59,9 @@ impl LargeLoad {
     /// Errors of the disk, and [`Error::Closed`]. The load must not be used any more.
     #[inline]
     pub fn push(&mut self, key: &[u8], value: &[u8], expires_ms: u64) -> Result<()> {
-        let (bytes, rows) = &mut self.rows;
-        bytes.extend_from_slice(key);
-        bytes.extend_from_slice(value);
-        rows.push((key.len(), value.len(), expires_ms));
-        if bytes.len() >= GROUP_BYTES { self.write(false) } else { Ok(()) }
-    }
-
-    fn write(&mut self, is_last: bool) -> Result<()> {
-        let (shard, (bytes, rows)) = (&*self.shard, &mut self.rows);
-        let _directory = shard.loading.read();
-        shard.check_open()?;
-        // A load leaves the reserve to the tables that exist.
-        let host = &mut Borrower { shard, leaves: u64::MAX, goes_on: &mut || true };
-        let (mut rest, failed) = (bytes.as_slice(), |error| Error::of_large(error, shard.id()));
-        let loader = self.loader.as_mut().ok_or(LargeError::Cancelled).map_err(failed)?;
-        for (key_len, value_len, expires_ms) in rows.drain(..) {
-            let (key, value);
-            (key, rest) = rest.split_at(key_len);
-            (value, rest) = rest.split_at(value_len);
-            loader.push(&Row { key, value: Some(value), expires_ms }, host).map_err(failed)?;
-        }
-        bytes.clear();
-        if let Some(loader) = self.loader.take_if(|_| is_last) {
-            self.files = Some(loader.finish(host).map_err(failed)?);
-        }
-        Ok(())
+        let row = Row { key, value: Some(value), expires_ms };
+        let loader = self.loader.as_mut().ok_or(LargeError::Cancelled);
+        self.shard.write_loaded(|host| loader?.push(&row, host))
     }
 
     /// Completes and syncs the files.
@@ -91,7 +69,12 @@ impl LargeLoad {
     /// # Errors
     /// As [`LargeLoad::push`].
     pub fn finish(&mut self) -> Result<()> {
-        self.write(true)
+        let loader = &mut self.loader;
+        self.files = Some(
+            self.shard
+                .write_loaded(|host| loader.take().ok_or(LargeError::Cancelled)?.finish(host))?,
+        );
+        Ok(())
     }
 
     /// Makes the complete files the table's layer. If the log has readers, passes their rows to
