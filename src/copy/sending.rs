@@ -48,7 +48,9 @@ impl ImageSource for Sending {
                     return Ok(part);
                 }
                 // Include all records that were accepted during the copy.
-                let is_short = mutants::active("image_without_log");
+                let is_short = mutants::active("image_without_log")
+                    || mutants::active("copy_served_early")
+                        && !self.reader.shard.lock().state_ref().large.parts.is_empty();
                 let end = if is_short { self.last } else { self.reader.end()? };
                 self.live = Live::Sent(end);
                 end

@@ -16,10 +16,10 @@ pub use world::Counts;
 
 /// Runs a simulation for each of `seeds` seeds from `first` on. Returns what happened, and the first violation.
 #[must_use]
-pub fn run(seeds: u64, first: u64) -> (Counts, Option<String>) {
+pub fn run(seeds: u64, first: u64, large: bool) -> (Counts, Option<String>) {
     let mut counts = Counts::default();
     let violation = (first..first + seeds).find_map(|seed| {
-        let verdict = catch_unwind(AssertUnwindSafe(|| world::live(seed, &mut counts)));
+        let verdict = catch_unwind(AssertUnwindSafe(|| world::live(seed, large, &mut counts)));
         let what = verdict.unwrap_or_else(|_| Err("a panic".into())).err()?;
         Some(format!("seed {seed}: {what}"))
     });

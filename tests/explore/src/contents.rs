@@ -1,16 +1,56 @@
 //! Reads the contents of a store in several ways, and checks that they agree.
 
-use crate::life::{cask_key, cask_value};
+use crate::life::{cask_key, cask_value, large_value};
 use crate::model::{State, value};
 use crate::verdict::Refused;
 use slotcask::{Error, Store, TableInfo, TableKind};
 use std::collections::BTreeMap;
 
-fn cask_contents(store: &Store, name: &str) -> std::result::Result<BTreeMap<u64, u64>, Refused> {
-    let refused = |error: Error| match error {
+fn refused(error: Error) -> Refused {
+    match error {
         error @ Error::Corrupt { .. } => Refused::Error(error.to_string()),
         error => Refused::Contradiction(error.to_string()),
+    }
+}
+
+/// Keys that the workloads delete from large tables, or may not have written yet.
+const ABSENT: [u64; 10] = [0, 1, 2, 100, 113, 121, 125, 130, 135, 145];
+
+fn large_contents(store: &Store, name: &str) -> Result<BTreeMap<u64, u64>, Refused> {
+    let table = store.open_large(name).map_err(refused)?;
+    let read = |scan: slotcask::LargeRange| scan.collect::<slotcask::Result<Vec<_>>>();
+    let rows = table.scan().and_then(read).map_err(refused)?;
+    let down = table.scan().and_then(|scan| read(scan.descending())).map_err(refused)?;
+    if !rows.is_sorted_by(|one, next| one.0 < next.0) || !rows.iter().eq(down.iter().rev()) {
+        return Err(Refused::Contradiction(format!(
+            "the scans of table {name} differ or are out of order"
+        )));
+    }
+    let contradiction = |what: &str, key: &[u8]| {
+        Refused::Contradiction(format!("{what} for key {} of table {name}", key.escape_ascii()))
     };
+    let mut found = BTreeMap::new();
+    for (key, bytes) in rows {
+        let number = String::from_utf8_lossy(&key).trim_end_matches('-').parse().ok();
+        let number = number.filter(|number| key == cask_key(*number));
+        let n = bytes.first_chunk().map(|first| u64::from_le_bytes(*first));
+        let Some((number, n)) = number.zip(n.filter(|n| bytes == large_value(*n))) else {
+            return Err(contradiction("a torn row", &key));
+        };
+        if table.get(&key).map_err(refused)? != Some(bytes) {
+            return Err(contradiction("get and scan differ", &key));
+        }
+        found.insert(number, n);
+    }
+    for key in ABSENT.into_iter().filter(|key| !found.contains_key(key)).map(cask_key) {
+        if table.contains(&key).map_err(refused)? {
+            return Err(contradiction("only a get finds a row", &key));
+        }
+    }
+    Ok(found)
+}
+
+fn cask_contents(store: &Store, name: &str) -> std::result::Result<BTreeMap<u64, u64>, Refused> {
     let table = store.open_cask(name).map_err(refused)?;
     let mut found = BTreeMap::new();
     for pair in table.iter() {
@@ -69,6 +109,15 @@ fn scanned<T: slotcask::OrderedTable>(
 pub fn contents(store: &Store) -> std::result::Result<State, Refused> {
     let mut state = State::default();
     for info in store.tables().map_err(|error| Refused::Error(error.to_string()))? {
+        if info.kind == TableKind::Large {
+            let table = match info.name.as_str() {
+                "l" => &mut state.l,
+                "m" => &mut state.m,
+                name => return Err(Refused::Contradiction(format!("a table {name:?} is listed"))),
+            };
+            *table = Some(large_contents(store, &info.name)?);
+            continue;
+        }
         if info.kind == TableKind::Cask {
             state.c = Some(cask_contents(store, &info.name)?);
             continue;

@@ -3,6 +3,7 @@
 
 mod backups;
 mod clocks;
+mod large;
 mod tokens;
 mod waits;
 
@@ -33,10 +34,16 @@ pub enum Scenario {
     Tokens,
     /// Values must expire by the true time, whatever the clock showed earlier.
     Clocks,
+    /// As `backups`, with large tables that spill, merge and are loaded.
+    LargeBackups,
+    /// Followers copy large tables that change meanwhile, and copy again after a bulk load.
+    LargeCopies,
 }
 
 impl Scenario {
-    /// All kinds, the quickest first.
+    /// The kinds with large tables.
+    pub const LARGE: [Self; 2] = [Self::LargeBackups, Self::LargeCopies];
+    /// All other kinds, the quickest first.
     pub const ALL: [Self; 6] = [
         Self::Waits,
         Self::Clocks,
@@ -51,7 +58,9 @@ impl Scenario {
     pub fn run(self, seeds: u64, first: u64) -> Option<String> {
         (first..first + seeds).find_map(|seed| {
             let verdict = match self {
-                Self::Backups => backups::live(seed),
+                Self::Backups => backups::live(seed, false),
+                Self::LargeBackups => backups::live(seed, true),
+                Self::LargeCopies => replicate::large_copies(seed).map_err(Into::into),
                 Self::FirstCopies => replicate::first_copies(seed).map_err(Into::into),
                 Self::CutChanges => replicate::cut_changes(seed).map_err(Into::into),
                 Self::Waits => waits::live(seed),
@@ -63,10 +72,11 @@ impl Scenario {
     }
 }
 
-/// Runs all scenarios. Returns the first violation.
+/// Runs the scenarios with large tables, or the others. Returns the first violation.
 #[must_use]
-pub fn run(seeds: u64, first: u64) -> Option<String> {
-    Scenario::ALL.into_iter().find_map(|scenario| scenario.run(seeds, first))
+pub fn run(seeds: u64, first: u64, large: bool) -> Option<String> {
+    let scenarios: &[Scenario] = if large { &Scenario::LARGE } else { &Scenario::ALL };
+    scenarios.iter().find_map(|scenario| scenario.run(seeds, first))
 }
 
 /// A simulated machine.

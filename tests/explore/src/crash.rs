@@ -5,6 +5,7 @@ use crate::cuts::{Cut, cuts_of, end_of, play};
 use crate::model::Model;
 use crate::random::Random;
 pub use crate::script::{EXHAUSTIVE, Script, directed, script};
+use crate::tables::Tables;
 use crate::verdict::{self, Opened, judge};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{CrashPlan, NamePlan, Profile, SizePlan, WritePlan};
@@ -26,8 +27,8 @@ pub struct Budget {
     pub protected: bool,
     /// Index of this thread's part, and the number of parts.
     pub part: (u64, u64),
-    /// Whether workloads have a cask table.
-    pub cask: bool,
+    /// The kinds of tables in the workloads.
+    pub tables: Tables,
 }
 
 /// Results of an exploration.
@@ -95,8 +96,8 @@ pub(crate) fn plans(disk: &SimDisk, random: &mut Random, profile: Profile) -> Ve
 /// power and checks the remaining data. Returns the first violation.
 #[must_use]
 pub fn ends(budget: &Budget) -> Option<String> {
-    let strings = (0..EXHAUSTIVE).map(|number| script(number, budget.cask));
-    for script in directed(budget.cask).chain(strings) {
+    let strings = (0..EXHAUSTIVE).map(|number| script(number, budget.tables));
+    for script in directed(budget.tables).chain(strings) {
         let (Cut { disk, model }, _life) = match end_of(&script, budget.profile, budget.protected) {
             Ok(end) => end,
             Err(error) => {
@@ -119,7 +120,7 @@ pub fn directed_whole(budget: &Budget) -> Tally {
     let mut explorer = Explorer::new(budget);
     // After a kill, the double-write area must protect the pages that the process was writing.
     explorer.kills = budget.protected;
-    for script in directed(budget.cask) {
+    for script in directed(budget.tables) {
         if started.elapsed() < budget.time && explorer.tally.violations.is_empty() {
             explorer.script(&script, None);
         }
@@ -140,7 +141,7 @@ pub fn explore(budget: &Budget, mut progress: impl FnMut(&Tally)) -> Tally {
     {
         let seed =
             if number < EXHAUSTIVE { number } else { number.wrapping_add(budget.seed << 20) };
-        explorer.script(&script(seed, budget.cask), None);
+        explorer.script(&script(seed, budget.tables), None);
         number += parts;
         progress(&explorer.tally);
     }
@@ -151,7 +152,7 @@ pub fn explore(budget: &Budget, mut progress: impl FnMut(&Tally)) -> Tally {
 #[must_use]
 pub fn reproduce(number: u64, stop: Option<u64>, budget: &Budget) -> Tally {
     let mut explorer = Explorer::new(budget);
-    explorer.script(&script(number, budget.cask), stop);
+    explorer.script(&script(number, budget.tables), stop);
     explorer.tally
 }
 
@@ -295,6 +296,11 @@ fn goes_on(disk: &SimDisk, opened: Opened, protected: bool, close: bool) -> Resu
     written.map_err(|error| format!("a write after recovery failed: {error}"))?;
     let mut expected = opened.state.clone();
     expected.a.get_or_insert_default().insert(key, 7);
+    if close && expected.l.is_some() {
+        // The crash may have stopped a merge between two steps.
+        let merged = opened.store.poll().and_then(|_| opened.store.merge());
+        merged.map_err(|error| format!("a merge after recovery failed: {error}"))?;
+    }
     if close {
         let closed = opened.store.close();
         closed.map_err(|error| format!("closing after recovery failed: {error}"))?;
@@ -309,7 +315,11 @@ fn goes_on(disk: &SimDisk, opened: Opened, protected: bool, close: bool) -> Resu
 fn describe(script: &Script, stop: u64, plan: &str, what: &str, budget: &Budget) -> String {
     let profile = if budget.profile == Profile::Sector512 { "512" } else { "4k" };
     let protected = if budget.protected { " --protected" } else { "" };
-    let component = if budget.cask { " --component cask" } else { "" };
+    let component = match budget.tables {
+        Tables::Fixed => "",
+        Tables::Cask => " --component cask",
+        Tables::Large => " --large",
+    };
     format!(
         "--profile {profile}{protected}{component} --reproduce {}:{stop}  script {:?}, cut at event {stop}, {plan}: {what}",
         script.seed, script.ops

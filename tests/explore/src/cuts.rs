@@ -100,7 +100,7 @@ fn live(
     founding: &mut u64,
 ) -> slotcask::Result<Life> {
     let mut life = Life::open(disk, protected, script.seed)?;
-    life.furnish(model, script.cask)?;
+    life.furnish(model, script.tables)?;
     *founding = disk.io_count();
     for op in &script.ops {
         life.run(*op, model)?;

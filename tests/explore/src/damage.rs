@@ -3,10 +3,13 @@
 //! A fault is detected if the opening refuses the store or reports the damage. It is harmless if contents and report do
 //! not change. All other faults are silent, which is a violation.
 
+mod large;
+
 use crate::life::{Life, ROOT};
 use crate::model::{Model, State};
 use crate::op::Op;
 use crate::random::Random;
+use crate::tables::Tables;
 use crate::verdict::{Opened, Refused, open};
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::file_name::ShardFile;
@@ -49,20 +52,21 @@ pub struct Tally {
 
 /// Creates the stores to damage: closed, killed while idle, killed after an unconfirmed flush, killed right after a
 /// checkpoint, and killed with a new segment. Each comes in two variants: with fixed tables only, and with a cask
-/// table.
+/// table. With `large`, each comes once, with large tables.
 #[must_use]
-pub fn images(seed: u64) -> Vec<Image> {
+pub fn images(seed: u64, large: bool) -> Vec<Image> {
     let states = ["closed", "idle", "killed", "checkpointed", "rotated"];
-    let fixed = states.into_iter().map(|name| image(name, seed, false));
-    fixed.chain(states.into_iter().map(|name| image(name, seed, true))).collect()
+    let variants: &[Tables] = if large { &[Tables::Large] } else { &[Tables::Fixed, Tables::Cask] };
+    variants.iter().flat_map(|tables| states.map(|name| image(name, seed, *tables))).collect()
 }
 
 /// Returns the disk, and its state before the last operations. A twin has the same identity but other contents.
-fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimDisk)> {
+fn build(name: &str, seed: u64, tables: Tables, twin: bool) -> Option<(SimDisk, SimDisk)> {
     let disk = SimDisk::new(SimOptions { seed, ..SimOptions::default() });
     let mut model = Model::new(State::default());
     let mut life = Life::open(&disk, false, seed).ok()?;
-    life.furnish(&mut model, cask).ok()?;
+    life.furnish(&mut model, tables).ok()?;
+    let cask = tables == Tables::Cask;
     use Op::{Batch, Checkpoint, Delete, Grow, Overwrite, Poll, Put, Reopen, Rotate, Sync};
     // Create data files from log segments, merges and a load, with dead records and tombstones.
     let before: &[Op] = if cask {
@@ -100,6 +104,8 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
             // Keeps the last segment from being copied to a sorted file, which the twin's hint would not fit at all.
             CaskFill,
         ]
+    } else if tables == Tables::Large {
+        large::LAYERS
     } else {
         &[]
     };
@@ -148,9 +154,10 @@ fn build(name: &str, seed: u64, cask: bool, twin: bool) -> Option<(SimDisk, SimD
     Some((rest, earlier))
 }
 
-fn image(name: &'static str, seed: u64, cask: bool) -> Image {
-    let build =
-        |seed, twin| build(name, seed, cask, twin).expect("the life without faults does not fail");
+fn image(name: &'static str, seed: u64, tables: Tables) -> Image {
+    let build = |seed, twin| {
+        build(name, seed, tables, twin).expect("the life without faults does not fail")
+    };
     let (disk, earlier) = build(seed, false);
     let (foreign, _) = build(seed + 1, false);
     let (twin, _) = build(seed, true);
@@ -188,6 +195,11 @@ impl Image {
     fn judge(&self, damaged: &SimDisk, kind: &str, what: &str, excused: bool, tally: &mut Tally) {
         tally.tried += 1;
         *tally.files.entry(kind.to_owned()).or_default() += 1;
+        if kind == "layer"
+            && let Err(found) = large::probe(damaged, &self.state)
+        {
+            return tally.silent.push(format!("{}: {what}: {found}", self.name));
+        }
         match open(damaged, false) {
             Err(Refused::Error(_)) => tally.refused += 1,
             Err(Refused::Contradiction(found)) => {
@@ -252,6 +264,21 @@ impl Image {
             damaged.put_file(&path, &bytes);
             let what = format!("{} replaced by a diverged copy's", path.display());
             self.judge(&damaged, "hint", &what, false, tally);
+        }
+    }
+
+    /// Swaps the blocks of equal size in each layer file. The bytes of encrypted files show no blocks.
+    fn swap_blocks(&self, tally: &mut Tally) {
+        let layers = self.disk.files().into_iter().filter(|(path, _)| kind_of(path) == "layer");
+        for (path, _) in layers.filter(|_| !crate::encrypted::is_on()) {
+            let bytes = self.disk.read_all(&path).unwrap_or_default();
+            for (one, other) in large::equal_blocks(&bytes) {
+                let damaged = self.disk.fork();
+                damaged.write_raw(&path, one.start as u64, &bytes[other.clone()]);
+                damaged.write_raw(&path, other.start as u64, &bytes[one.clone()]);
+                let what = format!("blocks {one:?} and {other:?} of {} swapped", path.display());
+                self.judge(&damaged, "layer", &what, false, tally);
+            }
         }
     }
 
@@ -391,6 +418,7 @@ fn kind_of(path: &Path) -> String {
         Some(ShardFile::Map(_)) => "page map".to_owned(),
         Some(ShardFile::Data(_)) => "data".to_owned(),
         Some(ShardFile::Hint(_)) => "hint".to_owned(),
+        Some(ShardFile::Layer(_)) => "layer".to_owned(),
         Some(ShardFile::DoubleWrite) => "double write".to_owned(),
         Some(ShardFile::Temporary) | None => name,
     }
@@ -398,14 +426,15 @@ fn kind_of(path: &Path) -> String {
 
 /// Tries `count` faults of one kind on all images. With `misplace`, the directed faults come first.
 #[must_use]
-pub fn run(count: u64, seed: u64, misplace: bool) -> Tally {
+pub fn run(count: u64, seed: u64, misplace: bool, large: bool) -> Tally {
     let mut tally = Tally::default();
     let mut random = Random(seed);
-    let images = images(seed);
+    let images = images(seed, large);
     if misplace {
         for image in &images {
             image.twin_hints(&mut tally);
             image.cut_segment(&mut tally);
+            image.swap_blocks(&mut tally);
         }
     }
     let mut rounds = 0;

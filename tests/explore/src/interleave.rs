@@ -8,9 +8,10 @@ use crate::contents::contents;
 use crate::cuts::{Cut, cuts_of, end_of};
 use crate::life::Life;
 use crate::model::{Model, State};
-use crate::op::{ALL, CASK_ALL, Op};
+use crate::op::{ALL, CASK_ALL, LARGE_ALL, LargeOp, Op};
 use crate::random::Random;
 use crate::script::{self, EXHAUSTIVE, Script};
+use crate::tables::Tables;
 use crate::verdict::judge;
 use slotcask::Error;
 use slotcask_io::SimDisk;
@@ -71,6 +72,28 @@ const DIRECTED: [(&[Op], First, Op); 16] = {
         (&[Seal, CaskFill, CaskPut, Sync], Does(CaskBatch), Poll),
     ]
 };
+/// As `DIRECTED`, for spills, merges and loads of large tables.
+const DIRECTED_LARGE: [(&[Op], First, Op); 12] = {
+    use First::{Does, Reads};
+    use LargeOp::{Clear, Drop, Erase, Fill, Load, Overwrite, RangeDelete};
+    use Op::{Checkpoint, Large, Merge};
+    const LAYERS: &[Op] = &[Large(Overwrite), Large(Erase), Checkpoint];
+    [
+        (&[Large(Overwrite)], Does(Checkpoint), Large(Fill)),
+        (&[Large(Overwrite)], Does(Checkpoint), Large(Clear)),
+        (&[Large(Overwrite)], Does(Checkpoint), Large(RangeDelete)),
+        (&[Large(Overwrite)], Does(Large(Load)), Checkpoint),
+        (LAYERS, Does(Merge), Large(Fill)),
+        (LAYERS, Does(Merge), Large(Clear)),
+        (LAYERS, Does(Merge), Large(Drop)),
+        (LAYERS, Does(Merge), Merge),
+        (LAYERS, Reads, Merge),
+        (LAYERS, Does(Large(Fill)), Merge),
+        // A spill removes a file that the merge is reading.
+        (&[Large(Overwrite), Checkpoint, Large(RangeDelete)], Does(Merge), Checkpoint),
+        (&[Large(Overwrite), Checkpoint, Large(RangeDelete)], Does(Checkpoint), Merge),
+    ]
+};
 /// If the second operation takes longer, it is assumed to wait for a lock.
 const PATIENCE: Duration = Duration::from_millis(10);
 
@@ -91,17 +114,22 @@ struct Trial {
     second: Op,
 }
 
-fn trial(number: u64) -> Trial {
-    if let Some((ops, first, second)) = DIRECTED.get(number as usize) {
-        let script = Script { seed: number, ops: ops.to_vec(), cask: true };
+const fn directed(large: bool) -> &'static [(&'static [Op], First, Op)] {
+    if large { &DIRECTED_LARGE } else { &DIRECTED }
+}
+
+fn trial(number: u64, large: bool) -> Trial {
+    let tables = if large { Tables::Large } else { Tables::Cask };
+    if let Some((ops, first, second)) = directed(large).get(number as usize) {
+        let script = Script { seed: number, ops: ops.to_vec(), tables };
         return Trial { number, script, first: *first, second: *second };
     }
     let mut random = Random(number);
     let pick = |random: &mut Random, ops: &[Op]| ops[random.below(ops.len() as u64) as usize];
-    let changes: Vec<Op> = ALL
+    let all =
+        if large { LARGE_ALL.to_vec() } else { [&ALL[..], &CASK_ALL, &[Op::CaskLoad]].concat() };
+    let changes: Vec<Op> = all
         .into_iter()
-        .chain(CASK_ALL)
-        .chain([Op::CaskLoad])
         .filter(|op| !QUIET.contains(op) && !matches!(op, Op::Reopen | Op::Kill))
         .collect();
     let (first, second) = match random.below(8) {
@@ -110,14 +138,14 @@ fn trial(number: u64) -> Trial {
         2 | 3 => (First::Does(pick(&mut random, &changes)), pick(&mut random, &QUIET)),
         _ => (First::Does(pick(&mut random, &QUIET)), pick(&mut random, &changes)),
     };
-    let directed = script::DIRECTED.len() as u64;
+    let directed: &[&[Op]] = if large { &script::DIRECTED_LARGE } else { &script::DIRECTED };
     let script = match random.below(3) {
         0 => Script {
             seed: number,
-            ops: script::DIRECTED[random.below(directed) as usize].to_vec(),
-            cask: true,
+            ops: directed[random.below(directed.len() as u64) as usize].to_vec(),
+            tables,
         },
-        _ => script::script(EXHAUSTIVE + random.below(1 << 20), true),
+        _ => script::script(EXHAUSTIVE + random.below(1 << 20), tables),
     };
     Trial { number, script, first, second }
 }
@@ -125,11 +153,13 @@ fn trial(number: u64) -> Trial {
 /// Runs every `step`th trial from `from` on, until the directed trials are done and at least `places` disk calls were
 /// interrupted. With `only`, interrupts just that call of trial `from`.
 #[must_use]
-pub fn run(from: u64, step: u64, places: u64, only: Option<u64>) -> Tally {
+pub fn run(from: u64, step: u64, places: u64, only: Option<u64>, large: bool) -> Tally {
     let mut tally = Tally::default();
     let mut number = from;
-    while (tally.places < places || number < DIRECTED.len() as u64) && tally.violation.is_none() {
-        let trial = trial(number);
+    while (tally.places < places || number < directed(large).len() as u64)
+        && tally.violation.is_none()
+    {
+        let trial = trial(number, large);
         tally.trials += 1;
         let range = match only {
             Some(place) => place..place + 1,
@@ -138,8 +168,9 @@ pub fn run(from: u64, step: u64, places: u64, only: Option<u64>) -> Tally {
         for place in range {
             tally.places += 1;
             if let Err(what) = interleave(&trial, place, &mut tally) {
+                let flag = if large { " --large" } else { "" };
                 tally.violation = Some(format!(
-                    "{:?} in the middle of {:?} after {:?}: {what}; interleave --reproduce {}:{place}",
+                    "{:?} in the middle of {:?} after {:?}: {what}; interleave{flag} --reproduce {}:{place}",
                     trial.second, trial.first, trial.script.ops, trial.number
                 ));
                 break;

@@ -1,10 +1,13 @@
 //! Fails the Nth disk call, once or permanently. When the disk works again, all acknowledged writes must be there.
 
+mod large;
+
 use crate::crash::{EXHAUSTIVE, Script, script};
 use crate::cuts::{Cut, cuts_of};
 use crate::life::Life;
 use crate::model::{Model, State};
-use crate::op::Op;
+use crate::op::{LargeOp, Op};
+use crate::tables::Tables;
 use crate::verdict::{self, judge};
 use slotcask::Error;
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind};
@@ -37,7 +40,7 @@ const ERRORS: [FaultError; 4] =
 
 /// Runs workloads that fill the log, on a disk that becomes full at some call. Deletes must still succeed.
 fn full_disk(tally: &mut Tally) {
-    let script = Script { seed: 1 << 42, ops: vec![Op::Grow; 8], cask: false };
+    let script = Script { seed: 1 << 42, ops: vec![Op::Grow; 8], tables: Tables::Fixed };
     let calls = {
         let (disk, ..) = play(&script, None, false);
         disk.op_count(OpFilter::Any)
@@ -52,12 +55,13 @@ fn full_disk(tally: &mut Tally) {
 
 /// Fails each call of a bulk load: once with an I/O error, and from then on for lack of space.
 fn failed_loads(tally: &mut Tally) {
-    let script = Script { seed: 1 << 44, ops: vec![Op::CaskOverwrite, Op::CaskLoad], cask: true };
+    let script =
+        Script { seed: 1 << 44, ops: vec![Op::CaskOverwrite, Op::CaskLoad], tables: Tables::Cask };
     let calls = || -> slotcask::Result<_> {
         let disk = SimDisk::new(SimOptions { seed: script.seed, ..SimOptions::default() });
         let mut model = Model::new(State::default());
         let mut life = Life::open(&disk, false, script.seed)?;
-        life.furnish(&mut model, true)?;
+        life.furnish(&mut model, Tables::Cask)?;
         let first = disk.op_count(OpFilter::Any);
         script.ops.iter().try_for_each(|op| life.run(*op, &mut model))?;
         Ok(first..disk.op_count(OpFilter::Any))
@@ -73,9 +77,16 @@ fn failed_loads(tally: &mut Tally) {
 
 /// Runs workloads in which a sync fails once, and the process is then killed. The kernel marks the lost pages as clean,
 /// so the next process can read them, but no sync makes them durable.
-fn dead_syncs(tally: &mut Tally, cask: bool) {
-    use Op::{CaskFill, CaskPut, Checkpoint, Poll, Put, Reopen, Rotate, Sync};
-    let lives: [&[Op]; 3] = if cask {
+fn dead_syncs(tally: &mut Tally, tables: Tables) {
+    let cask = tables >= Tables::Cask;
+    use Op::{CaskFill, CaskPut, Checkpoint, Large, Merge, Poll, Put, Reopen, Rotate, Sync};
+    let lives: [&[Op]; 3] = if tables == Tables::Large {
+        [
+            &[Large(LargeOp::Overwrite), Checkpoint, Merge],
+            &[Large(LargeOp::RangeDelete), Large(LargeOp::Load)],
+            &[Large(LargeOp::Clear), Poll],
+        ]
+    } else if cask {
         [
             &[CaskPut, Sync, Poll, CaskPut, Sync],
             // Most of the segment is live, so that it becomes a data file.
@@ -86,9 +97,10 @@ fn dead_syncs(tally: &mut Tally, cask: bool) {
         [&[Put, Sync, Poll, Put, Sync], &[Put, Rotate, Put, Sync], &[Reopen, Put, Checkpoint]]
     };
     // A failed sync loses random pages.
-    let lives = lives.into_iter().flat_map(|ops| [ops; DECIMATIONS]);
+    let repeats = if tables == Tables::Large { 1 } else { DECIMATIONS };
+    let lives = lives.into_iter().flat_map(|ops| std::iter::repeat_n(ops, repeats));
     for (seed, ops) in (1 << 43..).zip(lives) {
-        let script = Script { seed, ops: ops.to_vec(), cask };
+        let script = Script { seed, ops: ops.to_vec(), tables };
         let (disk, ..) = play(&script, None, false);
         for at in 0..disk.op_count(OpFilter::Kind(OpKind::Sync)) {
             let fault = Fault::once(OpFilter::Kind(OpKind::Sync), at, FaultError::Eio);
@@ -130,20 +142,20 @@ fn after_dead_sync(disk: &SimDisk, model: &Model, cask: bool) -> Result<(), Stri
 /// Fails every call of every `step`th script in turn. First runs the workloads that fill the log, those whose syncs
 /// fail, and those whose load fails.
 #[must_use]
-pub fn run(scripts: u64, lives_max: u64, cask: bool) -> Tally {
+pub fn run(scripts: u64, lives_max: u64, tables: Tables) -> Tally {
     let mut tally = Tally::default();
-    dead_syncs(&mut tally, cask);
-    if cask {
-        failed_loads(&mut tally);
-    } else {
-        full_disk(&mut tally);
+    dead_syncs(&mut tally, tables);
+    match tables {
+        Tables::Fixed => full_disk(&mut tally),
+        Tables::Cask => failed_loads(&mut tally),
+        Tables::Large => large::run(&mut tally),
     }
     if !tally.violations.is_empty() {
         return tally;
     }
     let step = (EXHAUSTIVE / scripts.max(1)).max(1);
     'all: for number in (0..EXHAUSTIVE).rev().step_by(step as usize) {
-        let script = script(number, cask);
+        let script = script(number, tables);
         let calls = {
             let (disk, ..) = play(&script, None, false);
             disk.op_count(OpFilter::Any)
@@ -178,7 +190,7 @@ fn play(
     match Life::open(&disk, false, script.seed) {
         Err(error) => end = Err(error),
         Ok(mut life) => {
-            let furnished = life.furnish(&mut model, script.cask);
+            let furnished = life.furnish(&mut model, script.tables);
             let ops = script.ops.iter().copied();
             end = furnished.and_then(|()| {
                 for op in ops {

@@ -6,7 +6,8 @@
 use crate::encrypted;
 use crate::model::value;
 use crate::random::Random;
-use slotcask::{CaskOptions, Durability, Store, TableOptions};
+use crate::tables::Tables;
+use slotcask::{CaskOptions, Durability, LargeOptions, Store, TableOptions};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -62,11 +63,16 @@ pub fn child(dir: &Path, from: u64, is_sync: bool) -> slotcask::Result<()> {
     let store = open(dir, durability)?;
     let table = store.open_table("t")?;
     let cask = store.open_cask("c").ok();
+    let large = store.open_large("l").ok();
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "ready");
     for n in from.. {
-        match &cask {
-            Some(cask) if n % 2 == 0 => {
+        match (&cask, &large) {
+            (_, Some(large)) if n % 3 != 0 => {
+                large.put(n.to_le_bytes(), value(n, cask_len(n)))?;
+                large.put(BALLAST, vec![1; 2000])?;
+            }
+            (Some(cask), _) if n % 2 == 0 => {
                 cask.put(n.to_le_bytes(), value(n, cask_len(n)))?;
                 // Overwritten by the next value, so that files are merged.
                 cask.put(BALLAST, vec![1; 2000])?;
@@ -86,11 +92,11 @@ pub fn child(dir: &Path, from: u64, is_sync: bool) -> slotcask::Result<()> {
     Ok(())
 }
 
-/// Kills `cycles` children. They write to a fixed table, and with `cask` every other number to a cask table.
+/// Kills `cycles` children. They write to a fixed table, and some numbers to each other kind of table.
 ///
 /// # Errors
 /// If the system cannot start a process or create a directory.
-pub fn run(cycles: u64, seed: u64, cask: bool) -> std::io::Result<Tally> {
+pub fn run(cycles: u64, seed: u64, tables: Tables) -> std::io::Result<Tally> {
     let mut tally = Tally::default();
     let mut random = Random(seed);
     while tally.cycles < cycles && tally.violations.is_empty() {
@@ -99,7 +105,10 @@ pub fn run(cycles: u64, seed: u64, cask: bool) -> std::io::Result<Tally> {
         let created =
             encrypted::options().shards(2).log_size(2 << 20).open(&path).and_then(|store| {
                 store.create_table("t", TableOptions::fixed(8, 24))?;
-                if cask {
+                if tables == Tables::Large {
+                    store.create_large("l", &LargeOptions::new())?;
+                }
+                if tables >= Tables::Cask {
                     store.create_cask("c", &CaskOptions::new())?;
                 }
                 store.close()
@@ -187,18 +196,19 @@ fn verify(
         }
         now.insert(n);
     }
-    if let Ok(cask) = store.open_cask("c") {
-        for pair in cask.iter() {
-            let (key, bytes) = pair.map_err(|error| error.to_string())?;
-            if key == BALLAST.as_bytes() {
-                continue;
-            }
-            let n = u64::from_le_bytes(key.try_into().map_err(|_| "a key of a wrong length")?);
-            if bytes != value(n, cask_len(n)) {
-                return Err(format!("a torn value under {n} of the cask table"));
-            }
-            now.insert(n);
+    let cask = store.open_cask("c").into_iter().flat_map(|cask| cask.iter());
+    let large = store.open_large("l").ok().map(|large| large.scan()).transpose();
+    let large = large.map_err(|error| error.to_string())?.into_iter().flatten();
+    for pair in cask.chain(large) {
+        let (key, bytes) = pair.map_err(|error| error.to_string())?;
+        if key == BALLAST.as_bytes() {
+            continue;
         }
+        let n = u64::from_le_bytes(key.try_into().map_err(|_| "a key of a wrong length")?);
+        if bytes != value(n, cask_len(n)) {
+            return Err(format!("a torn value under {n} of the cask or large table"));
+        }
+        now.insert(n);
     }
     if let Some(lost) = before.iter().find(|n| !now.contains(n)) {
         return Err(format!("{lost} was there before this cycle and is lost"));

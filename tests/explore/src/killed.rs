@@ -9,9 +9,10 @@ use crate::crash::plans;
 use crate::cuts::{Cut, cuts_of, play};
 use crate::life::Life;
 use crate::model::Model;
-use crate::op::Op;
+use crate::op::{LargeOp, Op};
 use crate::random::Random;
 use crate::script::Script;
+use crate::tables::Tables;
 use crate::verdict::{self, judge};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{CrashPlan, Profile};
@@ -49,17 +50,29 @@ const CASK_LIVES: [&[Op]; 4] = [
     &[Op::Seal, Op::CaskOverwrite, Op::CaskDelete, Op::Seal, Op::Merge],
     &[Op::CaskDelete, Op::CaskDrop],
 ];
+/// As `LIVES`, with large tables.
+const LARGE_LIVES: [&[Op]; 5] = [
+    &[Op::Large(LargeOp::Overwrite), Op::Large(LargeOp::RangeDelete), Op::Checkpoint],
+    &[Op::Put, Op::Large(LargeOp::Fill)],
+    &[Op::Large(LargeOp::Erase), Op::Checkpoint, Op::Merge],
+    &[Op::Large(LargeOp::Load)],
+    &[Op::Large(LargeOp::Clear), Op::Poll],
+];
 /// Operations of the last process: it moves the log to data files and writes again.
 const GOES_ON: [Op; 5] = [Op::Overwrite, Op::Seal, Op::Put, Op::Sync, Op::Merge];
 
 /// Explores all workloads. Kills a process at every call of the creation and closing of a store, and otherwise at the
 /// last `calls` calls before the store is closed.
 #[must_use]
-pub fn run(cask: bool, calls: u64) -> Tally {
+pub fn run(tables: Tables, calls: u64) -> Tally {
     let mut hunt = Hunt::default();
-    let lives: &[&[Op]] = if cask { &CASK_LIVES } else { &LIVES };
+    let lives: &[&[Op]] = match tables {
+        Tables::Fixed => &LIVES,
+        Tables::Cask => &CASK_LIVES,
+        Tables::Large => &LARGE_LIVES,
+    };
     for (seed, ops) in (1 << 41..).zip(lives) {
-        let script = Script { seed, ops: ops.to_vec(), cask };
+        let script = Script { seed, ops: ops.to_vec(), tables };
         let played = play(&script, Profile::Sector512, false);
         let stops = match ops {
             [] => 0..=played.cuts.len() - 1,
@@ -134,6 +147,9 @@ impl Hunt {
         let mut life = Life::open(&disk, false, 900).map_err(text)?;
         let found = contents(life.store.as_ref().expect("it is open"));
         model.recovered(&found.map_err(|refused| format!("{refused:?}"))?);
+        if model.last().l.is_some() {
+            life.run(Op::Large(LargeOp::Overwrite), &mut model).map_err(text)?;
+        }
         for op in GOES_ON {
             // Writes need tables.
             if model.last().b.is_some() {

@@ -28,4 +28,5 @@ pub mod reader;
 pub mod replicate;
 pub mod resurrect;
 pub mod script;
+pub mod tables;
 pub mod verdict;

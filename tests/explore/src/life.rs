@@ -1,13 +1,17 @@
 //! A "life": one workload of a store on the simulated disk. It is a sequence of operations that ends with the script or
 //! a power loss.
 
+mod large;
+
 use crate::contents::contents;
 use crate::model::{Model, State, value};
 use crate::op::Op;
 use crate::random::Random;
+use crate::tables::Tables;
+pub(crate) use large::large_value;
 use slotcask::{
-    CaskOptions, CaskTable, Compression, Durability, Error, Options, Result, Store, Table,
-    TableOptions, WriteOptions,
+    CaskOptions, CaskTable, Compression, Durability, Error, LargeTable, Options, Result, Store,
+    Table, TableOptions, WriteOptions,
 };
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Env, SimDisk};
@@ -98,7 +102,7 @@ impl Life {
     ///
     /// # Errors
     /// Errors of the store.
-    pub fn furnish(&mut self, model: &mut Model, cask: bool) -> Result<()> {
+    pub fn furnish(&mut self, model: &mut Model, tables: Tables) -> Result<()> {
         model.accept(|state| state.a = Some(BTreeMap::new()));
         self.store()?.create_table("a", TableOptions::fixed(8, A_VALUE).deadlines(true))?;
         model.acknowledge();
@@ -109,11 +113,14 @@ impl Life {
             self.put(model, "a", key)?;
             self.put(model, "b", key)?;
         }
-        if cask {
+        if tables >= Tables::Cask {
             self.create_cask(model)?;
             for key in 0..3 {
                 self.cask_put(model, key)?;
             }
+        }
+        if tables == Tables::Large {
+            self.furnish_large(model)?;
         }
         self.sync(model)
     }
@@ -328,6 +335,7 @@ impl Life {
                 model.acknowledge();
                 Ok(())
             }
+            Op::Large(op) => self.run_large(op, model),
             Op::CaskPut => self.cask_put(model, fresh),
             Op::CaskOverwrite => self.cask_put(model, 1),
             Op::CaskDelete => self.cask_delete(model, 2),
@@ -477,12 +485,14 @@ impl Life {
 enum Expiring {
     Fixed(Table),
     Cask(CaskTable),
+    Large(LargeTable),
 }
 
 impl Expiring {
     fn open(store: &Store, name: &str) -> Result<Self> {
         match name {
             "c" => store.open_cask(name).map(Self::Cask),
+            "l" => store.open_large(name).map(Self::Large),
             _ => store.open_table(name).map(Self::Fixed),
         }
     }
@@ -494,12 +504,14 @@ impl Expiring {
                 table.put_with(key_bytes(table, 1), bytes, options)
             }
             Self::Cask(table) => table.put_with(cask_key(1), cask_value(n), options),
+            Self::Large(table) => table.put_with(cask_key(1), large_value(n), options),
         }
     }
 
     fn expire_in(&self, ttl: Duration) -> Result<()> {
         match self {
             Self::Fixed(table) => table.expire_in(key_bytes(table, 1), ttl).map(drop),
+            Self::Large(table) => table.expire_in(cask_key(1), ttl).map(drop),
             Self::Cask(table) => table.expire_in(cask_key(1), ttl).map(drop),
         }
     }
@@ -507,6 +519,7 @@ impl Expiring {
     fn persist(&self) -> Result<()> {
         match self {
             Self::Fixed(table) => table.persist(key_bytes(table, 1)).map(drop),
+            Self::Large(table) => table.persist(cask_key(1)).map(drop),
             Self::Cask(table) => table.persist(cask_key(1)).map(drop),
         }
     }
@@ -520,6 +533,7 @@ fn map<'a>(state: &'a mut State, name: &str) -> &'a mut BTreeMap<u64, u64> {
     let table = match name {
         "a" => &mut state.a,
         "b" => &mut state.b,
+        "l" => &mut state.l,
         _ => &mut state.c,
     };
     table.get_or_insert_default()

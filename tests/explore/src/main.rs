@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use serde_json::json;
 use slotcask_explore::crash::{self, Budget, Tally};
 use slotcask_explore::cuts::replay;
+use slotcask_explore::tables::Tables;
 use slotcask_explore::{
     archives, catalogue, copies, damage, interleave, io_error, kill, killed, lengths, manifest,
     mutants, pairs, race, reader, replicate, resurrect,
@@ -40,6 +41,9 @@ struct Args {
     /// Encrypt all files. A replay needs it too.
     #[arg(long, global = true, env = "SLOTCASK_EXPLORE_ENCRYPTED")]
     encrypted: bool,
+    /// Run the workloads with large tables. They have tables of the other kinds too. A replay needs it too.
+    #[arg(long, global = true)]
+    large: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -311,6 +315,12 @@ fn main() -> ExitCode {
     if args.encrypted {
         slotcask_explore::encrypted::turn_on();
     }
+    let large = args.large;
+    let tables = |cask: bool| match (large, cask) {
+        (true, _) => Tables::Large,
+        (_, true) => Tables::Cask,
+        _ => Tables::Fixed,
+    };
     let started = Instant::now();
     // Panics inside an explored store are reported as violations, together with their script.
     std::panic::set_hook(Box::new(|info| {
@@ -319,6 +329,18 @@ fn main() -> ExitCode {
         }
     }));
     let (figures, violations) = match args.command {
+        Command::Crash { component: Lives::Raft, .. }
+        | Command::Catalogue
+        | Command::Lengths
+        | Command::Race { .. }
+        | Command::Mutants { .. }
+            if large =>
+        {
+            eprintln!(
+                "this exploration has no workloads with large tables; run it without --large"
+            );
+            return ExitCode::from(2);
+        }
         Command::Crash { states, seed, threads, component: Lives::Raft, .. } => {
             run_raft(states, seed, threads.max(1))
         }
@@ -341,21 +363,21 @@ fn main() -> ExitCode {
                 profile,
                 protected,
                 part: (0, 1),
-                cask: component == Lives::Cask,
+                tables: tables(component == Lives::Cask),
             };
             run_crash(&budget, threads.max(1), reproduce.as_deref())
         }
-        Command::Bitflip { flips, seed } => run_damage(flips, seed, false),
-        Command::Misplace { faults, seed } => run_damage(faults, seed, true),
+        Command::Bitflip { flips, seed } => run_damage(flips, seed, false, large),
+        Command::Misplace { faults, seed } => run_damage(faults, seed, true, large),
         Command::IoError { scripts, lives, component } => {
-            let tally = io_error::run(scripts, lives, component == Component::Cask);
+            let tally = io_error::run(scripts, lives, tables(component == Component::Cask));
             (
                 json!({"lives": tally.lives, "faults met": tally.fired, "poisoned": tally.poisoned, "refused": tally.refused}),
                 tally.violations,
             )
         }
         Command::Kill { cycles, component, seed } => {
-            match kill::run(cycles, seed, component == Component::Cask) {
+            match kill::run(cycles, seed, tables(component == Component::Cask)) {
                 Ok(tally) => (
                     json!({"cycles": tally.cycles, "acknowledged": tally.acknowledged, "unacknowledged tails lost": tally.lost_tails}),
                     tally.violations,
@@ -373,7 +395,7 @@ fn main() -> ExitCode {
             };
         }
         Command::Killed { calls, component } => {
-            let tally = killed::run(component == Component::Cask, calls);
+            let tally = killed::run(tables(component == Component::Cask), calls);
             (
                 json!({"processes killed": tally.killed, "distinct states": tally.states}),
                 tally.violation.into_iter().collect(),
@@ -388,11 +410,12 @@ fn main() -> ExitCode {
             (json!({"lengths tried": tried}), violation.into_iter().collect())
         }
         Command::Resurrect { steps, threads, reproduce } => {
-            let (tried, judged, violations) = resurrect::run(steps, threads, reproduce);
+            let (tried, judged, violations) = resurrect::run(steps, threads, reproduce, large);
             (json!({"sequences": tried, "openings judged": judged}), violations)
         }
         Command::Reader { seeds, seed } => {
-            let tally = reader::run(seeds, seed);
+            let tally =
+                if large { reader::run_large(seeds, seed) } else { reader::run(seeds, seed) };
             (
                 json!({
                     "lives": tally.lives,
@@ -404,7 +427,7 @@ fn main() -> ExitCode {
             )
         }
         Command::Replication { seeds, seed } => {
-            let tally = replicate::run(seeds, seed);
+            let tally = replicate::run(seeds, seed, large);
             (
                 json!({
                     "worlds": tally.worlds,
@@ -423,11 +446,11 @@ fn main() -> ExitCode {
         }
         Command::Copies { seeds, seed, only } => {
             let violation =
-                only.map_or_else(|| copies::run(seeds, seed), |only| only.run(seeds, seed));
+                only.map_or_else(|| copies::run(seeds, seed, large), |only| only.run(seeds, seed));
             (json!({"seeds": seeds}), violation.into_iter().collect())
         }
         Command::Archives { seeds, seed } => {
-            let (counts, violation) = archives::run(seeds, seed);
+            let (counts, violation) = archives::run(seeds, seed, large);
             let object = json!({
                 "seeds": seeds, "restores": counts.restores, "that split a change": counts.splits,
                 "kills": counts.kills, "promotions": counts.promotions, "without a gap": counts.continued,
@@ -436,7 +459,7 @@ fn main() -> ExitCode {
             (object, violation.into_iter().collect())
         }
         Command::Manifest { scripts, seed } => {
-            let tally = manifest::run(scripts, 1, seed);
+            let tally = manifest::run(scripts, 1, seed, large);
             (
                 json!({"manifests cut": tally.tried, "refused": tally.refused}),
                 tally.violation.into_iter().collect(),
@@ -448,9 +471,9 @@ fn main() -> ExitCode {
         }
         Command::Interleave { places, seed, threads, reproduce } => {
             let tallies = match reproduce {
-                Some((pair, place)) => vec![interleave::run(pair, 1, 1, Some(place))],
+                Some((pair, place)) => vec![interleave::run(pair, 1, 1, Some(place), large)],
                 None => in_parts(threads.max(1), |part, threads| {
-                    interleave::run(seed + part, threads, places.div_ceil(threads), None)
+                    interleave::run(seed + part, threads, places.div_ceil(threads), None, large)
                 }),
             };
             let sum = |count: fn(&interleave::Tally) -> u64| tallies.iter().map(count).sum::<u64>();
@@ -465,7 +488,7 @@ fn main() -> ExitCode {
             )
         }
         Command::Pairs { step, threads } => {
-            let tallies = in_parts(threads, |part, threads| pairs::run(part, threads, step));
+            let tallies = in_parts(threads, |part, threads| pairs::run(part, threads, step, large));
             let sum = |count: fn(&pairs::Tally) -> u64| tallies.iter().map(count).sum::<u64>();
             (
                 json!({"places": sum(|tally| tally.places), "had to wait": sum(|tally| tally.waited)}),
@@ -504,6 +527,7 @@ fn main() -> ExitCode {
                     "caught / planted": all,
                     "durable core": caught("durable core"),
                     "cask tables": caught("cask tables"),
+                    "large tables": caught("large tables"),
                     "replication": caught("replication"),
                 }),
                 missed,
@@ -549,7 +573,7 @@ fn run_crash(
     if let Some(case) = reproduce {
         let (script, event) = case.split_once(':').unwrap_or((case, ""));
         let (number, event) = (script.parse().unwrap_or(0), event.parse().ok());
-        let script = crash::script(number, budget.cask);
+        let script = crash::script(number, budget.tables);
         let cut = replay(&script, event.unwrap_or(u64::MAX), budget.profile, budget.protected);
         eprintln!(
             "script {:?}, {} events, trace {:016x}",
@@ -608,8 +632,13 @@ fn run_crash(
     (figures, tally.violations)
 }
 
-fn run_damage(count: u64, seed: u64, misplace: bool) -> (serde_json::Value, Vec<String>) {
-    let tally = damage::run(count, seed, misplace);
+fn run_damage(
+    count: u64,
+    seed: u64,
+    misplace: bool,
+    large: bool,
+) -> (serde_json::Value, Vec<String>) {
+    let tally = damage::run(count, seed, misplace, large);
     let figures = json!({
         "faults": tally.tried,
         "refused": tally.refused,

@@ -3,6 +3,7 @@
 use crate::cuts::{Cut, play};
 use crate::model::Model;
 use crate::script::{EXHAUSTIVE, script};
+use crate::tables::Tables;
 use crate::verdict::{Opened, Refused, open};
 use slotcask_format::file_name::ShardFile;
 use slotcask_io::SimDisk;
@@ -24,10 +25,12 @@ pub struct Tally {
 
 /// Runs `scripts` random scripts, and truncates the manifest at every record, at every `step`th event.
 #[must_use]
-pub fn run(scripts: u64, step: usize, seed: u64) -> Tally {
+pub fn run(scripts: u64, step: usize, seed: u64, large: bool) -> Tally {
     let mut tally = Tally::default();
     for number in 0..scripts {
-        let script = script((seed << 20) + EXHAUSTIVE + number, number % 2 == 0);
+        let tables =
+            if large { Tables::Large } else { [Tables::Cask, Tables::Fixed][number as usize % 2] };
+        let script = script((seed << 20) + EXHAUSTIVE + number, tables);
         let played = play(&script, Profile::Sector512, false);
         let skip = played.founding as usize;
         let cuts = played.cuts.iter().enumerate().skip(skip).step_by(step.max(1));

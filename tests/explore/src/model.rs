@@ -12,6 +12,10 @@ pub struct State {
     pub b: Option<BTreeMap<u64, u64>>,
     /// Cask table `c`: keys and values of different lengths.
     pub c: Option<BTreeMap<u64, u64>>,
+    /// Large table `l`, with the keys of `c`.
+    pub l: Option<BTreeMap<u64, u64>>,
+    /// Large table `m`, which only bulk loads fill.
+    pub m: Option<BTreeMap<u64, u64>>,
 }
 
 /// Accepted states, oldest first. Clones share their states, so that a model can be read while a store is in use;

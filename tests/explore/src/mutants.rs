@@ -1,11 +1,12 @@
 //! Planted bugs. The normal exploration must find each of them.
 
 use crate::crash::{self, Budget};
+use crate::tables::Tables;
 use crate::{
     catalogue, copies, damage, interleave, io_error, killed, lengths, manifest, race, reader,
     replicate, resurrect,
 };
-use slotcask_format::mutants::{CASK, REPLICATION, all};
+use slotcask_format::mutants::{self, CASK, LARGE, REPLICATION};
 use slotcask_io::sim::Profile;
 use std::time::{Duration, Instant};
 
@@ -66,15 +67,42 @@ pub enum Part {
     Replication,
     /// Backups, first copies, restores and wrong clocks.
     Copies,
+    /// As `Ends`, with large tables.
+    EndsLarge,
+    /// As `Resurrect`, on a large table.
+    ResurrectLarge,
+    /// As `Bitflip`, with large tables.
+    BitflipLarge,
+    /// As `Misplace`, with large tables.
+    MisplaceLarge,
+    /// As `Copies`, with large tables.
+    CopiesLarge,
+    /// As `Crash`, with large tables.
+    CrashLarge,
+}
+
+/// The bugs in large tables that the tests of the library find.
+const FOUND_ELSEWHERE: [&str; 5] = [
+    "snapshot_forgets_replaced",
+    "snapshot_stops_at_newer",
+    "check_trusts_spilled",
+    "check_forgets_marks",
+    "check_skips_layers",
+];
+
+/// Lists the bugs that the explorer must find, with their effects.
+pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
+    mutants::all().chain(LARGE.iter().copied().filter(|(name, _)| !FOUND_ELSEWHERE.contains(name)))
 }
 
 use Part::{
-    Bitflip, Catalogue, Copies, Crash, CrashCask, CrashProtected, Ends, EndsCask, Interleave,
-    IoError, IoErrorCask, Killed, KilledCask, Lengths, Manifest, Misplace, Race, Reader,
-    Replication, Resurrect,
+    Bitflip, BitflipLarge, Catalogue, Copies, CopiesLarge, Crash, CrashCask, CrashLarge,
+    CrashProtected, Ends, EndsCask, EndsLarge, Interleave, IoError, IoErrorCask, Killed,
+    KilledCask, Lengths, Manifest, Misplace, MisplaceLarge, Race, Reader, Replication, Resurrect,
+    ResurrectLarge,
 };
 
-const PARTS: [Part; 20] = [
+const PARTS: [Part; 26] = [
     Ends,
     EndsCask,
     Lengths,
@@ -95,6 +123,12 @@ const PARTS: [Part; 20] = [
     Interleave,
     Replication,
     Copies,
+    EndsLarge,
+    ResurrectLarge,
+    BitflipLarge,
+    MisplaceLarge,
+    CopiesLarge,
+    CrashLarge,
 ];
 
 impl Part {
@@ -120,6 +154,11 @@ impl Part {
             Interleave => "interleave",
             Replication => "replication",
             Copies => "copies",
+            EndsLarge | CrashLarge => "crash --large",
+            ResurrectLarge => "resurrect --large",
+            BitflipLarge => "bitflip --large",
+            MisplaceLarge => "misplace --large",
+            CopiesLarge => "copies --large",
         }
     }
 }
@@ -141,6 +180,11 @@ pub fn catcher(name: &str) -> Part {
         | "restore_reuses_epochs"
         | "change_never_gives_way"
         | "closed_time_stands" => Copies,
+        "block_seed_without_offset" => MisplaceLarge,
+        "damage_falls_through" => BitflipLarge,
+        "drops_delete_early" | "drops_expired_early" | "spill_keeps_covered" => ResurrectLarge,
+        "copy_served_early" | "follower_passes_load" => CopiesLarge,
+        _ if component(name) == "large tables" => EndsLarge,
         _ if component(name) == "replication" => Replication,
         "trust_found_restart" | "trust_found_names" => Killed,
         "believe_torn_body"
@@ -267,6 +311,8 @@ pub fn component(name: &str) -> &'static str {
     let is_in = |bugs: &[(&str, &str)]| bugs.iter().any(|(known, _)| *known == name);
     if is_in(CASK) {
         "cask tables"
+    } else if is_in(LARGE) {
+        "large tables"
     } else if is_in(REPLICATION) {
         "replication"
     } else {
@@ -275,19 +321,19 @@ pub fn component(name: &str) -> &'static str {
 }
 
 fn hunt(part: Part, seconds: u64) -> Option<String> {
-    let strings = |profile, protected, cask| Budget {
+    let strings = |profile, protected, tables| Budget {
         states: 1,
         time: Duration::from_secs(seconds / 2),
         seed: 1,
         profile,
         protected,
         part: (7, 41),
-        cask,
+        tables,
     };
     let first = |tally: crash::Tally| tally.violations.into_iter().next();
-    let crash = |profile, protected, cask| {
+    let crash = |profile, protected, tables| {
         // Run short sequences first, then long random workloads. Each finds bugs that the other misses.
-        let strings = strings(profile, protected, cask);
+        let strings = strings(profile, protected, tables);
         let random = Budget { states: u64::MAX, part: (crash::EXHAUSTIVE, 1), ..strings };
         let directed = Budget { time: Duration::from_secs(seconds), ..strings };
         let founding = Budget { part: (0, crash::EXHAUSTIVE), ..strings };
@@ -298,25 +344,31 @@ fn hunt(part: Part, seconds: u64) -> Option<String> {
             .or_else(|| explored(&random))
     };
     match part {
-        Ends => crash::ends(&strings(Profile::Sector512, false, false)),
-        EndsCask => crash::ends(&strings(Profile::Sector512, false, true)),
+        Ends => crash::ends(&strings(Profile::Sector512, false, Tables::Fixed)),
+        EndsCask => crash::ends(&strings(Profile::Sector512, false, Tables::Cask)),
         Lengths => lengths::run().1,
         Catalogue => catalogue::run().1,
         Reader => reader::run(60, 1).violation,
-        Resurrect => resurrect::run(3, 1, None).2.into_iter().next(),
-        Killed => killed::run(false, 15).violation,
-        KilledCask => killed::run(true, 15).violation,
-        Bitflip => damage::run(6000, 11, false).silent.into_iter().next(),
-        Misplace => damage::run(12_000, 12, true).silent.into_iter().next(),
-        IoError => io_error::run(6, 8_000, false).violations.into_iter().next(),
-        IoErrorCask => io_error::run(8, 8_000, true).violations.into_iter().next(),
-        Crash => crash(Profile::Sector512, false, false),
-        CrashCask => crash(Profile::Sector512, false, true),
-        CrashProtected => crash(Profile::Block4k, true, false),
-        Manifest => manifest::run(30, 4, 13).violation,
-        Interleave => interleave::run(0, 1, 500, None).violation,
-        Replication => replicate::run(400, 1).violation,
-        Copies => copies::run(40, 1),
+        Resurrect => resurrect::run(3, 1, None, false).2.into_iter().next(),
+        Killed => killed::run(Tables::Fixed, 15).violation,
+        KilledCask => killed::run(Tables::Cask, 15).violation,
+        Bitflip => damage::run(6000, 11, false, false).silent.into_iter().next(),
+        Misplace => damage::run(12_000, 12, true, false).silent.into_iter().next(),
+        IoError => io_error::run(6, 8_000, Tables::Fixed).violations.into_iter().next(),
+        IoErrorCask => io_error::run(8, 8_000, Tables::Cask).violations.into_iter().next(),
+        Crash => crash(Profile::Sector512, false, Tables::Fixed),
+        CrashCask => crash(Profile::Sector512, false, Tables::Cask),
+        CrashProtected => crash(Profile::Block4k, true, Tables::Fixed),
+        Manifest => manifest::run(30, 4, 13, false).violation,
+        Interleave => interleave::run(0, 1, 500, None, false).violation,
+        Replication => replicate::run(400, 1, false).violation,
+        Copies => copies::run(40, 1, false),
+        EndsLarge => crash::ends(&strings(Profile::Sector512, false, Tables::Large)),
+        ResurrectLarge => resurrect::run(3, 1, None, true).2.into_iter().next(),
+        BitflipLarge => damage::run(3000, 11, false, true).silent.into_iter().next(),
+        MisplaceLarge => damage::run(1000, 12, true, true).silent.into_iter().next(),
+        CopiesLarge => copies::Scenario::LargeCopies.run(40, 1),
+        CrashLarge => crash(Profile::Sector512, false, Tables::Large),
         Race => (1..=8).find_map(|seed| race::run(20_000, seed).1),
     }
 }

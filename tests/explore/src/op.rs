@@ -60,6 +60,8 @@ pub enum Op {
     CaskDrop,
     /// Clears table `c`.
     CaskClear,
+    /// An operation on large tables.
+    Large(LargeOp),
 }
 
 /// Operations of exhaustive workloads with a cask table.
@@ -131,6 +133,79 @@ pub const ALL: [Op; 15] = [
     Op::Grow,
     Op::Drop,
     Op::Clear,
+    Op::Poll,
+    Op::Reopen,
+    Op::Kill,
+];
+
+/// An operation on large tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LargeOp {
+    /// A put of a new key in table `l`, buffered.
+    Put,
+    /// Puts of two existing keys, buffered.
+    Overwrite,
+    /// Puts of old and new keys, enough for the writer to spill.
+    Fill,
+    /// Deletes that read nothing, buffered.
+    Erase,
+    /// Deletes that look for their keys, buffered.
+    Delete,
+    /// A range delete that covers one file and a part of the next, durable when acknowledged.
+    RangeDelete,
+    /// An atomic batch over tables `a`, `c` and `l`, durable when acknowledged.
+    Batch,
+    /// A key expires, or its expiry time is set or removed.
+    Expire,
+    /// Clears table `l`.
+    Clear,
+    /// Drops table `l`, and creates it again with compression.
+    Drop,
+    /// A bulk load of table `m`, durable when acknowledged.
+    Load,
+    /// A bulk load that writes files and is never finished.
+    Abandon,
+}
+
+/// Operations of exhaustive workloads with large tables.
+pub const LARGE_OPS: [Op; 11] = [
+    Op::Large(LargeOp::Overwrite),
+    Op::Large(LargeOp::Fill),
+    Op::Large(LargeOp::Erase),
+    Op::Large(LargeOp::RangeDelete),
+    Op::Large(LargeOp::Batch),
+    Op::Large(LargeOp::Expire),
+    Op::Large(LargeOp::Clear),
+    Op::Large(LargeOp::Load),
+    Op::Checkpoint,
+    Op::Merge,
+    Op::Reopen,
+];
+/// Operations of random workloads with large tables.
+pub const LARGE_ALL: [Op; 26] = [
+    Op::Large(LargeOp::Put),
+    Op::Large(LargeOp::Overwrite),
+    Op::Large(LargeOp::Fill),
+    Op::Large(LargeOp::Fill),
+    Op::Large(LargeOp::Erase),
+    Op::Large(LargeOp::Delete),
+    Op::Large(LargeOp::RangeDelete),
+    Op::Large(LargeOp::Batch),
+    Op::Large(LargeOp::Expire),
+    Op::Large(LargeOp::Clear),
+    Op::Large(LargeOp::Drop),
+    Op::Large(LargeOp::Load),
+    Op::Large(LargeOp::Abandon),
+    Op::Put,
+    Op::CaskOverwrite,
+    Op::CaskFill,
+    Op::Sync,
+    Op::Checkpoint,
+    Op::Checkpoint,
+    Op::Checkpoint,
+    Op::Rotate,
+    Op::Seal,
+    Op::Merge,
     Op::Poll,
     Op::Reopen,
     Op::Kill,

@@ -7,7 +7,8 @@
 use crate::life::{ROOT, options};
 use clap::ValueEnum;
 use slotcask::{
-    CaskOptions, CaskTable, Durability, Error, Store, Table, TableOptions, WriteOptions,
+    CaskOptions, CaskTable, Durability, Error, LargeOptions, Store, Table, TableOptions,
+    WriteOptions,
 };
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -48,7 +49,41 @@ enum Deed {
     Drop,
     Clear,
     Close,
+    #[value(skip)]
+    Large(LargeDeed),
 }
+
+/// An operation of a client on large tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LargeDeed {
+    Fill,
+    Delete,
+    Decide,
+    Batch,
+    RangeDelete,
+    Load,
+    Clear,
+    Drop,
+}
+
+/// The operations in a store with large tables.
+const LARGE_DEEDS: [Deed; 13] = [
+    Deed::Checkpoint,
+    Deed::Merge,
+    Deed::Poll,
+    Deed::Read,
+    Deed::Close,
+    Deed::Large(LargeDeed::Fill),
+    Deed::Large(LargeDeed::Delete),
+    Deed::Large(LargeDeed::Decide),
+    Deed::Large(LargeDeed::Batch),
+    Deed::Large(LargeDeed::RangeDelete),
+    Deed::Large(LargeDeed::Load),
+    Deed::Large(LargeDeed::Clear),
+    Deed::Large(LargeDeed::Drop),
+];
+/// The bit of a variant that adds large tables.
+const LARGE: u64 = 16;
 
 /// Ways to prepare the store. Each bit omits a checkpoint, a rotation, a poll, or the last sync.
 const VARIANTS: [u64; 5] = [0, 8, 9, 13, 15];
@@ -80,7 +115,13 @@ fn furnish(disk: &SimDisk, variant: u64) -> Result<Store, Error> {
     let other = store.create_cask("d", &CaskOptions::new())?;
     let fixed = store.create_table("f", TableOptions::fixed(8, 100).ordered(true))?;
     store.create_table("g", TableOptions::fixed(8, 16))?;
+    let names: &[&str] = if variant & LARGE == 0 { &[] } else { &["l", "k"] };
+    let large = names.iter().map(|name| store.create_large(name, &LargeOptions::new()));
+    let large = large.collect::<Result<Vec<_>, _>>()?;
     for round in 0..3 {
+        for table in &large {
+            (0..CASK_BASE).try_for_each(|n| table.put(key(n), [round; 100]))?;
+        }
         for n in 0..CASK_BASE {
             cask.put(key(n), vec![round; 300])?;
             other.put(key(n), vec![round; 400])?;
@@ -205,8 +246,52 @@ impl Client {
                 store.clear_table("g")?;
             }
             Deed::Close => store.close()?,
+            Deed::Large(deed) => return self.act_large(deed, own),
         }
         Ok(Vec::new())
+    }
+
+    fn act_large(&self, deed: LargeDeed, own: u64) -> Result<Vec<Told>, Error> {
+        let (store, table) = (&self.store, self.store.open_large("l")?);
+        let fill = |count: u64| (0..count).try_for_each(|n| table.put(key(own + n), [5; 200]));
+        let (mut name, mut results) = ("l".to_owned(), vec![true]);
+        match deed {
+            LargeDeed::Fill => {
+                fill(40)?;
+                results = vec![true; 40];
+            }
+            LargeDeed::Delete => {
+                fill(3)?;
+                table.erase(key(own + 1))?;
+                results.extend([false, !table.delete(key(own + 2))?]);
+            }
+            LargeDeed::Decide => {
+                table.put_if_absent(key(own), [5; 70])?;
+                table.update(key(own), |value| value.map(|value| [value, &[1]].concat()))?;
+            }
+            LargeDeed::Batch => {
+                let mut batch = store.batch();
+                batch.put(&table, key(own), [6; 100])?;
+                batch.put(&self.fixed, key(own), [6; 100])?;
+                batch.commit_with(&durable())?;
+                return Ok(["l", "f"].map(|table| (table.to_owned(), own, true)).to_vec());
+            }
+            LargeDeed::RangeDelete => {
+                fill(25)?;
+                table.clear_range(key(own + 1)..key(own + 25))?;
+                results.resize(25, false);
+            }
+            LargeDeed::Load => {
+                (name, results) = (format!("loaded{}", self.number), vec![true; 25]);
+                let mut loader = store.loader(&name, &LargeOptions::new())?;
+                (0..25).try_for_each(|n| loader.push(key(own + n), [5; 200]))?;
+                loader.finish()?;
+            }
+            LargeDeed::Clear => return store.clear_table("k").map(|()| Vec::new()),
+            LargeDeed::Drop => return store.drop_table("k").map(|()| Vec::new()),
+        }
+        store.sync()?;
+        Ok((own..).zip(results).map(|(key, there)| (name.clone(), key, there)).collect())
     }
 }
 
@@ -259,10 +344,15 @@ fn read(store: &Store, told: &[Told]) -> Result<Option<String>, Error> {
         Ok(()) | Err(Error::NoSuchTable { .. } | Error::TableDropped { .. }) => {}
         Err(error) => return Err(error),
     }
+    match read_large(store) {
+        Ok(None) | Err(Error::NoSuchTable { .. } | Error::TableDropped { .. }) => {}
+        other => return other,
+    }
     for (table, n, there) in told {
-        let found = match store.open_cask(table) {
-            Ok(table) => table.contains(key(*n))?,
-            Err(_) => store.open_table(table)?.contains(key(*n))?,
+        let found = match (store.open_cask(table), store.open_large(table)) {
+            (Ok(table), _) => table.contains(key(*n))?,
+            (_, Ok(table)) => table.contains(key(*n))?,
+            _ => store.open_table(table)?.contains(key(*n))?,
         };
         if found != *there {
             return Ok(Some(format!("key {n} of {table}: told {there}, found {found}")));
@@ -271,12 +361,30 @@ fn read(store: &Store, told: &[Told]) -> Result<Option<String>, Error> {
     Ok(None)
 }
 
+fn read_large(store: &Store) -> Result<Option<String>, Error> {
+    let table = store.open_large("l")?;
+    let expected: Vec<_> = (0..CASK_BASE).map(|n| (key(n), vec![2; 100])).collect();
+    if table.range(..key(1000))?.collect::<Result<Vec<_>, _>>()? != expected {
+        return Ok(Some("a range of l has other rows".to_owned()));
+    }
+    for (key, value) in expected {
+        if table.get(&key)? != Some(value) {
+            return Ok(Some(format!("key {} of l has another value", key.escape_ascii())));
+        }
+    }
+    store.open_large("k")?.scan()?.try_for_each(|row| row.map(drop)).map(|()| None)
+}
+
 /// Runs one of `parts` parts of all pairs of operations, at every `step`th call. Stops at the first violation.
 #[must_use]
-pub fn run(part: u64, parts: u64, step: u64) -> Tally {
+pub fn run(part: u64, parts: u64, step: u64, large: bool) -> Tally {
     let mut tally = Tally::default();
-    let deeds = Deed::value_variants();
-    let pairs = VARIANTS.into_iter().flat_map(|variant| {
+    let (variants, deeds): (&[u64], &[Deed]) = if large {
+        (&[LARGE, LARGE | 7], &LARGE_DEEDS)
+    } else {
+        (&VARIANTS, Deed::value_variants())
+    };
+    let pairs = variants.iter().copied().flat_map(|variant| {
         deeds
             .iter()
             .flat_map(move |first| deeds.iter().map(move |second| (variant, *first, *second)))

@@ -1,6 +1,7 @@
 //! Log readers during batches, epochs, checkpoints, merges, kept history, kills, power loss and failing syncs. They
 //! must get all written records in order, in whole batches, and only records that survive a power loss.
 
+mod large;
 mod life;
 mod model;
 
@@ -44,5 +45,16 @@ pub fn run(lives: u64, seed: u64) -> Tally {
             break;
         }
     }
+    tally
+}
+
+/// As [`run`], with a reader of the changes of large tables.
+#[must_use]
+pub fn run_large(lives: u64, seed: u64) -> Tally {
+    let mut tally = Tally::default();
+    tally.violation = (seed..seed + lives).find_map(|seed| {
+        tally.lives += 1;
+        large::live(seed, &mut tally).err().map(|wrong| format!("seed {seed}: {wrong}"))
+    });
     tally
 }

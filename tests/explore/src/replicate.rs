@@ -7,6 +7,7 @@
 mod cut_change;
 mod first_copy;
 mod heal;
+mod large_copy;
 pub(crate) mod link;
 pub(crate) mod machine;
 mod pipe;
@@ -14,9 +15,12 @@ mod roles;
 mod truth;
 mod world;
 mod writer;
+mod writer_large;
 
+use crate::tables::Tables;
 pub use cut_change::cut_changes;
 pub use first_copy::first_copies;
+pub use large_copy::large_copies;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 pub use world::Counts;
 use world::World;
@@ -39,11 +43,12 @@ pub struct Tally {
 
 /// Runs a simulation for each of `seeds` seeds from `first` on.
 #[must_use]
-pub fn run(seeds: u64, first: u64) -> Tally {
+pub fn run(seeds: u64, first: u64, large: bool) -> Tally {
+    let tables = if large { Tables::Large } else { Tables::Cask };
     let mut tally = Tally::default();
     for seed in first..first + seeds {
         tally.worlds += 1;
-        let lived = catch_unwind(AssertUnwindSafe(|| live(seed, &mut tally)));
+        let lived = catch_unwind(AssertUnwindSafe(|| live(seed, tables, &mut tally)));
         if let Err(what) = lived.unwrap_or_else(|_| Err("a panic".to_owned())) {
             tally.violation = Some(format!("seed {seed}: {what}"));
             break;
@@ -52,8 +57,8 @@ pub fn run(seeds: u64, first: u64) -> Tally {
     tally
 }
 
-fn live(seed: u64, tally: &mut Tally) -> Result<(), String> {
-    let mut world = World::new(seed)?;
+fn live(seed: u64, tables: Tables, tally: &mut Tally) -> Result<(), String> {
+    let mut world = World::new(seed, tables)?;
     let lived = (0..300)
         .try_for_each(|_| {
             (0..8).try_for_each(|_| world.tick())?;

@@ -5,6 +5,8 @@
 //!
 //! A value could return from an older data file if its tombstone was removed too early, or if a hint still lists it.
 
+mod large;
+
 use crate::life::{ROOT, options};
 use slotcask::{CaskOptions, Result, Store, TableOptions, WriteOptions};
 use slotcask_io::sim::{CrashPlan, SimClock, env_of};
@@ -90,6 +92,10 @@ struct World {
 }
 
 impl World {
+    fn new() -> Self {
+        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
+    }
+
     fn open(&self, disk: &SimDisk) -> Result<Store> {
         let env = Env { clock: self.clock.clone(), ..env_of(1, disk) };
         options(false).open_in(env, ROOT)
@@ -112,11 +118,13 @@ fn cask_value(number: u64) -> Vec<u8> {
 ///
 /// # Errors
 /// A description of the violation.
-pub fn play(number: u64) -> std::result::Result<u64, String> {
+pub fn play(number: u64, large: bool) -> std::result::Result<u64, String> {
     let steps = sequence(number);
-    let world =
-        World { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) };
     let told = |what: String| format!("sequence {number} {steps:?}: {what}");
+    if large {
+        return large::play(&steps).map_err(told);
+    }
+    let world = World::new();
     let (expected, unclean, clean) =
         perform(&world, &steps).map_err(|error| told(error.to_string()))?;
     let mut judged = 0;
@@ -141,9 +149,9 @@ pub fn play(number: u64) -> std::result::Result<u64, String> {
 /// Runs all sequences of up to `longest` steps, or only one. Returns the number of sequences, the number of checks, and
 /// the violations.
 #[must_use]
-pub fn run(longest: u32, threads: u64, only: Option<u64>) -> (u64, u64, Vec<String>) {
+pub fn run(longest: u32, threads: u64, only: Option<u64>, large: bool) -> (u64, u64, Vec<String>) {
     if let Some(number) = only {
-        return match play(number) {
+        return match play(number, large) {
             Ok(judged) => (1, judged, Vec::new()),
             Err(what) => (1, 0, vec![what]),
         };
@@ -156,12 +164,14 @@ pub fn run(longest: u32, threads: u64, only: Option<u64>) -> (u64, u64, Vec<Stri
             scope.spawn(move || {
                 for number in (thread..sequences(longest)).step_by(threads.max(1) as usize) {
                     tried.fetch_add(1, Ordering::Relaxed);
-                    match play(number) {
+                    match play(number, large) {
                         Ok(count) => drop(judged.fetch_add(count, Ordering::Relaxed)),
                         Err(what) => {
                             let mut violations = violations.lock().expect("no holder panics");
-                            violations
-                                .push(format!("{what}; again: resurrect --reproduce {number}"));
+                            let flag = if large { " --large" } else { "" };
+                            violations.push(format!(
+                                "{what}; again: resurrect{flag} --reproduce {number}"
+                            ));
                             if violations.len() >= 10 {
                                 return;
                             }

@@ -1,7 +1,8 @@
 //! Scripts: sequences of operations, each with a number.
 
-use crate::op::{ALL, CASK_ALL, CASK_OPS, OPS, Op};
+use crate::op::{ALL, CASK_ALL, CASK_OPS, LARGE_ALL, LARGE_OPS, LargeOp, OPS, Op};
 use crate::random::Random;
+use crate::tables::Tables;
 
 /// A sequence of operations, with the seed for its random choices.
 #[derive(Debug, Clone)]
@@ -10,8 +11,8 @@ pub struct Script {
     pub seed: u64,
     /// The operations, in order.
     pub ops: Vec<Op>,
-    /// Whether there is a cask table.
-    pub cask: bool,
+    /// The kinds of its tables.
+    pub tables: Tables,
 }
 
 /// Number of scripts with up to three operations.
@@ -78,21 +79,64 @@ pub const DIRECTED_FIXED: [&[Op]; 8] = {
     ]
 };
 
+/// Directed sequences with large tables.
+pub const DIRECTED_LARGE: [&[Op]; 12] = {
+    use LargeOp::{
+        Abandon, Batch, Clear, Delete, Drop, Erase, Expire, Fill, Load, Overwrite, RangeDelete,
+    };
+    use Op::{Checkpoint, Kill, Large, Merge, Poll, Put, Seal, Sync};
+    [
+        // A writer spills while the log has buffered records of another table.
+        &[Put, Large(Fill)],
+        // A merge of overlapping layers takes several steps.
+        &[Large(Overwrite), Large(Erase), Checkpoint, Merge],
+        &[Large(Overwrite), Large(RangeDelete), Large(Batch), Checkpoint, Kill],
+        &[Large(Overwrite), Large(RangeDelete), Seal, Merge],
+        &[Large(Overwrite), Large(Load), Kill],
+        // One of three consecutive values expires at once, one later, and one never.
+        &[Large(Expire), Checkpoint, Large(Expire), Checkpoint, Kill],
+        &[Large(Expire), Large(Expire), Large(Expire), Sync, Kill, Seal],
+        // Four small layers are merged above the oldest one.
+        &[
+            Large(Erase),
+            Checkpoint,
+            Large(Delete),
+            Checkpoint,
+            Large(Overwrite),
+            Checkpoint,
+            Large(Batch),
+            Checkpoint,
+            Poll,
+        ],
+        // The manifest still lists layers that the log has removed.
+        &[Large(Clear), Large(Overwrite), Sync, Kill, Checkpoint],
+        &[Large(Drop), Large(Fill), Kill],
+        &[Large(Abandon), Large(Load), Large(Load), Seal],
+        &[Large(Fill), Kill, Large(Fill), Seal, Merge],
+    ]
+};
+
 /// Returns the directed sequences as scripts.
-pub fn directed(cask: bool) -> impl Iterator<Item = Script> {
-    let strings: &[&[Op]] = if cask { &DIRECTED } else { &DIRECTED_FIXED };
-    let seed = if cask { 1 << 40 } else { 1 << 39 };
-    (seed..).zip(strings).map(move |(seed, ops)| Script { seed, ops: ops.to_vec(), cask })
+pub fn directed(tables: Tables) -> impl Iterator<Item = Script> {
+    let (seed, strings): (u64, &[&[Op]]) = match tables {
+        Tables::Fixed => (1 << 39, &DIRECTED_FIXED),
+        Tables::Cask => (1 << 40, &DIRECTED),
+        Tables::Large => (1 << 38, &DIRECTED_LARGE),
+    };
+    (seed..).zip(strings).map(move |(seed, ops)| Script { seed, ops: ops.to_vec(), tables })
 }
 
 /// Returns a script by its number: first all sequences of up to three operations, then random ones without end.
 #[must_use]
-pub fn script(number: u64, cask: bool) -> Script {
-    if let Some(script) = directed(cask).find(|script| script.seed == number) {
+pub fn script(number: u64, tables: Tables) -> Script {
+    if let Some(script) = directed(tables).find(|script| script.seed == number) {
         return script;
     }
-    let strings: &[Op] = if cask { &CASK_OPS } else { &OPS };
-    let all: &[Op] = if cask { &CASK_ALL } else { &ALL };
+    let (strings, all): (&[Op], &[Op]) = match tables {
+        Tables::Fixed => (&OPS, &ALL),
+        Tables::Cask => (&CASK_OPS, &CASK_ALL),
+        Tables::Large => (&LARGE_OPS, &LARGE_ALL),
+    };
     let base = strings.len() as u64;
     let mut rest = number;
     for len in 0..=3_u32 {
@@ -103,17 +147,17 @@ pub fn script(number: u64, cask: bool) -> Script {
                 ops.push(strings[(rest % base) as usize]);
                 rest /= base;
             }
-            return Script { seed: number, ops, cask };
+            return Script { seed: number, ops, tables };
         }
         rest -= count;
     }
     let mut random = Random(number);
-    let len = 4 + random.below(if cask { 24 } else { 14 });
+    let len = 4 + random.below(if tables >= Tables::Cask { 24 } else { 14 });
     let mut ops: Vec<Op> = (0..len).map(|_| all[random.below(all.len() as u64) as usize]).collect();
     // In every second script, a load takes the place of every second fill.
     if !number.is_multiple_of(2) {
         let fills = ops.iter_mut().filter(|op| **op == Op::CaskFill);
         fills.step_by(2).for_each(|op| *op = Op::CaskLoad);
     }
-    Script { seed: number, ops, cask }
+    Script { seed: number, ops, tables }
 }

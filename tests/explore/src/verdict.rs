@@ -40,17 +40,21 @@ pub fn open(disk: &SimDisk, protected: bool) -> Result<Opened, Refused> {
     open_with(disk, options(protected))
 }
 
-fn open_with(disk: &SimDisk, options: Options) -> Result<Opened, Refused> {
+/// Opens the store without reading it.
+pub(crate) fn open_store(disk: &SimDisk, options: Options) -> Result<Store, Refused> {
     let clock = SimClock::new();
     // Let all values with an expiry time expire.
     clock.advance(Duration::from_secs(100_000));
     let env = Env { clock: Arc::new(clock), ..env_of(99, disk) };
     let opened = catch_unwind(AssertUnwindSafe(|| options.open_in(env, ROOT)));
-    let store = match opened {
-        Ok(Ok(store)) => store,
-        Ok(Err(error)) => return Err(Refused::Error(error.to_string())),
-        Err(_) => return Err(Refused::Contradiction("the opening panicked".to_owned())),
-    };
+    match opened {
+        Ok(opened) => opened.map_err(|error| Refused::Error(error.to_string())),
+        Err(_) => Err(Refused::Contradiction("the opening panicked".to_owned())),
+    }
+}
+
+fn open_with(disk: &SimDisk, options: Options) -> Result<Opened, Refused> {
+    let store = open_store(disk, options)?;
     let state = contents(&store)?;
     let report = store.recovery().clone();
     Ok(Opened { _power: PowerOff(disk.clone()), store, state, report })

@@ -4,9 +4,10 @@
 //! that began later. All shards must have the same changes of the catalogue.
 
 use crate::random::Random;
-use slotcask::{CaskOptions, Store, TableKind, TableOptions};
+use slotcask::{CaskOptions, LargeOptions, Store, TableKind, TableOptions};
 use slotcask_io::Clock;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Few names, so that new tables get the names of dropped ones.
 const NAMES: [&str; 2] = ["x", "y"];
@@ -21,7 +22,11 @@ type Tables = BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>;
 enum Change {
     /// An atomic write; `None` deletes.
     Rows(&'static str, Vec<(Vec<u8>, Option<Vec<u8>>)>),
+    /// A range delete, on all shards.
+    Range(&'static str, Range<Vec<u8>>),
     Create(&'static str),
+    /// A new table with its rows, by shard.
+    Load(&'static str, Vec<BTreeMap<Vec<u8>, Vec<u8>>>),
     Clear(&'static str),
     Drop(&'static str),
 }
@@ -44,11 +49,18 @@ pub(super) struct Model(Vec<Vec<Logged>>);
 
 impl Logged {
     const fn is_of_catalogue(&self) -> bool {
-        !matches!(self.change, Change::Rows(..))
+        !matches!(self.change, Change::Rows(..) | Change::Range(..))
     }
 
-    fn apply(&self, tables: &mut Tables) {
+    fn apply(&self, shard: usize, tables: &mut Tables) {
         match &self.change {
+            Change::Load(name, rows) => {
+                drop(tables.insert((*name).to_owned(), rows[shard].clone()))
+            }
+            Change::Range(name, range) => {
+                let table = tables.get_mut(*name).expect("rows follow the creation of their table");
+                table.retain(|key, _| !range.contains(key));
+            }
             Change::Create(name) | Change::Clear(name) => {
                 drop(tables.insert((*name).to_owned(), BTreeMap::new()))
             }
@@ -82,12 +94,23 @@ impl Model {
         store: &Store,
         random: &mut Random,
         clock: &dyn Clock,
+        large: bool,
     ) -> slotcask::Result<()> {
         let (name, began_ms) = (NAMES[random.below(2) as usize], clock.wall_ms() - SLACK_MS);
         let kind =
             store.tables()?.into_iter().find(|table| table.name == name).map(|table| table.kind);
         let (mut shard, roll) = (None, random.below(40));
         let change = match kind {
+            None if large && roll < 16 => load(store, name, random)?,
+            None if large && roll < 32 => {
+                store.create_large(name, &LargeOptions::new()).map(|_| Change::Create(name))?
+            }
+            Some(TableKind::Large) if roll >= 37 => {
+                let first = random.below(48) as u8;
+                let range = vec![first]..vec![first + 8];
+                store.open_large(name)?.clear_range(range.clone())?;
+                Change::Range(name, range)
+            }
             None => {
                 match roll % 3 {
                     0 => drop(store.create_table(name, TableOptions::fixed(8, 8))?),
@@ -105,7 +128,7 @@ impl Model {
                 );
                 let own = *shard.insert(store.shard_of(&keys[0]));
                 keys.retain(|key| store.shard_of(key) == own);
-                let len = if kind == TableKind::Cask { 1 + random.below(40) as usize } else { 1 };
+                let len = if kind != TableKind::Fixed { 1 + random.below(40) as usize } else { 1 };
                 let mut value =
                     || (random.below(5) > 0).then(|| random.word().to_le_bytes().repeat(len));
                 let rows: Vec<_> = keys.into_iter().map(|key| (key, value())).collect();
@@ -116,6 +139,10 @@ impl Model {
                             batch.put(&store.open_cask(name)?, key, value)?
                         }
                         (TableKind::Cask, None) => batch.delete(&store.open_cask(name)?, key)?,
+                        (TableKind::Large, Some(value)) => {
+                            batch.put(&store.open_large(name)?, key, value)?
+                        }
+                        (TableKind::Large, None) => batch.delete(&store.open_large(name)?, key)?,
                         (_, Some(value)) => batch.put(&store.open_table(name)?, key, value)?,
                         (_, None) => batch.delete(&store.open_table(name)?, key)?,
                     };
@@ -202,15 +229,36 @@ impl Model {
         };
         let counts = 0..=count(&|it| it.began_ms <= at_ms);
         counts.rev().find_map(|count| {
-            let mut splits =
-                self.0.iter().zip(found).map(|(log, found)| allows(log, count, found, at_ms));
+            let mut splits = self
+                .0
+                .iter()
+                .zip(found)
+                .enumerate()
+                .map(|(shard, (log, found))| allows((shard, log), count, found, at_ms));
             splits.try_fold(false, |any, split| Some(any | split?))
         })
     }
 }
 
+/// Creates a large table by a bulk load.
+fn load(store: &Store, name: &'static str, random: &mut Random) -> slotcask::Result<Change> {
+    let mut rows = vec![BTreeMap::new(); store.shard_count() as usize];
+    let mut loader = store.loader(name, &LargeOptions::new())?;
+    for key in (0..48_u64).step_by(2).map(u64::to_le_bytes) {
+        let value = random.word().to_le_bytes().repeat(12);
+        loader.push(key, &value)?;
+        rows[store.shard_of(&key) as usize].insert(key.to_vec(), value);
+    }
+    loader.finish().map(|_| Change::Load(name, rows))
+}
+
 /// Checks one shard, which must have `count` changes of the catalogue.
-fn allows(log: &[Logged], count: usize, found: &Tables, at_ms: u64) -> Option<bool> {
+fn allows(
+    (shard, log): (usize, &[Logged]),
+    count: usize,
+    found: &Tables,
+    at_ms: u64,
+) -> Option<bool> {
     let least = log.iter().rposition(|it| it.durable_ms <= at_ms).map_or(0, |at| at + 1);
     let most = log.iter().take_while(|it| it.began_ms <= at_ms).count();
     let mut tables = Tables::new();
@@ -223,10 +271,10 @@ fn allows(log: &[Logged], count: usize, found: &Tables, at_ms: u64) -> Option<bo
                 .iter()
                 .filter(|it| it.is_of_catalogue())
                 .take(count - has)
-                .for_each(|it| it.apply(&mut completed));
+                .for_each(|it| it.apply(shard, &mut completed));
             verdict = (completed == *found).then_some(has < count).or(verdict);
         }
-        log.get(len).into_iter().for_each(|logged| logged.apply(&mut tables));
+        log.get(len).into_iter().for_each(|logged| logged.apply(shard, &mut tables));
     }
     verdict
 }
@@ -237,6 +285,7 @@ pub(super) fn contents(store: &Store) -> slotcask::Result<Vec<Tables>> {
     for info in store.tables()? {
         let rows: slotcask::Result<Vec<(Vec<u8>, Vec<u8>)>> = match info.kind {
             TableKind::Cask => store.open_cask(&info.name)?.iter().collect(),
+            TableKind::Large => store.open_large(&info.name)?.scan()?.collect(),
             _ => store.open_table(&info.name)?.iter().collect(),
         };
         let rows = rows?;

@@ -57,9 +57,11 @@ struct World<'a> {
     may_have_gap: bool,
     /// The leader was promoted, and its archiver has not begun a line yet.
     is_new: bool,
+    /// Most tables are large.
+    large: bool,
 }
 
-pub(super) fn live(seed: u64, counts: &mut Counts) -> Verdict {
+pub(super) fn live(seed: u64, large: bool, counts: &mut Counts) -> Verdict {
     let mut random = Random(seed);
     let mut site = Site::new(random.word(), 1 + random.below(3) as u32);
     site.tick = Duration::from_micros(random.below(2) * 300);
@@ -70,8 +72,17 @@ pub(super) fn live(seed: u64, counts: &mut Counts) -> Verdict {
     site.memory.state().faults = [0, 2, 5, 10][random.below(4) as usize];
     let (mut leader, model) = (site.create()?, Model::new(site.shards));
     let (eras, follower, stale) = (Vec::new(), None, None);
-    let mut world =
-        World { site, random, counts, eras, follower, stale, may_have_gap: false, is_new: false };
+    let mut world = World {
+        site,
+        random,
+        counts,
+        eras,
+        follower,
+        stale,
+        may_have_gap: false,
+        is_new: false,
+        large,
+    };
     world.begin_era(model);
     for step in 0..STEPS {
         leader = world.step(leader).map_err(|what| format!("step {step}: {what}"))?;
@@ -127,7 +138,7 @@ impl World<'_> {
         let (model, clock) = (&mut self.eras[era].model, &*self.site.clock);
         for _ in 0..self.random.below(7) {
             match self.random.below(40) {
-                0..14 => model.change(&node.store, &mut self.random, clock)?,
+                0..14 => model.change(&node.store, &mut self.random, clock, self.large)?,
                 14..16 => node.store.sync()?,
                 16 => node.store.rotate().and_then(|()| node.store.checkpoint())?,
                 17 => drop(node.store.merge()?),

@@ -1,5 +1,6 @@
 //! Backups of several shards while the catalogue changes. The backup must have the tables and rows of its moment.
 
+use super::large::Changes;
 use super::{Rig, Verdict, options};
 use crate::random::Random;
 use slotcask::parts::Backup;
@@ -12,14 +13,21 @@ const BACKUP: &str = "/backup";
 const NAMES: [&str; 2] = ["x", "y"];
 
 /// Kind and rows of each table.
-type Model = BTreeMap<String, (TableKind, BTreeMap<Vec<u8>, Vec<u8>>)>;
+pub(super) type Model = BTreeMap<String, (TableKind, BTreeMap<Vec<u8>, Vec<u8>>)>;
 
-pub(super) fn live(seed: u64) -> Verdict {
+pub(super) fn live(seed: u64, large: bool) -> Verdict {
     let mut rig = Rig::new(seed);
     let shards = 2 + rig.random.below(3) as u32;
     let store = rig.create("/store", shards)?;
     let (mut model, mut random) = (Model::new(), Random(rig.random.word()));
-    for _ in 0..10 {
+    let mut changes = Changes::default();
+    let mut change = |store: &Store, model: &mut Model, random: &mut Random, may_remove| match large
+        && random.below(4) > 0
+    {
+        true => changes.change(store, model, random, may_remove),
+        false => change(store, model, random, may_remove),
+    };
+    for _ in 0..if large { 60 } else { 10 } {
         change(&store, &mut model, &mut random, true)?;
     }
     let (backup, mut parts) = Backup::begin(&store, Path::new(BACKUP))?;
@@ -33,7 +41,7 @@ pub(super) fn live(seed: u64) -> Verdict {
                 for _ in 0..random.below(if is_live { 5 } else { 2 }) {
                     change(&store, &mut model, &mut random, true)?;
                 }
-                let max = 64 << random.below(4);
+                let max = (if large { 512 } else { 64 }) << random.below(4);
                 if backup.step(&mut parts[running[at]], max)?.is_none() {
                     running.swap_remove(at);
                     break;
@@ -108,6 +116,7 @@ fn contents(store: &Store) -> slotcask::Result<Model> {
     for info in store.tables()? {
         let rows: slotcask::Result<_> = match info.kind {
             TableKind::Cask => store.open_cask(&info.name)?.iter().collect(),
+            TableKind::Large => store.open_large(&info.name)?.scan()?.collect(),
             _ => store.open_table(&info.name)?.iter().collect(),
         };
         found.insert(info.name, (info.kind, rows?));

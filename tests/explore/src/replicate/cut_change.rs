@@ -2,13 +2,14 @@
 //! shards and follows it on others.
 
 use super::world::World;
+use crate::tables::Tables;
 
 /// Runs one simulation.
 ///
 /// # Errors
 /// The first violation.
 pub fn cut_changes(seed: u64) -> Result<(), String> {
-    let mut world = World::new(seed)?;
+    let mut world = World::new(seed, Tables::Cask)?;
     for _ in 0..3 {
         // The followers must have copies, because a first copy passes barriers.
         (0..150).try_for_each(|_| world.tick())?;

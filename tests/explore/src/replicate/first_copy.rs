@@ -2,13 +2,14 @@
 //! barriers, so they apply these changes far apart.
 
 use super::world::{MACHINES, World};
+use crate::tables::Tables;
 
 /// Runs one simulation.
 ///
 /// # Errors
 /// The first violation.
 pub fn first_copies(seed: u64) -> Result<(), String> {
-    let mut world = World::new(seed)?;
+    let mut world = World::new(seed, Tables::Cask)?;
     // Give the images enough rows to outlast some changes.
     (0..60).try_for_each(|_| world.write())?;
     let changes = 20 + world.random.below(100);

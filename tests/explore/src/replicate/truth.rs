@@ -26,7 +26,11 @@ impl Contents {
                 let shard = &mut shards[store.shard_of(&key) as usize];
                 shard.entry(info.name.clone()).or_default().insert(key, value);
             };
-            if info.kind == TableKind::Cask {
+            if info.kind == TableKind::Large {
+                for pair in store.open_large(&info.name)?.scan()? {
+                    take(pair?);
+                }
+            } else if info.kind == TableKind::Cask {
                 for pair in store.open_cask(&info.name)?.iter() {
                     take(pair?);
                 }

@@ -5,6 +5,7 @@ use super::machine::{Leads, Links, Machine, Process, SHARDS};
 use super::truth::{Contents, Truth};
 use super::writer::Writer;
 use crate::random::Random;
+use crate::tables::Tables;
 use slotcask::{Error, Store};
 use slotcask_replication::store::FollowerStore;
 use std::time::Duration;
@@ -57,6 +58,7 @@ pub struct World {
     pub(super) links: Links,
     pub(super) truth: Truth,
     writer: Writer,
+    tables: Tables,
     /// Set in every second simulation: followers do background work, and the leader's disk fails during changes of the
     /// catalogue.
     is_busy: bool,
@@ -80,7 +82,7 @@ pub(super) fn text(error: Error) -> String {
 }
 
 impl World {
-    pub fn new(seed: u64) -> Result<Self, String> {
+    pub fn new(seed: u64, tables: Tables) -> Result<Self, String> {
         let mut random = Random(seed);
         let mut machines: Vec<Machine> =
             (0..MACHINES).map(|number| Machine::new(number, &mut random)).collect();
@@ -97,6 +99,7 @@ impl World {
             links: Links::new(),
             truth: Truth::default(),
             writer: Writer::default(),
+            tables,
             is_busy: !seed.is_multiple_of(2),
             sync_replicas,
             acknowledged: vec![0; SHARDS as usize],
@@ -108,6 +111,9 @@ impl World {
         };
         let store = world.leads().ok_or("nobody leads")?.store.clone();
         world.writer.furnish(&store).map_err(text)?;
+        if tables == Tables::Large {
+            super::writer_large::furnish(&store).map_err(text)?;
+        }
         let ends = world.leads().ok_or("nobody leads")?.ends().map_err(text)?;
         world.truth.now = Contents::of(&store, false).map_err(text)?;
         world.truth.learn(&ends);
@@ -307,8 +313,22 @@ impl World {
     }
 
     pub(super) fn write(&mut self) -> Result<(), String> {
+        match self.tables == Tables::Large && self.random.below(3) > 0 {
+            true => self.write_large(),
+            false => self.write_with(Writer::write),
+        }
+    }
+
+    pub(super) fn write_large(&mut self) -> Result<(), String> {
+        self.write_with(Writer::write_large)
+    }
+
+    fn write_with(
+        &mut self,
+        write: fn(&mut Writer, &Store, &mut Truth, &mut Random) -> Result<(), Error>,
+    ) -> Result<(), String> {
         let Some(store) = self.leads().map(|leads| leads.store.clone()) else { return Ok(()) };
-        let written = self.writer.write(&store, &mut self.truth, &mut self.random);
+        let written = write(&mut self.writer, &store, &mut self.truth, &mut self.random);
         drop(store);
         self.counts.written += 1;
         match written {
@@ -320,12 +340,18 @@ impl World {
     /// Sometimes opens the store of a leader that has just started again, and loads a row before it leads. The row
     /// bypasses the log, so followers need new copies.
     pub(super) fn load_alone(&mut self) -> Result<(), String> {
-        let machine = &mut self.machines[self.leader];
-        if machine.is_faulty || self.random.below(4) > 0 {
+        if self.machines[self.leader].is_faulty || self.random.below(4) > 0 {
             return Ok(());
         }
+        self.load_now()
+    }
+
+    /// As [`Self::load_alone`], but always. With large tables, loads a whole table.
+    pub(super) fn load_now(&mut self) -> Result<(), String> {
+        let machine = &mut self.machines[self.leader];
+        let load = if self.tables == Tables::Large { Writer::load_large } else { Writer::load };
         machine.process = Process::Off(0);
-        let load = |store: &Store| self.writer.load(store, &mut self.truth, &mut self.random);
+        let load = |store: &Store| load(&mut self.writer, store, &mut self.truth, &mut self.random);
         machine.lead_after(load).map_err(text)?;
         self.counts.loaded = self.writer.loaded;
         self.note(format!("machine {} has loaded a row", self.leader));

@@ -40,7 +40,7 @@ impl Writer {
         Ok(())
     }
 
-    fn value(&mut self, len: usize) -> Vec<u8> {
+    pub(super) fn value(&mut self, len: usize) -> Vec<u8> {
         self.next += 1;
         let mut value = vec![self.next as u8; len];
         value[..8].copy_from_slice(&self.next.to_le_bytes());
@@ -236,6 +236,6 @@ fn delete_range(store: &Store, truth: &mut Truth, random: &mut Random) -> Result
     Ok(())
 }
 
-fn buffered() -> WriteOptions {
+pub(super) fn buffered() -> WriteOptions {
     WriteOptions::new().durability(Durability::Buffered)
 }

@@ -3,6 +3,7 @@
 use slotcask_explore::cuts::{Cut, cuts_of, play, replay};
 use slotcask_explore::model::{Model, State};
 use slotcask_explore::script::{EXHAUSTIVE, script};
+use slotcask_explore::tables::Tables;
 use slotcask_explore::verdict::open;
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{CrashPlan, Profile};
@@ -28,13 +29,13 @@ fn assert_same(cut: &Cut, replayed: &Cut, next: usize, what: &str) {
 
 #[test]
 fn every_cut_of_a_script_is_a_replay_that_stops_there() {
-    for (number, cask, profile, protected) in [
-        (0, false, Profile::Sector512, false),
-        (EXHAUSTIVE - 1, false, Profile::Sector512, false),
-        (EXHAUSTIVE + 3, false, Profile::Block4k, true),
-        (EXHAUSTIVE + 5, true, Profile::Sector512, false),
+    for (number, tables, profile, protected) in [
+        (0, Tables::Fixed, Profile::Sector512, false),
+        (EXHAUSTIVE - 1, Tables::Fixed, Profile::Sector512, false),
+        (EXHAUSTIVE + 3, Tables::Fixed, Profile::Block4k, true),
+        (EXHAUSTIVE + 5, Tables::Cask, Profile::Sector512, false),
     ] {
-        let script = script(number, cask);
+        let script = script(number, tables);
         let played = play(&script, profile, protected);
         assert!(played.cuts.len() > 20);
         for (stop, cut) in played.cuts.iter().enumerate() {
@@ -49,7 +50,7 @@ fn every_cut_of_a_script_is_a_replay_that_stops_there() {
 
 #[test]
 fn every_cut_of_a_recovery_is_an_opening_that_stops_there() {
-    let script = script(EXHAUSTIVE + 1, false);
+    let script = script(EXHAUSTIVE + 1, Tables::Fixed);
     let played = play(&script, Profile::Sector512, false);
     let cut = &played.cuts[played.cuts.len() / 2];
     let image = cut.disk.crash(&mut CrashPlan::keep_all());

@@ -1,6 +1,7 @@
 //! Regression tests for violations that the explorer has found.
 
 use slotcask_explore::crash::{Budget, reproduce};
+use slotcask_explore::tables::Tables;
 use slotcask_io::sim::Profile;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ fn flushes_without_records_in_a_row_are_void_together() {
         profile: Profile::Sector512,
         protected: false,
         part: (0, 1),
-        cask: true,
+        tables: Tables::Cask,
     };
     // The violation was found at event 191. Try a range, because changes in the number of disk calls move it.
     let mut second = 0;

@@ -1,7 +1,8 @@
 //! `docs/internals/TESTING.md` must name every list of planted bugs, and the code must contain each bug that the explorer
 //! searches for.
 
-use slotcask_format::mutants::{CASK, CORE, REPLICATION, all};
+use slotcask_explore::mutants::all;
+use slotcask_format::mutants::{CASK, CORE, REPLICATION};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -35,6 +36,7 @@ fn each_is_planted() {
         "engine/log/src",
         "fixed/src",
         "engine/cask/src",
+        "engine/large/src",
         "base/format/src",
         "base/ordered/src",
         "replication/src",
@@ -59,5 +61,8 @@ fn each_is_planted() {
 
 /// Returns whether the code contains a bug with this name.
 fn is_planted(sources: &str, name: &str) -> bool {
-    sources.contains(&format!("active(\"{name}\")"))
+    // The code may choose between two names before it asks which bug is active.
+    [format!("active(\"{name}\")"), format!("{{ \"{name}\" }}")]
+        .iter()
+        .any(|text| sources.contains(text))
 }

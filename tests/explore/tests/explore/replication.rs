@@ -14,7 +14,7 @@ fn followers_are_prefixes_of_their_leader_and_converge() {
         Some(seed) => (seed, 1),
         None => (1, number("SLOTCASK_SEEDS").unwrap_or(20)),
     };
-    let tally = replicate::run(seeds, first);
+    let tally = replicate::run(seeds, first, false);
     println!("{tally:?}");
     assert_eq!(tally.violation, None);
     assert!(seeds < 20 || tally.counts.loaded > 0, "no load bypassed the log");
@@ -32,7 +32,7 @@ fn copies_are_complete_and_successors_keep_order_and_time() {
 
 #[test]
 fn one_seed_gives_one_trace() {
-    let trace = |seed| replicate::run(1, seed).trace;
+    let trace = |seed| replicate::run(1, seed, false).trace;
     assert_eq!(trace(5), trace(5));
     assert_ne!(trace(5), trace(6));
 }

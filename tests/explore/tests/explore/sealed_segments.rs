@@ -4,13 +4,15 @@
 use slotcask_explore::crash::Script;
 use slotcask_explore::cuts::end_of;
 use slotcask_explore::op::Op;
+use slotcask_explore::tables::Tables;
 use slotcask_format::file_name::ShardFile;
 use slotcask_io::sim::Profile;
 use std::collections::BTreeSet;
 
 #[test]
 fn a_segment_of_large_values_becomes_a_data_file() {
-    let script = Script { seed: 1, ops: vec![Op::Rotate, Op::CaskFill, Op::Seal], cask: true };
+    let script =
+        Script { seed: 1, ops: vec![Op::Rotate, Op::CaskFill, Op::Seal], tables: Tables::Cask };
     let (cut, _life) = end_of(&script, Profile::Sector512, false).unwrap();
     let files: BTreeSet<String> = cut.disk.files().iter().map(|(path, _)| name_of(path)).collect();
     let has_hint = |name: &&String| match ShardFile::parse(name) {
@@ -24,7 +26,7 @@ fn a_segment_of_large_values_becomes_a_data_file() {
 fn loads_and_merges_write_sorted_files() {
     use Op::{CaskFill, CaskLoad, CaskOverwrite, Merge, Rotate, Seal};
     let sorted = |ops: &[Op]| -> Vec<String> {
-        let script = Script { seed: 1, ops: ops.to_vec(), cask: true };
+        let script = Script { seed: 1, ops: ops.to_vec(), tables: Tables::Cask };
         let (cut, _life) = end_of(&script, Profile::Sector512, false).unwrap();
         let mut files = cut.disk.files();
         files.retain(|(path, len)| *len >= 12 && cut.disk.read_raw(path, 8, 4) == b"SCSO");

@@ -46,7 +46,7 @@ const DAY: std::time::Duration = std::time::Duration::from_secs(86_400);
 
 #[test]
 fn restores_equal_the_model() {
-    let (counts, violation) = archives::run(4, 1);
+    let (counts, violation) = archives::run(4, 1, false);
     assert_eq!(violation, None);
     let archives::Counts { restores, kills, promotions, faults, deleted, .. } = counts;
     assert!(
@@ -86,7 +86,7 @@ fn a_shard_that_lags_in_a_base_brings_no_dropped_table_back() {
 #[test]
 fn planted_bugs_of_archives_are_caught() {
     use slotcask_format::mutants::{ARCHIVE, pick};
-    let simulation = || assert_eq!(archives::run(200, 1).1, None);
+    let simulation = || assert_eq!(archives::run(200, 1, false).1, None);
     for (name, _) in ARCHIVE.iter().filter(|(name, _)| *name != "archive_uncommitted_entry") {
         let test: fn() = match *name {
             "restore_without_barriers" => a_shard_that_lags_in_a_base_brings_no_dropped_table_back,
