@@ -162,6 +162,9 @@ const SECOND: u64 = 16;
 const KILL: u64 = 8;
 /// One in `CLOSE` recovered stores is also closed and reopened.
 const CLOSE: u64 = 8;
+/// With less time than `SAMPLED_BELOW`, one in `SAMPLE` crash points of large tables is explored.
+const SAMPLE: u64 = 8;
+const SAMPLED_BELOW: Duration = Duration::from_secs(300);
 
 struct Explorer<'a> {
     budget: &'a Budget,
@@ -169,11 +172,18 @@ struct Explorer<'a> {
     tally: Tally,
     /// Kill the process at every crash point.
     kills: bool,
+    started: Instant,
 }
 
 impl<'a> Explorer<'a> {
     fn new(budget: &'a Budget) -> Self {
-        Self { budget, seen: HashSet::new(), tally: Tally::default(), kills: false }
+        Self {
+            budget,
+            seen: HashSet::new(),
+            tally: Tally::default(),
+            kills: false,
+            started: Instant::now(),
+        }
     }
 
     /// Returns whether this state is new.
@@ -204,11 +214,20 @@ impl<'a> Explorer<'a> {
         // All workloads create the store in the same way, so only the first script covers that.
         let first = if script.ops.is_empty() { 0 } else { played.founding };
         for (stop, cut) in (0..).zip(&played.cuts) {
-            let is_wanted = only.map_or(stop >= first, |only| only == stop);
+            let is_wanted =
+                only.map_or_else(|| stop >= first && self.takes(script, stop), |only| only == stop);
             if is_wanted && let Err((plan, what)) = self.stop(script, stop, cut, only.is_some()) {
                 return self.violation(script, stop, &plan, &what);
             }
         }
+    }
+
+    /// Returns whether to explore a crash point. Workloads with large tables have many, so a short exploration takes a
+    /// sample that depends on its seed, and may end within a script.
+    fn takes(&self, script: &Script, stop: u64) -> bool {
+        let is_sampled = script.tables == Tables::Large && self.budget.time < SAMPLED_BELOW;
+        let mut random = Random(self.budget.seed ^ script.seed << 16 ^ stop << 48);
+        !is_sampled || random.below(SAMPLE) == 0 && self.started.elapsed() < self.budget.time
     }
 
     /// Tries all outcomes of a power loss at this event. The random choices depend only on the script and the event, so

@@ -3,9 +3,13 @@
 use crate::life::Life;
 use crate::model::{Model, State};
 use crate::script::Script;
+use crate::tables::Tables;
 use slotcask_io::sim::Profile;
 use slotcask_io::{SimDisk, SimOptions};
 use std::sync::{Arc, Mutex};
+
+/// Far more events than an operation on large tables needs, or their creation.
+const EVENTS_PER_OP: u64 = 600;
 
 /// A crash point: the disk right before an event, with the expected contents.
 #[derive(Debug, Clone)]
@@ -74,7 +78,12 @@ pub fn replay(script: &Script, stop: u64, profile: Profile, protected: bool) -> 
 pub fn end_of(script: &Script, profile: Profile, protected: bool) -> slotcask::Result<(Cut, Life)> {
     let disk = disk_of(script, profile);
     let mut model = Model::new(State::default());
+    if script.tables == Tables::Large {
+        // A merge that makes no progress then fails instead of running forever.
+        disk.stop_after(EVENTS_PER_OP * (script.ops.len() as u64 + 1));
+    }
     let life = live(&disk, script, &mut model, protected, &mut 0)?;
+    disk.stop_after(u64::MAX);
     Ok((Cut { disk, model }, life))
 }
 

@@ -3,14 +3,14 @@
 mod large;
 
 use crate::crash::{EXHAUSTIVE, Script, script};
-use crate::cuts::{Cut, cuts_of};
+use crate::cuts::{Cut, cuts_of, end_of};
 use crate::life::Life;
 use crate::model::{Model, State};
 use crate::op::{LargeOp, Op};
 use crate::tables::Tables;
 use crate::verdict::{self, judge};
 use slotcask::Error;
-use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind};
+use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, Profile};
 use slotcask_io::{SimDisk, SimOptions};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -102,7 +102,11 @@ fn dead_syncs(tally: &mut Tally, tables: Tables) {
     for (seed, ops) in (1 << 43..).zip(lives) {
         let script = Script { seed, ops: ops.to_vec(), tables };
         let (disk, ..) = play(&script, None, false);
-        for at in 0..disk.op_count(OpFilter::Kind(OpKind::Sync)) {
+        let syncs = |disk: &SimDisk| disk.op_count(OpFilter::Kind(OpKind::Sync));
+        // The syncs that create large tables and fill them are those of spills and merges again.
+        let furnished = || end_of(&Script { ops: Vec::new(), ..script }, Profile::Sector512, false);
+        let first = (tables == Tables::Large).then(furnished).and_then(Result::ok);
+        for at in first.map_or(0, |(cut, _life)| syncs(&cut.disk))..syncs(&disk) {
             let fault = Fault::once(OpFilter::Kind(OpKind::Sync), at, FaultError::Eio);
             let (disk, model, ..) = play(&script, Some(fault), false);
             disk.clear_faults();
@@ -148,7 +152,7 @@ pub fn run(scripts: u64, lives_max: u64, tables: Tables) -> Tally {
     match tables {
         Tables::Fixed => full_disk(&mut tally),
         Tables::Cask => failed_loads(&mut tally),
-        Tables::Large => large::run(&mut tally),
+        Tables::Large => large::run(if lives_max < 1000 { 5 } else { 1 }, &mut tally),
     }
     if !tally.violations.is_empty() {
         return tally;

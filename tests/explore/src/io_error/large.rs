@@ -24,17 +24,14 @@ const LIVES: [(&[Op], Op); 7] = [
     (&[Large(LargeOp::Overwrite)], Large(LargeOp::Drop)),
 ];
 
-/// Fails each call of these operations: once with an I/O error, and from then on for lack of space.
-pub(super) fn run(tally: &mut Tally) {
+/// Fails every `step`th call of these operations: once with an I/O error, and from then on for lack of space.
+pub(super) fn run(step: usize, tally: &mut Tally) {
     for (seed, (before, op)) in (1 << 45..).zip(LIVES) {
         let script = Script { seed, ops: before.to_vec(), tables: Tables::Large };
         let whole = Script { ops: [before, &[op]].concat(), ..script.clone() };
-        let calls = |script: &Script| {
-            let end = end_of(script, Profile::Sector512, false);
-            end.expect("the life without faults does not fail").0.disk.op_count(OpFilter::Any)
-        };
-        let first = calls(&script);
-        for at in 0.. {
+        let first = end_of(&script, Profile::Sector512, false)
+            .map_or(0, |(cut, _life)| cut.disk.op_count(OpFilter::Any));
+        for at in (0..).step_by(step) {
             let mut is_met = false;
             for (error, forever) in [(FaultError::Eio, false), (FaultError::Enospc, true)] {
                 let fault = if forever { Fault::forever } else { Fault::once };

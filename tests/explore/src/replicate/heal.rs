@@ -35,7 +35,7 @@ impl World {
     }
 
     /// Lets time pass until all followers have all records. Returns a description of one that does not.
-    fn settle(&mut self) -> Result<Option<String>, String> {
+    pub(super) fn settle(&mut self) -> Result<Option<String>, String> {
         let healed = self.now;
         loop {
             for _ in 0..20 {

@@ -18,6 +18,9 @@ pub fn large_copies(seed: u64) -> Result<(), String> {
         match world.random.below(64) {
             // The followers have their first copies, and need new ones.
             _ if step == 100 => {
+                if let Some(late) = world.settle()? {
+                    return Err(late);
+                }
                 world.kill(world.leader, world.now);
                 world.start(world.leader)?;
                 world.load_now()?;

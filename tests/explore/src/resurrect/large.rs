@@ -78,8 +78,7 @@ fn play_with(steps: &[Step], spills: bool) -> Verdict<u64> {
 fn merge_newer(store: &Store, expected: Expected) -> Verdict {
     let table = store.open_large("l")?;
     for _ in 0..TIER {
-        table.put("the end is not here", "")?;
-        table.erase("the end is not here")?;
+        table.put("unrelated", "")?;
         store.checkpoint()?;
         while store.poll()? {}
         look(store, expected).map_err(|what| format!("under new layers: {what}"))?;
