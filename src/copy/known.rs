@@ -1,6 +1,7 @@
 //! Skips records that an interrupted copy already has.
 
 use crate::cask::CaskTable;
+use crate::copy::apply::is_ddl;
 use crate::store::{NamedTable, Store};
 use crate::table::Table;
 use slotcask_format::record::{Record, RecordKind, decode};
@@ -10,13 +11,20 @@ impl Store {
     /// Returns the records whose keys this shard does not have yet. A resumed image may repeat live records, and each
     /// applied record consumes a sequence. Repeats could push the shard past the sequence at which the leader's log
     /// continues.
+    ///
+    /// A resumed image also has the rows of large tables that were created after its beginning, because such rows have
+    /// no sequences. They are left out: the log creates these tables, and has all their rows.
     pub(crate) fn without_known(&self, shard: usize, records: &[u8]) -> Result<Vec<u8>> {
         let seed = self.inner.shards[shard].log.ident().record_seed();
         let (mut rest, mut new) = (records, Vec::with_capacity(records.len()));
+        let mut table_last = self.inner.shards[shard].lock().state_ref().catalogue.table_last;
         while !rest.is_empty() {
             let (record, size) =
                 decode(seed, rest).map_err(|it| self.inner.bad_record(shard, it))?;
-            if !self.has(shard, &record) {
+            if is_ddl(record.kind) {
+                table_last = table_last.max(record.table);
+            }
+            if record.table <= table_last && !self.has(shard, &record) {
                 new.extend_from_slice(&rest[..size]);
             }
             rest = &rest[size..];

@@ -36,3 +36,9 @@ fn one_seed_gives_one_trace() {
     assert_eq!(trace(5), trace(5));
     assert_ne!(trace(5), trace(6));
 }
+
+/// In this simulation, a follower resumes its first copy after the leader has loaded a new table.
+#[test]
+fn a_resumed_copy_leaves_newer_large_tables_to_the_log() {
+    assert_eq!(Scenario::LargeCopies.run(1, 1), None);
+}
