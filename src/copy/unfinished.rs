@@ -145,6 +145,7 @@ impl ReplicaWriter {
         let place = state.shards[shard].last_live.and_then(|mark| Reached::decode(&mark.place?));
         place.is_none_or(|place| place.is_in(&state.begun, shard, last))
             || mutants::active("image_without_log")
+            || mutants::active("copy_served_early")
     }
 
     /// Saves the positions of all shards before the process ends.

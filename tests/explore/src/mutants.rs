@@ -367,7 +367,8 @@ fn hunt(part: Part, seconds: u64) -> Option<String> {
         ResurrectLarge => resurrect::run(3, 1, None, true).2.into_iter().next(),
         BitflipLarge => damage::run(3000, 11, false, true).silent.into_iter().next(),
         MisplaceLarge => damage::run(1000, 12, true, true).silent.into_iter().next(),
-        CopiesLarge => copies::Scenario::LargeCopies.run(40, 1),
+        // With even seeds, only large tables can differ.
+        CopiesLarge => (1..=30).find_map(|half| copies::Scenario::LargeCopies.run(1, 2 * half)),
         CrashLarge => crash(Profile::Sector512, false, Tables::Large),
         Race => (1..=8).find_map(|seed| race::run(20_000, seed).1),
     }

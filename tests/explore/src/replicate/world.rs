@@ -57,7 +57,7 @@ pub struct World {
     pub(super) leader: usize,
     pub(super) links: Links,
     pub(super) truth: Truth,
-    writer: Writer,
+    pub(super) writer: Writer,
     tables: Tables,
     /// Set in every second simulation: followers do background work, and the leader's disk fails during changes of the
     /// catalogue.
@@ -323,7 +323,7 @@ impl World {
         self.write_with(Writer::write_large)
     }
 
-    fn write_with(
+    pub(super) fn write_with(
         &mut self,
         write: fn(&mut Writer, &Store, &mut Truth, &mut Random) -> Result<(), Error>,
     ) -> Result<(), String> {

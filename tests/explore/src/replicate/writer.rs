@@ -20,6 +20,8 @@ pub struct Writer {
     next: u64,
     /// Number of loads that bypassed the log.
     pub loaded: u64,
+    /// The writes to large tables include no batches with other tables.
+    pub is_large_only: bool,
 }
 
 fn key(random: &mut Random) -> [u8; 8] {

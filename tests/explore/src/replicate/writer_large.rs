@@ -47,7 +47,7 @@ impl Writer {
                 if roll % 2 == 0 { table.erase(key) } else { table.delete(key).map(drop) }?;
                 truth.now.change(shard, name, &key, None);
             }
-            38..44 => {
+            38..44 if !self.is_large_only => {
                 let mut batch = store.batch();
                 batch.put(&table, key, &value)?;
                 batch.put(&store.open_table("a")?, key, &value[..8].repeat(2))?;
