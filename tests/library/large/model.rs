@@ -335,18 +335,39 @@ impl Life {
     }
 }
 
+fn live(seed: u64) {
+    let mut life = Life::new(seed);
+    (0..OPERATIONS).for_each(|_| life.step());
+    life.store.checkpoint().unwrap();
+    life.store.merge().unwrap();
+    assert_eq!(rows(&life.table), life.model.all());
+    assert_eq!(
+        life.table.estimated_len(),
+        life.model.0.len() as u64,
+        "one layer has only live rows"
+    );
+}
+
 #[test]
 fn a_large_table_agrees_with_a_sorted_map_across_kills() {
-    with_seeds(10, |seed| {
-        let mut life = Life::new(seed);
-        (0..OPERATIONS).for_each(|_| life.step());
-        life.store.checkpoint().unwrap();
-        life.store.merge().unwrap();
-        assert_eq!(rows(&life.table), life.model.all());
-        assert_eq!(
-            life.table.estimated_len(),
-            life.model.0.len() as u64,
-            "one layer has only live rows"
-        );
+    with_seeds(10, live);
+}
+
+#[cfg(slotcask_mutants)]
+#[test]
+fn every_planted_bug_of_snapshots_and_transactions_is_caught() {
+    use slotcask_format::mutants::pick;
+    crate::alone::alone(|| {
+        for bug in [
+            "snapshot_forgets_replaced",
+            "snapshot_stops_at_newer",
+            "check_trusts_spilled",
+            "check_forgets_marks",
+        ] {
+            pick(Some(bug));
+            let caught = (1..=100).any(|seed| std::panic::catch_unwind(|| live(seed)).is_err());
+            pick(None);
+            assert!(caught, "{bug} was missed");
+        }
     });
 }
