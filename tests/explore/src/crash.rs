@@ -164,7 +164,7 @@ const KILL: u64 = 8;
 const CLOSE: u64 = 8;
 /// With less time than `SAMPLED_BELOW`, one in `SAMPLE` crash points of large tables is explored.
 const SAMPLE: u64 = 8;
-const SAMPLED_BELOW: Duration = Duration::from_secs(300);
+const SAMPLED_BELOW: Duration = Duration::from_secs(60);
 
 struct Explorer<'a> {
     budget: &'a Budget,
