@@ -82,10 +82,12 @@ impl LargeTable {
         Err(Error::KeyTooLong { table: self.name().to_owned(), max, found: key.len() })
     }
 
-    /// Converts the error of a read. If the store was closed or the table dropped meanwhile, its
+    /// Converts the error of a read. If the store was closed or taken by a writer, or the table dropped meanwhile,
+    /// its
     /// files may be gone, so that is the cause.
     #[cold]
     fn failed(&self, error: slotcask_large::LargeError) -> Error {
-        self.check_readable().err().unwrap_or_else(|| Error::of_large(error, 0))
+        let overtaken = || self.store.shelves.iter().find_map(|shelf| shelf.overtaken());
+        self.check_readable().err().or_else(overtaken).unwrap_or_else(|| Error::of_large(error, 0))
     }
 }

@@ -163,11 +163,11 @@ impl LargeTable {
         refuse_in_update()?;
         self.check_readable()?;
         // No deadlock: other threads hold at most one of these locks, or take them in this order.
-        let guards: Vec<_> = self
+        let _guards: Vec<_> = self
             .parts()
             .filter_map(|(shard, _)| Some(self.store.shards.get(shard)?.lock()))
             .collect();
-        if guards.iter().any(|guard| !guard.state_ref().large.parts.contains_key(&self.shared.id)) {
+        if self.parts().any(|(_, part)| part.is_dropped()) {
             return Err(self.shared.gone());
         }
         Ok((self.parts().map(|(_, part)| part.view()).collect(), self.store.now_ms()))

@@ -51,6 +51,12 @@ fn live<'a>(store: &StoreInner, row: &Row<'a>) -> Option<&'a [u8]> {
 }
 
 impl LargeTable {
+    /// A drop empties the table before its handles end, which must not look like a missing key.
+    #[inline]
+    fn unless_dropped<T>(&self, part: &Part, found: T) -> Result<T> {
+        if part.is_dropped() { Err(self.shared.gone()) } else { Ok(found) }
+    }
+
     /// Calls `f` with the live value of a key and its expiry time, and with the sequence of the
     /// table's last record before the read.
     pub(super) fn look<T>(
@@ -61,16 +67,15 @@ impl LargeTable {
         self.check_key(key)?;
         self.check_readable()?;
         refuse_in_update()?;
-        let found = self.part(self.shard_of(key)).get(key, |row, sequence| {
+        let part = self.part(self.shard_of(key));
+        let found = part.get(key, |row, sequence| {
             f(
                 live(&self.store, &row)
                     .map(|value| (value, Some(row.expires_ms).filter(|at| *at != 0))),
                 sequence,
             )
         });
-        // A drop empties the table, which must not look like a missing key.
-        let found = found.map_err(|error| self.failed(error))?;
-        self.check_readable().map(|()| found)
+        self.unless_dropped(part, found.map_err(|error| self.failed(error))?)
     }
 
     /// Returns the value of `key`.
@@ -107,7 +112,8 @@ impl LargeTable {
         let key = key.as_ref();
         self.check_key(key)?;
         self.check_readable()?;
-        Ok(self.part(self.shard_of(key)).get_cached(key, |row| live(&self.store, &row).map(f)))
+        let part = self.part(self.shard_of(key));
+        self.unless_dropped(part, part.get_cached(key, |row| live(&self.store, &row).map(f)))
     }
 
     /// Returns the values of `keys`, in the same order. It reads them one after another.

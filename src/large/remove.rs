@@ -42,7 +42,7 @@ impl LargeTable {
     }
 
     /// Removes all rows with keys in `bounds`, however many, without reading them. It is atomic on
-    /// each shard. Their space becomes free after the next checkpoint, or with later merges.
+    /// each shard. Files that lie within the range are deleted soon, and other rows by later merges.
     ///
     /// # Errors
     /// As [`LargeTable::put`].

@@ -4,11 +4,12 @@ use parking_lot::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 type Work<T> = Box<dyn FnOnce() -> T + Send>;
+/// The lock only makes the receiver `Sync`.
+type Channels<T> = (Sender<Work<T>>, Mutex<Receiver<T>>);
 
 /// A thread that starts with its first work, and ends when this is dropped.
 pub(crate) struct Errand<T> {
-    /// The lock only makes the receiver `Sync`.
-    thread: Option<(Sender<Work<T>>, Mutex<Receiver<T>>)>,
+    thread: Option<Channels<T>>,
     is_away: bool,
     done: Option<T>,
 }

@@ -19,6 +19,9 @@ const MISSES_BEFORE_FILTER: u32 = 8;
 /// Reads of this size ask first whether the process may allocate them.
 const CHECKED_FROM: usize = 2 << 20;
 
+/// The body of a block of rows, and the offset of the block.
+type Body = (Arc<[u8]>, u64);
+
 #[derive(Debug)]
 enum Handle {
     Closed,
@@ -278,7 +281,7 @@ impl LayerFile {
         self: &Arc<Self>,
         key: &[u8],
         may_read: bool,
-    ) -> std::result::Result<Option<(Arc<[u8]>, u64)>, Option<LargeError>> {
+    ) -> std::result::Result<Option<Body>, Option<LargeError>> {
         let index = if may_read { self.index()? } else { self.index.read().clone().ok_or(None)? };
         let Some(number) = index.value.block_of(key) else { return Ok(None) };
         let (place, extent) = ((self.generation, number), index.value.extent(number));

@@ -83,6 +83,7 @@ pub struct Part {
     /// deletes of all earlier ones.
     used: Mutex<KeySpan>,
     is_narrowed: AtomicBool,
+    is_dropped: AtomicBool,
 }
 
 impl Part {
@@ -96,6 +97,7 @@ impl Part {
             version,
             used: Mutex::default(),
             is_narrowed: AtomicBool::new(false),
+            is_dropped: AtomicBool::new(false),
         })
     }
 
@@ -157,6 +159,26 @@ impl Part {
         let era = self.layers().era + 1;
         *self.version.write() =
             Version::empty_over(Layers { list: Vec::new(), spilled: sequence, era });
+    }
+
+    /// Notes that the table is being dropped. Call it before [`Part::clear`].
+    pub fn note_dropped(&self) {
+        self.is_dropped.store(true, Relaxed);
+    }
+
+    /// Returns whether an earlier search may have seen the table emptied by its drop.
+    #[must_use]
+    pub fn is_dropped(&self) -> bool {
+        self.is_dropped.load(Relaxed)
+    }
+
+    /// Returns whether a range covers a whole file.
+    #[must_use]
+    pub fn covers_file(&self, span: &KeySpan) -> bool {
+        // Only the first and the last file can reach beyond the range.
+        self.layers().list.iter().any(|layer| {
+            layer.within(span).iter().take(2).any(|piece| span.covers(&piece.state.span))
+        })
     }
 
     /// Begins a new memtable, unless the current one is empty.

@@ -44,6 +44,8 @@ pub struct LargeState {
     pub(crate) room: u64,
     /// Sequence of the last clear or drop, if the manifest still lists what that has removed.
     pub(crate) unlisted: Option<u64>,
+    /// The table of the last unlogged row, or 0.
+    pub(crate) unlogged: u32,
 }
 
 impl LargeState {
@@ -55,6 +57,7 @@ impl LargeState {
     }
 
     pub(crate) fn remove(&mut self, table: u32, sequence: u64) {
+        self.parts.get(&table).into_iter().for_each(|part| part.note_dropped());
         self.clear(table, sequence);
         self.parts.remove(&table);
     }
@@ -108,19 +111,21 @@ pub struct LargeWork {
 }
 
 impl LargeWork {
-    /// `listed` are the files in the manifest.
+    /// `listed` are the files in the manifest, and `reserved` the bytes of the reserve that the opening found.
     pub(crate) fn new(
         home: Arc<Home>,
-        listed: BTreeMap<u64, Arc<LayerFile>>,
+        (listed, reserved): (BTreeMap<u64, Arc<LayerFile>>, u64),
         state: &LargeState,
     ) -> Self {
         Self {
             home,
-            is_used: AtomicBool::new(!state.parts.is_empty() || state.unlisted.is_some()),
+            is_used: AtomicBool::new(
+                !state.parts.is_empty() || state.unlisted.is_some() || reserved > 0,
+            ),
             merges: Mutex::default(),
             listing: Mutex::new(commit::Listing { listed, ..Default::default() }),
             reserving: Mutex::default(),
-            reserved: AtomicU64::new(0),
+            reserved: AtomicU64::new(reserved),
             is_short: AtomicBool::new(false),
             is_stuck: AtomicBool::new(false),
             spill_retry: Mutex::default(),

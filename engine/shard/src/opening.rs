@@ -100,8 +100,8 @@ pub fn serve_shard(
     let log = shard.log?;
     let (clock, time) = (context.env.clone(), timer.clone());
     log.set_time(move || time.now_ms(&clock));
-    let (home, listed) = shard.layer_files;
-    let large = LargeWork::new(home, listed, &log.lock().state_ref().large);
+    let (home, listed, reserved) = shard.layer_files;
+    let large = LargeWork::new(home, (listed, reserved), &log.lock().state_ref().large);
     let status = log.status();
     let found_bytes = status.used_bytes.saturating_sub(status.position);
     let shard = Arc::new(Shard {

@@ -225,7 +225,7 @@ impl RecordReader {
     }
 
     /// Returns [`Error::Locked`] if a concurrent writer has changed this read-only store.
-    fn overtaken(&self) -> Option<Error> {
+    pub fn overtaken(&self) -> Option<Error> {
         let witness = self.witness.as_ref().filter(|witness| witness.has_changed())?;
         Some(Error::Locked { path: witness.root.clone() })
     }

@@ -34,6 +34,7 @@ use crate::witness::ManifestWitness;
 use redo::is_of_keys;
 use slotcask_cask::{Cache, Keydir};
 use slotcask_fixed::{ShardIdent, SlotReader};
+use slotcask_format::file_name::LARGE_RESERVE;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, TableState};
@@ -63,8 +64,8 @@ pub struct OpenedShard {
     pub keydirs: BTreeMap<u32, Arc<Keydir>>,
     /// The large tables with keys on the shard, by id.
     pub parts: BTreeMap<u32, Arc<Part>>,
-    /// What they share, and the layer files in the manifest.
-    pub(crate) layer_files: (Arc<Home>, BTreeMap<u64, Arc<LayerFile>>),
+    /// What they share, the layer files in the manifest, and the bytes of their reserve.
+    pub(crate) layer_files: (Arc<Home>, BTreeMap<u64, Arc<LayerFile>>, u64),
     /// Reads the records of cask tables.
     pub shelf: Arc<RecordReader>,
     /// Latest time that the shard has recorded, milliseconds since 1970.
@@ -234,6 +235,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
     let mut files = Arc::new(Files::default());
     let witness = context.read_only.then(|| ManifestWitness::of(context, number, &opening));
     let found = context.read_only.then(|| figures_of(context, &opening, &state, &report));
+    let mut reserved = 0;
     let log = if context.read_only {
         for (generation, file, first) in opening.segment_files() {
             files.insert(generation, file, first..=report.last_sequence);
@@ -255,6 +257,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
         log.bar_readers_through(last_load);
         let entries = context.env.disk.list(&ident.dir)?;
         large.sweep(&entries)?;
+        reserved = entries.iter().find(|it| it.name == LARGE_RESERVE).map_or(0, |it| it.stat.len);
         sweep_tables(context, &log, (&entries, &keep))?;
         files = log.files().clone();
         let cask_ident = context.cask_ident(number);
@@ -293,7 +296,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
         orders,
         keydirs,
         parts,
-        layer_files: (large.home, large.listed),
+        layer_files: (large.home, large.listed, reserved),
         shelf,
         time_floor_ms,
         schemas,

@@ -7,6 +7,7 @@ use slotcask::{Error, Index, LargeMap, Store, TableKind, WriteOptions};
 use slotcask_io::Env;
 use slotcask_io::sim::SimClock;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 #[test]
@@ -237,4 +238,31 @@ fn a_snapshot_keeps_replaced_files_until_it_ends() {
     drop(snapshot);
     store.poll().unwrap();
     assert_eq!(files_named(&disk, 0, "layer-").len() as u64, stats(&store).large_files);
+}
+
+#[test]
+fn a_get_during_a_drop_finds_its_row_or_fails() {
+    let (store, disk) = store(10, 2);
+    let table = store.large("t").unwrap();
+    table.put("k", "v").unwrap();
+    let (reader, missed) = (table.clone(), Arc::new(AtomicBool::new(false)));
+    let noted = Arc::clone(&missed);
+    disk.watch(move |_| {
+        let is_missed = matches!(reader.get("k"), Ok(None))
+            || matches!(reader.get_cached_with("k", |_| ()), Ok(Some(None)));
+        noted.fetch_or(is_missed, Relaxed);
+    });
+    store.drop_table("t").unwrap();
+    disk.unwatch();
+    assert!(!missed.load(Relaxed) && table.get("k").is_err());
+}
+
+#[test]
+fn a_range_that_covers_files_frees_them_without_a_checkpoint() {
+    let (store, disk) = store(11, 1);
+    let map: LargeMap<u64, u64> = store.load_map("m", (0..5000_u64).map(|at| (at, at))).unwrap();
+    let before = files_named(&disk, 0, "layer-").len();
+    map.clear_range(10..).unwrap();
+    store.poll().unwrap();
+    assert!(before > 10 && files_named(&disk, 0, "layer-").len() <= 2 && map.len().unwrap() == 10);
 }

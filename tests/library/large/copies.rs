@@ -3,8 +3,8 @@
 use super::{fill, filled, key, rows, stats, value};
 use crate::common::{ROOT, store, tiny, world};
 use slotcask::{
-    Durability, Follower, FollowerOptions, LargeMap, Leader, LeaderOptions, Options, WriteOptions,
-    tools,
+    Durability, Follower, FollowerOptions, LargeMap, Leader, LeaderOptions, Options, Store,
+    WriteOptions, tools,
 };
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -92,4 +92,70 @@ fn a_follower_gets_a_first_copy_later_changes_and_loads() {
     assert!(
         stats(&copy).large_files > 0 && copy.open_large("late").unwrap().put("k", "v").is_err()
     );
+}
+
+#[test]
+fn a_running_follower_undoes_the_rows_that_its_new_leader_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Options::new().log_size(32 << 20).open(dir.path().join("leader")).unwrap();
+    let table = store.large("t").unwrap();
+    let cask = store.cask("c").unwrap();
+    table.put("shared", "1").unwrap();
+    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let address = leader.address();
+    let [heir, ahead] = ["heir", "ahead"].map(|name| {
+        let follower =
+            Follower::start(dir.path().join(name), address.to_string(), FollowerOptions::new())
+                .unwrap();
+        assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+        follower
+    });
+    heir.stop();
+    cask.put("lost", "2").unwrap();
+    table.put("lost", "2").unwrap();
+    wait_for(&ahead, "lost");
+    drop(leader);
+    store.close().unwrap();
+
+    let store = Options::new().promote_copy(true).open(dir.path().join("heir")).unwrap();
+    let _leader = Leader::start(&store, LeaderOptions::new(address)).unwrap();
+    let table = store.open_large("t").unwrap();
+    store.cask("c").unwrap().put("new", "3").unwrap();
+    table.put_many(&[("new", "3"), ("newer", "4")]).unwrap();
+    wait_for(&ahead, "newer");
+    let copy = ahead.store().unwrap();
+    let found: Vec<_> = copy.open_cask("c").unwrap().iter().map(Result::unwrap).collect();
+    assert_eq!(found, [(b"new".to_vec(), b"3".to_vec())]);
+    assert_eq!(rows(&copy.open_large("t").unwrap()), rows(&table));
+}
+
+fn wait_for(follower: &Follower, key: &str) {
+    let has_it =
+        |store: Store| store.open_large("t").and_then(|table| table.contains(key)).unwrap_or(false);
+    for _ in 0..PATIENCE.as_millis() / 10 {
+        if follower.store().is_some_and(has_it) {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    panic!("{key} has not arrived: {:?}", follower.status());
+}
+
+#[test]
+fn a_backup_spills_each_table_before_it_fills_the_next() {
+    let (env, disk) = world(4);
+    let store = tiny(1).segment_size(512 << 10).log_size(4 << 20).open_in(env, ROOT).unwrap();
+    (0..10).for_each(|number| fill(&store.large(&format!("t{number}")).unwrap(), 100, 1));
+    let files = AtomicU64::new(0);
+    let count = |_| {
+        let is_layer = |path: &Path| {
+            path.starts_with("/backup") && path.extension().is_some_and(|it| it == "rows")
+        };
+        files.fetch_max(
+            disk.files().iter().filter(|(path, _)| is_layer(path)).count() as u64,
+            Relaxed,
+        );
+    };
+    store.backup_with("/backup", &count).unwrap();
+    assert_eq!(files.into_inner(), 9);
 }

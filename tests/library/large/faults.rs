@@ -125,3 +125,18 @@ fn a_full_disk_takes_the_files_of_a_snapshot() {
     assert!(matches!(table.at(&snapshot).len(), Err(Error::SnapshotOver { .. })));
     assert_eq!(rows(&table), filled(0..16_000, 2));
 }
+
+#[test]
+fn an_opening_keeps_the_reserve_for_the_rows_that_it_redoes() {
+    let (store, disk) = store(5, 1);
+    fill(&store.large("t").unwrap(), 100, 1);
+    let reserve = |disk: &SimDisk| {
+        disk.read_all("/store/shard-000/large-reserve.tmp".as_ref()).map_or(0, |it| it.len())
+    };
+    let disk = disk.after_kill();
+    let (before, store) = (reserve(&disk), reopen(&disk, 1).unwrap());
+    assert!(before > 0 && reserve(&disk) == before);
+    store.drop_table("t").unwrap();
+    store.poll().unwrap();
+    assert_eq!(reserve(&disk), 0);
+}

@@ -80,7 +80,7 @@ impl Life {
         let shards = if seed % 4 == 3 { 3 } else { 1 };
         let store = open(&disk, &clock, shards, seed);
         let packed = LargeOptions::new().compression(Compression::Lz4);
-        let table = store.create_large("t", &packed).ok().filter(|_| seed % 5 == 0);
+        let table = store.create_large("t", &packed).ok().filter(|_| seed.is_multiple_of(5));
         let table = table.unwrap_or_else(|| {
             _ = store.drop_table("t");
             store.create_large("t", &LargeOptions::new()).unwrap()

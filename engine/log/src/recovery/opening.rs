@@ -6,6 +6,7 @@ use crate::history;
 use crate::manifest::{Listener, MANIFEST_SPARE, ManifestScan};
 use crate::recovery::scan::ScanEnd;
 use crate::spares::{Spare, is_segment_len};
+use slotcask_format::file_name::LARGE_RESERVE;
 use slotcask_format::file_name::{MERGE_RESERVE, ShardFile};
 use slotcask_format::flush::FlushHeader;
 use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState, NUMBER_MAX};
@@ -159,7 +160,7 @@ impl Opening {
                 // Keep these temporary files: they reserve space for the next manifest and for
                 // merges on a full disk.
                 Some(ShardFile::Temporary)
-                    if entry.name == MANIFEST_SPARE || entry.name == MERGE_RESERVE => {}
+                    if [MANIFEST_SPARE, MERGE_RESERVE, LARGE_RESERVE].contains(&&*entry.name) => {}
                 // A spare of an invalid size is unfinished.
                 Some(ShardFile::Spare(_) | ShardFile::Temporary) => {
                     leftovers.push(ident.dir.join(&entry.name));

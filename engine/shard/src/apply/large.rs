@@ -88,7 +88,12 @@ impl ShardGuard<'_> {
         let state = self.state();
         state.counters.count(RecordKind::Delete, 1);
         state.past.iter_mut().for_each(|past| past.read_sets.forget_table(table.id));
+        let frees_files = part.covers_file(&span);
         self.note_grown(part.mark(span, sequence));
+        if frees_files && part.unspilled_bytes().1 == 0 {
+            part.freeze();
+            self.shard.bell.ring();
+        }
         Ok(sequence)
     }
 
@@ -99,6 +104,13 @@ impl ShardGuard<'_> {
     /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that case.
     pub fn put_unlogged(&mut self, table: &LargeShared, row: &Row<'_>) -> Result<(), WriteBlocked> {
         let part = self.find_large(table)?;
+        let large = &mut self.state().large;
+        if large.unlogged != table.id {
+            // No checkpoint comes to spill the previous table of an image.
+            large.parts.get(&large.unlogged).into_iter().for_each(|part| part.freeze());
+            (large.unlogged, large.room) = (table.id, 0);
+            self.shard.bell.ring();
+        }
         self.admit_large(true)?;
         self.note_grown(part.write(row, self.last_sequence()));
         Ok(())

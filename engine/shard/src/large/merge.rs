@@ -146,7 +146,6 @@ impl Shard {
             return Ok(false);
         }
         let mut parts = self.large_parts();
-        merges.tables.retain(|table, _| parts.iter().any(|(id, _)| id == table));
         parts.sort_by_key(|(id, _)| *id <= merges.last);
         let mut stepped = Ok(false);
         for (id, part) in &parts {
@@ -157,9 +156,17 @@ impl Shard {
                 break;
             }
         }
+        self.note_stuck(merges);
+        stepped
+    }
+
+    /// Forgets the merges of dropped tables, and notes whether any of the others has failed.
+    fn note_stuck(&self, merges: &mut Merges) {
+        let guard = self.lock();
+        merges.tables.retain(|table, _| guard.state_ref().large.parts.contains_key(table));
+        drop(guard);
         let mut jobs = merges.tables.values().flat_map(|running| &running.jobs);
         self.large.is_stuck.store(jobs.any(|(_, retry)| !retry.delay.is_zero()), Relaxed);
-        stepped
     }
 
     /// Runs the merges that are due, until none is left. Returns whether there were any.
@@ -188,6 +195,7 @@ impl Shard {
             merges.tables.entry(id).or_default().choose(&part, self.urge(), times).is_some()
         };
         let has_work = self.large_parts().into_iter().any(is_due);
+        self.note_stuck(&mut merges);
         drop(merges);
         if has_work && self.large.merger.start() {
             self.large.merger.bell.ring();

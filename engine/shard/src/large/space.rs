@@ -123,7 +123,8 @@ impl Shard {
     pub(super) fn tend_large_space(&self) {
         let needed = self.reserve_needed(&self.lock().state_ref().large).total();
         let reserved = self.large.reserved.load(Relaxed);
-        if reserved > 4 * needed + 4 * self.large.home.settings.sizes.memtable {
+        let spare = if needed == 0 { 0 } else { 4 * self.large.home.settings.sizes.memtable };
+        if reserved > 4 * needed + spare {
             self.trim_large_reserve();
         } else if reserved < needed + needed / 8 && !self.log.is_refused() {
             // The next put gets the error.
