@@ -9,8 +9,10 @@ use super::{CopyDir, Error, Result, Store, aside};
 use slotcask_format::history::{Epoch, History};
 use slotcask_format::mutants;
 use slotcask_replication::position::beyond;
+use slotcask_shard::Shard;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Returns whether `store` has records that a store with this history lacks.
 pub(super) fn has_more(store: &Store, history: &History) -> bool {
@@ -25,6 +27,9 @@ impl CopyDir {
     /// Undoes the records after the cuts of `epoch`. Returns false if the whole store must be copied instead.
     pub(super) fn go_back(&self, epoch: &Epoch) -> Result<bool> {
         let Some(store) = self.store() else { return Ok(false) };
+        // A copy that has been following would take a checkpoint when it is closed.
+        let shards = store.inner.shards.clone();
+        shards.iter().for_each(|shard| shard.awaits_leader.store(true, Ordering::Release));
         if let Some(reason) = hindrance(&store, epoch) {
             tracing::info!(
                 "the leader lacks records that this copy has, and the whole store is copied: {reason}"
@@ -36,6 +41,12 @@ impl CopyDir {
         }
         self.state.lock().store = None;
         self.close_held(Some(store))?;
+        // A checkpoint or a spill may have been running.
+        if shards.iter().zip(&epoch.cuts).any(|(shard, cut)| has_left_log(shard, *cut)) {
+            self.take_up()?;
+            return Ok(false);
+        }
+        drop(shards);
         let mut options = self.options.clone();
         options.went_on = Some(Arc::new(epoch.clone()));
         let Err(error) = self.take_up_with(options) else { return Ok(true) };
@@ -64,6 +75,12 @@ impl CopyDir {
         tracing::info!(path = %kept.display(), "records that the leader lacks are kept; `slotcask aside` lists them");
         self.state.lock().aside = Some(kept);
     }
+}
+
+/// Returns whether a checkpoint or a spill includes records after `cut`.
+fn has_left_log(shard: &Shard, cut: u64) -> bool {
+    let manifest = shard.log.manifest_state();
+    manifest.redo_sequence - 1 > cut || manifest.large.iter().any(|table| table.spilled > cut)
 }
 
 /// Returns the reason why the end of the copy cannot be undone, if there is one.
