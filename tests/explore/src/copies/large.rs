@@ -19,7 +19,7 @@ pub(super) struct Changes {
 
 fn row(random: &mut Random) -> (Vec<u8>, Vec<u8>) {
     let len = 1 + random.below(30) as usize;
-    (random.below(64).to_be_bytes().to_vec(), random.word().to_le_bytes().repeat(len))
+    (random.below(64).swap_bytes().to_le_bytes().to_vec(), random.word().to_le_bytes().repeat(len))
 }
 
 impl Changes {

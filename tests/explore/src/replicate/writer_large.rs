@@ -50,7 +50,7 @@ impl Writer {
             38..44 if !self.is_large_only => {
                 let mut batch = store.batch();
                 batch.put(&table, key, &value)?;
-                batch.put(&store.open_table("a")?, key, &value[..8].repeat(2))?;
+                batch.put(&store.open_table("a")?, key, value[..8].repeat(2))?;
                 batch.put(&store.open_cask("d")?, key, &value)?;
                 batch.commit()?;
                 truth.now.change(shard, name, &key, Some(&value));
@@ -94,7 +94,8 @@ impl Writer {
         random: &mut Random,
     ) -> Result<()> {
         let (name, from) = (format!("{LOADED}{:x}", random.word()), store.accepted(0)?.sequence());
-        let rows: Vec<_> = (0..24_u64).map(|n| (n.to_be_bytes(), self.value(200))).collect();
+        let rows: Vec<_> =
+            (0..24_u64).map(|n| (n.swap_bytes().to_le_bytes(), self.value(200))).collect();
         let mut loader = store.loader(&name, &LargeOptions::new())?;
         rows.iter().try_for_each(|(key, value)| loader.push(key, value))?;
         loader.finish()?;
