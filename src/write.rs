@@ -63,6 +63,8 @@ pub(crate) type Decision<T> = std::result::Result<(T, Option<u64>), WriteBlocked
 
 /// Any kind of table, for writes.
 pub(crate) trait WriteTable {
+    const KIND: TableKind;
+
     fn store(&self) -> &Arc<StoreInner>;
     fn head(&self) -> &TableHead;
     /// Returns the shard of a key, and the hashed key for lookups on that shard.
@@ -194,7 +196,7 @@ pub(crate) fn put<T: WriteTable>(
     // The prefetch overlaps with appending the record.
     table.prefetch_put(shard, key);
     let touch = || table.touch(shard, key, bytes);
-    Ok((shard, store.accept_put((shard, key, &change), policy, touch)?))
+    Ok((shard, store.accept_put(T::KIND, (shard, key, &change), policy, touch)?))
 }
 
 /// Stores a value that keeps the expiry time of the previous value.

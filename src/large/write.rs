@@ -5,6 +5,7 @@ use super::LargeTable;
 use crate::options::WriteOptions;
 use crate::store::StoreInner;
 use crate::write::{Decided, Decision, Seen, WriteTable, check_record};
+use slotcask_format::schema::TableKind;
 use slotcask_shard::{Error, HashedKey, KeySpan, Result, ShardGuard, TableHead, WaitPolicy};
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ impl LargeTable {
 }
 
 impl WriteTable for LargeTable {
+    const KIND: TableKind = TableKind::Large;
+
     fn store(&self) -> &Arc<StoreInner> {
         &self.store
     }

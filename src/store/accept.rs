@@ -2,6 +2,7 @@
 
 use crate::options::{Durability, WriteOptions};
 use crate::store::StoreInner;
+use slotcask_format::schema::TableKind;
 use slotcask_shard::{
     Change, HashedKey, Result, Shard, ShardGuard, Turn, WaitPolicy, WriteBlocked,
 };
@@ -26,14 +27,15 @@ impl StoreInner {
     #[inline(always)]
     pub(crate) fn accept_put(
         &self,
+        kind: TableKind,
         (shard, key, change): (usize, HashedKey<'_>, &Change<'_>),
         policy: WaitPolicy,
         touch: impl FnOnce(),
     ) -> Result<u64> {
         let shard = &self.shards[shard];
         match shard.lock_or_post(key, change, touch) {
-            Turn::Locked(guard) => self.accept_locked((shard, guard), policy, |guard| {
-                let sequence = guard.write_inline(guard.find(key)?, change)?;
+            Turn::Locked(guard) => self.accept_locked((shard, guard), policy, move |guard| {
+                let sequence = guard.write_inline((kind, key), change)?;
                 guard.serve_posts();
                 Ok(sequence)
             }),

@@ -4,12 +4,15 @@ use crate::store::StoreInner;
 use crate::table::Table;
 use crate::write::{Decided, Decision, Seen, WriteTable};
 use slotcask_format::record::{RecordKind, record_size};
+use slotcask_format::schema::TableKind;
 use slotcask_shard::{
     Change, EXTENSION_ROOM, HashedKey, Result, Row, ShardGuard, TableHead, WaitPolicy, index_hash,
 };
 use std::sync::Arc;
 
 impl WriteTable for Table {
+    const KIND: TableKind = TableKind::Fixed;
+
     fn store(&self) -> &Arc<StoreInner> {
         &self.store
     }

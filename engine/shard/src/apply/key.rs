@@ -11,6 +11,7 @@ use slotcask_cask::{KeyHash, KeyPlace, Keydir, Listed, Location};
 use slotcask_fixed::{FixedError, SlotMeta};
 use slotcask_format::mutants;
 use slotcask_format::record::{EVICTED, RecordKind, SLOT_NONE, deadline_extension};
+use slotcask_format::schema::TableKind;
 use slotcask_format::slot::SlotKind;
 use slotcask_large::Part;
 use slotcask_log::Append;
@@ -19,6 +20,16 @@ use slotcask_log::Append;
 const INSERTS_PER_CHECK: u32 = 256;
 /// A stream of records of this size does not stay in memory, where new pages would take most of its processor time.
 const PASSING_FROM: usize = 1 << 20;
+
+/// Returns whether a caller that has stated the kind `only` may write to a table of this kind. With a
+/// constant, the compiler drops the code for the other kinds.
+#[inline(always)]
+const fn may_be(only: Option<TableKind>, kind: TableKind) -> bool {
+    match only {
+        Some(only) => only as u8 == kind as u8,
+        None => true,
+    }
+}
 
 /// A table, and the hash of a key in it.
 #[derive(Debug, Clone, Copy)]
@@ -71,24 +82,38 @@ impl ShardGuard<'_> {
     /// [`WriteBlocked`] if the table was dropped, or has a [bar](crate::Bar).
     #[inline(always)]
     pub fn find<'t>(&self, key: HashedKey<'t>) -> Result<Row<'t>, WriteBlocked> {
+        self.find_in(None, key)
+    }
+
+    #[inline(always)]
+    fn find_in<'t>(
+        &self,
+        only: Option<TableKind>,
+        key: HashedKey<'t>,
+    ) -> Result<Row<'t>, WriteBlocked> {
         let (number, state) = (usize::from(self.shard.number), self.state_ref());
         match key {
-            HashedKey::Fixed(table, hash, key) => {
+            HashedKey::Fixed(table, hash, key) if may_be(only, TableKind::Fixed) => {
                 if table.is_barred() {
                     table.check_bar()?;
                 }
                 self.find_slot(table.id, hash, key).ok_or_else(|| WriteBlocked::Error(table.gone()))
             }
-            HashedKey::Cask(table, hash) => match &table.keydirs[number] {
-                Some(keydir) if state.casks.contains_key(&table.id) => {
-                    if table.is_barred() {
-                        table.check_bar()?;
+            HashedKey::Cask(table, hash) if may_be(only, TableKind::Cask) => {
+                match &table.keydirs[number] {
+                    Some(keydir) if state.casks.contains_key(&table.id) => {
+                        if table.is_barred() {
+                            table.check_bar()?;
+                        }
+                        Ok(Row::Cask(table.id, keydir, hash))
                     }
-                    Ok(Row::Cask(table.id, keydir, hash))
+                    _ => Err(WriteBlocked::Error(table.gone())),
                 }
-                _ => Err(WriteBlocked::Error(table.gone())),
-            },
-            HashedKey::Large(table) => Ok(Row::Large(table.id, self.find_large(table)?)),
+            }
+            HashedKey::Large(table) if may_be(only, TableKind::Large) => {
+                Ok(Row::Large(table.id, self.find_large(table)?))
+            }
+            _ => unreachable!("the caller has stated the kind of the table"),
         }
     }
 
@@ -107,27 +132,43 @@ impl ShardGuard<'_> {
     /// case.
     #[inline]
     pub fn write(&mut self, row: Row<'_>, change: &Change<'_>) -> Result<u64, WriteBlocked> {
-        self.write_inline(row, change)
+        self.write_in(None, row, change)
     }
 
-    /// As [`ShardGuard::write`], without a call. A plain put takes 3 % more instructions if the compiler makes one.
+    /// Finds and changes a key in a table of this kind, without a call. A plain put takes 3 % more instructions if the compiler makes one.
     ///
     /// # Errors
     /// As [`ShardGuard::write`].
     #[inline(always)]
     pub fn write_inline(
         &mut self,
+        (kind, key): (TableKind, HashedKey<'_>),
+        change: &Change<'_>,
+    ) -> Result<u64, WriteBlocked> {
+        self.write_in(Some(kind), self.find_in(Some(kind), key)?, change)
+    }
+
+    #[inline(always)]
+    fn write_in(
+        &mut self,
+        only: Option<TableKind>,
         mut row: Row<'_>,
         change: &Change<'_>,
     ) -> Result<u64, WriteBlocked> {
         self.admit(change.size, change.urgency(), move |_| row.is_absent().into())?;
         match &mut row {
-            Row::Fixed(at, _, None) => at.slot = self.reserve_slot(at.table)?,
-            Row::Cask(..) => _ = self.next_location(change.size)?,
-            Row::Large(..) => self.admit_large(change.kind == RecordKind::Put)?,
+            Row::Fixed(at, _, None) if may_be(only, TableKind::Fixed) => {
+                at.slot = self.reserve_slot(at.table)?
+            }
+            Row::Cask(..) if may_be(only, TableKind::Cask) => {
+                _ = self.next_location(change.size)?
+            }
+            Row::Large(..) if may_be(only, TableKind::Large) => {
+                self.admit_large(change.kind == RecordKind::Put)?
+            }
             _ => {}
         }
-        Ok(self.apply(row, change, 0))
+        Ok(self.apply_in(only, row, change, 0))
     }
 
     /// Reserves a free slot.
@@ -166,16 +207,27 @@ impl ShardGuard<'_> {
     /// same lock. `flags` are further flags of the record.
     #[inline(always)]
     pub(super) fn apply(&mut self, row: Row<'_>, change: &Change<'_>, flags: u8) -> u64 {
+        self.apply_in(None, row, change, flags)
+    }
+
+    #[inline(always)]
+    fn apply_in(
+        &mut self,
+        only: Option<TableKind>,
+        row: Row<'_>,
+        change: &Change<'_>,
+        flags: u8,
+    ) -> u64 {
         let sequence = self.next_sequence();
         if self.state_ref().past.is_some() {
             self.keep_previous(row, change.kind, change.key, sequence);
         }
         match row {
-            Row::Fixed(at, hash, before) => {
+            Row::Fixed(at, hash, before) if may_be(only, TableKind::Fixed) => {
                 self.log_change((at.table, at.slot), change, flags);
                 self.change_slot(at, hash, before, change, sequence);
             }
-            Row::Cask(table, keydir, hash) => {
+            Row::Cask(table, keydir, hash) if may_be(only, TableKind::Cask) => {
                 let at = self.log_cask((table, keydir, hash), change, flags);
                 let (cache, usage) = (&self.shard.shelf.cache, &mut self.state().usage);
                 follow_key((keydir, cache), usage, (change.kind, hash, at), || {
@@ -185,8 +237,11 @@ impl ShardGuard<'_> {
                     self.over = Some(table);
                 }
             }
-            Row::Large(table, part) => self.apply_large((table, part), change, flags),
-            Row::Nowhere => return self.skip(flags),
+            Row::Large(table, part) if may_be(only, TableKind::Large) => {
+                self.apply_large((table, part), change, flags)
+            }
+            Row::Nowhere if only.is_none() => return self.skip(flags),
+            _ => unreachable!("the caller has stated the kind of the table"),
         }
         sequence
     }
