@@ -82,9 +82,8 @@ impl LargeTable {
         Err(Error::KeyTooLong { table: self.name().to_owned(), max, found: key.len() })
     }
 
-    /// Converts the error of a read. If the store was closed or taken by a writer, or the table dropped meanwhile,
-    /// its
-    /// files may be gone, so that is the cause.
+    /// Converts the error of a read. If the store was closed or taken by a writer, or the table
+    /// dropped meanwhile, its files may be gone, so that is the cause.
     #[cold]
     fn failed(&self, error: slotcask_large::LargeError) -> Error {
         let overtaken = || self.store.shelves.iter().find_map(|shelf| shelf.overtaken());

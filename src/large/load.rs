@@ -138,9 +138,8 @@ impl Loader {
         table.store.check_writable("load a table")?;
         self.loads.iter_mut().flatten().try_for_each(LargeLoad::finish)?;
         for load in self.loads.iter_mut().filter_map(Option::take) {
-            let expiry = |at: u64| (at != 0).then_some(at);
             load.commit(|row| {
-                table.put_until(row.key, row.value.unwrap_or_default(), expiry(row.expires_ms))
+                table.put_until(row.key, row.value.unwrap_or_default(), row.expiry())
             })?;
         }
         Ok(())
@@ -240,11 +239,7 @@ impl LargeTable {
     pub(crate) fn fill_from(&self, source: &Self) -> Result<u64> {
         let (mut loader, mut rows) = (Loader::of(self.clone(), self.name()), source.scan()?);
         while let Some(row) = rows.next_row()? {
-            loader.push_until(
-                row.key,
-                row.value.unwrap_or_default(),
-                (row.expires_ms != 0).then_some(row.expires_ms),
-            )?;
+            loader.push_until(row.key, row.value.unwrap_or_default(), row.expiry())?;
         }
         loader.commit().map(|()| loader.rows)
     }

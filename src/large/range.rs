@@ -133,8 +133,7 @@ impl LargeRange {
     /// The expiry time of the row that was returned last.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
-        let expires_ms = self.cursors.last().map(|cursor| cursor.row().expires_ms);
-        Expiry::of(expires_ms.filter(|at| *at != 0), || self.now_ms)
+        Expiry::of(self.cursors.last().and_then(|cursor| cursor.row().expiry()), || self.now_ms)
     }
 
     /// Counts the remaining rows.

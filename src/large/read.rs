@@ -69,11 +69,7 @@ impl LargeTable {
         refuse_in_update()?;
         let part = self.part(self.shard_of(key));
         let found = part.get(key, |row, sequence| {
-            f(
-                live(&self.store, &row)
-                    .map(|value| (value, Some(row.expires_ms).filter(|at| *at != 0))),
-                sequence,
-            )
+            f(live(&self.store, &row).map(|value| (value, row.expiry())), sequence)
         });
         self.unless_dropped(part, found.map_err(|error| self.failed(error))?)
     }

@@ -42,7 +42,7 @@ impl KeyWalk for Walk<'_> {
         current.of = Some((self.table.shared.id, self.view.sequence));
         row.key.clone_into(&mut current.key);
         row.value.unwrap_or_default().clone_into(&mut current.value);
-        current.expires_ms = Some(row.expires_ms).filter(|at| *at != 0);
+        current.expires_ms = row.expiry();
         self.expires_ms = self.expires_ms.into_iter().chain(current.expires_ms).min();
         Ok(Some(row.key))
     }

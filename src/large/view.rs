@@ -49,10 +49,8 @@ impl LargeView {
         self.table.check_key(key)?;
         self.check()?;
         let Some(view) = self.view(self.table.shard_of(key)) else { return Ok(None) };
-        let found = view.get(key, |row| {
-            row.live(self.snapshot.now_ms())
-                .map(|value| f(value, Some(row.expires_ms).filter(|at| *at != 0)))
-        });
+        let found = view
+            .get(key, |row| row.live(self.snapshot.now_ms()).map(|value| f(value, row.expiry())));
         found.map_err(|error| self.table.failed(error))
     }
 

@@ -189,6 +189,11 @@ impl Layers {
         self.list.iter().filter(|layer| !layer.pieces.is_empty())
     }
 
+    /// Returns whether no layer before position `at` has files.
+    pub(crate) fn is_oldest(&self, at: usize) -> bool {
+        self.list[..at].iter().all(|older| older.pieces.is_empty())
+    }
+
     /// All files.
     pub fn pieces(&self) -> impl Iterator<Item = &Piece> {
         self.list.iter().flat_map(|layer| &layer.pieces)
@@ -233,7 +238,7 @@ impl Layers {
                     return Ok(f(row));
                 }
                 if may_read {
-                    file.note_miss(self.list[..at].iter().all(|older| older.pieces.is_empty()));
+                    file.note_miss(self.is_oldest(at));
                 }
             }
             if state.marks > 0 {

@@ -60,8 +60,7 @@ impl Job {
         host: &mut dyn Host,
     ) -> Result<Step> {
         let inputs = &layers.list[self.inputs()];
-        let is_oldest =
-            layers.list[..self.layers.start].iter().all(|layer| layer.pieces.is_empty());
+        let is_oldest = layers.is_oldest(self.layers.start);
         let can_move = |piece: &&Piece| {
             let has_expired = self.is_thorough && piece.has_expired(now_ms);
             piece.file.size >= part.home.settings.sizes.file / MOVED_FROM
@@ -103,8 +102,7 @@ impl Job {
         };
         let pieces = output.into_iter().flat_map(|layer| &layer.pieces);
         let pieces = pieces.chain(step.moved.iter().filter(is_there)).chain(&step.written);
-        let is_oldest =
-            layers.list[..self.layers.start].iter().all(|layer| layer.pieces.is_empty());
+        let is_oldest = layers.is_oldest(self.layers.start);
         let hides = output.map_or_else(
             || inputs.iter().map(|it| it.hides).fold(0, u64::saturating_add),
             |it| it.hides,

@@ -310,7 +310,7 @@ impl Image {
     fn read_large(&mut self, len: usize, out: &mut Vec<u8>) -> Result<bool> {
         let (seed, sequence, epoch) = (self.seed, self.up_to.max(1), self.epoch);
         self.large.read(self.ident.shard.into(), |table, row| {
-            let deadline = (row.expires_ms != 0).then(|| deadline_extension(row.expires_ms));
+            let deadline = row.expiry().map(deadline_extension);
             let extension = deadline.as_ref().map_or(&[][..], |bytes| &bytes[..]);
             let (slot, kind, key, value) =
                 (SLOT_NONE, RecordKind::Put, row.key, row.value.unwrap_or_default());

@@ -2,6 +2,7 @@
 
 use super::{fill, filled, key, rows, stats, value};
 use crate::common::{ROOT, store, tiny, world};
+use crate::layers::until;
 use slotcask::{
     Durability, Follower, FollowerOptions, LargeMap, Leader, LeaderOptions, Options, Store,
     WriteOptions, tools,
@@ -132,13 +133,7 @@ fn a_running_follower_undoes_the_rows_that_its_new_leader_lacks() {
 fn wait_for(follower: &Follower, key: &str) {
     let has_it =
         |store: Store| store.open_large("t").and_then(|table| table.contains(key)).unwrap_or(false);
-    for _ in 0..PATIENCE.as_millis() / 10 {
-        if follower.store().is_some_and(has_it) {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    panic!("{key} has not arrived: {:?}", follower.status());
+    until(key, || follower.store().is_some_and(has_it));
 }
 
 #[test]

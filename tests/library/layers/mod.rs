@@ -11,6 +11,8 @@ mod renames;
 mod shared;
 mod workers;
 
+pub use shared::until;
+
 use slotcask as db;
 
 fn open() -> (db::Store, tempfile::TempDir) {

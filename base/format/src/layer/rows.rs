@@ -37,6 +37,13 @@ impl<'a> Row<'a> {
         Self { key, value: None, expires_ms: 0 }
     }
 
+    /// The expiry time, if the row has one.
+    #[must_use]
+    #[inline]
+    pub const fn expiry(&self) -> Option<u64> {
+        if self.expires_ms == 0 { None } else { Some(self.expires_ms) }
+    }
+
     /// The value, unless the row is a delete or has expired at `now_ms`.
     #[must_use]
     #[inline]

@@ -52,7 +52,7 @@ impl<'a> Out<'a> {
         let Some(value) = row.value else {
             return self.push(&plain(table, RecordKind::Delete, row.key, &[]));
         };
-        let deadline = (row.expires_ms != 0).then(|| deadline_extension(row.expires_ms));
+        let deadline = row.expiry().map(deadline_extension);
         let extension = deadline.as_ref().map_or(&[][..], |bytes| &bytes[..]);
         self.push(&Record { extension, ..plain(table, RecordKind::Put, row.key, value) })
     }
