@@ -330,9 +330,7 @@ fn main() -> ExitCode {
     }));
     let (figures, violations) = match args.command {
         Command::Crash { component: Lives::Raft, .. }
-        | Command::Catalogue
         | Command::Lengths
-        | Command::Race { .. }
         | Command::Mutants { .. }
             if large =>
         {
@@ -402,7 +400,7 @@ fn main() -> ExitCode {
             )
         }
         Command::Catalogue => {
-            let (opened, violation) = catalogue::run();
+            let (opened, violation) = catalogue::run(large);
             (json!({"stores opened": opened}), violation.into_iter().collect())
         }
         Command::Lengths => {
@@ -466,7 +464,7 @@ fn main() -> ExitCode {
             )
         }
         Command::Race { writes, seed } => {
-            let (merges, violation) = race::run(writes, seed);
+            let (merges, violation) = race::run(writes, seed, large);
             (json!({"merges": merges, "writes": writes}), violation.into_iter().collect())
         }
         Command::Interleave { places, seed, threads, reproduce } => {

@@ -347,7 +347,7 @@ fn hunt(part: Part, seconds: u64) -> Option<String> {
         Ends => crash::ends(&strings(Profile::Sector512, false, Tables::Fixed)),
         EndsCask => crash::ends(&strings(Profile::Sector512, false, Tables::Cask)),
         Lengths => lengths::run().1,
-        Catalogue => catalogue::run().1,
+        Catalogue => catalogue::run(false).1,
         Reader => reader::run(60, 1).violation,
         Resurrect => resurrect::run(3, 1, None, false).2.into_iter().next(),
         Killed => killed::run(Tables::Fixed, 15).violation,
@@ -370,6 +370,6 @@ fn hunt(part: Part, seconds: u64) -> Option<String> {
         // With even seeds, only large tables can differ.
         CopiesLarge => (1..=30).find_map(|half| copies::Scenario::LargeCopies.run(1, 2 * half)),
         CrashLarge => crash(Profile::Sector512, false, Tables::Large),
-        Race => (1..=8).find_map(|seed| race::run(20_000, seed).1),
+        Race => (1..=8).find_map(|seed| race::run(20_000, seed, false).1),
     }
 }
