@@ -6,7 +6,7 @@
 
 use super::entries::Indexes;
 use super::stored::{self, LIST, State, Stored};
-use super::table::{IndexedTable, Known};
+use super::table::{IndexedTable, Known, is_too_long};
 use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_some, step};
 use crate::options::{Durability, WriteOptions};
 use slotcask_format::mutants;
@@ -233,10 +233,15 @@ impl<R: Backing> IndexedTable<R> {
                         error.reason += &format!(" (row {})", (self.0.declared.show_row)(row));
                         ReadRows::malformed(rows, error)
                     })?;
-                for entry in entries.iter() {
+                let staged = entries.iter().try_for_each(|entry| {
                     self.check_free((backend, reads), (&guard, indexes), entry, row)?;
-                    guard.stage_passing(backend, entry.0, Some(row), Some(&life))?;
+                    guard.stage_passing(backend, entry.0, Some(row), Some(&life))
+                });
+                if staged.as_ref().is_err_and(is_too_long) {
+                    let row = (self.0.declared.show_row)(row);
+                    tracing::warn!(?index.name, ?row, "an index key is too long; correct or remove the row, and build again");
                 }
+                staged?;
             }
             let Rest::After(cursor) = &rest else { return Ok(false) };
             guard.stage_passing(backend, &index.cursor_key(), Some(cursor), None).map(|()| true)

@@ -3,7 +3,7 @@
 use super::declared::Declarations;
 use super::entries::{Entries, Entry, Indexes};
 use super::stored::{self, LIST, State, Stored};
-use crate::backing::{Backend, Backing, Outcome, Running};
+use crate::backing::{Backend, Backing, Failure, Outcome, Running};
 use crate::options::WriteOptions;
 use parking_lot::{Mutex, RwLock};
 use slotcask_cask::Location;
@@ -226,19 +226,25 @@ impl<R: Backing> IndexedTable<R> {
         let mut stage_entries = || {
             for (entry, at) in old.iter().filter(|(entry, _)| !new.contains(entry)) {
                 let index = &indexes.stored[at];
-                let is_ours = !index.is_unique
-                    || is_lasting && index.state == State::Built
-                    || guard
-                        .living((backend, reads), entry)?
-                        .is_some_and(|(owner, _)| owner == row);
-                if is_ours {
-                    guard.stage_passing(backend, entry, None, None)?;
-                }
+                let mut remove = || {
+                    let is_ours = !index.is_unique
+                        || is_lasting && index.state == State::Built
+                        || guard
+                            .living((backend, reads), entry)?
+                            .is_some_and(|(owner, _)| owner == row);
+                    if is_ours { guard.stage_passing(backend, entry, None, None) } else { Ok(()) }
+                };
+                // An entry that is too long was never stored, and its row must remain correctable.
+                remove().or_else(|error| if is_too_long(&error) { Ok(()) } else { Err(error) })?;
             }
             added.try_for_each(|(entry, _)| guard.stage_passing(backend, entry, Some(row), life))
         };
         stage_entries().inspect_err(|error| backend.spoil(error.clone()))
     }
+}
+
+pub(super) fn is_too_long(error: &impl Failure) -> bool {
+    matches!(error.of_store(), Some(Error::KeyTooLong { .. }))
 }
 
 impl<R> Clone for IndexedTable<R> {

@@ -102,6 +102,23 @@ fn the_indexes_of_a_large_map_are_large() {
 }
 
 #[test]
+fn a_row_whose_index_key_is_too_long_can_be_corrected_or_removed() {
+    const UNIQUE: Index<String, String> = Index::unique("name", 1, |name| vec![name.clone()]);
+    const PLAIN: Index<String, String> = Index::new("name", 1, |name| vec![name.clone()]);
+    for index in [&UNIQUE, &PLAIN] {
+        let (store, _) = store(4, 1);
+        let rows = (0..9_u64).map(|id| (id, key(id).repeat(if id < 7 { 1 } else { 1025 })));
+        let _: LargeMap<u64, String> = store.load_map("users", rows).unwrap();
+        let users = store.indexed_large_map::<u64, String>("users", &[index]).unwrap();
+        assert!(matches!(users.build_indexes(), Err(Error::KeyTooLong { .. })));
+        users.put(&7, "short").unwrap();
+        users.remove(&8).unwrap();
+        users.build_indexes().unwrap();
+        assert_eq!(users.verify_indexes().unwrap(), 8);
+    }
+}
+
+#[test]
 fn watchers_get_puts_deletes_and_ranges_with_previous_values() {
     let (store, _) = store(5, 1);
     let table = store.large("t").unwrap();
