@@ -136,7 +136,9 @@ impl LoadingHost for Starting {
             None => obstacle.as_deref().unwrap_or("the store is being opened"),
             Some(Role::Leads { leader: None, .. }) => "the server ends",
             Some(Role::Leads { .. }) => "the server ends when its followers have everything",
-            Some(_) => "the copy of the leader's store is being made",
+            Some(_) => {
+                "the copy of the leader's store is being made, or the leader lacks the table to serve (--table)"
+            }
         };
         CommandError::Text(format!("LOADING {reason}"))
     }
