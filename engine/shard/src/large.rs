@@ -6,7 +6,6 @@
 //! | `commit` | lists new layers in the manifest, and deletes replaced files |
 //! | `spill` | turns memtables into layers |
 //! | `merge` | runs the merges of all tables, a step at a time |
-//! | `pace` | lets merges give way to readers |
 //! | `space` | the reserve for a full disk |
 //! | `load` | bulk loads |
 //! | `image` | the rows for a backup or a follower |
@@ -17,7 +16,6 @@ mod commit;
 mod image;
 mod load;
 mod merge;
-mod pace;
 mod redo;
 mod space;
 mod spill;
@@ -108,7 +106,6 @@ pub struct LargeWork {
     spill_retry: Mutex<merge::Retry>,
     spill_count: AtomicU64,
     merge_count: AtomicU64,
-    pace: pace::Pace,
     /// The thread that merges.
     pub(crate) merger: Helper,
 }
@@ -134,7 +131,6 @@ impl LargeWork {
             spill_retry: Mutex::default(),
             spill_count: AtomicU64::new(0),
             merge_count: AtomicU64::new(0),
-            pace: pace::Pace::default(),
             merger: Helper::default(),
         }
     }

@@ -171,19 +171,9 @@ impl Shard {
 
     /// Runs the merges that are due, until none is left. Returns whether there were any.
     pub(crate) fn run_large_merges(&self) -> bool {
-        let (mut done, counters) = (false, &self.large.home.counters);
-        let may_rest = || self.urge() == Urge::Usual && self.may_merge_large();
+        let mut done = false;
         loop {
-            let (start, written) =
-                (self.env.clock.monotonic(), counters.bytes_written.load(Relaxed));
-            match self.step_large(self.urge(), start) {
-                Ok(true) if self.options.background => {
-                    let bytes = counters.bytes_written.load(Relaxed) - written;
-                    let time = self.env.clock.monotonic().saturating_sub(start);
-                    let reads = || may_rest().then(|| counters.reads.load(Relaxed));
-                    self.large.pace.rest((bytes, time), reads);
-                    done = true;
-                }
+            match self.step_large(self.urge(), self.env.clock.monotonic()) {
                 Ok(true) => done = true,
                 Ok(false) => return done,
                 Err(error) => {
