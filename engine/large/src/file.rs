@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use slotcask_format::layer::filter::Filter;
 use slotcask_format::layer::index::Index;
 use slotcask_format::layer::state::FileState;
-use slotcask_format::layer::{BlockKind, decode_block, layer_seed};
+use slotcask_format::layer::{Block, BlockKind, decode_block, layer_seed};
 use slotcask_format::{BLOCK_SIZE, Reason, Seed};
 use slotcask_io::{AlignedBuf, File, IoError, IoErrorKind, OpenMode, check_memory};
 use std::ops::Range;
@@ -46,6 +46,15 @@ impl Window {
     pub(crate) fn bytes(&self, extent: &Range<u64>) -> &[u8] {
         &self.buf[self.place(extent)]
     }
+}
+
+/// Verifies a block of which `bytes` are all. If it seems longer, its length is damaged.
+#[inline]
+fn whole_block(place: (Seed, u64), bytes: &[u8]) -> std::result::Result<Block<'_>, Reason> {
+    decode_block(place, bytes).map_err(|reason| match reason {
+        Reason::Short { .. } => Reason::Checksum { what: "block of a layer" },
+        reason => reason,
+    })
 }
 
 /// A layer file that is complete.
@@ -91,6 +100,16 @@ impl LayerFile {
             Err(error) if error.kind != IoErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
         }
+    }
+
+    /// Closes the descriptor, and frees the index and the filter. A read gets them again.
+    pub fn release(&self) {
+        let mut handle = self.handle.write();
+        if matches!(*handle, Handle::Open(_)) {
+            *handle = Handle::Closed;
+        }
+        drop(handle);
+        [Kept::Index, Kept::Filter].into_iter().for_each(|kind| self.unload(kind));
     }
 
     /// Deletes a file that no manifest lists, or leaves that to the next opening.
@@ -168,7 +187,7 @@ impl LayerFile {
         bytes: &'a [u8],
         unpacked: &mut Vec<u8>,
     ) -> Result<Option<&'a [u8]>> {
-        let body = decode_block((self.seed, offset), bytes).and_then(|block| match block.kind {
+        let body = whole_block((self.seed, offset), bytes).and_then(|block| match block.kind {
             _ if block.size != bytes.len() => {
                 let (expected, found) = (bytes.len() as u64, block.size as u64);
                 Err(Reason::Mismatch { what: "bytes of a block", expected, found })
@@ -189,7 +208,7 @@ impl LayerFile {
         decode: impl FnOnce(&[u8]) -> std::result::Result<T, Reason>,
     ) -> Result<T> {
         let window = self.read(extent.clone(), None)?;
-        let block = decode_block((self.seed, extent.start), window.bytes(&extent));
+        let block = whole_block((self.seed, extent.start), window.bytes(&extent));
         let section = block.and_then(|block| match block.kind {
             found if found == kind => decode(block.body),
             found => Err(Reason::Mismatch {

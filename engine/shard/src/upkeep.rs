@@ -445,6 +445,7 @@ impl Shard {
         drop(self.loading.write());
         let mut upkeep = self.upkeep.lock();
         let result = self.close_held(&mut upkeep);
+        self.release_layers();
         // Threads that wait for the upkeep lock must give up, because the directory may soon belong to another process.
         upkeep.ended = true;
         upkeep.merge = None;

@@ -73,3 +73,20 @@ fn a_closed_store_keeps_no_file_no_ring_and_no_memory() {
         assert!(rings() <= 64, "{} rings", rings());
     });
 }
+
+#[test]
+fn an_old_handle_keeps_no_space_of_a_cleared_large_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = std::fs::canonicalize(dir.path()).unwrap().join("store");
+    let layers = || open_in(&path).into_iter().filter(|name| name.contains("layer-")).count();
+    let store = Options::new().open(&path).unwrap();
+    let old = store.load_map::<u64, u64>("t", (0..1000_u64).map(|at| (at, at))).unwrap();
+    assert_eq!((old.get(&7).unwrap(), layers()), (Some(7), 1));
+    store.close().unwrap();
+
+    let store = Options::new().open(&path).unwrap();
+    store.clear_table("t").unwrap();
+    store.checkpoint().unwrap();
+    assert_eq!(layers(), 0);
+    assert!(matches!(old.get(&7), Err(slotcask::Error::Closed)));
+}

@@ -160,6 +160,13 @@ impl Shard {
         !due.is_empty()
     }
 
+    /// Releases all files of a closed store. A handle of a table may outlive the store, and its
+    /// descriptors would keep the space of the files that the next opening deletes.
+    pub(crate) fn release_layers(&self) {
+        let Listing { listed, retired, .. } = &*self.large.listing.lock();
+        listed.values().chain(retired).for_each(|file| file.release());
+    }
+
     /// Bytes of the replaced files that readers hold.
     pub(super) fn retired_bytes(&self) -> u64 {
         self.large.listing.lock().retired.iter().map(|file| file.size).sum()
