@@ -13,12 +13,17 @@ use std::sync::atomic::AtomicU64;
 /// reserve 128 MiB for it.
 const FREE_PER_THREAD: u64 = 512 << 20;
 
+/// Bytes of rows in the largest files.
+const FILE_MAX: u64 = 64 << 20;
+/// Tiny files grow with their table, to this part of it. Each commit lists all files.
+const FILE_PART: u64 = 256;
+
 /// Sizes in bytes. None of them is part of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sizes {
     /// A memtable is spilled at this size.
     pub memtable: u64,
-    /// A file ends after this many bytes of rows.
+    /// A file of a small table ends after this many bytes of rows.
     pub file: u64,
     /// A block of rows.
     pub block: usize,
@@ -36,7 +41,13 @@ impl Sizes {
         let affordable = FreeMemory::now().map_or(u64::MAX, |free| (free.bytes / 16).max(1 << 20));
         // Checkpoints then do most spills, and their layers have similar sizes.
         let memtable = (capacity / 4 * 3).min(192 << 20).min(affordable);
-        Self { memtable, file: 64 << 20, block: BLOCK_SIZE }
+        Self { memtable, file: FILE_MAX, block: BLOCK_SIZE }
+    }
+
+    /// Bytes of rows after which a new file ends, in a table whose files have `table` bytes.
+    #[must_use]
+    pub fn file_beside(&self, table: u64) -> u64 {
+        (table / FILE_PART).min(FILE_MAX).max(self.file)
     }
 }
 

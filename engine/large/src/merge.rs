@@ -61,9 +61,10 @@ impl Job {
     ) -> Result<Step> {
         let inputs = &layers.list[self.inputs()];
         let is_oldest = layers.is_oldest(self.layers.start);
+        let style = Style::of(part, layers.bytes(), is_oldest);
         let can_move = |piece: &&Piece| {
             let has_expired = self.is_thorough && piece.has_expired(now_ms);
-            piece.file.size >= part.home.settings.sizes.file / MOVED_FROM
+            piece.file.size >= style.file / MOVED_FROM
                 && !(piece.is_half_expired(now_ms) || has_expired || is_oldest && piece.has_waste())
                 && inputs.iter().map(|layer| layer.within(&piece.state.span).len()).sum::<usize>()
                     == 1
@@ -84,7 +85,6 @@ impl Job {
             end: pieces.iter().copied().find(can_move).map(start_of),
         };
         let cursor = Cursor::new(inputs.iter().rev().cloned().map(Origin::Layer), &span, false);
-        let style = Style { compresses: part.compresses, is_oldest };
         let (written, bound) =
             write_file((&part.home, style), (cursor.reading_far(), &span), now_ms, host)?;
         Ok(Step { written, moved, bound })

@@ -84,7 +84,7 @@ impl Spill {
         let version = part.version();
         let Some(newest) = version.frozen.first() else { return Ok(None) };
         let (layers, last) = (&version.layers, newest.rows.read().last);
-        let style = Style { compresses: part.compresses, is_oldest: layers.bytes() == 0 };
+        let style = Style::of(part, layers.bytes(), layers.bytes() == 0);
         let cursor =
             |span: &KeySpan| Cursor::new(version.frozen.iter().map(Origin::frozen), span, false);
         let (mut pieces, mut start) = (Vec::new(), Some(Vec::new()));
@@ -186,7 +186,7 @@ impl Loader {
     /// A loader for an empty table.
     #[must_use]
     pub fn new(part: &Part) -> Self {
-        let style = Style { compresses: part.compresses, is_oldest: true };
+        let style = Style::of(part, 0, true);
         Self { home: Arc::clone(&part.home), style, writer: None, pieces: Vec::new() }
     }
 
@@ -200,6 +200,8 @@ impl Loader {
             return writer.push(row, host);
         }
         self.end_file(host)?;
+        let loaded = self.pieces.iter().map(|piece| piece.file.size).sum();
+        self.style.file = self.home.settings.sizes.file_beside(loaded);
         self.writer.insert(FileWriter::create(&self.home, self.style, host)?).push(row, host)
     }
 

@@ -6,6 +6,7 @@ use crate::file::LayerFile;
 use crate::home::Home;
 use crate::layers::Piece;
 use crate::memory::Kept;
+use crate::part::Part;
 use slotcask_format::layer::filter::{Filter, filter_hash};
 use slotcask_format::layer::index::Index;
 use slotcask_format::layer::rows::{Row, RowWriter, shared_len};
@@ -45,6 +46,16 @@ pub(crate) struct Style {
     pub compresses: bool,
     /// No older layer has rows.
     pub is_oldest: bool,
+    /// A file ends after this many bytes of rows.
+    pub file: u64,
+}
+
+impl Style {
+    /// The style for a table whose files have `bytes`.
+    pub(crate) fn of(part: &Part, bytes: u64, is_oldest: bool) -> Self {
+        let file = part.home.settings.sizes.file_beside(bytes);
+        Self { compresses: part.compresses, is_oldest, file }
+    }
 }
 
 /// A file that is being written. Dropping it deletes the file.
@@ -88,7 +99,7 @@ fn with_room<T>(
 impl FileWriter {
     pub(crate) fn create(home: &Arc<Home>, style: Style, host: &mut dyn Host) -> Result<Self> {
         let (settings, generation) = (&home.settings, host.generation());
-        let buf_len = WRITE_SIZE.min(2 * settings.sizes.file as usize);
+        let buf_len = WRITE_SIZE.min(2 * style.file as usize);
         slotcask_io::check_memory("a file of a large table", 4 * buf_len as u64)?;
         let (disk, path) = (&settings.env.disk, home.path(generation));
         let file = with_room(host, BLOCK_SIZE as u64, || disk.open(&path, OpenMode::Create))?;
@@ -119,7 +130,7 @@ impl FileWriter {
 
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
-        self.offset() >= self.home.settings.sizes.file || self.hashes.len() >= ROWS_MAX
+        self.offset() >= self.style.file || self.hashes.len() >= ROWS_MAX
     }
 
     fn plan_block(&mut self) {

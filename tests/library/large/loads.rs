@@ -99,3 +99,13 @@ fn rows_go_through_the_log_if_it_gets_a_reader_during_the_load() {
     assert_eq!(stats(&store).puts, 500);
     assert_eq!(files_named(&disk, 0, "layer-").len() as u64, stats(&store).large_files);
 }
+
+#[test]
+fn files_grow_with_a_table_beside_a_small_log() {
+    let (store, _) = store(1, 1);
+    let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
+    (0..100_000).for_each(|at| loader.push(key(at), value(at, 1)).unwrap());
+    let table = loader.finish().unwrap();
+    assert!((200..1500).contains(&table.stats().files), "{:?}", table.stats());
+    assert_eq!(rows(&table), filled(0..100_000, 1));
+}

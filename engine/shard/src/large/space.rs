@@ -61,16 +61,17 @@ impl Shard {
     }
 
     pub(super) fn reserve_needed(&self, large: &LargeState) -> Needed {
-        let file = self.large.home.settings.sizes.file.max(BLOCK_SIZE as u64) + BLOCK_SIZE as u64;
+        let sizes = &self.large.home.settings.sizes;
         // An encrypted file begins with blocks for its keys.
         let hidden = self.env.disk.hidden_bytes();
         let mut needed = Needed::default();
         for part in large.parts.values() {
             let ((active, frozen), layers) = (part.unspilled_bytes(), part.layers());
             // A row takes less on disk than in a memtable, but each file fills its last block.
-            let files = (active + frozen) / self.large.home.settings.sizes.file;
+            let files = (active + frozen) / sizes.file;
             needed.spills += active + frozen + files * BLOCK_SIZE as u64 + SPILL_MARGIN;
             needed.spills += (files + SPILL_MARGIN / BLOCK_SIZE as u64) * hidden;
+            let file = sizes.file_beside(layers.bytes()).max(BLOCK_SIZE as u64) + BLOCK_SIZE as u64;
             let held = (layers.filled().count() as u64 + 1).min(MERGED_FILES_MAX);
             needed.merges = needed.merges.max((held * file).min(layers.bytes()) + held * hidden);
         }
