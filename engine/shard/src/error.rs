@@ -12,7 +12,7 @@ use slotcask_watch::Position;
 use std::path::{Path, PathBuf};
 
 /// Why a snapshot has ended on a full disk.
-pub(crate) const DISK_FULL: &str = "The disk was full or nearly full, and the store needed the files that snapshots kept: free some space, or close snapshots sooner";
+pub(crate) const DISK_FULL: &str = "The disk was full or nearly full, and the store needed the files that a snapshot, a range or a count kept: free some space, or end such reads sooner";
 
 /// Result of an operation on a store.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -482,7 +482,7 @@ pub enum Error {
     },
     /// The map has an index that this handle does not maintain.
     #[error(
-        "table {table:?} has {}, which this handle does not declare; open it with `indexed_map` and all its indexes, update a program that is older than them, or remove them (`drop_index`, or drop the table {:?})",
+        "table {table:?} has {}, which this handle does not declare; open it with `indexed_map` or `indexed_large_map` and all its indexes, update a program that is older than them, or remove them (`drop_index`, or drop the table {:?})",
         index.as_ref().map_or_else(|| "indexes".to_owned(), |(name, version)| format!("the index {name:?} in version {version}")),
         GuardKind::Indexes.name_for(table)
     )]

@@ -89,7 +89,7 @@ fn check_reads_every_layer_file() {
             let found = findings(&disk);
             assert!(found.len() == 1 && found[0].path == path, "{path:?} at {offset}: {found:?}");
             let plan = repair(&env_of(4, &disk), Path::new(ROOT), true).unwrap();
-            assert!(plan.beyond_repair[0].contains("large table 1"), "{plan:?}");
+            assert!(plan.beyond_repair[0].contains("large table \"t\""), "{plan:?}");
             disk.put_file(&path, &whole);
         }
     }

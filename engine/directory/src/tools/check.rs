@@ -223,7 +223,9 @@ fn try_shard(
             let (home, known) = (context.large_home(number), report.findings.len());
             for state in opening.state().large.iter() {
                 let layers = Layers::of(&home, state);
-                check_layers(context, number, (state.table, &layers), report, advance)?;
+                let listed = opening.state().tables.iter().find(|it| it.table == state.table);
+                let name = listed.map_or("", |it| &it.schema.name);
+                check_layers(context, number, (name, &layers), report, advance)?;
             }
             let is_named = matches!(&error, Error::Corrupt { path, .. }
                 if report.findings[known..].iter().any(|found| found.path == *path));
@@ -251,9 +253,9 @@ fn try_shard(
         report.keys += redo.cask_keys();
     }
     check_data(context, number, &redo, opening.state(), report);
-    for (table, part) in redo.large_tables() {
+    for (name, part) in redo.large_tables() {
         report.keys += part.estimated_len();
-        check_layers(context, number, (*table, &part.layers()), report, advance)?;
+        check_layers(context, number, (name, &part.layers()), report, advance)?;
     }
     let valid = |epoch: u32, sequence: u64| header.history.holds(number, epoch, sequence);
     for (_, loading) in redo.into_loadings() {
@@ -280,7 +282,7 @@ fn try_shard(
 fn check_layers(
     context: &ShardContext,
     number: u8,
-    (table, layers): (u32, &Layers),
+    (table, layers): (&str, &Layers),
     report: &mut CheckReport,
     advance: &mut dyn FnMut(u64),
 ) -> Result<()> {

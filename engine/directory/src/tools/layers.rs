@@ -4,6 +4,7 @@ use crate::tools::check::Finding;
 use slotcask_format::span::KeySpan;
 use slotcask_large::{Home, LargeError, Piece, Row, verify};
 use slotcask_shard::Result;
+use std::path::Path;
 
 /// What [`read_file`] has found besides the rows.
 pub(super) struct Verified {
@@ -13,18 +14,22 @@ pub(super) struct Verified {
     pub findings: Vec<Finding>,
 }
 
-/// Reads a whole file of the table with the id `table`, and passes its readable rows to `row`.
+/// A finding in the large table with this name.
+pub(super) fn damage_in(table: &str, (path, at): (&Path, u64), reason: &str) -> Finding {
+    Finding::damage(path, at, format!("large table {table:?}: {reason}"))
+}
+
+/// Reads a whole file of the table with the name `table`, and passes its readable rows to `row`.
 ///
 /// # Errors
 /// Errors of `row`, and lack of memory.
 pub(super) fn read_file(
     home: &Home,
-    (table, piece): (u32, &Piece),
+    (table, piece): (&str, &Piece),
     row: &mut dyn FnMut(Row<'_>) -> Result<()>,
 ) -> Result<Verified> {
     let (path, size) = (home.path(piece.state.generation), piece.file.size);
-    let finding =
-        |at, reason: &str| Finding::damage(&path, at, format!("large table {table}: {reason}"));
+    let finding = |at, reason: &str| damage_in(table, (&path, at), reason);
     let mut findings = Vec::new();
     match home.settings.env.disk.stat(&path) {
         Ok(None) => {

@@ -186,9 +186,10 @@ impl<'a> Redo<'a> {
         self.cask.keydirs.values().map(|keydir| keydir.len()).sum()
     }
 
-    /// The large tables, by id.
-    pub const fn large_tables(&self) -> &BTreeMap<u32, Arc<slotcask_large::Part>> {
-        &self.large.state.parts
+    /// The large tables, with their names.
+    pub fn large_tables(&self) -> impl Iterator<Item = (&str, &slotcask_large::Part)> {
+        let name = |table| self.catalogue.tables.get(table).map_or("", |it| &it.schema.name);
+        self.large.state.parts.iter().map(move |(table, part)| (name(table), &**part))
     }
 
     /// The open data files of cask tables.

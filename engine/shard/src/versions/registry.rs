@@ -296,7 +296,7 @@ impl OpenSnapshot {
             ),
             Some(Cause::DiskFull) => crate::error::DISK_FULL.to_owned(),
             None if lost.tables.contains(&table) => {
-                "The table was cleared, renamed or dropped since".to_owned()
+                "The table was loaded, cleared, renamed or dropped since".to_owned()
             }
             None => return Ok(()),
         };

@@ -5,7 +5,7 @@ use super::frames::Finder;
 use super::out::Out;
 use super::{Opened, Salvage, Tables};
 use crate::tools::check::Finding;
-use crate::tools::layers::read_file;
+use crate::tools::layers::{damage_in, read_file};
 use slotcask_format::record::{Record, RecordKind};
 use slotcask_format::schema::TableKind;
 use slotcask_large::{Home, Layers, Piece, Row};
@@ -27,7 +27,8 @@ impl Salvage {
         let mut out = Out::new(seed, self.context.history.last(), take);
         let home = self.context.large_home(self.number);
         let (mut given, mut findings) = (BTreeMap::new(), Vec::new());
-        for (table, _) in catalogue.tables.iter().filter(|(_, it)| it.kind == TableKind::Large) {
+        for (table, schema) in catalogue.tables.iter().filter(|(_, it)| it.kind == TableKind::Large)
+        {
             let cleared = self.tables.get(table).map_or(0, |state| state.clear_sequence);
             // The manifest may still list the layers from before a clear.
             let listed =
@@ -35,10 +36,15 @@ impl Salvage {
             let layers = listed.map(|state| Layers::of(&home, state)).unwrap_or_default();
             for (at, layer) in layers.filled().enumerate() {
                 for piece in &layer.pieces {
-                    findings.extend(give_file(&home, (*table, piece), at == 0, &mut out)?);
+                    findings.extend(give_file(
+                        &home,
+                        (*table, &schema.name, piece),
+                        at == 0,
+                        &mut out,
+                    )?);
                 }
             }
-            given.insert(*table, layers.spilled.max(cleared));
+            given.insert(*table, (layers.spilled.max(cleared), schema.name.clone()));
         }
         let has_tables = !given.is_empty();
         for opened in self.files.iter().filter(|opened| opened.is_log && has_tables) {
@@ -54,13 +60,13 @@ impl Salvage {
 /// Passes on the range marks of a file and then its rows, which are newer. Returns the damage.
 fn give_file(
     home: &Home,
-    (table, piece): (u32, &Piece),
+    (table, name, piece): (u32, &str, &Piece),
     is_oldest: bool,
     out: &mut Out<'_>,
 ) -> Result<Vec<Finding>> {
     let mut lacks_marks = false;
     if piece.state.marks > 0 && !is_oldest {
-        let marks = read_file(home, (table, piece), &mut |_| Ok(()))?.marks;
+        let marks = read_file(home, (name, piece), &mut |_| Ok(()))?.marks;
         lacks_marks = marks.is_none();
         marks.iter().flatten().try_for_each(|span| out.large_range(table, span))?;
     }
@@ -68,7 +74,7 @@ fn give_file(
         None if is_oldest => Ok(()),
         _ => out.large_row(table, &row),
     };
-    let mut findings = read_file(home, (table, piece), &mut give)?.findings;
+    let mut findings = read_file(home, (name, piece), &mut give)?.findings;
     let rows_end = u64::from(piece.state.index_offset);
     for finding in &mut findings {
         finding.reason += match (finding.at < rows_end, is_oldest) {
@@ -87,8 +93,8 @@ fn give_file(
 struct Unspilled<'a, 'o> {
     found: &'a Salvage,
     opened: &'a Opened,
-    /// By table, the last sequence whose effect was passed on.
-    given: &'a mut BTreeMap<u32, u64>,
+    /// By table, the last sequence whose effect was passed on, and the name.
+    given: &'a mut BTreeMap<u32, (u64, String)>,
     out: &'a mut Out<'o>,
     findings: &'a mut Vec<Finding>,
 }
@@ -99,7 +105,7 @@ impl Finder for Unspilled<'_, '_> {
         if sequence >= self.opened.limit || !self.found.holds(epoch, sequence) {
             return Ok(false);
         }
-        let Some(given) = self.given.get_mut(&table).filter(|given| **given < sequence) else {
+        let Some((given, name)) = self.given.get_mut(&table).filter(|it| it.0 < sequence) else {
             return Ok(true);
         };
         *given = sequence;
@@ -119,8 +125,7 @@ impl Finder for Unspilled<'_, '_> {
         match passed {
             Ok(passed) => passed?,
             Err(reason) => {
-                let reason = format!("large table {table}: {reason}");
-                self.findings.push(Finding::damage(&self.opened.path, offset, reason));
+                self.findings.push(damage_in(name, (&self.opened.path, offset), &reason))
             }
         }
         Ok(true)
