@@ -175,6 +175,12 @@ impl<S> Guard<'_, S> {
         }
     }
 
+    /// Returns whether writers will be refused once the open flush is full.
+    #[must_use]
+    pub fn is_queue_full(&self) -> bool {
+        self.locked.writer.queued_bytes >= self.log.config.queue_size_max
+    }
+
     fn poisoned(&self) -> Refusal {
         let cause = self.log.poison_cause().unwrap_or_else(|| Cause::from("unknown"));
         Refusal::Poisoned(cause)

@@ -6,6 +6,7 @@
 //! | `commit` | lists new layers in the manifest, and deletes replaced files |
 //! | `spill` | turns memtables into layers |
 //! | `merge` | runs the merges of all tables, a step at a time |
+//! | `pace` | lets merges give way to readers |
 //! | `space` | the reserve for a full disk |
 //! | `load` | bulk loads |
 //! | `image` | the rows for a backup or a follower |
@@ -16,6 +17,7 @@ mod commit;
 mod image;
 mod load;
 mod merge;
+mod pace;
 mod redo;
 mod space;
 mod spill;
@@ -100,12 +102,15 @@ pub struct LargeWork {
     is_used: AtomicBool,
     /// The disk had no room for the reserve.
     is_short: AtomicBool,
+    /// Some table has a running merge.
+    is_merging: AtomicBool,
     /// A merge has failed, and waits for its next attempt.
     is_stuck: AtomicBool,
     /// When the shard's thread tries again after a failed spill.
     spill_retry: Mutex<merge::Retry>,
     spill_count: AtomicU64,
     merge_count: AtomicU64,
+    pace: pace::Pace,
     /// The thread that merges.
     pub(crate) merger: Helper,
 }
@@ -127,10 +132,12 @@ impl LargeWork {
             reserving: Mutex::default(),
             reserved: AtomicU64::new(reserved),
             is_short: AtomicBool::new(false),
+            is_merging: AtomicBool::new(false),
             is_stuck: AtomicBool::new(false),
             spill_retry: Mutex::default(),
             spill_count: AtomicU64::new(0),
             merge_count: AtomicU64::new(0),
+            pace: pace::Pace::default(),
             merger: Helper::default(),
         }
     }

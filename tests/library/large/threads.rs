@@ -2,7 +2,7 @@
 
 use super::{fill, filled, key, rows, stats};
 use crate::common::Random;
-use slotcask::{Durability, LargeOptions, Options};
+use slotcask::{Durability, LargeOptions, LargeRange, Options};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 #[test]
@@ -70,4 +70,54 @@ fn scans_of_long_files_and_values_of_any_size_return_all_rows() {
         store.checkpoint().unwrap();
         store.merge().unwrap();
     }
+}
+
+#[test]
+fn a_scan_returns_the_rows_before_a_damaged_block_that_was_read_ahead() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("s");
+    let store = Options::new().shards(1).open(&path).unwrap();
+    let expected = filled(0..150_000, 1);
+    let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
+    expected.iter().for_each(|(key, value)| loader.push(key, value).unwrap());
+    loader.finish().unwrap();
+    store.close().unwrap();
+    let files = std::fs::read_dir(path.join("shard-000")).unwrap().map(|it| it.unwrap().path());
+    let file = files.filter(|it| it.extension().is_some_and(|it| it == "rows")).max().unwrap();
+    let mut bytes = std::fs::read(&file).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(&file, bytes).unwrap();
+
+    let store = Options::new().open(&path).unwrap();
+    let table = store.open_large("t").unwrap();
+    let before_error = |range: LargeRange| {
+        let mut found: Vec<_> = range.collect();
+        assert!(found.pop().unwrap().unwrap_err().is_corruption());
+        found.into_iter().map(Result::unwrap).collect::<Vec<_>>()
+    };
+    let low = before_error(table.scan().unwrap());
+    let high = before_error(table.scan().unwrap().descending());
+    assert!(low == expected[..low.len()] && high.iter().eq(expected.iter().rev().take(high.len())));
+    // A block has fewer than 40 of these rows.
+    assert!((1..40).contains(&(expected.len() - low.len() - high.len())));
+}
+
+#[cfg(feature = "lz4")]
+#[test]
+fn a_long_scan_of_compressed_blocks_returns_all_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Options::new().shards(1).open(dir.path().join("s")).unwrap();
+    let mut random = Random(7);
+    let mut value =
+        || (0..8).flat_map(|_| random.below(u64::MAX).to_le_bytes()).chain([0; 64]).collect();
+    let expected: Vec<(Vec<u8>, Vec<u8>)> =
+        (0..120_000).map(|at| (key(at).into(), value())).collect();
+    let options = LargeOptions::new().compression(slotcask::Compression::Lz4);
+    let mut loader = store.loader("t", &options).unwrap();
+    expected.iter().for_each(|(key, value)| loader.push(key, value).unwrap());
+    let table = loader.finish().unwrap();
+    assert!((7 << 20..13 << 20).contains(&table.stats().bytes), "{:?}", table.stats());
+    assert!(rows(&table) == expected);
+    assert!(table.scan().unwrap().descending().map(Result::unwrap).eq(expected.into_iter().rev()));
 }

@@ -3,7 +3,8 @@
 //! | state | effect on a writer |
 //! | --- | --- |
 //! | a memtable is full | it freezes the memtable, and wakes the shard's thread |
-//! | the next one fills while the spill runs, or there are many layers | it pauses, the longer the worse it gets |
+//! | the next one fills while the spill runs, or merges leave many layers | it pauses, the longer the worse it gets |
+//! | the log's queue is full | it waits briefly for a flush, so that many writes share a stall of the disk |
 //! | the next one is half again as large as it should be | it waits for the spill |
 //! | the reserve is too small for the memtables | it extends the reserve. If that fails, puts are refused; deletes go on |
 
@@ -17,8 +18,10 @@ use std::time::Duration;
 const STEP_MAX: u64 = 128 << 10;
 /// Longest pause for one step.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
-/// Writers pause from this number of layers on, and longest at twice as many.
-const LAYERS_PAUSED: usize = 16;
+/// A pause for a flush checks the queue this many times.
+const FLUSH_LOOKS: u32 = 8;
+/// While a merge runs, writers pause above the first number of layers, and longest at the second.
+const LAYERS_PAUSED: (f64, f64) = (8.0, 22.0);
 
 /// What a writer of a large table waits for.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +32,8 @@ pub enum Lack {
     Reserve,
     /// Spills or merges are behind.
     Pause(Duration),
+    /// The log will block writers once its open flush is full.
+    Flush,
 }
 
 impl ShardGuard<'_> {
@@ -47,7 +52,7 @@ impl ShardGuard<'_> {
 
     #[cold]
     fn check_large(&mut self, has_puts: bool) -> std::result::Result<(), Lack> {
-        let shard = self.shard;
+        let (shard, is_queue_full) = (self.shard, self.is_queue_full());
         let (work, large) = (&shard.large, &mut self.state().large);
         let (limit, mut pressure) = (work.home.settings.sizes.memtable, 0.0_f64);
         for part in large.parts.values() {
@@ -63,15 +68,18 @@ impl ShardGuard<'_> {
                 (active, _) => pressure = pressure.max(active as f64 / limit as f64 - 0.5),
             }
             // A pause would not help a merge that fails.
-            if !work.is_stuck.load(Relaxed) {
-                let layers = part.layers().filled().count();
-                pressure = pressure.max(layers as f64 / LAYERS_PAUSED as f64 - 1.0);
+            if work.is_merging.load(Relaxed) && !work.is_stuck.load(Relaxed) {
+                let (layers, (low, high)) = (part.layers().filled().count() as f64, LAYERS_PAUSED);
+                pressure = pressure.max((layers - low) / (high - low));
             }
         }
         if work.reserved.load(Relaxed) < shard.reserve_needed(large).total() {
             return if has_puts { Err(Lack::Reserve) } else { Ok(()) };
         }
         large.room = (limit / 8).min(STEP_MAX);
+        if is_queue_full && shard.flusher.is_running() {
+            return Err(Lack::Flush);
+        }
         if pressure > 0.0 && shard.options.background {
             return Err(Lack::Pause(PAUSE_MAX.mul_f64(pressure.min(1.0).powi(2))));
         }
@@ -83,7 +91,13 @@ impl Shard {
     /// Does or awaits what a writer lacks.
     pub(crate) fn wait_for_large(&self, lack: Lack, policy: WaitPolicy) -> Result<()> {
         match (lack, policy) {
-            (Lack::Pause(_), WaitPolicy::None) => Ok(()),
+            (Lack::Pause(_) | Lack::Flush, WaitPolicy::None) => Ok(()),
+            (Lack::Flush, _) => {
+                for _ in (0..FLUSH_LOOKS).take_while(|_| self.lock().is_queue_full()) {
+                    std::thread::sleep(PAUSE_MAX / FLUSH_LOOKS);
+                }
+                Ok(())
+            }
             (Lack::Pause(pause), _) => {
                 metrics::histogram!("slotcask_write_pause_seconds").record(pause.as_secs_f64());
                 std::thread::sleep(pause);

@@ -160,20 +160,31 @@ impl Shard {
         stepped
     }
 
-    /// Forgets the merges of dropped tables, and notes whether any of the others has failed.
+    /// Forgets the merges of dropped tables, and notes whether others run or have failed.
     fn note_stuck(&self, merges: &mut Merges) {
         let guard = self.lock();
         merges.tables.retain(|table, _| guard.state_ref().large.parts.contains_key(table));
         drop(guard);
         let mut jobs = merges.tables.values().flat_map(|running| &running.jobs);
+        self.large.is_merging.store(jobs.clone().next().is_some(), Relaxed);
         self.large.is_stuck.store(jobs.any(|(_, retry)| !retry.delay.is_zero()), Relaxed);
     }
 
     /// Runs the merges that are due, until none is left. Returns whether there were any.
     pub(crate) fn run_large_merges(&self) -> bool {
-        let mut done = false;
+        let (mut done, counters) = (false, &self.large.home.counters);
+        let may_rest = || self.urge() == Urge::Usual && self.may_merge_large();
         loop {
-            match self.step_large(self.urge(), self.env.clock.monotonic()) {
+            let (start, written) =
+                (self.env.clock.monotonic(), counters.bytes_written.load(Relaxed));
+            match self.step_large(self.urge(), start) {
+                Ok(true) if self.options.background => {
+                    let bytes = counters.bytes_written.load(Relaxed) - written;
+                    let time = self.env.clock.monotonic().saturating_sub(start);
+                    let reads = || may_rest().then(|| counters.reads.load(Relaxed));
+                    self.large.pace.rest((bytes, time), reads);
+                    done = true;
+                }
                 Ok(true) => done = true,
                 Ok(false) => return done,
                 Err(error) => {

@@ -67,6 +67,8 @@ impl Shard {
             });
             self.commit_layers(&edits.collect::<Vec<_>>())?;
             self.large.spill_count.fetch_add(spills.len() as u64, Relaxed);
+            let pieces = spills.iter().flat_map(|(.., spill)| &spill.pieces);
+            self.large.pace.note_spill(pieces.map(|piece| piece.file.size).sum());
             *self.large.spill_retry.lock() = Default::default();
             drop(spills);
             self.remove_retired(false);
