@@ -134,6 +134,10 @@ impl Disk for EncryptedDisk {
         true
     }
 
+    fn is_simulated(&self) -> bool {
+        self.disk.is_simulated()
+    }
+
     fn hidden_bytes(&self) -> u64 {
         if mutants::active("lend_without_header") { 0 } else { HIDDEN }
     }

@@ -183,6 +183,11 @@ pub trait Disk: Send + Sync + Debug {
         false
     }
 
+    /// Returns whether the files exist only in a simulation.
+    fn is_simulated(&self) -> bool {
+        false
+    }
+
     /// Bytes that each file takes on the device beyond its size.
     fn hidden_bytes(&self) -> u64 {
         0

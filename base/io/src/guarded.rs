@@ -134,6 +134,10 @@ impl Disk for GuardedDisk {
         self.disk.is_encrypted()
     }
 
+    fn is_simulated(&self) -> bool {
+        self.disk.is_simulated()
+    }
+
     fn hidden_bytes(&self) -> u64 {
         self.disk.hidden_bytes()
     }

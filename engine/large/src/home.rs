@@ -15,7 +15,7 @@ const FREE_PER_THREAD: u64 = 512 << 20;
 
 /// Bytes of rows in the largest files.
 const FILE_MAX: u64 = 64 << 20;
-/// Tiny files grow with their table, to this part of it. Each commit lists all files.
+/// Smaller files grow with their table, to this part of it. Each commit lists all files.
 const FILE_PART: u64 = 256;
 
 /// Sizes in bytes. None of them is part of the format.
@@ -30,18 +30,18 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// The sizes for a log. The tiny segments of tests get tiny files, so that a few rows need
-    /// spills and merges.
+    /// The sizes for a log. Tiny segments get tiny files, so that a few rows of a test need spills
+    /// and merges. A simulated disk has that effect also with larger ones: its syncs cost nothing.
     #[must_use]
-    pub fn for_log(segment_size: u64, capacity: u64) -> Self {
-        if segment_size < 1 << 20 {
+    pub fn for_log(segment_size: u64, capacity: u64, is_simulated: bool) -> Self {
+        if segment_size < if is_simulated { 1 << 20 } else { 128 << 10 } {
             let block = (segment_size as usize / 128).min(BLOCK_SIZE);
             return Self { memtable: segment_size / 8, file: segment_size / 16, block };
         }
         let affordable = FreeMemory::now().map_or(u64::MAX, |free| (free.bytes / 16).max(1 << 20));
         // Checkpoints then do most spills, and their layers have similar sizes.
         let memtable = (capacity / 4 * 3).min(192 << 20).min(affordable);
-        Self { memtable, file: FILE_MAX, block: BLOCK_SIZE }
+        Self { memtable, file: (2 * segment_size).min(FILE_MAX), block: BLOCK_SIZE }
     }
 
     /// Bytes of rows after which a new file ends, in a table whose files have `table` bytes.

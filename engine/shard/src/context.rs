@@ -202,7 +202,11 @@ impl ShardContext {
             dir: self.ident(shard).dir,
             store: self.store,
             shard,
-            sizes: Sizes::for_log(self.log.segment_size, self.log.capacity()),
+            sizes: Sizes::for_log(
+                self.log.segment_size,
+                self.log.capacity(),
+                self.env.disk.is_simulated(),
+            ),
             memory: self.large_memory,
             shards: self.shard_count.max(1).into(),
             cache: self.value_cache,

@@ -234,6 +234,10 @@ fn stat_of(state: &State, node: Node) -> Stat {
 }
 
 impl Disk for SimDisk {
+    fn is_simulated(&self) -> bool {
+        true
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let (file, normal) = self.run("open", path, |state, normal| {
             let file = if mode == OpenMode::Create {
