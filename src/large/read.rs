@@ -7,9 +7,7 @@ use crate::reentry::refuse_in_update;
 use crate::store::StoreInner;
 use slotcask_format::layer::filter::filter_hash;
 use slotcask_large::{Part, Row};
-#[cfg(doc)]
-use slotcask_shard::Error;
-use slotcask_shard::{KeySpan, ReadSet, Result};
+use slotcask_shard::{Error, KeySpan, ReadSet, Result};
 use std::sync::Arc;
 
 /// A read of a large table, which a commit compares with the later records in the memtables.
@@ -49,6 +47,9 @@ impl LargeRead {
 fn live<'a>(store: &StoreInner, row: &Row<'a>) -> Option<&'a [u8]> {
     row.live(if row.expires_ms == 0 { 0 } else { store.now_ms() })
 }
+
+/// Number of times that [`LargeTable::len`] begins to count.
+const COUNT_ATTEMPTS: u32 = 8;
 
 impl LargeTable {
     /// A drop empties the table before its handles end, which must not look like a missing key.
@@ -144,6 +145,13 @@ impl LargeTable {
     /// # Errors
     /// As [`LargeTable::scan`].
     pub fn len(&self) -> Result<u64> {
+        // Merges on a full disk take the files of a count.
+        for _ in 1..COUNT_ATTEMPTS {
+            match self.scan()?.count_rows() {
+                Err(Error::SnapshotOver { .. }) => {}
+                counted => return counted,
+            }
+        }
         self.scan()?.count_rows()
     }
 

@@ -1,9 +1,10 @@
 //! Large tables on the real disk, with the threads of spills and merges.
 
-use super::{fill, filled, key, rows, stats};
+use super::{fill, filled, key, rows, stats, value};
 use crate::common::Random;
 use slotcask::{Durability, LargeOptions, LargeRange, Options};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 #[test]
 fn transfers_keep_their_sum_for_all_readers_while_layers_change() {
@@ -120,4 +121,30 @@ fn a_long_scan_of_compressed_blocks_returns_all_rows() {
     assert!((7 << 20..13 << 20).contains(&table.stats().bytes), "{:?}", table.stats());
     assert!(rows(&table) == expected);
     assert!(table.scan().unwrap().descending().map(Result::unwrap).eq(expected.into_iter().rev()));
+}
+
+#[test]
+fn many_short_runs_leave_few_layers() {
+    let dir = tempfile::tempdir().unwrap();
+    // The shard's thread gets no idle round, in which it would begin a merge.
+    let options =
+        Options::new().shards(1).log_size(8 << 20).flush_interval(Duration::from_secs(60));
+    for run in 0..40 {
+        let store = options.clone().open(dir.path().join("s")).unwrap();
+        let table = store.large("t").unwrap();
+        table.put(key(run), value(run, 1)).unwrap();
+        assert!(table.stats().layers <= 25, "run {run}: {:?}", table.stats());
+        assert_eq!(rows(&table), filled(0..=run, 1));
+        store.close().unwrap();
+    }
+}
+
+#[test]
+fn a_small_log_gets_spills_of_its_own_size() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Options::new().shards(1).log_size(2 << 20).open(dir.path().join("s")).unwrap();
+    let table = store.large("t").unwrap();
+    filled(0..20_000, 1).chunks(1000).for_each(|pairs| table.put_many(pairs).unwrap());
+    store.checkpoint().unwrap();
+    assert!(stats(&store).large_spills < 30 && table.stats().files < 30, "{:?}", stats(&store));
 }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | a memtable is full | it freezes the memtable, and wakes the shard's thread |
 //! | the next one fills while the spill runs, or merges leave many layers | it pauses, the longer the worse it gets |
+//! | there are very many layers, as after many short runs of a program | it does a step of a merge |
 //! | the log's queue is full | it waits briefly for a flush, so that many writes share a stall of the disk |
 //! | the next one is half again as large as it should be | it waits for the spill |
 //! | the reserve is too small for the memtables | it extends the reserve. If that fails, puts are refused; deletes go on |
@@ -22,6 +23,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(10);
 const FLUSH_LOOKS: u32 = 8;
 /// While a merge runs, writers pause above the first number of layers, and longest at the second.
 const LAYERS_PAUSED: (f64, f64) = (8.0, 22.0);
+/// Writers help with merges from this number of layers on.
+const LAYERS_MERGED: usize = 24;
+/// A writer that has less time left only pauses.
+const MERGE_TIME: Duration = Duration::from_secs(3);
 
 /// What a writer of a large table waits for.
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +37,8 @@ pub enum Lack {
     Reserve,
     /// Spills or merges are behind.
     Pause(Duration),
+    /// Layers must be merged.
+    Merge,
     /// The log will block writers once its open flush is full.
     Flush,
 }
@@ -55,6 +62,7 @@ impl ShardGuard<'_> {
         let (shard, is_queue_full) = (self.shard, self.is_queue_full());
         let (work, large) = (&shard.large, &mut self.state().large);
         let (limit, mut pressure) = (work.home.settings.sizes.memtable, 0.0_f64);
+        let mut layers = 0;
         for part in large.parts.values() {
             match part.unspilled_bytes() {
                 (active, 0) if active >= limit => {
@@ -67,16 +75,21 @@ impl ShardGuard<'_> {
                 }
                 (active, _) => pressure = pressure.max(active as f64 / limit as f64 - 0.5),
             }
-            // A pause would not help a merge that fails.
-            if work.is_merging.load(Relaxed) && !work.is_stuck.load(Relaxed) {
-                let (layers, (low, high)) = (part.layers().filled().count() as f64, LAYERS_PAUSED);
-                pressure = pressure.max((layers - low) / (high - low));
-            }
+            layers = layers.max(part.layers().filled().count());
         }
         if work.reserved.load(Relaxed) < shard.reserve_needed(large).total() {
             return if has_puts { Err(Lack::Reserve) } else { Ok(()) };
         }
         large.room = (limit / 8).min(STEP_MAX);
+        // Neither a step nor a pause would help a merge that fails.
+        if !work.is_stuck.load(Relaxed) {
+            if layers >= LAYERS_MERGED {
+                return Err(Lack::Merge);
+            } else if work.is_merging.load(Relaxed) {
+                let (low, high) = LAYERS_PAUSED;
+                pressure = pressure.max((layers as f64 - low) / (high - low));
+            }
+        }
         if is_queue_full && shard.flusher.is_running() {
             return Err(Lack::Flush);
         }
@@ -91,7 +104,16 @@ impl Shard {
     /// Does or awaits what a writer lacks.
     pub(crate) fn wait_for_large(&self, lack: Lack, policy: WaitPolicy) -> Result<()> {
         match (lack, policy) {
-            (Lack::Pause(_) | Lack::Flush, WaitPolicy::None) => Ok(()),
+            (Lack::Pause(_) | Lack::Flush | Lack::Merge, WaitPolicy::None) => Ok(()),
+            (Lack::Merge, WaitPolicy::Until(Some(end)))
+                if end < self.env.clock.monotonic() + MERGE_TIME =>
+            {
+                self.wait_for_large(Lack::Pause(PAUSE_MAX), policy)
+            }
+            (Lack::Merge, _) => {
+                self.try_step_large();
+                Ok(())
+            }
             (Lack::Flush, _) => {
                 for _ in (0..FLUSH_LOOKS).take_while(|_| self.lock().is_queue_full()) {
                     std::thread::sleep(PAUSE_MAX / FLUSH_LOOKS);

@@ -160,6 +160,13 @@ impl Shard {
         stepped
     }
 
+    /// Does one step of a merge, if one is due, and logs a failure.
+    pub(super) fn try_step_large(&self) {
+        if let Err(error) = self.step_large(self.urge(), self.env.clock.monotonic()) {
+            tracing::warn!(shard = self.number, %error, "a merge of a large table failed; it is tried again");
+        }
+    }
+
     /// Forgets the merges of dropped tables, and notes whether others run or have failed.
     fn note_stuck(&self, merges: &mut Merges) {
         let guard = self.lock();
@@ -211,9 +218,7 @@ impl Shard {
         if has_work && self.large.merger.start() {
             self.large.merger.bell.ring();
         } else if has_work {
-            if let Err(error) = self.step_large(self.urge(), times.0) {
-                tracing::warn!(shard = self.number, %error, "a merge of a large table failed; it is tried again");
-            }
+            self.try_step_large();
             self.bell.ring();
             return true;
         }
@@ -238,6 +243,9 @@ impl Shard {
         }
         let _directory = self.loading.read();
         self.check_open()?;
+        if self.stopping.load(Acquire) {
+            return Err(Error::Closed);
+        }
         self.trim_large_reserve();
         first.map(|()| done)
     }
