@@ -10,7 +10,7 @@ use std::time::Duration;
 fn transfers_keep_their_sum_for_all_readers_while_layers_change() {
     let dir = tempfile::tempdir().unwrap();
     let options =
-        Options::new().segment_size(256 << 10).log_size(2 << 20).durability(Durability::Buffered);
+        Options::new().segment_size(96 << 10).log_size(768 << 10).durability(Durability::Buffered);
     let store = options.open(dir.path().join("s")).unwrap();
     let accounts = store.large_map::<u64, (i64, String)>("accounts").unwrap();
     (0..2000).for_each(|id| accounts.put(&id, &(10, key(id).repeat(4))).unwrap());
@@ -39,7 +39,8 @@ fn transfers_keep_their_sum_for_all_readers_while_layers_change() {
         is_done.store(true, Relaxed);
         ended.into_iter().for_each(Result::unwrap);
     });
-    assert!(sum() == 20_000 && stats(&store).large_spills > 10);
+    assert_eq!(sum(), 20_000);
+    assert!(stats(&store).large_spills > 10);
 }
 
 #[test]
