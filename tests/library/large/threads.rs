@@ -75,6 +75,7 @@ fn scans_of_long_files_and_values_of_any_size_return_all_rows() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test damages a real file")]
 fn a_scan_returns_the_rows_before_a_damaged_block_that_was_read_ahead() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s");
