@@ -24,7 +24,7 @@ impl World {
         }
         self.note(format!("machine {number} starts, {} leads", self.leader));
         if number == self.leader {
-            return self.begin_to_lead().and_then(|()| self.load_alone());
+            return self.begin_to_lead(&[]).and_then(|()| self.load_alone());
         }
         let machine = &self.machines[number];
         let Process::Follows(follows) = &machine.process else { return Ok(()) };
@@ -40,8 +40,9 @@ impl World {
         Ok(())
     }
 
-    /// Checks a newly opened leader's store, and continues its history.
-    fn begin_to_lead(&mut self) -> Result<(), String> {
+    /// Checks a newly opened leader's store, and continues its history. `followed` are the ends of a follower before its
+    /// promotion. That drops an unfinished load by a record whose sequence the former leader may have used to finish it.
+    fn begin_to_lead(&mut self, followed: &[u64]) -> Result<(), String> {
         let leads = self.leads().ok_or("nobody leads")?;
         let (found, ends) = (contents(&leads.store)?, leads.ends().map_err(text)?);
         self.note(format!("machine {} leads from {ends:?} on", self.leader));
@@ -53,8 +54,10 @@ impl World {
                 ));
             }
             if !self.is_unsure {
-                self.truth
-                    .check(shard, *end, &found)
+                let check = |end: u64| self.truth.check(shard, end, &found);
+                let followed = followed.get(shard).filter(|it| *it + 1 == *end);
+                check(*end)
+                    .or_else(|what| followed.and_then(|it| check(*it).ok()).ok_or(what))
                     .map_err(|what| format!("the leader: {what}"))?;
             }
         }
@@ -141,6 +144,10 @@ impl World {
             let has_more = before.iter().zip(&ends).any(|(before, end)| before > end);
             self.machines[former].had_more |= has_more && is_clean && !self.is_restored;
         }
+        let followed = match &self.machines[next].process {
+            Process::Follows(follows) => follows.dir.ends(),
+            _ => Vec::new(),
+        };
         self.machines[next].promote(&mut self.links).map_err(text)?;
         self.leader = next;
         self.note(format!("machine {next} was promoted in place of {former}"));
@@ -151,7 +158,7 @@ impl World {
                 machine.stop(&mut self.links);
             }
         }
-        self.begin_to_lead()
+        self.begin_to_lead(&followed)
     }
 
     /// Prepares a promotion when no follower has all acknowledged writes: one follower fetches the missing records from
