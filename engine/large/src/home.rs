@@ -44,7 +44,7 @@ impl Sizes {
         Self { memtable, file: (2 * segment_size).min(FILE_MAX), block: BLOCK_SIZE }
     }
 
-    /// Bytes of rows after which a new file ends, in a table whose files have `table` bytes.
+    /// Target size of a new file in a table of `table` bytes.
     #[must_use]
     pub fn file_beside(&self, table: u64) -> u64 {
         (table / FILE_PART).min(FILE_MAX).max(self.file)

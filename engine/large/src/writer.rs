@@ -51,7 +51,7 @@ pub(crate) struct Style {
 }
 
 impl Style {
-    /// The style for a table whose files have `bytes`.
+    /// The style for a table of `bytes` bytes.
     pub(crate) fn of(part: &Part, bytes: u64, is_oldest: bool) -> Self {
         let file = part.home.settings.sizes.file_beside(bytes);
         Self { compresses: part.compresses, is_oldest, file }

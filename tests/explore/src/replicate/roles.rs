@@ -41,7 +41,7 @@ impl World {
     }
 
     /// Checks a newly opened leader's store, and continues its history. `followed` are the ends of a follower before its
-    /// promotion. That drops an unfinished load by a record whose sequence the former leader may have used to finish it.
+    /// promotion. A promotion logs the drop of an unfinished load, and may reuse the sequence of the load's rename.
     fn begin_to_lead(&mut self, followed: &[u64]) -> Result<(), String> {
         let leads = self.leads().ok_or("nobody leads")?;
         let (found, ends) = (contents(&leads.store)?, leads.ends().map_err(text)?);

@@ -93,7 +93,7 @@ fn give_file(
 struct Unspilled<'a, 'o> {
     found: &'a Salvage,
     opened: &'a Opened,
-    /// By table, the last sequence whose effect was passed on, and the name.
+    /// By table id: the last sequence that the salvage has copied, and the table's name.
     given: &'a mut BTreeMap<u32, (u64, String)>,
     out: &'a mut Out<'o>,
     findings: &'a mut Vec<Finding>,
