@@ -2,15 +2,16 @@
 
 mod batch;
 mod blocks;
+mod order;
 mod source;
 
 pub(crate) use batch::Batch;
 pub(crate) use source::{Origin, Source};
 
 use crate::error::Result;
+use order::Order;
 use slotcask_format::layer::rows::Row;
 use slotcask_format::span::KeySpan;
-use std::cmp::Ordering;
 
 /// A range of keys in which the same sources are hidden by a range mark.
 struct Stretch {
@@ -24,9 +25,7 @@ struct Stretch {
 pub struct Cursor {
     /// Newest first.
     sources: Vec<Source>,
-    /// The sources that have a row, in the order of these rows. Among equal keys, the newest is
-    /// first.
-    order: Vec<usize>,
+    order: Order,
     descending: bool,
     has_marks: bool,
     stretch: Option<Stretch>,
@@ -49,7 +48,14 @@ impl Cursor {
         let sources: Vec<Source> =
             origins.map(|origin| Source::new(origin, span.clone(), descending)).collect();
         let has_marks = sources.iter().any(|source| source.origin.has_marks());
-        Self { sources, order: Vec::new(), descending, has_marks, stretch: None, is_started: false }
+        Self {
+            sources,
+            order: Order::default(),
+            descending,
+            has_marks,
+            stretch: None,
+            is_started: false,
+        }
     }
 
     /// Makes the first reads large, for a caller that will read on for long.
@@ -66,53 +72,21 @@ impl Cursor {
     #[inline(always)]
     #[must_use]
     pub fn row(&self) -> Row<'_> {
-        self.sources[self.order[0]].row()
+        self.sources[self.order.first()].row()
     }
 
     /// Returns whether the current row has a value at `now_ms`. Panics like [`Cursor::row`].
     #[inline(always)]
     #[must_use]
     pub fn is_live(&self, now_ms: u64) -> bool {
-        self.sources[self.order[0]].is_live(now_ms)
-    }
-
-    #[inline(always)]
-    fn compare(&self, one: usize, other: usize) -> Ordering {
-        let order = self.sources[one].compare(&self.sources[other]);
-        if self.descending { order.reverse() } else { order }
-    }
-
-    /// Moves the source at `at` of `order` back to its place, or removes it if it has ended.
-    #[inline(always)]
-    fn settle(&mut self, mut at: usize, has_row: bool) {
-        let source = self.order[at];
-        if !has_row {
-            self.order.remove(at);
-            return;
-        }
-        while let Some(&next) = self.order.get(at + 1)
-            && self.compare(next, source).then(next.cmp(&source)).is_lt()
-        {
-            self.order[at] = next;
-            at += 1;
-        }
-        self.order[at] = source;
-    }
-
-    #[inline(always)]
-    fn step(&mut self, at: usize) -> Result<()> {
-        let has_row = self.sources[self.order[at]].advance()?;
-        self.settle(at, has_row);
-        Ok(())
+        self.sources[self.order.first()].is_live(now_ms)
     }
 
     #[cold]
     fn start(&mut self) -> Result<()> {
         self.is_started = true;
-        for source in 0..self.sources.len() {
-            self.order.insert(0, source);
-            self.step(0)?;
-        }
+        self.sources.iter_mut().try_for_each(|source| source.advance().map(drop))?;
+        self.order = Order::new(&self.sources, self.descending);
         Ok(())
     }
 
@@ -122,32 +96,39 @@ impl Cursor {
     /// Fails if a block cannot be read. The cursor must not be used any more.
     #[inline]
     pub fn advance(&mut self) -> Result<bool> {
+        let mut must_move = self.is_started;
         if !self.is_started {
             self.start()?;
-        } else if let Some(&first) = self.order.first() {
-            while self.order.get(1).is_some_and(|older| self.compare(first, *older).is_eq()) {
-                self.step(1)?;
-            }
-            self.step(0)?;
         }
-        if self.has_marks {
-            self.skip_hidden()?;
+        while !self.order.is_empty() {
+            if must_move {
+                let has_row = self.sources[self.order.first()].advance()?;
+                self.order.settle(&self.sources, has_row);
+            }
+            if self.has_marks {
+                self.skip_hidden()?;
+            }
+            if !self.order.is_outdated() {
+                break;
+            }
+            must_move = true;
         }
         Ok(!self.order.is_empty())
     }
 
-    /// Lets sources jump over the range marks of newer ones, until the first row is visible.
+    /// Lets sources jump over the range marks of newer ones, until the first row is under none.
     #[inline(never)]
     fn skip_hidden(&mut self) -> Result<()> {
-        while let Some(&first) = self.order.first() {
-            let key = self.sources[first].row().key;
+        while !self.order.is_empty() {
+            let first = self.order.first();
+            let key = self.sources[first].key();
             if self.stretch.as_ref().is_none_or(|stretch| !stretch.span.contains(key)) {
                 self.stretch = Some(self.stretch_at(key)?);
             }
             let mark = self.stretch.as_ref().and_then(|stretch| stretch.mark.as_ref());
             let Some((_, mark)) = mark.filter(|(owner, _)| *owner < first) else { break };
             let has_row = self.sources[first].skip(mark)?;
-            self.settle(0, has_row);
+            self.order.settle(&self.sources, has_row);
         }
         Ok(())
     }

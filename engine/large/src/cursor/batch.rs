@@ -9,11 +9,16 @@ const DELETE: u32 = u32::MAX;
 /// Bytes of the head of a key.
 const HEAD: usize = 16;
 
-/// The bits of a head that belong to its first `len` bytes.
-#[inline(always)]
-const fn leading(len: usize) -> u128 {
-    if len >= HEAD { u128::MAX } else { !(u128::MAX >> (8 * len)) }
-}
+/// For each length, the bits of a head that belong to so many leading bytes. A shift of 128 bits
+/// would take longer.
+const LEADING: [u128; HEAD + 1] = {
+    let (mut masks, mut len) = ([u128::MAX; HEAD + 1], 0);
+    while len < HEAD {
+        masks[len] = !(u128::MAX >> (8 * len));
+        len += 1;
+    }
+    masks
+};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
@@ -25,6 +30,11 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    #[inline(always)]
+    pub(super) const fn value_at(&self) -> usize {
+        self.value.0 as usize
+    }
+
     #[inline(always)]
     pub(super) const fn is_live(&self, now_ms: u64) -> bool {
         self.value.1 != DELETE && (self.expires_ms == 0 || self.expires_ms > now_ms)
@@ -68,8 +78,11 @@ impl Batch {
                 return Err(Reason::Unknown { what: "order of row", found });
             }
             if row.shared < HEAD {
-                let behind = head_of(&body[row.suffix.as_ptr().addr() - body.as_ptr().addr()..]);
-                head = (head & leading(row.shared) | behind >> (8 * row.shared)) & leading(len);
+                // The shared bytes have all occurred in the block, so as many lie before the suffix.
+                let suffix_at = row.suffix.as_ptr().addr() - body.as_ptr().addr();
+                let (around, kept) =
+                    (head_of(&body[suffix_at - row.shared..]), LEADING[row.shared]);
+                head = (head & kept | around & !kept) & LEADING[len.min(HEAD)];
             }
             if len <= HEAD {
                 // A copy of constant length needs no call.

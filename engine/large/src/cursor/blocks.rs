@@ -3,13 +3,14 @@
 
 use super::batch::Batch;
 use crate::errand::Errand;
-use crate::error::Result;
+use crate::error::{LargeError, Result};
 use crate::file::{LayerFile, Window};
-use crate::layers::Layer;
+use crate::layers::{Layer, Piece};
 use crate::memory::Charged;
 use slotcask_format::layer::LayerBlockHeader;
 use slotcask_format::layer::index::Index;
 use slotcask_format::span::KeySpan;
+use slotcask_io::AlignedBuf;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -32,13 +33,63 @@ struct Unread {
 /// Generation of a file, and some of its blocks.
 type Blocks = (u64, Range<usize>);
 
+/// The direction of a read, and the bytes that it takes if it has several blocks.
+#[derive(Clone, Copy)]
+struct Stride {
+    descending: bool,
+    bytes: u64,
+}
+
+impl Unread {
+    /// The part of a file with keys of `rest`.
+    fn of(piece: &Piece, rest: &KeySpan) -> Result<Self> {
+        let (file, index, mut span) = (Arc::clone(&piece.file), piece.file.index()?, rest.clone());
+        span.clip(&piece.state.span);
+        let all = index.value.blocks_of(&span);
+        Ok(Self { file, index, span, blocks: all.clone(), all })
+    }
+
+    /// The first blocks of `blocks`, in the direction of the scan, that fill a read.
+    fn plan(&self, blocks: Range<usize>, stride: Stride) -> Range<usize> {
+        let part = |count: usize| match stride.descending {
+            true => blocks.end - count..blocks.end,
+            false => blocks.start..blocks.start + count,
+        };
+        let fits = |count: &usize| {
+            let bytes = extent_of(&self.index.value, &part(*count));
+            bytes.end - bytes.start <= stride.bytes
+        };
+        part((2..=blocks.len()).take_while(fits).last().unwrap_or(1))
+    }
+}
+
+/// The bytes of a file that some blocks take.
+fn extent_of(index: &Index, blocks: &Range<usize>) -> Range<u64> {
+    index.extent(blocks.start).start..index.extent(blocks.end - 1).end
+}
+
+fn read(
+    (file, index): (&LayerFile, &Index),
+    blocks: Range<usize>,
+    spare: Option<AlignedBuf>,
+) -> Result<(Blocks, Window)> {
+    let window = file.read(extent_of(index, &blocks), spare)?;
+    Ok(((file.generation, blocks), window))
+}
+
+/// The first file with keys of `rest`, in the direction of the scan.
+fn next_piece<'a>(layer: &'a Layer, rest: &KeySpan, descending: bool) -> Option<&'a Piece> {
+    let pieces = if rest.is_empty() { &[] } else { layer.within(rest) };
+    if descending { pieces.last() } else { pieces.first() }
+}
+
 pub(super) struct BlockReader {
     descending: bool,
     unread: Option<Unread>,
     window: Option<(Blocks, Window)>,
-    /// The blocks that `errand` reads.
+    /// The blocks that `errand` reads, if they are of the current file.
     ahead: Option<Blocks>,
-    errand: Errand<Result<Window>>,
+    errand: Errand<Result<(Blocks, Window)>>,
     read_size: u64,
 }
 
@@ -83,18 +134,12 @@ impl BlockReader {
                 Some(done) => pass(rest, &done.span, self.descending),
                 None => {}
             }
-            let pieces = if rest.is_empty() { &[] } else { layer.within(rest) };
-            let next = if self.descending { pieces.last() } else { pieces.first() };
-            let Some(piece) = next else { return Ok(None) };
-            let (file, index, mut span) =
-                (Arc::clone(&piece.file), piece.file.index()?, rest.clone());
-            span.clip(&piece.state.span);
-            let all = index.value.blocks_of(&span);
-            self.unread = Some(Unread { file, index, span, blocks: all.clone(), all });
+            let Some(piece) = next_piece(layer, rest, self.descending) else { return Ok(None) };
+            self.unread = Some(Unread::of(piece, rest)?);
         };
         let number = if self.descending { unread.blocks.end - 1 } else { unread.blocks.start };
         let (file, extent) = (&unread.file, unread.index.value.extent(number));
-        let window = self.window_with(&unread, number)?;
+        let window = self.window_with((layer, rest), (&unread, number))?;
         let body = file.rows(extent.start, window.bytes(&extent), unpacked)?;
         let base = body.map_or(0, |_| window.place(&extent).start + LayerBlockHeader::SIZE);
         let decoded = batch.decode(body.unwrap_or(unpacked), base);
@@ -118,59 +163,71 @@ impl BlockReader {
         Ok(Some(is_unpacked))
     }
 
-    /// The first blocks of `blocks`, in the direction of the scan, that fill a read.
-    fn plan(&self, index: &Index, blocks: Range<usize>) -> (Range<usize>, Range<u64>) {
-        let extent =
-            |part: &Range<usize>| index.extent(part.start).start..index.extent(part.end - 1).end;
-        let part = |count: usize| match self.descending {
-            true => blocks.end - count..blocks.end,
-            false => blocks.start..blocks.start + count,
-        };
-        let fits = |count: &usize| {
-            let bytes = extent(&part(*count));
-            bytes.end - bytes.start <= self.read_size
-        };
-        let part = part((2..=blocks.len()).take_while(fits).last().unwrap_or(1));
-        let bytes = extent(&part);
-        (part, bytes)
-    }
-
+    /// The window with the next block of `unread`, whose number this is.
     #[inline]
-    fn window_with(&mut self, unread: &Unread, number: usize) -> Result<&Window> {
+    fn window_with(
+        &mut self,
+        (layer, rest): (&Layer, &KeySpan),
+        (unread, number): (&Unread, usize),
+    ) -> Result<&Window> {
         let has_it =
             |(file, blocks): &Blocks| *file == unread.file.generation && blocks.contains(&number);
         let (blocks, window) = match self.window.take() {
             Some((blocks, window)) if has_it(&blocks) => (blocks, window),
             used => {
                 let mut spare = used.map(|(_, window)| window.buf);
+                self.ahead = None;
                 // An error of reading ahead may concern later blocks only.
-                let ahead = self.ahead.take().zip(self.errand.finish().and_then(Result::ok));
+                let ahead = self.errand.finish().and_then(Result::ok);
                 let (blocks, window) = match ahead.filter(|(blocks, _)| has_it(blocks)) {
                     Some(ahead) => ahead,
                     None => {
-                        let (blocks, extent) =
-                            self.plan(&unread.index.value, unread.blocks.clone());
-                        ((unread.file.generation, blocks), unread.file.read(extent, spare.take())?)
+                        let blocks = unread.plan(unread.blocks.clone(), self.stride());
+                        read((&unread.file, &unread.index.value), blocks, spare.take())?
                     }
                 };
-                let rest = match self.descending {
-                    true => unread.blocks.start..blocks.1.start,
-                    false => blocks.1.end..unread.blocks.end,
-                };
-                if self.read_size == READ_MAX
-                    && !rest.is_empty()
-                    && unread.file.home.may_start_thread()
-                {
-                    let (file, (next, extent)) =
-                        (Arc::clone(&unread.file), self.plan(&unread.index.value, rest));
-                    self.ahead = Some((file.generation, next));
-                    self.errand.begin(true, move || file.read(extent, spare));
+                if self.read_size == READ_MAX && unread.file.home.may_start_thread() {
+                    self.read_ahead((layer, rest), (unread, &blocks.1), spare);
                 }
                 self.read_size = (4 * self.read_size).min(READ_MAX);
                 (blocks, window)
             }
         };
         Ok(&self.window.insert((blocks, window)).1)
+    }
+
+    const fn stride(&self) -> Stride {
+        Stride { descending: self.descending, bytes: self.read_size }
+    }
+
+    /// Begins to read the blocks behind `current`, which may be the first ones of the next file.
+    fn read_ahead(
+        &mut self,
+        (layer, rest): (&Layer, &KeySpan),
+        (unread, current): (&Unread, &Range<usize>),
+        spare: Option<AlignedBuf>,
+    ) {
+        let stride = self.stride();
+        let behind = match self.descending {
+            true => unread.blocks.start..current.start,
+            false => current.end..unread.blocks.end,
+        };
+        if !behind.is_empty() {
+            let (file, index) = (Arc::clone(&unread.file), Arc::clone(&unread.index));
+            let blocks = unread.plan(behind, stride);
+            self.ahead = Some((file.generation, blocks.clone()));
+            return self.errand.begin(true, move || read((&file, &index.value), blocks, spare));
+        }
+        let mut rest = rest.clone();
+        pass(&mut rest, &unread.span, self.descending);
+        let Some(piece) = next_piece(layer, &rest, self.descending).cloned() else { return };
+        self.errand.begin(true, move || {
+            let next = Unread::of(&piece, &rest)?;
+            if next.blocks.is_empty() {
+                return Err(LargeError::Cancelled);
+            }
+            read((&next.file, &next.index.value), next.plan(next.blocks.clone(), stride), spare)
+        });
     }
 
     /// Makes the reads small again after a jump beyond the blocks that were read.

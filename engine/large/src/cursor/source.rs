@@ -7,7 +7,7 @@ use crate::layers::Layer;
 use crate::memtable::{Marks, Memtable};
 use slotcask_format::layer::rows::Row;
 use slotcask_format::span::KeySpan;
-use std::cmp::Ordering;
+use slotcask_io::prefetch_at;
 use std::sync::Arc;
 
 /// Number of keys that the first and the longest look into a memtable visits. Writers wait
@@ -15,6 +15,9 @@ use std::sync::Arc;
 const VISITS: (usize, usize) = (4, 512);
 /// A look into a memtable ends once it has copied this many bytes.
 const COPIED_MAX: usize = 64 << 10;
+/// Each row prefetches the bytes at this distance. The next block is then in the CPU's cache when
+/// it is verified; the device has put it into main memory only.
+const PREFETCHED: isize = 4096 + 256;
 
 /// Where rows come from.
 #[derive(Debug, Clone)]
@@ -93,9 +96,13 @@ impl Source {
     }
 
     #[inline(always)]
+    fn values(&self) -> &[u8] {
+        if self.is_copied { &self.copied } else { self.blocks.bytes() }
+    }
+
+    #[inline(always)]
     pub(super) fn row(&self) -> Row<'_> {
-        let values = if self.is_copied { &self.copied } else { self.blocks.bytes() };
-        self.batch.row(&self.batch.entries[self.at], values)
+        self.batch.row(&self.batch.entries[self.at], self.values())
     }
 
     #[inline(always)]
@@ -103,12 +110,18 @@ impl Source {
         self.batch.entries[self.at].is_live(now_ms)
     }
 
+    pub(super) const fn has_row(&self) -> bool {
+        !self.batch.entries.is_empty()
+    }
+
     #[inline(always)]
-    pub(super) fn compare(&self, other: &Self) -> Ordering {
-        let key = |source: &'_ Self| source.batch.entries[source.at];
+    pub(super) const fn head(&self) -> u128 {
         self.head
-            .cmp(&other.head)
-            .then_with(|| self.batch.key(&key(self)).cmp(other.batch.key(&key(other))))
+    }
+
+    #[inline(always)]
+    pub(super) fn key(&self) -> &[u8] {
+        self.batch.key(&self.batch.entries[self.at])
     }
 
     /// Goes to the next row. Returns false at the end.
@@ -121,6 +134,10 @@ impl Source {
     fn go_to(&mut self, at: usize) -> Result<bool> {
         let Some(entry) = self.batch.entries.get(at) else { return self.refill() };
         (self.at, self.head) = (at, entry.head);
+        let distance = if self.descending { -PREFETCHED } else { PREFETCHED };
+        let ahead = self.values().as_ptr().wrapping_add(entry.value_at()).wrapping_offset(distance);
+        prefetch_at(ahead);
+        prefetch_at(ahead.wrapping_add(64));
         Ok(true)
     }
 
