@@ -14,8 +14,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// A file of the oldest layer loads its filter after this many gets have found nothing in it.
-const MISSES_BEFORE_FILTER: u32 = 8;
+/// A file loads its filter once more than this many gets have found nothing in it. A filter takes
+/// as long to read as many blocks, which a program with one get would not win back.
+const MISSES_BEFORE_FILTER: u32 = 1;
+/// The same for the oldest layer, where most gets find their key.
+const MISSES_BEFORE_LAST_FILTER: u32 = 8;
 /// Reads of this size ask first whether the process may allocate them.
 const CHECKED_FROM: usize = 2 << 20;
 
@@ -283,8 +286,11 @@ impl LayerFile {
             return;
         }
         let misses = self.misses.fetch_add(1, Relaxed);
-        let (kind, first) =
-            if is_oldest { (Kept::LastFilter, MISSES_BEFORE_FILTER) } else { (Kept::Filter, 0) };
+        let (kind, first) = if is_oldest {
+            (Kept::LastFilter, MISSES_BEFORE_LAST_FILTER)
+        } else {
+            (Kept::Filter, MISSES_BEFORE_FILTER)
+        };
         // The pause keeps a damaged or displaced filter from being read by every get.
         if misses % 256 == first
             && let Err(error) = self.keep_filter(kind, || self.read_filter())
