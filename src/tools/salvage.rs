@@ -7,7 +7,7 @@ use crate::store::NamedTable;
 use slotcask_directory::tools::{Finding, Salvage, Tables, history_of};
 use slotcask_directory::{kept_closed, look};
 use slotcask_io::Env;
-use slotcask_shard::{ClockMarks, Result, ShardContext};
+use slotcask_shard::{ClockMarks, Error, Result, ShardContext};
 use std::cmp::Reverse;
 use std::path::Path;
 
@@ -30,14 +30,19 @@ pub struct SalvageReport {
 /// Takes about 100 bytes of memory for each key of a fixed or cask table. The keys of large tables take none.
 ///
 /// # Errors
-/// [`crate::Error::Locked`], at once, when the store is open for writing. Errors of reading the superblock, without
-/// which records cannot be recognised. Errors of writing the new store; `to` can then be removed.
+/// [`Error::Locked`], at once, when the store is open for writing. [`Error::NotAStore`] if `to` has a store. Errors of
+/// reading the superblock, without which records cannot be recognised. Errors of writing the new store; `to` can then
+/// be removed.
 pub fn salvage(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
     kept_closed(env, root, || take_over(env, root, to))
 }
 
 fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
     let (superblock, _) = look(env, root)?.store(root)?;
+    if look(env, to).and_then(|found| found.store(to)).is_ok() {
+        let reason = "a store is there already, and a salvage needs a directory of its own";
+        return Err(Error::NotAStore { path: to.to_owned(), reason: reason.to_owned() });
+    }
     slotcask_directory::tools::check_keys(env, root, superblock.shard_count.get())?;
     let (history, lost) = history_of(env, root, &superblock);
     let has_no_history = lost.is_some();

@@ -148,6 +148,14 @@ fn lost_range_marks_are_reported() {
 }
 
 #[test]
+fn a_salvage_into_its_own_directory_is_refused() {
+    let (disk, store) = start(1);
+    store.close().unwrap();
+    let error = salvage(&env_of(2, &disk), Path::new(ROOT), Path::new(ROOT)).unwrap_err();
+    assert!(error.to_string().contains("a directory of its own"), "{error}");
+}
+
+#[test]
 fn without_damage_a_salvage_has_the_same_rows() {
     let (mut most_layers, mut all_rows) = (0, 0);
     for seed in 1..=12_u64 {
