@@ -724,7 +724,8 @@ impl WriteOptions {
     }
 
     /// Maximum total time to wait for room in the log and for durability. In a store without threads, the writer may
-    /// have to take a checkpoint itself, which the timeout does not interrupt.
+    /// have to take a checkpoint itself, which the timeout does not interrupt. Nor does it interrupt a step of a merge,
+    /// which a writer of a large table begins only with two seconds left.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);

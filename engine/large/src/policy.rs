@@ -11,6 +11,9 @@ use std::sync::Arc;
 const TIER: usize = 4;
 /// With this many layers, the smallest neighbours are merged even if they are not similar.
 const CROWDED: usize = 12;
+/// With this many layers, the small ones go first. A merge of all may take longer than the program
+/// runs, and begins anew after an opening.
+const OVERCROWDED: usize = 20;
 /// All layers are merged once the dead rows reach this part of the oldest.
 const BASE_PART: u64 = 3;
 
@@ -57,7 +60,7 @@ impl Layers {
         let added = if added < sizes.memtable && newer.len() < TIER - 1 { 0 } else { added };
         let is_worth = dead > oldest.bytes / BASE_PART || added >= oldest.bytes.max(1);
         match urge {
-            Urge::Usual => is_worth,
+            Urge::Usual => is_worth && self.filled().count() < OVERCROWDED,
             Urge::Space => is_worth || dead > 0,
             Urge::Thorough => {
                 !newer.is_empty()

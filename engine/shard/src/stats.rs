@@ -89,7 +89,7 @@ pub struct ShardStats {
     pub large_files: u64,
     /// Bytes of these files.
     pub large_bytes: u64,
-    /// The highest number of layers that a large table has. Writers pause above 16.
+    /// The highest number of layers that a large table has. Writers pause from 9 on, while a merge runs.
     pub large_layers: u64,
     /// Bytes of memtables, indexes, filters and blocks of large tables in memory.
     pub large_memory_bytes: u64,

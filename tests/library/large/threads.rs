@@ -75,6 +75,34 @@ fn scans_of_long_files_and_values_of_any_size_return_all_rows() {
 }
 
 #[test]
+fn ranges_that_read_ahead_into_further_files_return_the_newest_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new().shards(1).segment_size(128 << 10).log_size(4 << 20);
+    let store = options.durability(Durability::Buffered).open(dir.path().join("s")).unwrap();
+    let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
+    let mut expected = filled(0..60_000, 1);
+    expected.iter().for_each(|(key, value)| loader.push(key, value).unwrap());
+    let table = loader.finish().unwrap();
+    assert!(table.stats().files > 12, "{:?}", table.stats());
+    for step in [17, 34] {
+        for (at, pair) in expected.iter_mut().enumerate().step_by(step) {
+            pair.1 = format!("{at} by {step}").into();
+            table.put(&pair.0, &pair.1).unwrap();
+        }
+        store.checkpoint().unwrap();
+    }
+    table.clear_range(key(28_000)..key(33_000)).unwrap();
+    expected.drain(28_000..33_000);
+    let mut random = Random(3);
+    for _ in 0..6 {
+        let part = &expected[random.below(5000) as usize..50_000 + random.below(5000) as usize];
+        let range = || table.range(part[0].0.clone()..=part[part.len() - 1].0.clone()).unwrap();
+        assert!(range().map(Result::unwrap).eq(part.iter().cloned()));
+        assert!(range().descending().map(Result::unwrap).eq(part.iter().rev().cloned()));
+    }
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "the test damages a real file")]
 fn a_scan_returns_the_rows_before_a_damaged_block_that_was_read_ahead() {
     let dir = tempfile::tempdir().unwrap();
@@ -139,6 +167,25 @@ fn many_short_runs_leave_few_layers() {
         assert_eq!(rows(&table), filled(0..=run, 1));
         store.close().unwrap();
     }
+}
+
+#[test]
+fn short_runs_leave_few_layers_in_a_table_of_several_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new().shards(1).segment_size(128 << 10).log_size(2 << 20);
+    let options = options.flush_interval(Duration::from_secs(60));
+    let mut keys = (1_u64..).map(|at| at.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
+    for run in 0..50 {
+        let store = options.clone().open(dir.path().join("s")).unwrap();
+        let (table, count) = (store.large("t").unwrap(), if run < 20 { 50 } else { 1 });
+        let pairs: Vec<_> = keys.by_ref().take(count).map(|key| (key, [7; 1000])).collect();
+        table.put_many(&pairs).unwrap();
+        let stats = table.stats();
+        assert!(stats.layers <= 28 && stats.bytes < 2 << 20, "run {run}: {stats:?}");
+        store.close().unwrap();
+    }
+    let store = options.open(dir.path().join("s")).unwrap();
+    assert_eq!(store.large("t").unwrap().len().unwrap(), 1030);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | a memtable is full | it freezes the memtable, and wakes the shard's thread |
 //! | the next one fills while the spill runs, or merges leave many layers | it pauses, the longer the worse it gets |
-//! | there are very many layers, as after many short runs of a program | it does a step of a merge |
+//! | there are very many layers, as after many short runs of a program | it merges, for about a second at most |
 //! | the log's queue is full | it waits briefly for a flush, so that many writes share a stall of the disk |
 //! | the next one is half again as large as it should be | it waits for the spill |
 //! | the reserve is too small for the memtables | it extends the reserve. If that fails, puts are refused; deletes go on |
@@ -24,7 +24,9 @@ const FLUSH_LOOKS: u32 = 8;
 /// While a merge runs, writers pause above the first number of layers, and longest at the second.
 const LAYERS_PAUSED: (f64, f64) = (8.0, 22.0);
 /// Writers help with merges from this number of layers on.
-const LAYERS_MERGED: usize = 24;
+pub(super) const LAYERS_MERGED: usize = 24;
+/// A writer begins steps of merges for this long.
+const MERGING_MAX: Duration = Duration::from_secs(1);
 /// A writer that has less time left only pauses.
 const MERGE_TIME: Duration = Duration::from_secs(3);
 
@@ -101,6 +103,14 @@ impl ShardGuard<'_> {
 }
 
 impl Shard {
+    /// Records the time of `pause` in the metrics. The write goes on afterwards.
+    fn slow_writer(&self, pause: impl FnOnce()) {
+        let start = self.env.clock.monotonic();
+        pause();
+        let time = self.env.clock.monotonic().saturating_sub(start);
+        metrics::histogram!("slotcask_write_pause_seconds").record(time.as_secs_f64());
+    }
+
     /// Does or awaits what a writer lacks.
     pub(crate) fn wait_for_large(&self, lack: Lack, policy: WaitPolicy) -> Result<()> {
         match (lack, policy) {
@@ -111,18 +121,19 @@ impl Shard {
                 self.wait_for_large(Lack::Pause(PAUSE_MAX), policy)
             }
             (Lack::Merge, _) => {
-                self.try_step_large();
+                self.slow_writer(|| self.merge_for_writer(MERGING_MAX));
                 Ok(())
             }
             (Lack::Flush, _) => {
-                for _ in (0..FLUSH_LOOKS).take_while(|_| self.lock().is_queue_full()) {
-                    std::thread::sleep(PAUSE_MAX / FLUSH_LOOKS);
-                }
+                self.slow_writer(|| {
+                    for _ in (0..FLUSH_LOOKS).take_while(|_| self.lock().is_queue_full()) {
+                        std::thread::sleep(PAUSE_MAX / FLUSH_LOOKS);
+                    }
+                });
                 Ok(())
             }
             (Lack::Pause(pause), _) => {
-                metrics::histogram!("slotcask_write_pause_seconds").record(pause.as_secs_f64());
-                std::thread::sleep(pause);
+                self.slow_writer(|| std::thread::sleep(pause));
                 Ok(())
             }
             (Lack::Reserve, _) if self.hold_large_reserve().is_ok() => Ok(()),

@@ -4,6 +4,7 @@
 //! before. The newest merge is the shortest and gets most steps, so that a long one does not let
 //! layers pile up.
 
+use super::admit::LAYERS_MERGED;
 use super::commit::Edit;
 use super::space::Borrower;
 use crate::error::{Error, Result};
@@ -141,7 +142,10 @@ impl Shard {
     fn step_large(&self, urge: Urge, now: Duration) -> Result<bool> {
         // A close waits for the step.
         let _directory = self.loading.read();
-        let merges = &mut *self.large.merges.lock();
+        self.step_merges(&mut self.large.merges.lock(), urge, now)
+    }
+
+    fn step_merges(&self, merges: &mut Merges, urge: Urge, now: Duration) -> Result<bool> {
         if !self.may_merge_large() {
             return Ok(false);
         }
@@ -160,10 +164,25 @@ impl Shard {
         stepped
     }
 
-    /// Does one step of a merge, if one is due, and logs a failure.
-    pub(super) fn try_step_large(&self) {
-        if let Err(error) = self.step_large(self.urge(), self.env.clock.monotonic()) {
+    /// Returns whether a step was done, and logs its failure.
+    fn has_stepped(&self, stepped: Result<bool>) -> bool {
+        stepped.unwrap_or_else(|error| {
             tracing::warn!(shard = self.number, %error, "a merge of a large table failed; it is tried again");
+            false
+        })
+    }
+
+    /// Does steps until no table has too many layers. Begins none after `time`.
+    pub(super) fn merge_for_writer(&self, time: Duration) {
+        let _directory = self.loading.read();
+        let end = self.env.clock.monotonic() + time;
+        let Some(mut merges) = self.large.merges.try_lock_for(time) else { return };
+        let is_crowded = |part: &Part| part.layers().filled().count() >= LAYERS_MERGED;
+        while self.large_parts().iter().any(|(_, part)| is_crowded(part)) {
+            let now = self.env.clock.monotonic();
+            if now >= end || !self.has_stepped(self.step_merges(&mut merges, self.urge(), now)) {
+                return;
+            }
         }
     }
 
@@ -194,9 +213,7 @@ impl Shard {
                 }
                 Ok(true) => done = true,
                 Ok(false) => return done,
-                Err(error) => {
-                    tracing::warn!(shard = self.number, %error, "a merge of a large table failed; it is tried again")
-                }
+                failed => _ = self.has_stepped(failed),
             }
         }
     }
@@ -218,7 +235,7 @@ impl Shard {
         if has_work && self.large.merger.start() {
             self.large.merger.bell.ring();
         } else if has_work {
-            self.try_step_large();
+            self.has_stepped(self.step_large(self.urge(), times.0));
             self.bell.ring();
             return true;
         }
