@@ -572,6 +572,10 @@ impl StoreInner {
             refuse_writers(&self.shards);
         }
         let first = end(&self.shards, &mut self.workers.lock(), &mut self.file_lock.lock());
+        if self.read_only {
+            let tables: Vec<_> = self.names.read().values().cloned().collect();
+            tables.iter().for_each(names::NamedTable::release_layers);
+        }
         *closed_well = first.is_ok();
         first
     }

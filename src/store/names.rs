@@ -67,6 +67,14 @@ impl NamedTable {
         }
     }
 
+    /// Closes the files of a large table for good. In a writable store, the shards do that.
+    pub(crate) fn release_layers(&self) {
+        let Self::Large(shared) = self else { return };
+        for part in shared.parts.iter().flatten() {
+            part.layers().pieces().for_each(|piece| piece.file.release());
+        }
+    }
+
     /// Returns the shared part of a fixed table, or an error for another kind.
     pub(crate) fn into_fixed(self) -> Result<Arc<TableShared>> {
         match self {

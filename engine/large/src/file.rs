@@ -1,4 +1,5 @@
-//! Reads one layer file. Its descriptor, index and filter are loaded at their first use.
+//! Reads one layer file. Its descriptor and index are loaded at their first use, its filter after
+//! some misses.
 
 use crate::error::{LargeError, Result};
 use crate::home::Home;
@@ -29,7 +30,7 @@ type Body = (Arc<[u8]>, u64);
 enum Handle {
     Closed,
     Open(Arc<dyn File>),
-    Removed,
+    Revoked,
 }
 
 /// Whole blocks of the disk from a file.
@@ -98,20 +99,17 @@ impl LayerFile {
     /// # Errors
     /// Errors of the disk.
     pub fn remove(&self) -> Result<()> {
-        *self.handle.write() = Handle::Removed;
+        *self.handle.write() = Handle::Revoked;
         match self.home.settings.env.disk.remove(&self.home.path(self.generation)) {
             Err(error) if error.kind != IoErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
         }
     }
 
-    /// Closes the descriptor, and frees the index and the filter. A read gets them again.
+    /// Closes the descriptor, and frees the index and the filter. Reads then get
+    /// [`LargeError::Revoked`].
     pub fn release(&self) {
-        let mut handle = self.handle.write();
-        if matches!(*handle, Handle::Open(_)) {
-            *handle = Handle::Closed;
-        }
-        drop(handle);
+        *self.handle.write() = Handle::Revoked;
         [Kept::Index, Kept::Filter].into_iter().for_each(|kind| self.unload(kind));
     }
 
@@ -135,7 +133,7 @@ impl LayerFile {
     #[cold]
     fn failed(&self, offset: u64, error: IoError) -> LargeError {
         match error.kind {
-            _ if matches!(*self.handle.read(), Handle::Removed) => LargeError::Revoked,
+            _ if matches!(*self.handle.read(), Handle::Revoked) => LargeError::Revoked,
             IoErrorKind::NotFound => {
                 self.corrupt(0, "the manifest lists this file, but it is missing")
             }
@@ -147,7 +145,7 @@ impl LayerFile {
     fn open(&self) -> Result<Arc<dyn File>> {
         match &*self.handle.read() {
             Handle::Open(file) => return Ok(Arc::clone(file)),
-            Handle::Removed => return Err(LargeError::Revoked),
+            Handle::Revoked => return Err(LargeError::Revoked),
             Handle::Closed => {}
         }
         let opened =

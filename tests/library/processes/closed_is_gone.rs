@@ -84,6 +84,11 @@ fn an_old_handle_keeps_no_space_of_a_cleared_large_table() {
     assert_eq!((old.get(&7).unwrap(), layers()), (Some(7), 1));
     store.close().unwrap();
 
+    let store = Options::new().read_only(true).open(&path).unwrap();
+    let reader = store.large_map::<u64, u64>("t").unwrap();
+    assert_eq!((reader.get(&7).unwrap(), layers()), (Some(7), 1));
+    store.close().unwrap();
+
     let store = Options::new().open(&path).unwrap();
     store.clear_table("t").unwrap();
     store.checkpoint().unwrap();
