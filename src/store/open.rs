@@ -159,6 +159,7 @@ impl Store {
             // they must undo their extra records.
             store.inner.begin_epoch()?;
         }
+        store.inner.shards.iter().for_each(|shard| shard.merge_at_opening());
         if store.inner.options.background && !store.inner.read_only {
             let mut workers = store.inner.workers.lock();
             for shard in &store.inner.shards {

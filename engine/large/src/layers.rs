@@ -44,6 +44,8 @@ pub struct Layer {
     /// Estimated bytes of older layers that this one hides.
     pub(crate) hides: u64,
     pub(crate) bytes: u64,
+    /// Bytes of the largest file.
+    file_size_max: u32,
     pub(crate) has_marks: bool,
     /// The earliest time at which half of a file has expired.
     first_half_ms: u64,
@@ -99,6 +101,7 @@ impl Layer {
         Arc::new(Self {
             hides: if pieces.is_empty() { 0 } else { hides },
             bytes: states().map(|file| u64::from(file.size)).sum(),
+            file_size_max: states().map(|file| file.size).max().unwrap_or(0),
             has_marks: states().any(|file| file.marks > 0),
             first_half_ms: states()
                 .map(|file| file.half_expired_ms)
@@ -203,6 +206,12 @@ impl Layers {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.list.iter().map(|layer| layer.bytes).sum()
+    }
+
+    /// Bytes of the largest file.
+    #[must_use]
+    pub fn file_size_max(&self) -> u64 {
+        self.list.iter().map(|layer| layer.file_size_max).max().unwrap_or(0).into()
     }
 
     /// Calls `f` with the newest row of `key`, which may have expired, or with a delete.

@@ -140,3 +140,40 @@ fn an_opening_keeps_the_reserve_for_the_rows_that_it_redoes() {
     store.poll().unwrap();
     assert_eq!(reserve(&disk), 0);
 }
+
+#[test]
+fn short_runs_leave_few_layers_beside_a_damaged_table() {
+    let (store, disk) = store(6, 1);
+    store.close().unwrap();
+    let run = |name: &str, number: u64| {
+        let store = reopen(&disk, 1).unwrap();
+        let table = store.large(name).unwrap();
+        table.put(key(number), value(number, 1)).unwrap();
+        assert!(table.stats().layers <= 25, "run {number}: {:?}", table.stats());
+        store.close().unwrap();
+    };
+    (0..5).for_each(|_| run("damaged", 0));
+    files_named(&disk, 0, "layer-").iter().for_each(|file| {
+        disk.flip_bit(file, 8 * (disk.read_all(file).unwrap().len() as u64 - 4096 + 30));
+    });
+    (0..30).for_each(|number| run("healthy", number));
+    let store = reopen(&disk, 1).unwrap();
+    assert_eq!(rows(&store.open_large("healthy").unwrap()), filled(0..30, 1));
+    assert!(store.merge().unwrap_err().is_corruption());
+}
+
+#[test]
+fn the_reserve_covers_the_files_that_remain_of_a_larger_table() {
+    let (store, disk) = store(7, 1);
+    let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
+    (0..10_000).for_each(|at| loader.push(key(at), [7; 3000]).unwrap());
+    let table = loader.finish().unwrap();
+    table.clear_range(..key(9800)).unwrap();
+    store.checkpoint().unwrap();
+    store.merge().unwrap();
+    table.put(key(0), "first").unwrap();
+    let size = |path: &PathBuf| disk.read_all(path).unwrap().len();
+    let largest = files_named(&disk, 0, "layer-").iter().map(size).max().unwrap();
+    let reserve = size(&"/store/shard-000/large-reserve.tmp".into());
+    assert!(largest > 100_000 && reserve > largest, "{reserve} for a file of {largest}");
+}

@@ -2,7 +2,7 @@
 
 use super::{fill, filled, key, rows, stats, value};
 use crate::common::Random;
-use slotcask::{Durability, LargeOptions, LargeRange, Options};
+use slotcask::{Durability, LargeOptions, LargeRange, Options, WriteOptions};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -163,6 +163,22 @@ fn many_short_runs_leave_few_layers() {
         let store = options.clone().open(dir.path().join("s")).unwrap();
         let table = store.large("t").unwrap();
         table.put(key(run), value(run, 1)).unwrap();
+        assert!(table.stats().layers <= 25, "run {run}: {:?}", table.stats());
+        assert_eq!(rows(&table), filled(0..=run, 1));
+        store.close().unwrap();
+    }
+}
+
+#[test]
+fn short_runs_whose_puts_have_no_time_to_merge_leave_few_layers() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new().shards(1).log_size(2 << 20).durability(Durability::Buffered);
+    let options = options.flush_interval(Duration::from_secs(60));
+    for run in 0..30 {
+        let store = options.clone().open(dir.path().join("s")).unwrap();
+        let (table, brief) =
+            (store.large("t").unwrap(), WriteOptions::new().timeout(Duration::from_secs(3)));
+        table.put_with(key(run), value(run, 1), &brief).unwrap();
         assert!(table.stats().layers <= 25, "run {run}: {:?}", table.stats());
         assert_eq!(rows(&table), filled(0..=run, 1));
         store.close().unwrap();

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | a memtable is full | it freezes the memtable, and wakes the shard's thread |
 //! | the next one fills while the spill runs, or merges leave many layers | it pauses, the longer the worse it gets |
-//! | there are very many layers, as after many short runs of a program | it merges, for about a second at most |
+//! | the layers pile up despite the pauses | it does steps of merges for a second |
 //! | the log's queue is full | it waits briefly for a flush, so that many writes share a stall of the disk |
 //! | the next one is half again as large as it should be | it waits for the spill |
 //! | the reserve is too small for the memtables | it extends the reserve. If that fails, puts are refused; deletes go on |
@@ -23,10 +23,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(10);
 const FLUSH_LOOKS: u32 = 8;
 /// While a merge runs, writers pause above the first number of layers, and longest at the second.
 const LAYERS_PAUSED: (f64, f64) = (8.0, 22.0);
-/// Writers help with merges from this number of layers on.
-pub(super) const LAYERS_MERGED: usize = 24;
-/// A writer begins steps of merges for this long.
-const MERGING_MAX: Duration = Duration::from_secs(1);
+/// Writers help with merges from this number of layers on. A long merge keeps up to 20 until its
+/// end, so the newer ones are then enough for short merges.
+const LAYERS_MERGED: usize = 40;
 /// A writer that has less time left only pauses.
 const MERGE_TIME: Duration = Duration::from_secs(3);
 
@@ -115,13 +114,18 @@ impl Shard {
     pub(crate) fn wait_for_large(&self, lack: Lack, policy: WaitPolicy) -> Result<()> {
         match (lack, policy) {
             (Lack::Pause(_) | Lack::Flush | Lack::Merge, WaitPolicy::None) => Ok(()),
+            (Lack::Pause(_) | Lack::Flush, WaitPolicy::Until(Some(end)))
+                if end <= self.env.clock.monotonic() =>
+            {
+                Ok(())
+            }
             (Lack::Merge, WaitPolicy::Until(Some(end)))
                 if end < self.env.clock.monotonic() + MERGE_TIME =>
             {
                 self.wait_for_large(Lack::Pause(PAUSE_MAX), policy)
             }
             (Lack::Merge, _) => {
-                self.slow_writer(|| self.merge_for_writer(MERGING_MAX));
+                self.slow_writer(|| self.merge_crowded(LAYERS_MERGED));
                 Ok(())
             }
             (Lack::Flush, _) => {

@@ -4,7 +4,6 @@
 //! before. The newest merge is the shortest and gets most steps, so that a long one does not let
 //! layers pile up.
 
-use super::admit::LAYERS_MERGED;
 use super::commit::Edit;
 use super::space::Borrower;
 use crate::error::{Error, Result};
@@ -17,6 +16,10 @@ use std::time::Duration;
 
 /// One in this many steps of a table goes to its oldest merge.
 const OLDEST_TURN: u64 = 3;
+/// An opening merges a table with this many layers.
+const LAYERS_AT_OPENING: usize = 24;
+/// An opening or a writer begins steps of merges for this long.
+const MERGING_MAX: Duration = Duration::from_secs(1);
 /// Minimum and maximum delay before a failed step is tried again.
 const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 
@@ -142,14 +145,21 @@ impl Shard {
     fn step_large(&self, urge: Urge, now: Duration) -> Result<bool> {
         // A close waits for the step.
         let _directory = self.loading.read();
-        self.step_merges(&mut self.large.merges.lock(), urge, now)
+        self.step_merges(&mut self.large.merges.lock(), 0, (urge, now))
     }
 
-    fn step_merges(&self, merges: &mut Merges, urge: Urge, now: Duration) -> Result<bool> {
+    /// As [`Shard::step_large`], among the tables with at least `layers` layers.
+    fn step_merges(
+        &self,
+        merges: &mut Merges,
+        layers: usize,
+        (urge, now): (Urge, Duration),
+    ) -> Result<bool> {
         if !self.may_merge_large() {
             return Ok(false);
         }
         let mut parts = self.large_parts();
+        parts.retain(|(_, part)| part.layers().filled().count() >= layers);
         parts.sort_by_key(|(id, _)| *id <= merges.last);
         let mut stepped = Ok(false);
         for (id, part) in &parts {
@@ -164,24 +174,29 @@ impl Shard {
         stepped
     }
 
-    /// Returns whether a step was done, and logs its failure.
-    fn has_stepped(&self, stepped: Result<bool>) -> bool {
-        stepped.unwrap_or_else(|error| {
-            tracing::warn!(shard = self.number, %error, "a merge of a large table failed; it is tried again");
-            false
-        })
+    fn log_failed_merge(&self, error: &Error) {
+        tracing::warn!(shard = self.number, %error, "a merge of a large table failed; it is tried again");
     }
 
-    /// Does steps until no table has too many layers. Begins none after `time`.
-    pub(super) fn merge_for_writer(&self, time: Duration) {
+    /// Merges the layers that short runs of a program have left. Each run adds one, and may end
+    /// before the merging thread completes a step.
+    pub fn merge_at_opening(&self) {
+        if self.large.is_used() {
+            self.merge_crowded(LAYERS_AT_OPENING);
+        }
+    }
+
+    /// Does steps until no table has `layers` layers, or the time is up.
+    pub(super) fn merge_crowded(&self, layers: usize) {
         let _directory = self.loading.read();
-        let end = self.env.clock.monotonic() + time;
-        let Some(mut merges) = self.large.merges.try_lock_for(time) else { return };
-        let is_crowded = |part: &Part| part.layers().filled().count() >= LAYERS_MERGED;
-        while self.large_parts().iter().any(|(_, part)| is_crowded(part)) {
-            let now = self.env.clock.monotonic();
-            if now >= end || !self.has_stepped(self.step_merges(&mut merges, self.urge(), now)) {
-                return;
+        let start = self.env.clock.monotonic();
+        let Some(mut merges) = self.large.merges.try_lock_for(MERGING_MAX) else { return };
+        while self.env.clock.monotonic() < start + MERGING_MAX {
+            // With the time of the start, a failed merge is not tried again.
+            match self.step_merges(&mut merges, layers, (self.urge(), start)) {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => self.log_failed_merge(&error),
             }
         }
     }
@@ -213,7 +228,7 @@ impl Shard {
                 }
                 Ok(true) => done = true,
                 Ok(false) => return done,
-                failed => _ = self.has_stepped(failed),
+                Err(error) => self.log_failed_merge(&error),
             }
         }
     }
@@ -235,7 +250,9 @@ impl Shard {
         if has_work && self.large.merger.start() {
             self.large.merger.bell.ring();
         } else if has_work {
-            self.has_stepped(self.step_large(self.urge(), times.0));
+            if let Err(error) = self.step_large(self.urge(), times.0) {
+                self.log_failed_merge(&error);
+            }
             self.bell.ring();
             return true;
         }

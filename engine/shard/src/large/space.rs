@@ -72,6 +72,8 @@ impl Shard {
             needed.spills += active + frozen + files * BLOCK_SIZE as u64 + SPILL_MARGIN;
             needed.spills += (files + SPILL_MARGIN / BLOCK_SIZE as u64) * hidden;
             let file = sizes.file_beside(layers.bytes()).max(BLOCK_SIZE as u64) + BLOCK_SIZE as u64;
+            // A table that has shrunk keeps the files of its earlier size.
+            let file = file.max(layers.file_size_max());
             let held = (layers.filled().count() as u64 + 1).min(MERGED_FILES_MAX);
             needed.merges = needed.merges.max((held * file).min(layers.bytes()) + held * hidden);
         }
