@@ -112,7 +112,9 @@ impl RawFile {
         let part = |thread| self.size / CHUNK as u64 * thread / SEQUENTIAL_THREADS;
         let start = Instant::now();
         by_threads(SEQUENTIAL_THREADS, |thread| {
-            let mut buf = AlignedBuf::zeroed(CHUNK);
+            // The device fills scattered pages more slowly.
+            let mut buf = AlignedBuf::on_huge_pages(2 * CHUNK);
+            buf.set_len(CHUNK);
             (part(thread)..part(thread + 1))
                 .try_for_each(|at| Ok(self.file.read_exact_at(&mut buf, at * CHUNK as u64)?))
         })?;

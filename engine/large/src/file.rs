@@ -21,7 +21,13 @@ const MISSES_BEFORE_FILTER: u32 = 1;
 /// The same for the oldest layer, where most gets find their key.
 const MISSES_BEFORE_LAST_FILTER: u32 = 8;
 /// Reads of this size ask first whether the process may allocate them.
-const CHECKED_FROM: usize = 2 << 20;
+const CHECKED_FROM: usize = 3 << 19;
+/// Reads of this size go into a huge page. The device then fills one range of memory instead of
+/// hundreds, which a virtual disk does several times faster.
+const HUGE_FROM: usize = 512 << 10;
+const HUGE_PAGE: usize = 2 << 20;
+/// The most bytes that fit one huge page, wherever they begin in a block of the disk.
+pub(crate) const READ_MAX: u64 = (HUGE_PAGE - BLOCK_SIZE) as u64;
 
 /// The body of a block of rows, and the offset of the block.
 type Body = (Arc<[u8]>, u64);
@@ -168,8 +174,12 @@ impl LayerFile {
                 if len >= CHECKED_FROM {
                     check_memory("a block of a large table", 2 * len as u64)?;
                 }
-                // The next window of a scan may be a little longer.
-                AlignedBuf::with_capacity(len + len / 16 / BLOCK_SIZE * BLOCK_SIZE)
+                if len >= HUGE_FROM {
+                    AlignedBuf::on_huge_pages(len.max(HUGE_PAGE))
+                } else {
+                    // The next window of a scan may be a little longer.
+                    AlignedBuf::with_capacity(len + len / 16 / BLOCK_SIZE * BLOCK_SIZE)
+                }
             }
         };
         buf.set_len(len);

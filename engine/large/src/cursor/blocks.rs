@@ -4,7 +4,7 @@
 use super::batch::Batch;
 use crate::errand::Errand;
 use crate::error::{LargeError, Result};
-use crate::file::{LayerFile, Window};
+use crate::file::{LayerFile, READ_MAX, Window};
 use crate::layers::{Layer, Piece};
 use crate::memory::Charged;
 use slotcask_format::layer::LayerBlockHeader;
@@ -14,10 +14,9 @@ use slotcask_io::AlignedBuf;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Bytes of the first read, of the first read of a long scan, and of the largest one.
+/// Bytes of the first read, and of the first read of a long scan.
 const READ_MIN: u64 = 4 << 10;
 const READ_FAR: u64 = 256 << 10;
-const READ_MAX: u64 = 2 << 20;
 
 /// The part of a file that remains to be read.
 struct Unread {
