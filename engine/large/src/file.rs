@@ -281,6 +281,16 @@ impl LayerFile {
         index + self.filter.read().as_ref().map_or(0, |it| it.bytes)
     }
 
+    /// Begins to fetch the memory that [`LayerFile::may_have`] needs.
+    #[inline]
+    pub(crate) fn prefetch_filter(&self, hash: u64) {
+        if let Some(filter) = &*self.filter.read() {
+            // A line of the filter may lie on two lines of the CPU's cache.
+            let [first, .., last] = filter.value.line_of(hash);
+            [first, last].into_iter().for_each(slotcask_io::prefetch);
+        }
+    }
+
     /// Returns false if the filter is in memory, and lacks the key with this hash.
     #[inline]
     pub(crate) fn may_have(&self, hash: u64) -> bool {
@@ -327,7 +337,7 @@ impl LayerFile {
         let (window, mut unpacked) = (self.read(extent.clone(), None)?, Vec::new());
         let body = self.rows(extent.start, window.bytes(&extent), &mut unpacked)?;
         let body = Arc::from(body.unwrap_or(&unpacked));
-        self.home.blocks.insert(place, &body);
+        self.home.blocks.offer(place, &body);
         Ok(Some((body, extent.start)))
     }
 }

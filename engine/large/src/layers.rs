@@ -10,6 +10,9 @@ use slotcask_format::mutants;
 use slotcask_format::span::KeySpan;
 use std::sync::Arc;
 
+/// A get prefetches the filters of this many layers, so that their cache misses overlap.
+const FILTERS_AT_ONCE: usize = 8;
+
 /// A file in a layer.
 #[derive(Debug, Clone)]
 pub struct Piece {
@@ -230,11 +233,15 @@ impl Layers {
         f: impl FnOnce(Row<'_>) -> T,
     ) -> std::result::Result<T, Option<LargeError>> {
         let hash = filter_hash(key);
-        for (at, layer) in self.list.iter().enumerate().rev() {
-            let Some(Piece { state, file }) = containing(&layer.pieces, |it| &it.state.span, key)
-            else {
-                continue;
-            };
+        let mut pieces = [None; FILTERS_AT_ONCE];
+        for (age, at) in (0..self.list.len()).rev().enumerate() {
+            if age % FILTERS_AT_ONCE == 0 {
+                for (piece, layer) in pieces.iter_mut().zip(self.list[..=at].iter().rev()) {
+                    *piece = containing(&layer.pieces, |it| &it.state.span, key)
+                        .inspect(|piece| piece.file.prefetch_filter(hash));
+                }
+            }
+            let Some(Piece { state, file }) = pieces[age % FILTERS_AT_ONCE] else { continue };
             if file.may_have(hash) {
                 let block = match file.block(key, may_read) {
                     Err(Some(_)) if mutants::active("damage_falls_through") => continue,

@@ -60,6 +60,14 @@ impl Filter {
         &self.0
     }
 
+    /// The bytes that hold the bits of the key with this hash.
+    #[must_use]
+    #[inline]
+    pub fn line_of(&self, hash: u64) -> &[u8; LINE] {
+        let (lines, _) = self.0.as_chunks::<LINE>();
+        &lines[bits(hash, lines.len()).0]
+    }
+
     /// Returns false only if the set lacks the key with this hash.
     #[must_use]
     #[inline]
