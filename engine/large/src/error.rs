@@ -28,7 +28,7 @@ pub enum LargeError {
     /// A reader needs a file that a merge has replaced, and that was deleted to free space.
     #[error("a file that a merge had replaced was deleted to free space")]
     Revoked,
-    /// The [`Host`](crate::Host) has ended the work.
+    /// The [`Host`](crate::Host) has ended the work, or the store was closed.
     #[error("the work was cancelled")]
     Cancelled,
 }

@@ -37,6 +37,8 @@ enum Handle {
     Closed,
     Open(Arc<dyn File>),
     Revoked,
+    /// The store was closed.
+    Released,
 }
 
 /// Whole blocks of the disk from a file.
@@ -113,9 +115,9 @@ impl LayerFile {
     }
 
     /// Closes the descriptor, and frees the index and the filter. Reads then get
-    /// [`LargeError::Revoked`].
+    /// [`LargeError::Cancelled`].
     pub fn release(&self) {
-        *self.handle.write() = Handle::Revoked;
+        *self.handle.write() = Handle::Released;
         [Kept::Index, Kept::Filter].into_iter().for_each(|kind| self.unload(kind));
     }
 
@@ -152,6 +154,7 @@ impl LayerFile {
         match &*self.handle.read() {
             Handle::Open(file) => return Ok(Arc::clone(file)),
             Handle::Revoked => return Err(LargeError::Revoked),
+            Handle::Released => return Err(LargeError::Cancelled),
             Handle::Closed => {}
         }
         let opened =
