@@ -14,6 +14,7 @@ use crate::writer::{Host, Style};
 use slotcask_format::mutants;
 use slotcask_format::span::KeySpan;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 /// A file below this part of the usual size is copied instead of moved, so that small files join.
@@ -32,6 +33,9 @@ pub struct Job {
     pub is_begun: bool,
     /// Copy each file that has an expired row.
     pub is_thorough: bool,
+    /// Generation of an input file that is damaged. A move would end the merge, and let the next one
+    /// fail on the same file.
+    pub(crate) damaged: Option<u64>,
 }
 
 /// The result of a step, to be committed.
@@ -65,6 +69,7 @@ impl Job {
         let can_move = |piece: &&Piece| {
             let has_expired = self.is_thorough && piece.has_expired(now_ms);
             piece.file.size >= style.file / MOVED_FROM
+                && self.damaged != Some(piece.file.generation)
                 && !(piece.is_half_expired(now_ms) || has_expired || is_oldest && piece.has_waste())
                 && inputs.iter().map(|layer| layer.within(&piece.state.span).len()).sum::<usize>()
                     == 1
@@ -117,6 +122,16 @@ impl Job {
         let mut layers = layers.clone();
         layers.list.splice(self.layers.clone(), std::iter::once(output).chain(rests));
         layers
+    }
+
+    /// Leaves the inputs that are newer than a damaged file to other merges.
+    pub fn end_at_damage(&mut self, layers: &Layers, path: &Path) {
+        for at in self.inputs() {
+            let mut files = layers.list[at].pieces.iter().map(|piece| &piece.file);
+            if let Some(file) = files.find(|file| file.home.path(file.generation) == path) {
+                (self.layers.end, self.damaged) = (at + 1, Some(file.generation));
+            }
+        }
     }
 
     /// Notes that a step was committed.

@@ -47,6 +47,7 @@ impl Layers {
             era: self.era,
             is_begun: false,
             is_thorough: urge == Urge::Thorough,
+            damaged: None,
         })
     }
 

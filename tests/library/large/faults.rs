@@ -142,7 +142,7 @@ fn an_opening_keeps_the_reserve_for_the_rows_that_it_redoes() {
 }
 
 #[test]
-fn short_runs_leave_few_layers_beside_a_damaged_table() {
+fn short_runs_leave_few_layers_in_and_beside_a_damaged_table() {
     let (store, disk) = store(6, 1);
     store.close().unwrap();
     let run = |name: &str, number: u64| {
@@ -157,7 +157,9 @@ fn short_runs_leave_few_layers_beside_a_damaged_table() {
         disk.flip_bit(file, 8 * (disk.read_all(file).unwrap().len() as u64 - 4096 + 30));
     });
     (0..30).for_each(|number| run("healthy", number));
+    (0..60).for_each(|number| run("damaged", number % 3));
     let store = reopen(&disk, 1).unwrap();
+    assert_eq!(store.open_large("damaged").unwrap().get(key(0)).unwrap(), Some(value(0, 1).into()));
     assert_eq!(rows(&store.open_large("healthy").unwrap()), filled(0..30, 1));
     assert!(store.merge().unwrap_err().is_corruption());
 }

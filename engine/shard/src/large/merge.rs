@@ -122,7 +122,13 @@ impl Shard {
             {
                 // The store is being closed, or a clear or a range mark has removed inputs.
                 Err(LargeError::Cancelled | LargeError::Revoked) => return Ok(()),
-                step => step.map_err(|error| Error::of_large(error, self.id()))?,
+                Err(error) => {
+                    if let LargeError::Corrupt { path, .. } = &error {
+                        job.end_at_damage(&layers, path);
+                    }
+                    return Err(Error::of_large(error, self.id()));
+                }
+                Ok(step) => step,
             };
         let (era, written, layers) =
             (job.era, step.written.as_slice(), Box::new(|layers: &_| job.after(&step, layers)));
