@@ -137,12 +137,32 @@ impl LargeRange {
     }
 
     /// Counts the remaining rows.
-    pub(super) fn count_rows(mut self) -> Result<u64> {
-        let mut count = 0;
-        while self.next_row()?.is_some() {
-            count += 1;
+    pub(super) fn count_rows(mut self) -> Result<Count> {
+        let (mut rows, mut until_ms) = (0, u64::MAX);
+        while let Some(row) = self.next_row()? {
+            (rows, until_ms) = (rows + 1, until_ms.min(row.expiry().unwrap_or(u64::MAX)));
         }
-        Ok(count)
+        Ok(Count { rows, until_ms, sequences: self.sequences().collect() })
+    }
+
+    /// The sequence of the table's last record on each shard.
+    fn sequences(&self) -> impl Iterator<Item = u64> {
+        self.views.iter().map(|view| view.sequence)
+    }
+}
+
+/// The number of rows in a range.
+pub(super) struct Count {
+    pub rows: u64,
+    /// The earliest expiry time of these rows.
+    until_ms: u64,
+    sequences: Vec<u64>,
+}
+
+impl Count {
+    /// Returns whether a later range of the same keys is certain to have the same rows.
+    pub(super) fn holds_for(&self, later: &LargeRange) -> bool {
+        later.now_ms < self.until_ms && later.sequences().eq(self.sequences.iter().copied())
     }
 }
 

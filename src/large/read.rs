@@ -1,6 +1,7 @@
 //! Reads of single keys, and counts.
 
 use super::LargeTable;
+use super::range::Count;
 use crate::expiry::Expiry;
 use crate::reads::Seen;
 use crate::reentry::refuse_in_update;
@@ -48,7 +49,7 @@ fn live<'a>(store: &StoreInner, row: &Row<'a>) -> Option<&'a [u8]> {
     row.live(if row.expires_ms == 0 { 0 } else { store.now_ms() })
 }
 
-/// Number of times that [`LargeTable::len`] begins to count.
+/// Number of times that a count begins.
 const COUNT_ATTEMPTS: u32 = 8;
 
 impl LargeTable {
@@ -145,14 +146,18 @@ impl LargeTable {
     /// # Errors
     /// As [`LargeTable::scan`].
     pub fn len(&self) -> Result<u64> {
+        Ok(self.count(&KeySpan::default())?.rows)
+    }
+
+    pub(super) fn count(&self, span: &KeySpan) -> Result<Count> {
         // Merges on a full disk take the files of a count.
         for _ in 1..COUNT_ATTEMPTS {
-            match self.scan()?.count_rows() {
+            match self.range_of(span.clone())?.count_rows() {
                 Err(Error::SnapshotOver { .. }) => {}
                 counted => return counted,
             }
         }
-        self.scan()?.count_rows()
+        self.range_of(span.clone())?.count_rows()
     }
 
     /// Returns whether the table has no rows. Expired rows do not count.

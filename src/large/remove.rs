@@ -78,13 +78,21 @@ impl LargeTable {
         store.finish_all(&last, options, deadline).map(|()| removed)
     }
 
-    /// As [`LargeTable::clear_range`], and then counts the removed rows by reading them.
+    /// Counts first: the count may meet damage, and a full disk takes the files of removed rows.
+    fn delete_span(&self, span: &KeySpan) -> Result<u64> {
+        self.store.check_writable("delete a range")?;
+        let count = self.count(span)?;
+        let removed = self.clear_span(span.clone(), &WriteOptions::default())?;
+        Ok(if count.holds_for(&removed) { count.rows } else { removed.count_rows()?.rows })
+    }
+
+    /// As [`LargeTable::clear_range`], but first counts the rows by reading them.
     ///
     /// # Errors
-    /// As [`LargeTable::clear_range`]. After an error of [`LargeRange::next_ref`], the rows are gone
-    /// nevertheless.
+    /// As [`LargeTable::clear_range`] and [`LargeRange::next_ref`]. If the table changes during the
+    /// count, the removed rows are counted again. After an error of that second count, they are gone.
     pub fn delete_range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<u64> {
-        self.clear_span(span_of(&bounds), &WriteOptions::default())?.count_rows()
+        self.delete_span(&span_of(&bounds))
     }
 
     /// As [`LargeTable::delete_range`], for the keys that begin with `prefix`.
@@ -92,7 +100,7 @@ impl LargeTable {
     /// # Errors
     /// As [`LargeTable::delete_range`].
     pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64> {
-        self.clear_span(span_of_prefix(prefix.as_ref()), &WriteOptions::default())?.count_rows()
+        self.delete_span(&span_of_prefix(prefix.as_ref()))
     }
 
     /// Removes a row if it has the value `expected`. Otherwise the answer is the value that it has.

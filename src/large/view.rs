@@ -97,7 +97,7 @@ impl LargeView {
     /// # Errors
     /// As [`LargeView::scan`].
     pub fn len(&self) -> Result<u64> {
-        self.scan()?.count_rows()
+        Ok(self.scan()?.count_rows()?.rows)
     }
 
     /// Returns whether the table had no rows.

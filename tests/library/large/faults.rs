@@ -76,6 +76,15 @@ fn writes_go_on_while_a_damaged_file_stops_a_merge() {
 }
 
 #[test]
+fn a_range_delete_that_meets_damage_removes_nothing() {
+    let (disk, newest) = two_layers();
+    disk.flip_bit(&newest, 8 * (disk.read_all(&newest).unwrap().len() as u64 - 4096 + 30));
+    let table = reopen(&disk, 1).unwrap().open_large("t").unwrap();
+    assert!(table.delete_prefix("key").unwrap_err().is_corruption());
+    assert_eq!(table.get(key(150)).unwrap(), Some(value(150, 1).into()));
+}
+
+#[test]
 fn a_full_disk_refuses_puts_loses_nothing_and_can_be_emptied() {
     for (seed, capacity) in [(1, 6 << 20), (2, 7 << 20), (3, 9 << 20)] {
         let (env, disk) = world_with(

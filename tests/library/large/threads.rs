@@ -213,3 +213,18 @@ fn a_small_log_gets_spills_of_its_own_size() {
     store.checkpoint().unwrap();
     assert!(stats(&store).large_spills < 30 && table.stats().files < 30, "{:?}", stats(&store));
 }
+
+#[test]
+fn range_deletes_beside_a_writer_count_each_row_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new().shards(2).durability(Durability::Buffered);
+    let table = options.open(dir.path().join("s")).unwrap().large("t").unwrap();
+    let mut deleted = 0;
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (0..20_000).for_each(|at| table.put(key(at), "").unwrap()));
+        while !writer.is_finished() {
+            deleted += table.delete_prefix("key").unwrap();
+        }
+    });
+    assert_eq!(deleted + table.len().unwrap(), 20_000);
+}
