@@ -68,8 +68,9 @@ impl StoreInner {
         for bytes in [own, LENT_FOR_A_FILE] {
             // A running merge releases the space when it ends.
             let lend = |waits| self.shards.iter().any(|shard| shard.lend_reserve(bytes, waits));
-            let is_full = written.as_ref().is_err_and(Error::is_out_of_resources);
-            if is_full && (lend(false) || lend(true)) {
+            if written.as_ref().is_err_and(Error::is_out_of_resources) {
+                // Even without a reserve: a failing allocation of a shard's thread holds all free space briefly.
+                _ = lend(false) || lend(true);
                 written = write();
             }
         }

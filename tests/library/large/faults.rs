@@ -4,6 +4,7 @@ use super::{fill, filled, key, rows, stats, value};
 use crate::common::{ROOT, assert_says, crash, files_named, reopen, store, tiny, world_with};
 use slotcask::{Error, LargeOptions};
 use slotcask_io::sim::{SimDisk, SimOptions};
+use slotcask_io::{Disk, OpenMode};
 use std::path::PathBuf;
 
 /// A closed store with an old layer, and a newer one that replaces a row, deletes one and clears a
@@ -187,4 +188,46 @@ fn the_reserve_covers_the_files_that_remain_of_a_larger_table() {
     let largest = files_named(&disk, 0, "layer-").iter().map(size).max().unwrap();
     let reserve = size(&"/store/shard-000/large-reserve.tmp".into());
     assert!(largest > 100_000 && reserve > largest, "{reserve} for a file of {largest}");
+}
+
+/// Takes all free space of a disk.
+fn crowd_out(disk: &SimDisk) {
+    let file = Disk::open(disk, "/other".as_ref(), OpenMode::Create).unwrap();
+    assert!((1..).any(|blocks| file.allocate(blocks * 4096).is_err()));
+}
+
+#[test]
+fn a_loaded_table_takes_deletes_after_others_have_filled_the_disk() {
+    let (env, disk) =
+        world_with(8, SimOptions { capacity_bytes: Some(2 << 20), ..SimOptions::default() });
+    let store = tiny(1).open_in(env, ROOT).unwrap();
+    let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
+    (0..300).for_each(|at| loader.push(key(at), value(at, 1)).unwrap());
+    loader.finish().unwrap();
+    store.close().unwrap();
+    let store = reopen(&disk, 1).unwrap();
+    crowd_out(&disk);
+    let table = store.open_large("t").unwrap();
+    assert_eq!(table.delete_range(key(100)..).unwrap(), 200);
+    assert_eq!(rows(&table), filled(0..100, 1));
+}
+
+#[test]
+fn a_put_on_a_full_disk_waits_for_the_merge_that_frees_deleted_rows() {
+    let (env, disk) =
+        world_with(9, SimOptions { capacity_bytes: Some(12 << 20), ..SimOptions::default() });
+    let options = tiny(1).segment_size(512 << 10).log_size(2 << 20);
+    let store = options.clone().open_in(env, ROOT).unwrap();
+    let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
+    (0..2000).for_each(|at| loader.push(key(at), [7; 2000]).unwrap());
+    let table = loader.finish().unwrap();
+    // Too few for a merge on a disk with room.
+    (0..2000).step_by(4).for_each(|at| table.erase(key(at)).unwrap());
+    store.close().unwrap();
+    let store = options.background(true).open_in(slotcask_io::sim::env_of(9, &disk), ROOT).unwrap();
+    let table = store.open_large("t").unwrap();
+    table.put(key(0), "first").unwrap();
+    crowd_out(&disk);
+    (2000..2060).for_each(|at| table.put(key(at), [8; 2000]).unwrap());
+    assert_eq!(table.len().unwrap(), 1561);
 }

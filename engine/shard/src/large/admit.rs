@@ -26,8 +26,6 @@ const LAYERS_PAUSED: (f64, f64) = (8.0, 22.0);
 /// Writers help with merges from this number of layers on. A long merge keeps up to 20 until its
 /// end, so the newer ones are then enough for short merges.
 const LAYERS_MERGED: usize = 40;
-/// A writer that has less time left only pauses.
-const MERGE_TIME: Duration = Duration::from_secs(3);
 
 /// What a writer of a large table waits for.
 #[derive(Debug, Clone, Copy)]
@@ -119,13 +117,11 @@ impl Shard {
             {
                 Ok(())
             }
-            (Lack::Merge, WaitPolicy::Until(Some(end)))
-                if end < self.env.clock.monotonic() + MERGE_TIME =>
-            {
+            (Lack::Merge, WaitPolicy::Until(deadline)) if !self.has_time_to_merge(deadline) => {
                 self.wait_for_large(Lack::Pause(PAUSE_MAX), policy)
             }
             (Lack::Merge, _) => {
-                self.slow_writer(|| self.merge_crowded(LAYERS_MERGED));
+                self.slow_writer(|| self.merge_briefly(LAYERS_MERGED, || false));
                 Ok(())
             }
             (Lack::Flush, _) => {

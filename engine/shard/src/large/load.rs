@@ -108,7 +108,10 @@ impl LargeLoad {
                         now_ms: 0,
                         layers,
                     };
-                    return shard.commit_layers(&[edit]).map(drop);
+                    shard.commit_layers(&[edit])?;
+                    // Deletes on a full disk need the reserve. If it lacks, the next put gets the error.
+                    _ = shard.hold_large_reserve();
+                    return Ok(());
                 }
                 Err(blocked) => {
                     drop(upkeep);

@@ -188,20 +188,26 @@ impl Shard {
     /// before the merging thread completes a step.
     pub fn merge_at_opening(&self) {
         if self.large.is_used() {
-            self.merge_crowded(LAYERS_AT_OPENING);
+            self.merge_briefly(LAYERS_AT_OPENING, || false);
         }
     }
 
-    /// Does steps until no table has `layers` layers, or the time is up.
-    pub(super) fn merge_crowded(&self, layers: usize) {
+    /// Returns whether a writer with this deadline has the time for [`Shard::merge_briefly`].
+    pub(super) fn has_time_to_merge(&self, deadline: Option<Duration>) -> bool {
+        deadline.is_none_or(|end| end >= self.env.clock.monotonic() + 3 * MERGING_MAX)
+    }
+
+    /// Does the steps that are due in tables with at least `layers` layers, until `is_enough` or the
+    /// time is up.
+    pub(super) fn merge_briefly(&self, layers: usize, is_enough: impl Fn() -> bool) {
         let _directory = self.loading.read();
         let start = self.env.clock.monotonic();
         let Some(mut merges) = self.large.merges.try_lock_for(MERGING_MAX) else { return };
         while self.env.clock.monotonic() < start + MERGING_MAX {
             // With the time of the start, a failed merge is not tried again.
             match self.step_merges(&mut merges, layers, (self.urge(), start)) {
-                Ok(true) => {}
-                Ok(false) => return,
+                Ok(true) if !is_enough() => {}
+                Ok(_) => return,
                 Err(error) => self.log_failed_merge(&error),
             }
         }

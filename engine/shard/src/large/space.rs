@@ -102,7 +102,7 @@ impl Shard {
     }
 
     /// Frees up to `bytes` of the reserve, and leaves `leaves`. Returns whether it has freed any.
-    pub(super) fn lend_large_reserve(&self, bytes: u64, leaves: u64) -> bool {
+    pub(crate) fn lend_large_reserve(&self, bytes: u64, leaves: u64) -> bool {
         let _reserving = self.large.reserving.lock();
         let (disk, path) = (&*self.env.disk, self.large_reserve());
         let spare = self.large.reserved.load(Relaxed).saturating_sub(leaves);
@@ -151,6 +151,10 @@ impl Shard {
             self.spill_all()?;
             self.remove_retired(true);
             self.advance_large_merges();
+        }
+        if self.has_time_to_merge(deadline) && self.hold_large_reserve().is_err() {
+            // A program that ends at the error would cancel the work of the merging thread.
+            self.merge_briefly(0, || self.hold_large_reserve().is_ok());
         }
         self.hold_large_reserve()
     }

@@ -181,6 +181,7 @@ impl Shard {
             self.clear_way(&mut upkeep);
         }
         lend(&*self.env.disk, &self.reserve_path(), bytes).unwrap_or(false)
+            || self.lend_large_reserve(bytes, 0)
     }
 
     /// Ensures a spare segment for the next opening. If necessary, frees space with a checkpoint and merges.
