@@ -188,7 +188,7 @@ impl Store {
     pub(crate) fn drop_if(&self, name: &str, id: Option<u32>) -> Result<()> {
         self.inner.check_writable("drop a table")?;
         visible(name)?;
-        self.inner.drop_table(name, id).map_err(|error| error.refusing("to drop a table"))?;
+        self.inner.drop_table(name, id).map_err(|error| error.refusing("dropping a table"))?;
         self.inner.await_followers()
     }
 
@@ -215,7 +215,7 @@ impl Store {
         self.check_rename(from, to)?;
         let id = self.keep_types_by_id(from)?;
         let renamed = self.inner.rename_table((from, id), to);
-        renamed.map_err(|error| error.refusing("to rename a table"))?;
+        renamed.map_err(|error| error.refusing("renaming a table"))?;
         self.inner.await_followers()
     }
 
@@ -252,7 +252,7 @@ impl Store {
     pub(crate) fn clear_if(&self, name: &str, id: Option<u32>) -> Result<()> {
         self.inner.check_writable("clear a table")?;
         visible(name)?;
-        self.inner.clear_table(name, id).map_err(|error| error.refusing("to clear a table"))?;
+        self.inner.clear_table(name, id).map_err(|error| error.refusing("clearing a table"))?;
         self.inner.await_followers()
     }
 

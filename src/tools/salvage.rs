@@ -35,6 +35,7 @@ pub struct SalvageReport {
 /// be removed.
 pub fn salvage(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
     kept_closed(env, root, || take_over(env, root, to))
+        .map_err(|error| error.refusing("the salvage"))
 }
 
 fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
