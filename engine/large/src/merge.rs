@@ -129,6 +129,8 @@ impl Job {
         for at in self.inputs() {
             let mut files = layers.list[at].pieces.iter().map(|piece| &piece.file);
             if let Some(file) = files.find(|file| file.home.path(file.generation) == path) {
+                let left = layers.list[at + 1..self.layers.end].iter().map(|layer| layer.bytes);
+                self.bytes = self.bytes.saturating_sub(left.sum());
                 (self.layers.end, self.damaged) = (at + 1, Some(file.generation));
             }
         }

@@ -157,7 +157,11 @@ impl Shard {
         // A running checkpoint may prepare segments long before it ends.
         let is_made = || self.lock().made() > made_before;
         let Some(mut upkeep) = self.upkeep_unless(is_made, deadline)? else { return Ok(()) };
-        self.make_segment_held(&mut upkeep, deadline)
+        self.make_segment_held(&mut upkeep, deadline).or_else(|error| {
+            let has_room =
+                || self.log.prepare().is_ok_and(|it| !matches!(it, Preparation::AtLimit));
+            self.merge_for_space(error, deadline, has_room)
+        })
     }
 
     /// Like [`Shard::make_segment`], for a caller that holds the upkeep lock.

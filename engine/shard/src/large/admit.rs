@@ -121,7 +121,7 @@ impl Shard {
                 self.wait_for_large(Lack::Pause(PAUSE_MAX), policy)
             }
             (Lack::Merge, _) => {
-                self.slow_writer(|| self.merge_briefly(LAYERS_MERGED, || false));
+                self.slow_writer(|| _ = self.merge_briefly(LAYERS_MERGED, || false));
                 Ok(())
             }
             (Lack::Flush, _) => {

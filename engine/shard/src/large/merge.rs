@@ -74,7 +74,8 @@ impl Shard {
     }
 
     fn urge(&self) -> Urge {
-        if self.large.is_short.load(Relaxed) { Urge::Space } else { Urge::Usual }
+        let is_short = self.large.is_short.load(Relaxed) || self.log.is_refused();
+        if is_short { Urge::Space } else { Urge::Usual }
     }
 
     /// Does one step of a merge of a table. Returns false if none is due. `now` decides which failed
@@ -198,19 +199,21 @@ impl Shard {
     }
 
     /// Does the steps that are due in tables with at least `layers` layers, until `is_enough` or the
-    /// time is up.
-    pub(super) fn merge_briefly(&self, layers: usize, is_enough: impl Fn() -> bool) {
-        let _directory = self.loading.read();
+    /// time is up. Returns whether it was enough.
+    pub(super) fn merge_briefly(&self, layers: usize, is_enough: impl Fn() -> bool) -> bool {
+        let _directory = self.loading.read_recursive();
         let start = self.env.clock.monotonic();
-        let Some(mut merges) = self.large.merges.try_lock_for(MERGING_MAX) else { return };
+        let Some(mut merges) = self.large.merges.try_lock_for(MERGING_MAX) else { return false };
         while self.env.clock.monotonic() < start + MERGING_MAX {
             // With the time of the start, a failed merge is not tried again.
             match self.step_merges(&mut merges, layers, (self.urge(), start)) {
-                Ok(true) if !is_enough() => {}
-                Ok(_) => return,
+                Ok(true) if is_enough() => return true,
+                Ok(true) => {}
+                Ok(false) => break,
                 Err(error) => self.log_failed_merge(&error),
             }
         }
+        false
     }
 
     /// Forgets the merges of dropped tables, and notes whether others run or have failed.

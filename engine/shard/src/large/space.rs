@@ -152,11 +152,26 @@ impl Shard {
             self.remove_retired(true);
             self.advance_large_merges();
         }
-        if self.has_time_to_merge(deadline) && self.hold_large_reserve().is_err() {
-            // A program that ends at the error would cancel the work of the merging thread.
-            self.merge_briefly(0, || self.hold_large_reserve().is_ok());
+        let hold = || self.hold_large_reserve();
+        hold().or_else(|error| self.merge_for_space(error, deadline, || hold().is_ok()))
+    }
+
+    /// Merges briefly for a writer that a full disk has refused with `error`, until `has_room`. A
+    /// program that ends at that error would cancel the work of the merging thread.
+    pub(crate) fn merge_for_space(
+        &self,
+        error: Error,
+        deadline: Option<Duration>,
+        has_room: impl Fn() -> bool,
+    ) -> Result<()> {
+        if !(error.is_out_of_resources()
+            && self.large.is_used()
+            && self.has_time_to_merge(deadline))
+        {
+            return Err(error);
         }
-        self.hold_large_reserve()
+        // The merging thread may have done the last step.
+        if self.merge_briefly(0, &has_room) || has_room() { Ok(()) } else { Err(error) }
     }
 
     /// Deletes the replaced files that readers hold, for a writer on a full disk. Returns whether
