@@ -195,8 +195,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 if let Some(port) = &etcd {
                     port.serve(args, &role, member.as_deref())?;
                 }
-                announce(&role)?;
+                // A caller may ask `/readyz` as soon as it has the announcement.
                 page.iter().for_each(|page| page.show(&server, &host));
+                announce(&role)?;
                 match run_server(&server, &host, &mut startup, args.drain_timeout) {
                     Ok(next_role) => next_role,
                     Err(error) => break Err(error),

@@ -4,6 +4,8 @@ use crate::common::{Place, Server, serve, wait_for};
 use crate::replicated::{await_answer, lead};
 use std::io::{BufRead, Read, Write};
 use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::Command;
 
 pub fn get(address: &str, path: &str) -> String {
@@ -54,6 +56,24 @@ fn health_and_metrics() {
     ] {
         assert!(metrics.contains(line), "{line:?} is not in {metrics}");
     }
+}
+
+#[test]
+fn the_pages_are_ready_before_the_server_announces_itself() {
+    // A full socket as standard output holds the server at its announcement.
+    let (mut output, _unread) = UnixStream::pair().unwrap();
+    output.set_nonblocking(true).unwrap();
+    while output.write(&[0; 4096]).is_ok() {}
+    output.set_nonblocking(false).unwrap();
+    let (place, address) = (Place::new(), &crate::addresses::free_address().to_string());
+    let mut command = serve(&place.db(), &["--metrics", address]);
+    let mut server = command.stdout(OwnedFd::from(output)).spawn().unwrap();
+    wait_for("the pages", || TcpStream::connect(address).ok());
+    wait_for("readiness", || get(address, "/readyz").ends_with("\nready\n").then_some(()));
+    let keys = sample(address, "slotcask_server_keys");
+    server.kill().unwrap();
+    server.wait().unwrap();
+    assert_eq!(keys, Some(0.0));
 }
 
 /// Checks the same rules as `promtool check metrics`.
