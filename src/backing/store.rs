@@ -9,7 +9,6 @@ use crate::pool::Pool;
 use crate::snapshot::Snapshot;
 use crate::store::{Store, StoreInner};
 use crate::transact::{Transaction, TransactionBackend};
-use slotcask_cask::CacheLimits;
 use slotcask_format::guards::GuardKind;
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX};
 use slotcask_shard::TableHead;
@@ -164,7 +163,7 @@ impl Backing for MapTable {
     }
 
     fn check_guardable(&self, kind: GuardKind) -> Result<()> {
-        let is_cache = matches!(self, Self::Cask(table) if table.limits() != CacheLimits::new());
+        let is_cache = self.as_cask().is_some_and(CaskTable::is_cache);
         self.inner().check_guardable(self.head(), kind, is_cache)
     }
 

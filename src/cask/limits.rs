@@ -11,6 +11,13 @@ impl CaskTable {
         self.shared.limits()
     }
 
+    /// Returns whether the table has limits now, or gets them back at the next opening.
+    pub(crate) fn is_cache(&self) -> bool {
+        let (schema, none) = (&self.shared.schema, CacheLimits::new());
+        self.limits() != none
+            || (schema.rows_max, schema.size_max) != (none.rows_max, none.size_max)
+    }
+
     /// Changes the limits until the store is closed, for all handles of the table. The next opening restores the limits
     /// that the table was created with. If the table exceeds the new limits, the store starts to evict rows at once.
     /// A table with indexes ignores the call, because evictions would leave their entries behind.

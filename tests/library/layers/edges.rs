@@ -132,3 +132,11 @@ fn a_drop_ends_the_wait_of_a_worker_whatever_the_number_of_shards() {
         });
     }
 }
+
+#[test]
+fn a_cache_takes_no_indexes_while_its_limits_are_lifted() {
+    let (store, _dir) = open();
+    let cache = store.map_with::<u64, u64>("cache", CaskOptions::new().rows_max(9)).unwrap();
+    store.open_cask("cache").unwrap().set_limits(CacheLimits::new());
+    assert_says(&IndexedMap::new(cache, &[&LOW]).unwrap_err(), &["size limit"]);
+}
