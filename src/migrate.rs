@@ -4,6 +4,7 @@
 //! migration of rows first guards the old map against all writes. That guard holds its cursor.
 
 use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_some, step};
+use crate::cask::CaskTable;
 use crate::either::MapTable;
 use crate::options::{Durability, WriteOptions};
 use crate::store::Store;
@@ -234,9 +235,10 @@ impl<R: Backing> Migrations<R> {
                     return Ok(Progress::Found);
                 }
                 let (mut written, cursor) = match cursor_of(transaction, &guard, name)? {
-                    // Somebody has cleared the new map meanwhile.
+                    // Somebody has cleared the new map meanwhile. A cache would evict the witness in every run.
                     Some((_, Some((false, key)), _))
-                        if transaction.get_row(new.source(), &key)?.is_none() =>
+                        if !new.source().as_cask().is_some_and(CaskTable::is_cache)
+                            && transaction.get_row(new.source(), &key)?.is_none() =>
                     {
                         (None, None)
                     }

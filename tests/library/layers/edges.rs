@@ -140,3 +140,18 @@ fn a_cache_takes_no_indexes_while_its_limits_are_lifted() {
     store.open_cask("cache").unwrap().set_limits(CacheLimits::new());
     assert_says(&IndexedMap::new(cache, &[&LOW]).unwrap_err(), &["size limit"]);
 }
+
+#[test]
+fn a_migration_into_a_small_cache_ends() {
+    let (store, _dir) = open();
+    let old = store.map::<u64, u64>("old").unwrap();
+    old.put_many(&(0..1000_u64).map(|n| (n, n)).collect::<Vec<_>>()).unwrap();
+    let cache = store.map_with::<u64, u64>("cache", CaskOptions::new().rows_max(9)).unwrap();
+    let mut calls = 0;
+    let migrated = store.migrate_rows("001", &old, &cache, |key, value| {
+        calls += 1;
+        assert!(calls < 5000, "the migration keeps starting over");
+        Some((key, value))
+    });
+    assert!(migrated.unwrap() && !cache.is_empty());
+}
