@@ -69,7 +69,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// As [`Store::loader`], [`Loader::push`] and [`Loader::finish`]. No map is created then.
+    /// As [`Store::loader`], [`Loader::push`] and [`Loader::finish`]. No map is created then,
+    /// except after [`Error::NotEnoughReplicas`].
     pub fn load_map<K: Key, V: Value>(
         &self,
         name: &str,

@@ -62,3 +62,16 @@ fn the_follower_has_them_when_they_return() {
     store.drop_table("t").unwrap();
     assert!(matches!(copy.open_cask("t"), Err(Error::NoSuchTable { .. })));
 }
+
+#[test]
+fn without_a_follower_maps_are_renamed_and_loaded() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path()).unwrap();
+    store.map::<u32, u32>("old").unwrap().put(&1, &2).unwrap();
+    let _leader = lead(&store, Duration::ZERO);
+    assert!(matches!(store.rename_table("old", "new"), Err(Error::NotEnoughReplicas { .. })));
+    assert_eq!(store.map::<u32, u32>("new").unwrap().get(&1).unwrap(), Some(2));
+    let loaded = store.load_map::<u32, u32>("loaded", [(3_u32, 4_u32)]);
+    assert!(matches!(loaded, Err(Error::NotEnoughReplicas { .. })));
+    assert_eq!(store.large_map::<u32, u32>("loaded").unwrap().get(&3).unwrap(), Some(4));
+}
