@@ -48,7 +48,8 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::NotAStore`] when `path` is not empty; [`Error::DiskFull`] on either disk. An error or a crash leaves an
-    /// incomplete backup, which cannot be opened and should be removed.
+    /// incomplete backup, which cannot be opened and should be removed. If the store is closed meanwhile, the backup
+    /// completes or returns [`Error::Closed`].
     pub fn backup(&self, path: impl AsRef<Path>) -> Result<BackupReport> {
         self.backup_with(path, &|_| {})
     }

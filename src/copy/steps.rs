@@ -72,11 +72,12 @@ impl Backup {
     /// As [`Store::backup`].
     pub fn step(&self, part: &mut BackupPart, max: usize) -> Result<Option<u64>> {
         part.records.clear();
-        match (part.last, part.end) {
-            (None, _) => self.copy_live(part, max)?,
-            (Some(last), Some(end)) if last < end => self.copy_log(part, last, end, max)?,
-            _ => {}
-        }
+        let copied = match (part.last, part.end) {
+            (None, _) => self.copy_live(part, max),
+            (Some(last), Some(end)) if last < end => self.copy_log(part, last, end, max),
+            _ => Ok(()),
+        };
+        copied.map_err(|error| self.cause_of(error))?;
         let bytes = part.records.len() as u64;
         Ok((bytes > 0).then(|| self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes))
     }
@@ -104,13 +105,18 @@ impl Backup {
                 let reason = format!(
                     "the backup ends at sequence {found}, not at {end}: remove it, and make it again"
                 );
-                return Err(Error::corrupt(&shard.log.ident().dir, 0, reason));
+                return Err(self.cause_of(Error::corrupt(&shard.log.ident().dir, 0, reason)));
             }
             sequences.push(found);
         }
         self.source.inner.timer.pass_on(&self.copy.inner.outside, self.copy.path())?;
         self.copy.release(self.source.history(), &sequences)?;
         Ok(BackupReport { sequences, bytes: self.bytes.into_inner() })
+    }
+
+    /// Blames a failure on the close of the source, if it is closed: the next opening may remove or reuse its files.
+    fn cause_of(&self, error: Error) -> Error {
+        self.source.inner.check_open().err().unwrap_or(error)
     }
 
     fn copy_live(&self, part: &mut BackupPart, max: usize) -> Result<()> {

@@ -276,3 +276,28 @@ fn an_interrupted_backup_is_no_store() {
     let refused = Options::new().open_in(env_of(2, &killed), TO).unwrap_err();
     assert!(refused.to_string().contains("a backup that is not complete"), "{refused}");
 }
+
+#[test]
+fn a_backup_that_loses_its_log_to_the_next_opening_reports_the_close() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || {
+        Options::new().log_size(8 << 20).background(false).open(dir.path().join("store")).unwrap()
+    };
+    let write = |store: &Store| {
+        let table = store.table_or_create("t", TableOptions::fixed(1, 1)).unwrap();
+        table.put("k", "v").unwrap();
+        store.rotate().unwrap();
+    };
+    let (store, once) = (open(), std::sync::Once::new());
+    write(&store);
+    let result = store.backup_with(dir.path().join("backup"), &|_| {
+        once.call_once(|| {
+            (0..3).for_each(|_| write(&store));
+            store.close().unwrap();
+            let next = open();
+            write(&next);
+            next.checkpoint().unwrap();
+        });
+    });
+    assert!(matches!(result, Err(Error::Closed)), "{result:?}");
+}
