@@ -398,3 +398,28 @@ fn a_wrong_subcommand_gets_the_error_of_a_wrong_command() {
     assert_eq!(call("'object', 'none', 'key'"), call("'none'"));
     assert_eq!(call("'object', 'encoding'"), call("'get'"));
 }
+
+#[test]
+fn a_command_whose_answer_is_too_long_writes_nothing() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--answer-max", "64K"]);
+    let (mut client, item) = (server.client(), "x".repeat(40_000));
+    assert_eq!(client.ask(&format!("RPUSH l {item} {item}")), ":2");
+    let answer = client.ask("EVAL redis.call('incr','n')~redis.call('lpop','l',2) 0");
+    assert!(answer.starts_with("-ERR") && answer.contains("--answer-max"), "{answer}");
+    assert_eq!([client.ask("LLEN l"), client.ask("GET n")], [":2", "'1'"]);
+}
+
+#[test]
+fn a_command_that_reaches_a_second_shard_writes_nothing() {
+    let place = Place::new();
+    crate::common::run(&["create", &place.db(), "--shards", "4", "--log-size", "16M"], 0);
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    let pairs: String = (0..32).map(|key| format!(" {key} {key}")).collect();
+    assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
+    let script = "redis.call('incr',0)~redis.call('del',unpack(ARGV))";
+    let answer = client.ask(&format!("EVAL {script} 0{pairs}"));
+    assert!(answer.starts_with("-CROSSSLOT "), "{answer}");
+    assert_eq!([client.ask("DBSIZE"), client.ask("GET 0")], [":32", "'1'"]);
+}

@@ -296,16 +296,25 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
             return Err(CommandError::Paused);
         }
         context.track_inner(command, arguments);
-        waiting::run(context, command, arguments).map_err(|error| context.view.explain(error))
+        waiting::run(context, command, arguments).map_err(|error| context.view.explain(error))?;
+        // Each command of a script has its own answer. The answers of a transaction are refused together.
+        if context.replies.is_too_long() && context.session.is_in_script {
+            return Err(CommandError::AnswerTooLong { max: context.server.settings.answer_max });
+        }
+        Ok(())
     });
-    if let Err(
-        CommandError::ScriptEnded(_)
-        | CommandError::NotUpgraded(_)
-        | CommandError::Paused
-        | CommandError::Collection(_)
-        | CommandError::Store(Error::WouldBlock | Error::Conflict | Error::BatchOverShards { .. }),
-    ) = &result
-    {
+    let ends_transaction = match &result {
+        Err(
+            CommandError::ScriptEnded(_)
+            | CommandError::NotUpgraded(_)
+            | CommandError::Paused
+            | CommandError::Collection(_)
+            | CommandError::Store(Error::WouldBlock | Error::Conflict),
+        ) => true,
+        Err(CommandError::Store(Error::BatchOverShards { .. })) => !context.session.is_in_script,
+        _ => false,
+    };
+    if ends_transaction {
         context.view.release(mark);
         return result;
     }

@@ -209,20 +209,7 @@ fn call(
         calls.add_error(refusal.as_bytes());
         command.inspect(|command| calls.add(command.stats, Outcome::Rejected, Duration::ZERO));
     } else {
-        match dispatch::call(&mut context.with_replies(&mut replies), arguments) {
-            Ok(()) if replies.is_too_long() => {
-                let max = context.server.settings.answer_max;
-                replies.take_back();
-                replies.error(&CommandError::AnswerTooLong { max }.to_string());
-            }
-            Ok(()) => {}
-            // The script may continue after this error.
-            Err(error @ CommandError::Store(Error::BatchOverShards { .. })) => {
-                replies.take_back();
-                replies.error(&error.to_string());
-            }
-            Err(error) => return Err(error),
-        }
+        dispatch::call(&mut context.with_replies(&mut replies), arguments)?;
     }
     Ok(replies.take(BytesMut::new()))
 }
