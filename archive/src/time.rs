@@ -79,7 +79,7 @@ impl Time {
 }
 
 /// Adds up numbers with units.
-fn span_ms(text: &str) -> Option<u64> {
+pub(crate) fn span_ms(text: &str) -> Option<u64> {
     let (mut rest, mut sum) = (text.trim(), None::<u64>);
     while !rest.is_empty() {
         let (number, after) = rest.split_at(rest.find(|it: char| !it.is_ascii_digit())?);

@@ -2,6 +2,8 @@
 
 mod directory;
 #[cfg(feature = "s3")]
+mod http;
+#[cfg(feature = "s3")]
 mod s3;
 
 pub use directory::Directory;

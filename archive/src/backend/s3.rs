@@ -1,5 +1,6 @@
 //! An archive in S3, through `object_store`. Requests run on a runtime of their own, so callers may be inside another.
 
+use crate::backend::http::WithoutRedirects;
 use crate::backend::{Backend, Entry};
 use crate::envelope::{OBJECT_SIZE_MAX, check_room};
 use crate::error::{Error, Result};
@@ -99,7 +100,7 @@ fn client(bucket: &str, mut variables: BTreeMap<String, String>) -> Result<Amazo
     variables.entry("AWS_DISABLE_SYSTEM_CERTIFICATES".to_owned()).or_insert(needs_none.to_string());
     // Eight objects of 8 MiB share the line, and the client's own limit is 30 s.
     variables.entry("AWS_TIMEOUT".to_owned()).or_insert("120s".to_owned());
-    let mut builder = AmazonS3Builder::new();
+    let mut builder = AmazonS3Builder::new().with_http_connector(WithoutRedirects);
     for (name, value) in variables {
         if let Ok(key) = name.to_ascii_lowercase().parse() {
             builder = builder.with_config(key, value);

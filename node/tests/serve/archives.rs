@@ -6,6 +6,8 @@ use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
 use serde_json::Value;
 use slotcask::archive::Time;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::process::Command;
 use std::time::SystemTime;
 
@@ -249,6 +251,31 @@ fn an_unreachable_service_does_not_stop_the_server() {
         wait_for("an error", || Some(status(&server)).filter(|it| it["state"] == "stalled"));
     let error = stalled["error"].as_str().unwrap();
     assert!(error.contains("AWS_ENDPOINT_URL") && !error.contains("made-up-secret"), "{error}");
+}
+
+/// A proxy's maintenance page must pass neither for an empty listing nor for the confirmation of a put.
+#[test]
+fn a_redirect_is_a_failed_request() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut command = slotcask(&["archive", "list", "s3://bucket/db"]);
+    command
+        .env_clear()
+        .env("AWS_ENDPOINT_URL", format!("http://{}", listener.local_addr().unwrap()));
+    command.env("AWS_ACCESS_KEY_ID", "made-up").env("AWS_SECRET_ACCESS_KEY", "made-up-secret");
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head: String = lines.take_while(|line| !line.is_empty()).collect();
+            let status = match head.starts_with("GET /maintenance") {
+                true => "200 OK",
+                false => "303 See Other\r\nLocation: /maintenance",
+            };
+            let answer = format!("HTTP/1.0 {status}\r\nContent-Length: 7\r\n\r\n<html/>");
+            stream.write_all(answer.as_bytes()).unwrap();
+        }
+    });
+    let message = refusal(&mut command, 6);
+    assert!(message.contains("303 See Other"), "{message}");
 }
 
 #[test]
