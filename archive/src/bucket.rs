@@ -1,6 +1,6 @@
 //! Reads and writes the objects of an archive: a back end, and the keys of its envelopes.
 
-use crate::backend::{Backend, Entry};
+use crate::backend::{Backend, Entry, lies_inside};
 use crate::envelope::{self, Fault};
 use crate::error::{Error, Result};
 use slotcask_crypt::EncryptionKeys;
@@ -57,7 +57,7 @@ impl Bucket {
     /// Returns whether the archive is a directory, and `path` lies inside it.
     #[must_use]
     pub fn contains(&self, path: &std::path::Path) -> bool {
-        self.backend.directory().is_some_and(|archive| path.starts_with(archive))
+        self.backend.directory().is_some_and(|archive| lies_inside(&self.env, path, archive))
     }
 
     /// The URL of the archive.

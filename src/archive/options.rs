@@ -126,7 +126,7 @@ impl ArchiveOptions {
                 advice: "give one with ArchiveOptions::encryption",
             });
         }
-        if backend.directory().is_some_and(|archive| archive.starts_with(dir)) {
+        if backend.directory().is_some_and(|archive| backend::lies_inside(env, archive, dir)) {
             let reason = format!("the archive {} lies inside the store", backend.url());
             return Err(Error::Options { reason, advice: "give it a directory on another disk" });
         }

@@ -3,10 +3,12 @@
 mod directory;
 #[cfg(feature = "s3")]
 mod http;
+mod paths;
 #[cfg(feature = "s3")]
 mod s3;
 
 pub use directory::Directory;
+pub use paths::lies_inside;
 
 use crate::error::{Error, Result};
 use slotcask_io::{Env, OsOptions};

@@ -170,6 +170,7 @@ fn bad_input_is_refused_with_advice() {
     run(&["put", &db, "t", "k", "v"], 0);
     run(&["backup", &db, &url], 0);
     let (inside, whole) = (format!("{db}/archive"), text(&place, ""));
+    std::os::unix::fs::symlink(&backup, place.path("link")).unwrap();
     for (arguments, words) in [
         (&["backup", &db, &url][..], "is not empty"),
         (&["restore", &url, &new, "--at", "2026-01-01T00:00:00"], "has no zone"),
@@ -179,6 +180,8 @@ fn bad_input_is_refused_with_advice() {
         (&["restore", "gs://user:password@bucket/db", &new], "gs://.. is no URL of an archive"),
         (&["restore", "s3://user:password@bucket/db", &new], "not of the form s3://bucket/prefix"),
         (&["restore", &url, &format!("{backup}/new")], "lies inside the archive"),
+        (&["restore", &url, &text(&place, "link/new")], "lies inside the archive"),
+        (&["restore", &url, &format!("{new}/../backup/new")], "lies inside the archive"),
         (&["archive", "list", "s3:/bucket/db"], "two slashes"),
         (&["archive", "list", &format!("{db}/store")], "is a file"),
         (&["archive", "list", &new], "has no archive"),
@@ -197,7 +200,7 @@ fn bad_input_is_refused_with_advice() {
         );
     }
     assert!(!place.path("new").exists());
-    assert_eq!(json(&["restore", &backup, &new], 0)["rows"], 1);
+    assert_eq!(json(&["restore", &backup, &format!("{backup}/../new")], 0)["rows"], 1);
 
     let line = json(&["archive", "list", &url], 0)["lines"][0]["line"].as_str().unwrap().to_owned();
     std::fs::write(format!("{backup}/base/{line}/00000001/00000000"), "another file").unwrap();
