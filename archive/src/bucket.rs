@@ -21,7 +21,7 @@ const BATCH_SIZE: u64 = 32 << 20;
 pub struct Bucket {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) env: Env,
-    keys: Option<EncryptionKeys>,
+    pub(crate) keys: Option<EncryptionKeys>,
     /// How long reads and listings are repeated.
     patience: Duration,
 }

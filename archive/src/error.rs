@@ -95,7 +95,8 @@ pub enum Error {
     },
     /// The archive belongs to another store, or to another copy of this one.
     #[error(
-        "{url} {reason}; use another URL, or, if this store replaces that one, run `slotcask archive take-over {url} {node}`"
+        "{url} {reason}; use another URL, or, if this store replaces that one, run `slotcask archive take-over {url} {node:#}{}`",
+        if *.is_encrypted { " --archive-key-file FILE" } else { "" }
     )]
     Taken {
         /// The archive.
@@ -104,6 +105,8 @@ pub enum Error {
         reason: String,
         /// The id that a take-over must name.
         node: NodeId,
+        /// The take-over needs the key of the archive.
+        is_encrypted: bool,
     },
     /// The directory of a restore, or the URL of a backup, is in use.
     #[error("{} is not empty, and is never overwritten; name a new one. If an interrupted run has left it, remove it", path.display())]

@@ -31,6 +31,8 @@ pub struct LineId {
 }
 
 /// Identifies the writer of an archive: one copy of a store, or a whole cluster.
+///
+/// Its text has 32 hex digits. The format `{:#}` adds 4 check digits, which parsing verifies if they are present.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId(pub [u8; 16]);
 
@@ -127,7 +129,13 @@ impl FromStr for LineId {
 
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        if f.alternate() {
+            // The odd factor makes each wrong digit change the sum.
+            let add = |sum: u16, byte: &u8| sum.wrapping_mul(259).wrapping_add(u16::from(*byte));
+            write!(f, "{:04x}", self.0.iter().fold(0, add))?;
+        }
+        Ok(())
     }
 }
 
@@ -135,15 +143,18 @@ impl FromStr for NodeId {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let refusal = "give the 32 hex digits that the refused server has printed";
-        if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        let refusal = "give the 36 hex digits that the refused server has printed";
+        if ![32, 36].contains(&text.len()) || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(refusal);
         }
         let mut id = [0; 16];
         for (at, byte) in id.iter_mut().enumerate() {
             *byte = u8::from_str_radix(&text[2 * at..][..2], 16).map_err(|_| refusal)?;
         }
-        Ok(Self(id))
+        match format!("{:#}", Self(id)).starts_with(&text.to_ascii_lowercase()) {
+            true => Ok(Self(id)),
+            false => Err("a digit is wrong: copy the id that the refused server has printed"),
+        }
     }
 }
 

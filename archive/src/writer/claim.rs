@@ -207,7 +207,12 @@ impl Writer {
         };
         if let Some(reason) = refusal {
             self.source.release();
-            return Err(Error::Taken { url: bucket.url().to_owned(), reason, node: line.node });
+            return Err(Error::Taken {
+                url: bucket.url().to_owned(),
+                reason,
+                node: line.node,
+                is_encrypted: bucket.keys.is_some(),
+            });
         }
         let had_log = tip.is_some();
         let is_on_time = |tip: &Tip| tip.time_ms <= line.time_ms + AHEAD_MS_MAX;

@@ -22,7 +22,7 @@ Examples:
   slotcask archive list s3://bucket/db
   slotcask archive changes /mnt/archive --from '10 minutes ago' --removals
   slotcask archive verify s3://bucket/db --key-file db.key
-  slotcask archive take-over s3://bucket/db 5f0c6a1d2b7e4c3f9a8b7c6d5e4f3a2b";
+  slotcask archive take-over s3://bucket/db 5f0c6a1d2b7e4c3f9a8b7c6d5e4f3a2b3a92";
 
 /// Arguments of `archive`.
 #[derive(Debug, clap::Args)]

@@ -80,6 +80,11 @@ fn keys_return_after_flushall_and_the_restored_store_takes_over() {
     let message = refusal(&mut serve(&new, &options(&url)), 2);
     let node =
         message.rsplit_once(&format!("take-over {url} ")).unwrap().1.split('`').next().unwrap();
+    let typo = format!("{}{}", u8::from(node.starts_with('0')), &node[1..]);
+    assert!(
+        refusal(&mut slotcask(&["archive", "take-over", &url, &typo]), 2)
+            .contains("a digit is wrong")
+    );
     run(&["archive", "take-over", &url, node], 0);
     let mut server = Server::start(&new, &options(&url));
     assert_eq!(server.client().ask("GET name"), "'Ann'");
@@ -131,7 +136,9 @@ fn a_promoted_follower_continues_the_archive() {
     let listing = json(&["archive", "list", &url, "--archive-key-file", &key], 0);
     assert_eq!(listing["lines"][1]["continues"], listing["lines"][0]["line"], "{listing}");
     assert_eq!(json(&["restore", &url, &new, "--archive-key-file", &key], 0)["rows"], 3);
-    assert!(refusal(&mut serve(&place.db(), &options), 2).contains("another copy of this store"));
+    let message = refusal(&mut serve(&place.db(), &options), 2);
+    assert!(message.contains("another copy of this store"), "{message}");
+    assert!(message.contains(" --archive-key-file FILE`"), "{message}");
 }
 
 #[test]
@@ -185,7 +192,7 @@ fn bad_input_is_refused_with_advice() {
         (&["archive", "list", "s3:/bucket/db"], "two slashes"),
         (&["archive", "list", &format!("{db}/store")], "is a file"),
         (&["archive", "list", &new], "has no archive"),
-        (&["archive", "take-over", &url, "7"], "32 hex digits"),
+        (&["archive", "take-over", &url, "7"], "36 hex digits"),
         (&["serve", &db, "--listen", "0", "--archive", &inside], "lies inside the store"),
         (&["serve", &db, "--listen", "0", "--archive", &whole], "is no archive"),
         (
