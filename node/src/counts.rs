@@ -1,14 +1,14 @@
 //! Numbers of rows, which are estimates for large tables of more than a few megabytes.
 
 use crate::text::count;
-use slotcask::{Error, LargeTable};
+use slotcask::{Error, LargeTable, Store, TableKind};
 use std::fmt;
 
 /// A large table is counted if it has at most this many rows, and this many bytes.
 const COUNTED_ROWS_MAX: u64 = 100_000;
 const COUNTED_BYTES_MAX: usize = 16 << 20;
 
-/// The number of rows in a table. It is 0 only if the table is empty.
+/// The number of rows in a table or store. That of a table is 0 only if the table is empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowCount {
     /// The number.
@@ -21,6 +21,13 @@ impl RowCount {
     /// An exact number.
     pub const fn exact(rows: u64) -> Self {
         Self { rows, is_estimate: false }
+    }
+
+    /// Adds up the rows of all tables, without reading any.
+    pub fn of_store(store: &Store) -> Result<Self, Error> {
+        let tables = store.tables()?;
+        let is_estimate = tables.iter().any(|table| table.kind == TableKind::Large);
+        Ok(Self { rows: tables.iter().map(|table| table.len).sum(), is_estimate })
     }
 
     /// Counts the rows of a small table, and estimates those of a larger or unreadable one.

@@ -3,6 +3,7 @@
 //! The store is built in a subdirectory of its destination. Its files move up when it is complete, the superblock last.
 //! So an interrupted restore leaves no store, even on a mount point.
 
+use crate::TableKind;
 use crate::archive::options::RestoreOptions;
 use crate::archive::reading::Archive;
 use crate::archive::replay::Copy;
@@ -32,6 +33,8 @@ pub struct RestoreReport {
     pub bytes: u64,
     /// Rows of all tables.
     pub rows: u64,
+    /// The store has a large table, whose rows are estimated.
+    pub rows_estimated: bool,
     /// The first epoch of the new store. It is above all epochs and terms in the archive.
     pub epoch: u32,
 }
@@ -211,11 +214,12 @@ impl Archive {
                 store
             }
         };
-        let (epoch, rows) =
-            (store.history().last(), store.tables()?.iter().map(|table| table.len).sum());
+        let tables = store.tables()?;
+        let rows_estimated = tables.iter().any(|table| table.kind == TableKind::Large);
+        let (epoch, rows) = (store.history().last(), tables.iter().map(|table| table.len).sum());
         store.close()?;
         let (base, bytes) = (Time::from_ms(plan.base.time_ms), plan.base_size() + plan.log_size());
-        Ok(RestoreReport { time: plan.time, base, bytes, rows, epoch })
+        Ok(RestoreReport { time: plan.time, base, bytes, rows, rows_estimated, epoch })
     }
 }
 

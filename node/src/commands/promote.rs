@@ -1,6 +1,7 @@
 //! `promote`: makes a follower's copy writable.
 
 use crate::commands::status::{held, of_place, of_server};
+use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::remote::{ACCEPT_HELP, Absence, Place, Remote, SecretArgs};
@@ -93,9 +94,12 @@ fn promote_closed(dir: &Path, args: &PromoteArgs, output: &mut Output) -> Result
     let options = crate::keys::options().lock_timeout(output.wait());
     let secret = Secret::find(args.secret.secret_file.as_deref())?;
     let store = promote_directory(dir, options, &args.from, secret.as_ref()).map_err(held)?;
-    let rows: u64 = store.tables()?.iter().map(|table| table.len).sum();
+    let rows = RowCount::of_store(&store)?;
     store.close()?;
-    output.result(&json!({ "rows": rows }), &format!("the store is writable; {rows} rows"))?;
+    output.result(
+        &json!({ "rows": rows.rows, "rows_estimated": rows.is_estimate }),
+        &format!("the store is writable; {rows}"),
+    )?;
     Ok(Exit::Done)
 }
 

@@ -3,11 +3,12 @@
 use crate::archive::is_archive;
 use crate::backup;
 use crate::commands::archive::restore::FromArchive;
+use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
 use crate::opening::{environment, patiently};
 use crate::output::Output;
 use crate::progress::Bytes;
-use crate::text::{count, printable, shell_word};
+use crate::text::{printable, shell_word};
 use serde_json::json;
 use slotcask::tools::{self, Severity};
 use slotcask::{Error, Store};
@@ -79,16 +80,15 @@ pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
         drop(bar);
         let store = open(to, output)?;
         slotcask_etcd::skip_revisions(&store).map_err(|it| crate::serve::etcd::failure(&it))?;
-        let (epoch, rows) = (store.history().last(), rows(&store)?);
+        let (epoch, rows) = (store.history().last(), RowCount::of_store(&store)?);
         store.close()?;
         Ok((epoch, rows))
     });
     let (epoch, rows) = store?;
     let dir = args.dir.display().to_string();
-    let object = json!({ "dir": dir, "bytes": total, "rows": rows, "epoch": epoch });
+    let object = json!({ "dir": dir, "bytes": total, "rows": rows.rows, "rows_estimated": rows.is_estimate, "epoch": epoch });
     let text = format!(
-        "{} in {}\nto serve it: slotcask serve {}{}",
-        count(rows, "row"),
+        "{rows} in {}\nto serve it: slotcask serve {}{}",
         printable(&dir),
         shell_word(&dir),
         crate::keys::given().map_or("", |_| " --key-file FILE")
@@ -234,8 +234,4 @@ fn sync(path: &Path) -> Result<(), Failure> {
 fn open(dir: &Path, output: &Output) -> Result<Store, Failure> {
     let options = crate::keys::options().create(false).adopt_copy(true).lock_timeout(output.wait());
     Ok(options.open(dir)?)
-}
-
-fn rows(store: &Store) -> Result<u64, Failure> {
-    Ok(store.tables()?.iter().map(|table| table.len).sum())
 }

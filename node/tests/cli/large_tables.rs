@@ -175,3 +175,13 @@ fn no_cluster_and_no_redis_dump_is_made_from_a_large_table() {
     slotcask(&["drop", db, "t", "--yes"]).exits(0);
     slotcask(&reset).exits(0);
 }
+
+#[test]
+fn restores_say_that_their_rows_are_estimated() {
+    let place = loaded(3);
+    for (scheme, name) in [("", "plain"), ("file://", "archived")] {
+        let (backup, new) = (scheme.to_owned() + &place.path(name), place.path(name) + "-new");
+        slotcask(&["backup", &place.db(), &backup]).exits(0);
+        slotcask(&["restore", &backup, &new]).exits(0).prints("about 3 rows");
+    }
+}

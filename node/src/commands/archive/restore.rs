@@ -1,13 +1,14 @@
 //! `restore` from an archive.
 
 use crate::archive::{ArchiveKeyArgs, now, parse_time};
+use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
 use crate::keys;
 use crate::logging::complain;
 use crate::output::Output;
 use crate::progress::Bytes;
 use crate::signals::Interrupt;
-use crate::text::{count, printable, shell_word};
+use crate::text::{printable, shell_word};
 use serde_json::json;
 use slotcask::archive::{Error, LineId, RestoreOptions, Time};
 use std::path::Path;
@@ -70,14 +71,14 @@ impl FromArchive {
         let (name, time) = (dir.display().to_string(), report.time.to_string());
         let text = format!(
             "{} in {}, as of {time}\nto serve it: slotcask serve {}{}",
-            count(report.rows, "row"),
+            RowCount { rows: report.rows, is_estimate: report.rows_estimated },
             printable(&name),
             shell_word(&name),
             keys::given().map_or("", |_| " --key-file FILE")
         );
         let object = json!({
             "dir": name, "bytes": report.bytes, "rows": report.rows, "epoch": report.epoch,
-            "time": time, "base": report.base.to_string(),
+            "time": time, "base": report.base.to_string(), "rows_estimated": report.rows_estimated,
         });
         output.result(&object, &text)?;
         Ok(Exit::Done)
