@@ -68,7 +68,7 @@ pub fn for_loading(dir: &Path, may_create: bool, wait: Duration) -> Result<Store
         let is_missing = !may_create && matches!(error, Error::NotAStore { .. });
         let mut failure = Failure::from(error);
         if is_missing {
-            failure.help = "give --kind cask, or --key-len and --value-len, to create it together with the table".to_owned();
+            failure.help = "give --kind cask, --kind large, or --key-len and --value-len, to create it together with the table".to_owned();
         }
         failure
     })

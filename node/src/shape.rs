@@ -11,7 +11,8 @@ use slotcask_format::schema::{FIXED_KEY_LEN_MAX, FIXED_VALUE_LEN_MAX};
 use std::num::NonZeroUsize;
 
 /// Advice for options that describe no table.
-pub const SAY_SHAPE: &str = "give --key-len and --value-len for a fixed table, or --kind cask";
+pub const SAY_SHAPE: &str =
+    "give --key-len and --value-len for a fixed table, or --kind cask, or --kind large";
 
 /// Options of a large table.
 pub fn large_options(pinned: Option<u8>, is_lz4: bool) -> LargeOptions {
@@ -30,10 +31,10 @@ pub struct ShapeArgs {
     #[arg(long, conflicts_with = "kind")]
     large: bool,
     /// Length of keys in bytes (cask: maximum length)
-    #[arg(long, value_name = "N", requires = "value_len")]
+    #[arg(long, value_name = "N")]
     key_len: Option<NonZeroUsize>,
     /// Length of values in bytes (cask: maximum length)
-    #[arg(long, value_name = "N", requires = "key_len")]
+    #[arg(long, value_name = "N")]
     value_len: Option<usize>,
     /// Keep the whole new table on this shard, or on shard 0 if there is no such shard
     #[arg(long, value_name = "SHARD")]
@@ -106,7 +107,8 @@ impl ShapeArgs {
                 "leave out --slot-count-max, or leave out --kind cask",
             ));
         }
-        if self.is_large() && (self.slot_count_max.is_some() || self.lengths().is_some()) {
+        let has_length = self.key_len.is_some() || self.value_len.is_some();
+        if self.is_large() && (self.slot_count_max.is_some() || has_length) {
             return Err(Failure::usage(
                 format!(
                     "large tables take any number of rows, with keys of up to {LARGE_KEY_LEN_MAX} bytes"
@@ -114,10 +116,16 @@ impl ShapeArgs {
                 "leave out --key-len, --value-len and --slot-count-max, or choose another kind",
             ));
         }
+        if has_length && self.lengths().is_none() {
+            return Err(Failure::usage(
+                "only one of the two lengths is given",
+                "give both --key-len and --value-len",
+            ));
+        }
         if self.compression.is_some() && !self.is_cask() && !self.is_large() {
             return Err(Failure::usage(
                 "only cask tables and large tables compress their values",
-                "leave out --compression, or give --kind cask",
+                "leave out --compression, or give --kind cask or --kind large",
             ));
         }
         if let Some((key_len, value_len)) = self.lengths() {

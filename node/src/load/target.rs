@@ -33,7 +33,8 @@ impl Target {
                 if args.shape.create(store, name)? {
                     return Ok((Self::Table(AnyTable::open(store, name)?), true));
                 }
-                let help = "give --key-len and --value-len, or --kind cask, to create it";
+                let help =
+                    "give --key-len and --value-len, --kind cask or --kind large to create it";
                 Err(Failure { help: help.to_owned(), ..Failure::from(error) })
             }
             Err(error) => Err(error.into()),

@@ -185,3 +185,17 @@ fn restores_say_that_their_rows_are_estimated() {
         slotcask(&["restore", &backup, &new]).exits(0).prints("about 3 rows");
     }
 }
+
+#[test]
+fn the_advice_of_load_knows_large_tables() {
+    let place = place();
+    let (db, rows) = (&place.db(), &place.file("rows.tsv", b"a\t1\n"));
+    slotcask(&["load", db, "t", rows]).fails(2).says("--kind large");
+    slotcask(&["load", &place.path("new"), "t", rows]).fails(2).says("--kind large");
+    slotcask(&["load", db, "t", rows, "--large", "--key-len", "8"])
+        .fails(2)
+        .says("leave out --key-len");
+    slotcask(&["load", db, "t", rows, "--kind", "cask", "--key-len", "8"])
+        .fails(2)
+        .says("give both");
+}
