@@ -198,7 +198,7 @@ pub fn raft_failure(error: &slotcask_raft::Error) -> Failure {
     Failure::new(exit, error.to_string(), help)
 }
 
-const MAKE_ROOM: &str = "make room (disk, quota, ulimit -f, ulimit -n) and run it again; acknowledged writes are kept, reads and deletes work";
+const MAKE_ROOM: &str = "make room (disk, quota, ulimit -f, ulimit -n) and run it again; acknowledged writes are kept, reads and deletes work, but a large range may have to be deleted in parts";
 
 fn meaning(error: &Error) -> (Exit, &'static str) {
     match error {
