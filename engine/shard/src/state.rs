@@ -88,6 +88,8 @@ pub struct Counters {
     pub batches: u64,
     pub expired: u64,
     pub evicted: u64,
+    /// Rows that clears have removed from fixed and cask tables.
+    pub cleared: u64,
 }
 
 impl Counters {
@@ -201,9 +203,12 @@ impl Tables for Changing<'_> {
         self.state.past.iter_mut().for_each(|past| past.forget_table(table));
         self.state.large.clear(table, sequence);
         if let Some(table) = self.state.table(table) {
+            let rows = table.len();
             table.clear(sequence);
+            self.state.counters.cleared += rows;
         }
         if let Some(keydir) = self.state.casks.get(&table) {
+            self.state.counters.cleared += keydir.len();
             self.state.usage.forget_keys(keydir);
             self.state.expiry.forget(table);
         }

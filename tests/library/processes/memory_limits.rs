@@ -115,6 +115,16 @@ fn create_tables() {
     println!("numbers: {}", status_kib("VmPeak:"));
 }
 
+/// Fills a table, clears it, and prints the number of rows that it then takes, up to 100.
+fn refill() {
+    let store = options().open("store").unwrap();
+    let table = store.create_table("t", TableOptions::fixed(32, 1000)).unwrap();
+    let refusal = |number| table.put(key(number), [7; 1000]).err();
+    assert_names_remedy(&(0..100_000).find_map(refusal).expect("the limit is met"));
+    store.clear_table("t").unwrap();
+    println!("numbers: {}", (0..100).take_while(|number| refusal(*number).is_none()).count());
+}
+
 #[test]
 #[ignore = "started by the other tests"]
 fn child() {
@@ -122,6 +132,7 @@ fn child() {
     match step.split_once(' ') {
         Some(("fill", kind)) => fill(kind),
         Some(("open", kind)) => open(kind),
+        Some(("refill", _)) => refill(),
         _ => create_tables(),
     }
 }
@@ -174,4 +185,11 @@ fn default_tables_take_few_addresses() {
         let peak = run(limit, "tables", dir.path())[0];
         assert!(peak < 1 << 20, "{peak} KiB of addresses");
     }
+}
+
+#[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
+fn a_full_table_takes_rows_again_after_a_clear() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(run(&format!("-d {LIMIT}"), "refill fixed", dir.path()), [100]);
 }

@@ -121,7 +121,7 @@ impl ShardGuard<'_> {
 
     fn removed_rows(&self) -> u64 {
         let counters = &self.state_ref().counters;
-        counters.deletes + counters.expired
+        counters.deletes + counters.expired + counters.cleared
     }
 
     /// Compares the free memory with the needs of a write of `size` bytes and of the work that follows it.
