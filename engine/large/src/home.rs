@@ -13,6 +13,10 @@ use std::sync::atomic::AtomicU64;
 /// reserve 128 MiB for it.
 const FREE_PER_THREAD: u64 = 512 << 20;
 
+/// Cached blocks take at most this part of what a memory limit leaves at the opening.
+const BLOCKS_PART: u64 = 8;
+/// Indexes and filters take at most this part of it, unless their size is set.
+const INDEXES_PART: u64 = 4;
 /// Bytes of rows in the largest files.
 const FILE_MAX: u64 = 64 << 20;
 /// Smaller files grow with their table, to this part of it. Each commit lists all files.
@@ -64,8 +68,7 @@ pub struct Settings {
     pub shard: u8,
     /// Sizes of memtables, files and blocks.
     pub sizes: Sizes,
-    /// Bytes of indexes and filters that all shards together keep in memory; `None` for half of what the
-    /// process may have.
+    /// Bytes of indexes and filters that all shards together keep in memory; `None` for the default.
     pub memory: Option<u64>,
     /// Number of shards.
     pub shards: u64,
@@ -101,8 +104,10 @@ impl Home {
     /// Touches no file.
     #[must_use]
     pub fn new(settings: Settings) -> Arc<Self> {
-        let (memory, blocks) =
-            (Memory::new(settings.memory, settings.shards), Blocks::new(settings.cache));
+        // Gets fill both without asking for the memory, and a refused allocation aborts the process.
+        let part_of_free = |part| FreeMemory::now().map_or(u64::MAX, |free| free.bytes / part);
+        let memory = Memory::new(settings.memory, part_of_free(INDEXES_PART), settings.shards);
+        let blocks = Blocks::new(settings.cache.min(part_of_free(BLOCKS_PART * settings.shards)));
         Arc::new(Self { settings, counters: Counters::default(), memory, blocks })
     }
 

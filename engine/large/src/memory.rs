@@ -37,6 +37,8 @@ impl<T> Drop for Charged<T> {
 pub(crate) struct Memory {
     /// The limit of all shards. Finding the default takes a few system calls.
     limit: OnceLock<u64>,
+    /// Upper bound of the default.
+    default_max: u64,
     shards: u64,
     used: Arc<AtomicU64>,
     /// For each kind of [`Kept`], the files in the order in which they loaded it.
@@ -44,9 +46,10 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    pub(crate) fn new(limit: Option<u64>, shards: u64) -> Self {
+    pub(crate) fn new(limit: Option<u64>, default_max: u64, shards: u64) -> Self {
         Self {
             limit: limit.map_or_else(OnceLock::new, OnceLock::from),
+            default_max,
             shards,
             used: Arc::default(),
             loaded: Mutex::default(),
@@ -60,8 +63,9 @@ impl Memory {
     /// Makes room for `bytes` by unloading what is less useful. Only indexes displace their own
     /// kind, because a get cannot do without them. Returns whether there is room.
     pub(crate) fn make_room(&self, wanted: Kept, bytes: u64) -> bool {
-        let limit =
-            self.limit.get_or_init(|| slotcask_io::resident_limit().unwrap_or(RESIDENT_GUESS) / 2);
+        let limit = self.limit.get_or_init(|| {
+            self.default_max.min(slotcask_io::resident_limit().unwrap_or(RESIDENT_GUESS) / 2)
+        });
         let has_room = || self.used() + bytes <= limit / self.shards;
         let kinds = [Kept::LastFilter, Kept::Filter, Kept::Index].into_iter();
         for kind in kinds.take_while(|kind| *kind != wanted || wanted == Kept::Index) {

@@ -2,7 +2,9 @@
 //! it ran. Limits apply to a whole process, so each step runs in a child.
 
 use crate::alone::test_name;
-use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
+use slotcask::{
+    CaskOptions, Durability, Error, LargeOptions, Options, Store, TableOptions, WriteOptions,
+};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -125,6 +127,14 @@ fn refill() {
     println!("numbers: {}", (0..100).take_while(|number| refusal(*number).is_none()).count());
 }
 
+/// Gets the first rows of a large table, and prints how many it has found.
+fn get_large(rows: u64) {
+    let store = options().read_only(true).open("store").unwrap();
+    let table = store.large("t").unwrap();
+    let found = (0..rows).filter_map(|number| table.get(format!("{number:04}")).unwrap());
+    println!("numbers: {}", found.count());
+}
+
 #[test]
 #[ignore = "started by the other tests"]
 fn child() {
@@ -133,6 +143,7 @@ fn child() {
         Some(("fill", kind)) => fill(kind),
         Some(("open", kind)) => open(kind),
         Some(("refill", _)) => refill(),
+        Some(("get", rows)) => get_large(rows.parse().unwrap()),
         _ => create_tables(),
     }
 }
@@ -192,4 +203,17 @@ fn default_tables_take_few_addresses() {
 fn a_full_table_takes_rows_again_after_a_clear() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(run(&format!("-d {LIMIT}"), "refill fixed", dir.path()), [100]);
+}
+
+#[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
+fn gets_of_a_large_table_stay_within_the_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path().join("store")).unwrap();
+    let table = store.large_or_create("t", LargeOptions::new()).unwrap();
+    for number in 0..2200 {
+        table.put(format!("{number:04}"), [7; 16_000]).unwrap();
+    }
+    store.close().unwrap();
+    assert_eq!(run("-d 32768", "get 2200", dir.path()), [2200]);
 }
