@@ -15,7 +15,7 @@ use slotcask_format::hint::HintEntry;
 use slotcask_format::manifest::DataFileState;
 use slotcask_format::record::{RecordHeader, RecordKind, record_seed};
 use slotcask_format::{BLOCK_SIZE, mutants, round_up};
-use slotcask_io::{AlignedBuf, Env, File, side_by_side};
+use slotcask_io::{AlignedBuf, Env, File, FreeMemory, side_by_side};
 use slotcask_ordered::Row;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +26,8 @@ const SPARSE_FROM: u64 = 24 << 10;
 /// Maximum number of reads in flight, and minimum number of reads for each.
 const THREADS_MAX: usize = 8;
 const READS_MIN: usize = 16;
+/// Free memory for each thread. The allocator reserves 64 MiB of addresses for its heap, and keeps them.
+const FREE_PER_THREAD: u64 = 256 << 20;
 
 /// A live row of an ordered table, without its value.
 pub(crate) struct Head {
@@ -68,7 +70,10 @@ pub(crate) fn read_heads(
     }
     live.sort_unstable_by_key(|(_, entry)| offset_of(entry));
     let seeds = (record_seed(ident.store, ident.shard), hash_seed);
-    let parts = live.chunks(live.len().div_ceil(THREADS_MAX).max(READS_MIN)).collect();
+    let allowed =
+        FreeMemory::now().map_or(THREADS_MAX, |free| (free.bytes / FREE_PER_THREAD) as usize);
+    let threads = allowed.clamp(1, THREADS_MAX);
+    let parts = live.chunks(live.len().div_ceil(threads).max(READS_MIN)).collect();
     let heads = side_by_side(parts, |part: &[(u32, &HintEntry)]| {
         let mut buf = AlignedBuf::with_capacity(2 * BLOCK_SIZE);
         let heads =

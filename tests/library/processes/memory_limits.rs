@@ -135,6 +135,13 @@ fn get_large(rows: u64) {
     println!("numbers: {}", found.count());
 }
 
+/// Prints by how many KiB an opening raises a field of the process's status.
+fn measure_opening(field: &str) {
+    let before = status_kib(field);
+    let _store = options().read_only(true).open("store").unwrap();
+    println!("numbers: {}", status_kib(field).saturating_sub(before));
+}
+
 #[test]
 #[ignore = "started by the other tests"]
 fn child() {
@@ -144,6 +151,7 @@ fn child() {
         Some(("open", kind)) => open(kind),
         Some(("refill", _)) => refill(),
         Some(("get", rows)) => get_large(rows.parse().unwrap()),
+        Some(("measure", field)) => measure_opening(field),
         _ => create_tables(),
     }
 }
@@ -216,4 +224,18 @@ fn gets_of_a_large_table_stay_within_the_limit() {
     }
     store.close().unwrap();
     assert_eq!(run("-d 32768", "get 2200", dir.path()), [2200]);
+}
+
+#[test]
+#[cfg_attr(slotcask_portable, ignore = "only Linux reports what a memory limit counts")]
+fn reading_the_keys_of_long_rows_takes_few_addresses() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path().join("store")).unwrap();
+    let table = store.cask_or_create("t", CaskOptions::new().ordered(true)).unwrap();
+    for number in 0..300 {
+        table.put(key(number), [7; 40_000]).unwrap();
+    }
+    store.close().unwrap();
+    let taken = run("-v 520000", "measure VmSize:", dir.path())[0];
+    assert!(taken < 64 << 10, "{taken} KiB of addresses");
 }
