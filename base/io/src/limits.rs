@@ -213,6 +213,14 @@ mod tests {
     }
 
     #[test]
+    #[cfg(all(target_os = "linux", not(slotcask_portable), not(miri)))]
+    fn a_name_that_is_cut_within_a_character_hides_no_sizes() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"Name:\tcaf\xc3\nVmData:\t 360 kB\n").unwrap();
+        assert_eq!(bytes_in(&kernel_text(&file).unwrap(), "VmData:"), Some(360 << 10));
+    }
+
+    #[test]
     fn sizes_are_read_by_their_names() {
         let text = "VmPeak:\t  20 kB\nVmData:\t     360 kB\nThreads:\t1\n";
         assert_eq!(bytes_in(text, "VmData:"), Some(360 << 10));

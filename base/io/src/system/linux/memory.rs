@@ -32,7 +32,8 @@ pub unsafe fn advise(start: *mut u8, len: usize, advice: Advice) -> bool {
 
 /// Reads a file of `/proc` or `/sys`. Returns `None` if the system has no such file.
 pub fn kernel_text(path: impl AsRef<Path>) -> Option<String> {
-    std::fs::read_to_string(path).ok()
+    // The kernel cuts the name of the program after 15 bytes, also within a character.
+    std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Returns the size of the machine's memory.
