@@ -104,6 +104,10 @@ impl Link {
 
     /// Runs a request that changes tables as a whole, and waits until this member has applied it.
     pub(crate) fn change_tables(&self, what: &'static str, request: Request) -> Result<()> {
+        if !self.member.node.handler().machine().store().has_guards() {
+            // A member that has just started, or lags, does not know yet which members it must check.
+            self.read()?;
+        }
         self.member.expect_guards(what)?;
         let (answer, index) = self.ask(request)?;
         answer?;

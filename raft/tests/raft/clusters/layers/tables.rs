@@ -147,3 +147,20 @@ fn a_store_that_lacks_its_last_entries_leaves_with_its_indexes() {
     let map = Store::open(plain).unwrap().indexed_map::<u32, User>("users", &[&EMAIL]).unwrap();
     assert_eq!(map.verify_indexes().unwrap(), 2);
 }
+
+#[test]
+fn a_drop_right_after_a_start_needs_the_releases_of_all_members() {
+    let mut trio = Trio::new();
+    let [leader, other, away] = trio.roles();
+    settled(|| trio.member(leader).cask("old")).unwrap();
+    trio.stop(away);
+    // This member has opened no map, and so has saved no releases.
+    trio.stop(other);
+    trio.start(other);
+    let refusal = settled(|| trio.member(other).drop_table("old")).unwrap_err();
+    let away = &trio.addresses[away];
+    assert!(
+        matches!(&refusal, Error::NotUpgraded { members, .. } if members.contains(away)),
+        "{refusal}"
+    );
+}
