@@ -72,6 +72,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_store_of_a_cluster_without_keys_skips_revisions() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = slotcask::Options::new().shards(1).log_size(8 << 20).open(dir.path()).unwrap();
+        assert_eq!(skip_revisions(&store).unwrap(), None);
+        let ordered = slotcask::CaskOptions::new().ordered(true);
+        store.create_cask(slotcask_mvcc::Table::Meta.name(), &ordered).unwrap();
+        assert!(skip_revisions(&store).unwrap() > Some(BLIND_SKIP));
+    }
+
+    #[test]
     fn a_clock_that_is_behind_still_skips_revisions() {
         assert_eq!(revision_at(7, 50), 8000);
         assert_eq!(revision_at(7, 8000), 8000 + BLIND_SKIP);

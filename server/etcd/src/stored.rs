@@ -97,9 +97,9 @@ impl Stored {
         Ok(meta.version(State::KEY).map_err(failed)?.unwrap_or(0))
     }
 
-    /// Returns whether the store has the tables.
-    pub fn exist(&self) -> bool {
-        self.tables.iter().all(Option::is_some)
+    /// Returns whether the store has served etcd's API. A cluster has only the table of the state until its first key.
+    pub const fn exist(&self) -> bool {
+        self.tables[Table::Meta as usize].is_some()
     }
 
     /// Returns the first of `keys` whose records have about `size` bytes, and their size. Does not read the disk.
