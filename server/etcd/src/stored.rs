@@ -51,7 +51,10 @@ impl Stored {
     /// Returns the tables as they are now, unaffected by later writes and compactions.
     pub fn frozen(&self) -> Result<Self> {
         let snapshot = Some(self.store.snapshot().map_err(failed)?);
-        Ok(Self { snapshot, ..self.clone() })
+        let mut frozen = Self { snapshot, ..self.clone() };
+        // The snapshot may have the first keys of a cluster, whose tables `self` lacks.
+        frozen.open_missing()?;
+        Ok(frozen)
     }
 
     fn open_missing(&mut self) -> Result<()> {
@@ -170,5 +173,19 @@ impl Tables for Stored {
             None => visit_all!(table),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_has_the_tables_that_were_created_after_the_opening() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = slotcask::Options::new().shards(1).log_size(8 << 20).open(dir.path()).unwrap();
+        let early = Stored::open(&store).unwrap();
+        store.cask(Table::Latest.name()).unwrap().put("key", "row").unwrap();
+        assert_eq!(early.frozen().unwrap().get(Table::Latest, b"key").unwrap().unwrap(), "row");
     }
 }
