@@ -92,6 +92,9 @@ impl Machine {
         let mut batch = Batch { view, deadlines, grants, now, has_ticked: false };
         let has_room = !is_shared || room >= 8 * STATE_ROOM;
         if has_room && let Some(removal) = batch.view.state.removal.take() {
+            if removal.lease != 0 {
+                batch.deadlines.doubt(removal.lease);
+            }
             batch.view.state.removal = batch.view.remove_some(removal)?;
             batch.end_command();
         }

@@ -121,3 +121,18 @@ fn a_lease_is_not_renewed_while_its_keys_are_deleted() {
     assert!(server.state().removal.is_some());
     assert_eq!(late, Reply::Lease(LeaseResponse { header: None, id: 1, ttl: 0 }));
 }
+
+#[test]
+fn the_id_of_a_large_lease_keeps_no_deadline_after_its_revocation() {
+    let mut server = Server::with_lease(100);
+    (0..200).for_each(|key| drop(server.run(Command::Put(pair(key, 1)))));
+    assert!(server.batch(&[Command::Revoke(LeaseId { id: 1 })])[0].is_unfinished);
+    while server.state().removal.is_some() {
+        server.run(TICK);
+    }
+    server.batch(&[grant(1, 5), Command::Put(pair(0, 1))]);
+    server.pass(4);
+    assert_eq!(server.count(), 1);
+    server.pass(1);
+    assert_eq!(server.count(), 0);
+}
