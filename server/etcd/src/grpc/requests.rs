@@ -80,6 +80,8 @@ impl<T: Wire> Requests<T> {
         match poll_fn(|context| self.poll_message(context, true)).await {
             Ok(true) => self.decode().map(Some),
             Err(error) if error.code() != Code::Cancelled => Err(error),
+            // The gateway has this code for a late request, whose client still listens.
+            Err(error) if matches!(self.body, Either::Right(_)) => Err(error),
             _ => Ok(None),
         }
     }
@@ -184,5 +186,45 @@ impl<T: Wire> Requests<T> {
             len if len > self.len_max => Err(too_large(len, self.len_max)),
             _ => Ok(message.into_boxed_slice().into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::EtcdOptions;
+    use crate::budget::Budget;
+    use hyper::body::Frame;
+
+    /// The body of the gateway once a request is late.
+    struct Late;
+
+    impl hyper::body::Body for Late {
+        type Data = Bytes;
+        type Error = Status;
+
+        fn poll_frame(
+            self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+            Poll::Ready(Some(Err(Status::cancelled("late"))))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_late_request_in_json_fails_its_stream() {
+        let mut requests = Requests::<()> {
+            body: Either::Right(Body::new(Late)),
+            fields: &[],
+            is_gzip: false,
+            len_max: 0,
+            items_max: 0,
+            unread: Bytes::new(),
+            framed: Vec::new(),
+            share: Budget::new(&EtcdOptions::new("")).share(),
+            deadline: None,
+            request: PhantomData,
+        };
+        assert_eq!(requests.next().await.unwrap_err().message(), "late");
     }
 }
