@@ -151,10 +151,10 @@ impl ClusterOptions {
         false
     }
 
-    /// The keys of the member's files, unless only the configuration of its log has them.
+    /// The keys of the member's files.
     #[cfg(feature = "archive")]
     pub(crate) fn keys(&self) -> Option<&slotcask::EncryptionKeys> {
-        self.keys.as_ref().or(self.store.encryption_keys())
+        self.keys.as_ref().or(self.store.encryption_keys()).or(self.log.encryption.as_ref())
     }
 
     /// The environment of all files of the member.

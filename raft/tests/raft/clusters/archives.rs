@@ -265,3 +265,16 @@ fn the_planted_bug_of_a_clusters_archive_is_caught() {
         assert!(panic.downcast_ref::<String>().is_some_and(|text| text.contains("left: 2")));
     });
 }
+
+#[test]
+fn the_keys_of_the_log_encrypt_the_archive() {
+    let (single, keys) = (Single::new(), slotcask::EncryptionKeys::new([7; 32]));
+    let log = slotcask_raft::RaftLogConfig::default().segment_size(256 << 10).size_max(6 << 20);
+    let options = options(&single.address, &single.address[0]).archive(single.archive.clone());
+    let options = options.log(log.encryption(keys.clone()));
+    let member = Cluster::open(single.dir.path().join("db"), &options).unwrap();
+    member.wait_ready(PATIENCE).unwrap();
+    wait_for("the archive", || member.archiver()?.flush(PATIENCE).ok());
+    let archive = open_archive(&single.archive.clone().encryption(keys)).unwrap();
+    assert_eq!(archive.list().unwrap().spans.len(), 1);
+}
