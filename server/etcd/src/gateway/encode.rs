@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use prost::encoding::{WireType, decode_key, decode_varint};
-use slotcask_mvcc::wire::schema::{Field, Fields, Kind};
+use slotcask_mvcc::wire::schema::{Field, Fields, Kind, find};
 use std::io::Write;
 
 /// Writes a message piece by piece, so that a long one needs little memory, and lets other calls run in between.
@@ -21,13 +21,6 @@ struct Object {
     rest: Bytes,
     /// The field that was written last.
     last: Option<&'static Field>,
-}
-
-fn find(fields: Fields, tag: u32) -> Option<&'static Field> {
-    fields.iter().find_map(|field| match field.kind {
-        Kind::OneOf(fields) => find(fields(), tag),
-        _ => (field.tag == tag).then_some(field),
-    })
 }
 
 impl Object {

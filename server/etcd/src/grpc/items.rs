@@ -3,7 +3,7 @@
 use crate::service::status;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use slotcask_mvcc::Error;
-use slotcask_mvcc::wire::schema::{Field, Fields, Kind};
+use slotcask_mvcc::wire::schema::{Field, Fields, Kind, find};
 use tonic::Status;
 
 /// Maximum nesting of messages, as in prost.
@@ -11,13 +11,6 @@ const DEPTH_MAX: u32 = 100;
 
 pub(super) fn malformed(error: impl ToString) -> Status {
     Status::internal(error.to_string())
-}
-
-fn find(fields: Fields, tag: u32) -> Option<&'static Field> {
-    fields.iter().find_map(|field| match field.kind {
-        Kind::OneOf(fields) => find(fields(), tag),
-        _ => (field.tag == tag).then_some(field),
-    })
 }
 
 /// Returns the number of items, also of nested messages. Fails as soon as it exceeds `max`.

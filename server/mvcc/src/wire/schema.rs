@@ -36,3 +36,12 @@ pub enum Kind {
     /// Fields of which at most one is set. The entry itself has no number.
     OneOf(fn() -> Fields),
 }
+
+/// Returns the field with the number `tag`, also within a `oneof`.
+#[must_use]
+pub fn find(fields: Fields, tag: u32) -> Option<&'static Field> {
+    fields.iter().find_map(|field| match field.kind {
+        Kind::OneOf(fields) => find(fields(), tag),
+        _ => (field.tag == tag).then_some(field),
+    })
+}
