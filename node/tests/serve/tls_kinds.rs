@@ -204,6 +204,28 @@ fn a_revoked_authority_is_not_trusted_even_if_it_is_listed() {
 }
 
 #[test]
+fn a_listed_client_cannot_sign_other_certificates() {
+    let key = || KeyPair::generate().unwrap();
+    let named = |name: &str, is_ca| {
+        let mut parameters = authority(1, &[(DnType::CommonName, name.into())]);
+        parameters.is_ca = is_ca;
+        parameters
+    };
+    let root = CertifiedIssuer::self_signed(named("unmarked root", IsCa::NoCa), key()).unwrap();
+    let ann = CertifiedIssuer::self_signed(named("ann", IsCa::ExplicitNoCa), key()).unwrap();
+    let bob = CertifiedIssuer::signed_by(named("bob", IsCa::NoCa), key(), &root).unwrap();
+    let (place, own) = (Place::new(), made("ca.pem"));
+    let listed = place.file("listed.pem", &(root.pem() + &ann.pem() + &bob.pem()));
+    let ports = Ports::open(&own, &listed, &[]);
+    let accepted = [&root, &ann, &bob].map(|issuer| {
+        let key = key();
+        let client = named("eve", IsCa::NoCa).signed_by(&key, issuer).unwrap().pem();
+        ports.connect(&place.file("client.pem", &(client + &key.serialize_pem())), &own).is_ok()
+    });
+    assert_eq!(accepted, [true, false, false]);
+}
+
+#[test]
 fn a_renewed_certificate_is_used_without_a_signal() {
     let place = Place::new();
     let files = Files::new(&place);

@@ -104,7 +104,7 @@ pub fn advice_for_server(error: &io::Error) -> Option<&'static str> {
             "the client sent no certificate: it has none, none of these authorities, or one whose key is not RSA, ECDSA P-256, P-384 or P-521, or Ed25519"
         }
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "add the authority of the client's certificate to the file of authorities, or its intermediate certificates to the client's file"
+            "add the authority of the client's certificate to the file of authorities, or its intermediate certificates to the client's file. An authority needs basicConstraints=CA:TRUE"
         }
         Error::InvalidCertificate(CertificateError::Revoked) => {
             "the client's certificate is in the revocation list: give the client a new one"

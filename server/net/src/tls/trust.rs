@@ -3,7 +3,7 @@
 use super::advice::Flaw;
 use super::curves::ALGORITHMS;
 use super::pem::PemFile;
-use super::x509::{Leaf, Name, is_root, serial};
+use super::x509::{Leaf, Name, is_root, may_sign, serial};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
@@ -73,7 +73,9 @@ impl Trust {
                 crate::Error::invalid(format!("{file}: {error}"), help)
             })?;
         }
-        Ok(Self::new(roots, listed))
+        let mut trust = Self::new(roots, listed);
+        trust.choose_roots();
+        Ok(trust)
     }
 
     /// Trusts the authorities that this machine trusts.
@@ -93,13 +95,19 @@ impl Trust {
         for (issuer, number) in file.revoked()? {
             self.revoked.entry(number).or_default().push(issuer);
         }
+        self.choose_roots();
+        Ok(())
+    }
+
+    /// Keeps the listed certificates that may sign others as roots. webpki takes every root for an authority, so a listed
+    /// client could otherwise sign itself a certificate with any name.
+    fn choose_roots(&mut self) {
         // A client need not send an intermediate authority that is in the file. A root stays, because its own number
         // may equal one that it has given out.
         let valid = self.listed.iter().filter(|it| is_root(it) || !self.is_revoked(it));
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(valid.cloned());
+        roots.add_parsable_certificates(valid.filter(|it| may_sign(it)).cloned());
         self.roots = roots;
-        Ok(())
     }
 
     fn is_revoked(&self, certificate: &[u8]) -> bool {

@@ -107,6 +107,24 @@ pub fn revoked(list: &[u8]) -> Option<Vec<Serial>> {
     entries.iter().map(|entry| Some((issuer.clone(), items(entry)?.first()?.clone()))).collect()
 }
 
+/// Returns whether a certificate may sign others: it is marked as an authority, or is a root without basicConstraints,
+/// such as one of version 1.
+pub fn may_sign(certificate: &[u8]) -> bool {
+    let all = fields(certificate, VERSION).and_then(|fields| extensions(fields.last()?));
+    let is_constraint = |extension: &&Vec<u8>| {
+        items(extension).unwrap_or_default().first().is_some_and(|id| *id == BASIC_CONSTRAINTS)
+    };
+    match all.iter().flatten().find(is_constraint) {
+        Some(constraints) => marks_authority(constraints),
+        None => is_root(certificate),
+    }
+}
+
+/// Splits the last field of a certificate into its extensions; `None` if it is another field.
+fn extensions(field: &[u8]) -> Option<Vec<Vec<u8>>> {
+    items(&asn1::parse_der(field, |it| it.read_tagged(Tag::context(3), |it| it.read_der())).ok()?)
+}
+
 fn marks_authority(extension: &[u8]) -> bool {
     let look = || {
         let parts = items(extension).filter(|parts| parts.len() > 1)?;
@@ -145,8 +163,7 @@ impl<'a> Leaf<'a> {
         } else {
             let field = fields.pop().filter(|field| field[0] == EXTENSIONS)?;
             let tag = Tag::context(3);
-            let list = asn1::parse_der(&field, |it| it.read_tagged(tag, |it| it.read_der()));
-            let mut extensions = items(&list.ok()?)?;
+            let mut extensions = extensions(&field)?;
             extensions.remove(extensions.iter().position(|it| marks_authority(it))?);
             fields.extend((!extensions.is_empty()).then(|| {
                 let list = sequence(&extensions);
