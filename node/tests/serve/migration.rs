@@ -173,6 +173,33 @@ fn following_survives_a_broken_connection_and_postpones_expiry() {
     assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
 }
 
+/// Without the `PING`s, `--idle-timeout` would close the import's connection.
+#[test]
+fn the_target_gets_pings_while_the_source_is_quiet() {
+    let place = Place::new();
+    let Some(redis) = Redis::start(&place) else { return };
+    let (server, mut source) = (Server::start(&place.db(), &[]), Client::to(redis.address));
+    let mut client = server.client();
+    let mut wait_for_ping = || {
+        wait_for("a ping", || client.ask("CLIENT LIST").contains("cmd=ping").then_some(()));
+    };
+    for line in ["SET key 1 PXAT 4000000000000", "CONFIG SET repl-diskless-sync-delay 1000"] {
+        assert_eq!(source.ask(line), "OK");
+    }
+    let [from, to] = [redis.address, server.address].map(|address| address.to_string());
+    let mut command = slotcask(&["redis", "import", &from, &to, "--follow"]);
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let output = BufReader::new(child.stdout.take().unwrap());
+    let mut import = Server { child, address: server.address, output };
+    wait_for_ping();
+    assert_eq!(source.ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
+    wait_for("the key", || (server.client().ask("EXISTS key") == ":1").then_some(()));
+    wait_for_ping();
+    import.signal("INT");
+    assert!(import.ended().success());
+    assert_eq!(client.ask("PEXPIRETIME key"), ":4000000000000");
+}
+
 #[test]
 fn payloads_go_in_both_directions() {
     let place = Place::new();

@@ -4,10 +4,15 @@ use crate::reply::{self, Reply};
 use crate::{Error, Side};
 use std::io::{BufReader, Read, Write};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
 
 /// Timeout for an answer.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+
+/// Time without a command after which the target gets a `PING`. Its `--idle-timeout`, or a proxy, would otherwise close
+/// the connection.
+const PING_AFTER: Duration = Duration::from_millis(250);
 
 /// Number of keys that one `SCAN` asks for.
 const PAGE_LEN: &[u8] = b"1000";
@@ -30,6 +35,8 @@ pub struct Connection {
     pub(crate) input: BufReader<Box<dyn Wire>>,
     /// Commands that are not sent yet.
     pub(crate) output: Vec<u8>,
+    /// Time at which the last command was sent.
+    sent_at: Instant,
 }
 
 impl Connection {
@@ -39,7 +46,12 @@ impl Connection {
     /// If the stream has failed.
     pub fn new(side: Side, wire: Box<dyn Wire>) -> Result<Self, Error> {
         wire.set_timeout(ANSWER_WITHIN).map_err(|error| Error::Lost(side, error))?;
-        Ok(Self { side, input: BufReader::with_capacity(256 << 10, wire), output: Vec::new() })
+        Ok(Self {
+            side,
+            input: BufReader::with_capacity(256 << 10, wire),
+            output: Vec::new(),
+            sent_at: Instant::now(),
+        })
     }
 
     pub(crate) fn to_source(connect: &Connect) -> Result<Self, Error> {
@@ -69,6 +81,9 @@ impl Connection {
     }
 
     pub(crate) fn flush(&mut self) -> Result<(), Error> {
+        if !self.output.is_empty() {
+            self.sent_at = Instant::now();
+        }
         let wire = self.input.get_mut();
         let sent = wire.write_all(&self.output).and_then(|()| wire.flush());
         self.output.clear();
@@ -87,6 +102,37 @@ impl Connection {
         self.queue(words);
         self.flush()?;
         self.receive(|| words[0].escape_ascii().to_string())
+    }
+
+    /// Sends a `PING` if the connection is idle. No answer may be outstanding.
+    pub(crate) fn keep_alive(&mut self) -> Result<(), Error> {
+        if self.sent_at.elapsed() < PING_AFTER {
+            return Ok(());
+        }
+        match self.ask(&[b"PING"]) {
+            // A refused command also counts as activity.
+            Ok(_) | Err(Error::Refused { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Keeps the connection alive on a thread while `work` runs.
+    pub(crate) fn keep_alive_during<T>(
+        &mut self,
+        work: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        std::thread::scope(|scope| {
+            let (working, ended) = channel::<()>();
+            let pings = std::thread::Builder::new().spawn_scoped(scope, move || {
+                while ended.recv_timeout(PING_AFTER) == Err(RecvTimeoutError::Timeout) {
+                    self.keep_alive()?;
+                }
+                Ok(())
+            })?;
+            let done = work()?;
+            drop(working);
+            pings.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(|()| done)
+        })
     }
 
     /// Returns the names and values of a section of `INFO`.

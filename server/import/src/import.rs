@@ -56,7 +56,30 @@ pub fn import(
     progress: &mut dyn Progress,
 ) -> Result<Imported, Error> {
     let limits = examine(&mut target, existing)?;
-    let (file, feed) = match source {
+    let (file, feed) = target.keep_alive_during(|| fetch(source, progress))?;
+    let skipped = target.keep_alive_during(|| check::check(&file, &limits, progress))?.skipped;
+    notices(&skipped).for_each(|text| progress.notice(&text));
+    // A download can take long, and clients may have written meanwhile.
+    examine(&mut target, existing)?;
+    if existing == Existing::Flush {
+        target.ask(&[b"FLUSHALL"])?;
+    }
+    let mut target = Target::new(target);
+    let loaded = load::load(&file, &mut target, feed.is_some(), progress)?;
+    drop(file);
+    // A source that is itself a replica passes on its leader's stream, which has selected a database earlier.
+    target.select(skipped.field("repl-stream-db").and_then(|it| it.parse().ok()).unwrap_or(0));
+    let followed = feed.map(|(feed, connect)| follow(feed, &connect, &mut target, progress));
+    let Followed { writes, has_late_writes } = followed.transpose()?.unwrap_or_default();
+    Ok(Imported { keys: loaded.keys, expired: loaded.expired, writes, has_late_writes })
+}
+
+/// Returns the source's dump, and its later commands if it is followed.
+fn fetch(
+    source: Source,
+    progress: &mut dyn Progress,
+) -> Result<(File, Option<(Feed, Connect)>), Error> {
+    Ok(match source {
         Source::File(file) => (file, None),
         Source::Server { connect, follows } => {
             let (file, mut source) = (tempfile::tempfile()?, Connection::to_source(&connect)?);
@@ -75,22 +98,7 @@ pub fn import(
                 Err(error) => return Err(error),
             }
         }
-    };
-    let skipped = check::check(&file, &limits, progress)?.skipped;
-    notices(&skipped).for_each(|text| progress.notice(&text));
-    // A download can take long, and clients may have written meanwhile.
-    examine(&mut target, existing)?;
-    if existing == Existing::Flush {
-        target.ask(&[b"FLUSHALL"])?;
-    }
-    let mut target = Target::new(target);
-    let loaded = load::load(&file, &mut target, feed.is_some(), progress)?;
-    drop(file);
-    // A source that is itself a replica passes on its leader's stream, which has selected a database earlier.
-    target.select(skipped.field("repl-stream-db").and_then(|it| it.parse().ok()).unwrap_or(0));
-    let followed = feed.map(|(feed, connect)| follow(feed, &connect, &mut target, progress));
-    let Followed { writes, has_late_writes } = followed.transpose()?.unwrap_or_default();
-    Ok(Imported { keys: loaded.keys, expired: loaded.expired, writes, has_late_writes })
+    })
 }
 
 /// Refuses other products, so that swapped arguments cannot write to the Redis server.

@@ -66,6 +66,12 @@ impl Target {
         self.send(0)
     }
 
+    /// As [`Target::wait`], and keeps an idle connection alive.
+    pub fn keep_alive(&mut self) -> Result<(), Error> {
+        self.wait()?;
+        self.connection.keep_alive()
+    }
+
     /// Returns the connection for commands that need their answer, or select a database.
     pub fn connection(&mut self) -> Result<&mut Connection, Error> {
         self.wait()?;
