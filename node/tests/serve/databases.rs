@@ -62,3 +62,15 @@ fn one_of_several_first_writers_of_a_database_gets_a_lock() {
         assert_eq!(answers, [":0", ":0", ":0", ":1"]);
     }
 }
+
+#[test]
+fn reset_ends_an_export() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for _ in 0..2 {
+        let piece = client.ask("SLOTCASK.EXPORT 11");
+        assert!(piece.starts_with("'REDIS0011"), "{piece}");
+        assert_eq!(client.ask("RESET"), "RESET");
+    }
+}

@@ -163,3 +163,15 @@ fn a_connection_stays_when_a_follower_gets_its_copy() {
     assert_eq!(follower.client().ask(&format!("REPLICAOF {host} {port}")), "OK");
     ask_until_served(&mut client, "a");
 }
+
+#[test]
+fn reset_selects_database_0_while_the_store_is_being_opened() {
+    let place = Place::new();
+    let holder = Server::start(&place.db(), &[]);
+    assert_eq!(holder.client().ask("SET a 1"), "OK");
+    let server = Opening::start(&place.db(), &[]);
+    let mut client = Client::to(server.address);
+    assert_eq!([client.ask("SELECT 3"), client.ask("RESET")], ["OK", "RESET"]);
+    drop(holder);
+    ask_until_served(&mut client, "a");
+}

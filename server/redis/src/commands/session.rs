@@ -85,7 +85,8 @@ pub fn start_over(
     replies: &mut Replies,
 ) {
     (session.feed, session.monitor, session.tracking) = (None, None, None);
-    session.muted = Muted::Nothing;
+    (session.muted, session.exporting) = (Muted::Nothing, None);
+    session.select(client, 0);
     session.end_transaction();
     client.is_never_evicted.store(false, Ordering::Relaxed);
     client.touches_nothing.store(false, Ordering::Relaxed);
