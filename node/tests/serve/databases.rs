@@ -74,3 +74,19 @@ fn reset_ends_an_export() {
         assert_eq!(client.ask("RESET"), "RESET");
     }
 }
+
+#[test]
+fn a_database_with_the_name_of_a_large_table_is_refused() {
+    let place = Place::new();
+    let (db, rows) = (&place.db(), place.file("rows.tsv", "a\t1\n"));
+    crate::common::run(&["create", db, "--log-size", "16M"], 0);
+    crate::common::run(&["load", db, "keys.db1", &rows, "--large"], 0);
+    let server = Server::start(db, &[]);
+    let mut client = server.client();
+    assert_eq!(ask_all(&mut client, "SET b 1,SELECT 1"), "OK OK");
+    for command in ["GET a", "TTL a", "DBSIZE", "SCAN 0", "DEL a", "FLUSHDB", "SET a 2"] {
+        let answer = client.ask(command);
+        assert!(answer.contains("the name of the table keys.db1"), "{command}: {answer}");
+    }
+    assert_eq!(ask_all(&mut client, "SELECT 0,GET b,FLUSHALL,GET b"), "OK '1' OK nil");
+}

@@ -158,10 +158,9 @@ fn tables_of_a_program_with_the_names_of_the_server_stay_untouched() {
         assert_eq!([client.ask("SET a 1"), client.ask("RPUSH list a")], ["OK", ":1"]);
         let answer = client.ask("HSET hash a 1");
         assert!(answer.starts_with("-ERR") && answer.contains("keys.db1"), "{answer}");
-        assert_eq!(
-            [client.ask("SELECT 1"), client.ask("GET a"), client.ask("FLUSHALL")],
-            ["OK", "nil", "OK"]
-        );
+        assert_eq!(client.ask("SELECT 1"), "OK");
+        assert_eq!(client.ask("GET a"), answer);
+        assert_eq!(client.ask("FLUSHALL"), "OK");
     });
     assert_eq!(run(&["get", db, "keys.db1", "a"], 0), "mine\n");
     run(&["check", db], 0);

@@ -64,7 +64,8 @@ pub fn flush(context: &mut Context<'_>, arguments: Arguments<'_>, is_for_all: bo
         return Err(CommandError::Syntax);
     }
     let own = context.view.db();
-    for db in (0..DATABASES).filter(|db| is_for_all || *db == own) {
+    let served = if context.server.keyspace.check_names().is_ok() { DATABASES } else { 1 };
+    for db in if is_for_all { 0..served } else { own..own + 1 } {
         context.view.in_db(db, |view| view.clear())?;
         if context.server.cluster.is_some() {
             context.view.in_db(db, |view| view.void_receipts())?;

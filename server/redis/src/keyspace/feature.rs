@@ -49,6 +49,16 @@ impl Keyspace {
         is_set.load(Ordering::Relaxed)
     }
 
+    /// Returns an error if a program's table has one of the server's names. Only database 0 is served then.
+    pub(crate) fn check_names(&self) -> Result<(), CommandError> {
+        if let Some(table) = &self.foreign {
+            return Err(CommandError::Text(format!(
+                "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need the name of the table {table}: stop the server, and move its rows with slotcask copy and slotcask drop"
+            )));
+        }
+        Ok(())
+    }
+
     /// Returns an error unless the store may get the types and tables that earlier releases cannot serve.
     pub(crate) fn may_extend(&self) -> Result<(), CommandError> {
         self.may_extend_within(Duration::ZERO)
@@ -71,11 +81,7 @@ impl Keyspace {
 
     /// As [`Keyspace::may_extend`]. Blocks for up to `within` until all members have been probed.
     pub(super) fn may_extend_within(&self, within: Duration) -> Result<(), CommandError> {
-        if let Some(table) = &self.foreign {
-            return Err(CommandError::Text(format!(
-                "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need the name of the table {table}: stop the server, and move its rows with slotcask copy and slotcask drop"
-            )));
-        }
+        self.check_names()?;
         let remedy = if let Some(cluster) = &self.feature.cluster {
             if self.has_feature() {
                 return Ok(());

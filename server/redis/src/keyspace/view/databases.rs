@@ -67,6 +67,10 @@ impl<'a> View<'a> {
     pub(super) fn readable(&self, slot: Slot) -> Result<Option<&'a Table>, Error> {
         let table = self.keyspace.find(slot)?;
         if table.is_none() {
+            if slot < Slot::PARTS && self.keyspace.foreign.is_some() {
+                // The database is not served, and must not look empty. `explain` names the reason.
+                return self.keyspace.existing(slot).map(Some);
+            }
             let mut missing = self.evaluation.missing.get();
             missing.add(slot);
             self.evaluation.missing.set(missing);

@@ -148,6 +148,9 @@ impl View<'_> {
     /// Replaces an error of a collection by one for the client, unless the command should run again.
     pub fn explain(&self, error: CommandError) -> CommandError {
         match error {
+            error @ CommandError::Store(Error::NoSuchTable { .. }) => {
+                self.keyspace.check_names().err().unwrap_or(error)
+            }
             CommandError::Store(error) => self.repeat_if_over(error).into(),
             CommandError::Collection(collections::Error::Unsplit) => {
                 match self.keyspace.may_extend() {
