@@ -90,3 +90,11 @@ fn a_database_with_the_name_of_a_large_table_is_refused() {
     }
     assert_eq!(ask_all(&mut client, "SELECT 0,GET b,FLUSHALL,GET b"), "OK '1' OK nil");
 }
+
+#[test]
+fn databases_share_the_highest_maxmemory() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let commands = format!("SET a 1,SELECT 1,SET a 2,CONFIG SET maxmemory {},GET a", u64::MAX);
+    assert_eq!(ask_all(&mut server.client(), &commands), "OK OK OK OK '2'");
+}

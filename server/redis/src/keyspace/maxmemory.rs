@@ -144,7 +144,7 @@ impl MaxMemory {
         let slack = if is_shared { max / SLACK_PART } else { 0 };
         for (table, size) in sizes {
             let share = match max.checked_sub(all) {
-                Some(free) => size + free + slack,
+                Some(free) => (size + free).saturating_add(slack),
                 None if size == 0 => max,
                 None => (u128::from(size) * u128::from(max) / u128::from(all)) as u64,
             };
