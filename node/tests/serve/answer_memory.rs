@@ -37,6 +37,9 @@ fn peak(server: &Server) -> usize {
 fn large_answers_wait_for_memory() {
     let place = Place::new();
     let server = server(&place, "1h");
+    // The value stays in database 0, but leaves the first table.
+    let mut client = server.client();
+    assert_eq!([client.ask("MOVE k 1"), client.ask("SWAPDB 0 1")], [":1", "OK"]);
     let before = peak(&server);
     let clients = request(&server, 40);
     assert_eq!(server.client().ask("STRLEN none"), ":0", "small answers do not wait");

@@ -34,9 +34,10 @@ pub fn take(
     if command.class != Class::Read || !may_block() {
         return Ok(None);
     }
+    let Some(table) = context.server.keyspace.find(context.view.slot()?)? else { return Ok(None) };
     // Values are read one after the other.
-    let (buffers, table) = (&context.server.clients.buffers, context.server.keyspace.table());
-    let sizes = command.keys_of(arguments).map(|key| table.size_on_disk(key));
+    let buffers = &context.server.clients.buffers;
+    let sizes = command.keys_of(arguments).map(|key| table.cask.size_on_disk(key));
     let (needed, mut size) = (sizes.max().unwrap_or(0), 0);
     if !buffers.try_count(&mut size, needed) {
         return Err(CommandError::AnswerMemory(2 * needed));
