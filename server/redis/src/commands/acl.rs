@@ -56,11 +56,11 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if is_forwarded(context) && is(arguments.get(1), "LOAD") && arguments.len() == 3 {
         return change(context, |_| load(users, arguments.get(2)));
     }
+    context.session.asked.has_caught_up = false;
     let Some(word) = subcommands::find(context, "ACL", SUBCOMMANDS, arguments)? else {
         return Ok(());
     };
     server.refresh_users();
-    context.session.asked.has_caught_up = false;
     let (replies, first) = (&mut *context.replies, arguments.from(2).next());
     match word {
         "CAT" | "GENPASS" | "LOG" if arguments.len() > 3 => {
